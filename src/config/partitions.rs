@@ -76,6 +76,7 @@ impl Settings {
             gate: self.gate.clone(),
             sink: Box::new(sink.clone()),
             rule_context: self.rule_context.clone(),
+            has_sink_per_instance: self.has_sink_per_instance,
             admin: self.admin.clone(),
             logging: self.logging.clone(),
             defaulted: self.defaulted,

@@ -37,6 +37,8 @@ pub struct Settings {
     pub sink: Box<SinkTable>,
     /// What jetsink needs to notice rules and paths that do not fit the messages.
     pub rule_context: RuleContext,
+    /// A setting of the sink has `{instance}`, so each daemon may have a destination of its own.
+    pub has_sink_per_instance: bool,
     /// `[admin]`.
     pub admin: AdminSettings,
     /// `[logging]`.

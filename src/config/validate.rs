@@ -68,6 +68,7 @@ pub(super) fn validate(
         ..letters
     });
     let sink = Box::new(sink(&sections, instance, &mut run));
+    let has_sink_per_instance = names_instance(&sections.sink);
     let partitioned = partitioned(&sections, instance, &mut run);
     run.section("", |checks| {
         check_batches(&sections, checks);
@@ -121,6 +122,7 @@ pub(super) fn validate(
         },
         sink,
         rule_context: std::mem::take(&mut run.findings.rule_context),
+        has_sink_per_instance,
         admin,
         logging,
         defaulted: defaulted(places),
@@ -585,6 +587,13 @@ fn sink(sections: &Sections, instance: Option<&str>, run: &mut Run<'_>) -> SinkT
         run.report(checks);
     }
     sink
+}
+
+/// Whether the chosen sink has `{instance}` in a setting, before that is replaced.
+fn names_instance(sink: &SinkTable) -> bool {
+    let sinks = serde_json::to_value(sink).unwrap_or_default();
+    let chosen = sinks.get(sink.name());
+    chosen.is_some_and(|settings| settings.to_string().contains("{instance}"))
 }
 
 /// Makes the sink of each partition, if there are partitions.

@@ -13,7 +13,7 @@
 //! | `isolation` | works around a fault of the client: some messages end its connection |
 //! | `advisories` | dead-letters messages that exceeded `max_deliver` |
 //! | `dead_letters` | verifies the dead-letter stream, and publishes to it |
-//! | `streams` | reads and creates streams without a consumer |
+//! | `streams` | reads and creates streams without a durable |
 //! | `probe` | fetches the state and tests the permissions that [`preflight`](crate::jetstream::preflight) assesses |
 
 mod ack;
@@ -66,6 +66,7 @@ pub use settings::{
     DeliverPolicy, HeadersOnly, JetStreamApi, OnGone, PartitionSettings, PublisherSettings, SignIn,
     TlsSettings,
 };
+pub(crate) use streams::bulk::BulkReader;
 pub use streams::pages::{Page, StreamPages, StreamState};
 pub use streams::replay::replayed;
 pub use streams::setup::{create_stream, stream_configuration};

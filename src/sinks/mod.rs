@@ -46,7 +46,8 @@ pub use kit::disk::Partition;
 #[cfg(feature = "otlp")]
 pub(crate) use kit::web::plain_client;
 pub use read_back::{
-    ReadBack, ReadBackError, ReadScope, RecordShape, RecordTime, RecordVisitor, StoredRecord,
+    ReadBack, ReadBackError, ReadScope, RecordShape, RecordTime, RecordVisitor, RowKey,
+    StoredRecord,
 };
 pub use settings::{
     BatchDefaults, DestinationCheck, ExclusiveUse, OpenError, RowValue, SinkSettings, TableRows,

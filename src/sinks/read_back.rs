@@ -6,6 +6,7 @@ use crate::base::clock::Timestamp;
 use crate::delivery::BoxFuture;
 use crate::disposition::Fault;
 use crate::message::envelope::Identity;
+use crate::message::record::Record;
 
 /// Lists the records of one stream at a destination.
 ///
@@ -15,6 +16,24 @@ pub trait ReadBack: Send + Sync {
     /// How messages map to records.
     fn shape(&self) -> RecordShape {
         RecordShape::OnePerMessage
+    }
+
+    /// Whether the destination is on this machine's disk, so that a daemon elsewhere has its own.
+    fn is_local(&self) -> bool {
+        false
+    }
+
+    /// Finds out how the destination compares keys. The audit calls it before [`key`](Self::key).
+    ///
+    /// # Errors
+    /// The destination cannot be read.
+    fn prepare_keys(&mut self) -> BoxFuture<'_, Result<(), ReadBackError>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+
+    /// With [`RecordShape::OnePerKey`]: the key of this message. `None` if it gives no row.
+    fn key(&self, _record: &Record) -> Option<RowKey> {
+        None
     }
 
     /// Reports every record in the scope that was stored before the call, once and in any order.
@@ -35,7 +54,29 @@ pub trait RecordVisitor: Send {
     fn record(&mut self, record: StoredRecord);
 
     /// Data that may hold records, but is damaged or was not read. The text names its location.
+    /// Messages without a record are then not known to be missing.
     fn warn(&mut self, warning: String);
+
+    /// Data that was read to its end and is no record for any reader, such as a torn last line.
+    fn note_destroyed(&mut self, warning: String) {
+        self.warn(warning);
+    }
+}
+
+/// The table and the key of a message, in a form that shows which messages share a row.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum RowKey {
+    /// jetsink knows the value that the destination has made of the key.
+    Known {
+        /// Messages with the same bytes have the same row.
+        exact: Vec<u8>,
+        /// Messages with other bytes have different rows. It leaves out what a collation or an
+        /// unknown type may ignore.
+        folded: Vec<u8>,
+    },
+    /// Only the destination can read the key.
+    Unknown,
 }
 
 /// How messages map to records.

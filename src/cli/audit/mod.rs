@@ -4,28 +4,35 @@ mod print;
 mod repair;
 
 use std::ops::RangeInclusive;
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use clap::Args;
+use clap::{Arg, ArgGroup, Args};
 
 use self::print::Printer;
 use super::dlq::parse_range;
-use super::flags::parse_time;
-use super::output::Format;
+use super::flags::{Draft, PipelineFlags};
+use super::output::{Format, quoted};
 use super::partition::PartitionFlag;
 use super::progress::TerminalProgress;
-use super::{ConfigFile, Done, EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, connect, fail};
-use crate::base::clock::Timestamp;
+use super::{ConfigFile, Done, EXIT_CONFIG, EXIT_DATA, EXIT_UNAVAILABLE, block_on, connect, fail};
 use crate::base::error::chain;
 use crate::config::Settings;
-use crate::operations::audit::{AuditError, Auditor, Report, Request, sink_reader};
+use crate::operations::audit::{AuditError, Auditor, Destinations, OtherDaemons, Report, Request};
 use crate::sinks::ReadBackError;
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Args)]
+#[command(group(ArgGroup::new("pipeline").args(["config", "to"])))]
+#[command(
+    mut_arg("since", begins_the_audit),
+    mut_arg("durable", names_the_durable)
+)]
+// The line that has stored the messages can be repeated with these flags, which an audit ignores.
+#[command(mut_arg("from_sequence", hidden), mut_arg("admin", hidden))]
 pub(super) struct Arguments {
     #[command(flatten)]
     file: ConfigFile,
@@ -34,9 +41,16 @@ pub(super) struct Arguments {
     /// Stream sequences to audit: 7, 7.., ..9 or 7..9 (both ends included)
     #[arg(long, value_name = "RANGE", value_parser = parse_range)]
     sequence: Option<RangeInclusive<u64>>,
-    /// Begin shortly before this time: RFC 3339, or an age such as 2h
-    #[arg(long, value_name = "TIME", value_parser = parse_time)]
-    since: Option<Timestamp>,
+    /// Exit with 1 also if some messages could not be checked
+    #[arg(long)]
+    strict: bool,
+    /// No other daemon has stored these messages, although {instance} or consumer.partitions allows
+    /// it: what this destination lacks is missing
+    #[arg(long)]
+    assume_one_daemon: bool,
+    /// The --audit-file of discards that the server has no record of; can be repeated
+    #[arg(long, value_name = "FILE")]
+    discards: Vec<PathBuf>,
     /// Write these messages through the pipeline if they are missing: sequences and ranges such as
     /// 7,10..12. Shows a preview and asks first
     #[arg(
@@ -53,6 +67,42 @@ pub(super) struct Arguments {
     /// The format of the report
     #[arg(long, value_enum, default_value_t = Format::Text)]
     format: Format,
+    #[command(flatten)]
+    flags: PipelineFlags,
+}
+
+fn begins_the_audit(flag: Arg) -> Arg {
+    let help = "Begin shortly before this time: RFC 3339, or an age such as 2h";
+    flag.help(help).help_heading(None)
+}
+
+fn names_the_durable(flag: Arg) -> Arg {
+    flag.help(
+        "The durable consumer; without it the one that jetsink run derives from the same flags",
+    )
+}
+
+fn hidden(flag: Arg) -> Arg {
+    flag.hide(true)
+}
+
+impl Arguments {
+    /// The command that repairs this pipeline, without its `--repair`. `None` without a file: the
+    /// flags can have secrets.
+    fn repair_command(&self, settings: &Settings, has_file: bool) -> Option<String> {
+        let path = |path: &PathBuf| quoted(&path.display().to_string());
+        let mut command = format!("jetsink audit -c {}", path(&self.file.config));
+        if let Some(partition) = settings.consumer.partition {
+            command.push_str(&format!(" --partition {partition}"));
+        }
+        if self.assume_one_daemon {
+            command.push_str(" --assume-one-daemon");
+        }
+        for file in &self.discards {
+            command.push_str(&format!(" --discards {}", path(file)));
+        }
+        has_file.then_some(command)
+    }
 }
 
 /// Why the command ends without a report.
@@ -79,44 +129,71 @@ impl CommandError {
             AuditError::ReadBack(_) | AuditError::Gate(_) | AuditError::UnsupportedSink(_) => {
                 EXIT_CONFIG
             }
+            AuditError::DiscardFile { .. } => EXIT_DATA,
             AuditError::SinkLocked(_) | AuditError::RepairStopped { .. } => 1,
         }
     }
 }
 
 pub(super) fn run(arguments: &Arguments) -> Done {
-    let settings = arguments.file.load()?.settings;
-    let chosen = arguments.partition.choose(settings, "an audit");
-    let settings = chosen.map_err(|error| error.report())?;
-    let report = block_on(Box::pin(audit(arguments, settings)))?.map_err(|error| {
+    let mut flags = arguments.flags.clone();
+    let request = Request {
+        sequences: arguments.sequence.clone(),
+        since: flags.take_since(),
+    };
+    let draft = flags.draft()?;
+    let has_file = draft.is_none();
+    let settings = match draft {
+        Some(draft) => settings_of(draft)?,
+        None => arguments.file.load()?.settings,
+    };
+    let settings = arguments.partition.narrow(settings);
+    let settings = settings.map_err(|error| error.report())?;
+    let repair_command = arguments.repair_command(&settings, has_file);
+    let report = block_on(Box::pin(audit(arguments, &request, settings)))?.map_err(|error| {
         let text = format!("jetsink audit: {}", chain(&error));
         fail(error.exit_code(), &text)
     })?;
+    let is_clean = report.has_succeeded() && (report.tally.is_complete() || !arguments.strict);
     let printer = Printer {
         report: &report,
-        config: arguments.file.config.display().to_string(),
+        is_clean,
+        repair_command,
     };
     let printed = printer.print(arguments.format);
-    Ok(if report.is_clean() {
-        printed
-    } else {
-        ExitCode::FAILURE
-    })
+    Ok(if is_clean { printed } else { ExitCode::FAILURE })
 }
 
-async fn audit(arguments: &Arguments, mut settings: Settings) -> Result<Report, CommandError> {
-    let reader = sink_reader(&settings)?;
+/// The pipeline that `jetsink run` makes of the same flags.
+fn settings_of(mut draft: Draft) -> Result<Settings, ExitCode> {
+    let survey = draft.survey()?.map_err(|error| error.report())?;
+    let text = match survey.dead_letter_stream {
+        Some(_) => draft.for_run(),
+        None => draft.for_run_without_dead_letters(),
+    };
+    Ok(text.load()?.settings)
+}
+
+async fn audit(
+    arguments: &Arguments,
+    request: &Request,
+    mut settings: Settings,
+) -> Result<Report, CommandError> {
+    let other_daemons = if arguments.assume_one_daemon {
+        OtherDaemons::None
+    } else {
+        OtherDaemons::AsConfigured
+    };
+    let destinations = Destinations::open(&settings, other_daemons)?;
     let connection = connect(&mut settings, "audit", Arc::new(())).await;
     let connection = connection.map_err(AuditError::Nats)?;
     let progress = TerminalProgress::default();
     let report = async {
-        let mut auditor = Auditor::new(&connection, &settings, reader, &progress).await?;
+        let discards = arguments.discards.clone();
+        let mut auditor =
+            Auditor::new(&connection, &settings, destinations, discards, &progress).await?;
         if arguments.repair.is_empty() {
-            let request = Request {
-                sequences: arguments.sequence.clone(),
-                since: arguments.since,
-            };
-            return Ok(auditor.run(&request).await?);
+            return Ok(auditor.run(request).await?);
         }
         let plan = auditor.plan_repair(&arguments.repair).await?;
         repair::confirm(&plan, &settings, arguments.yes)?;

@@ -7,23 +7,65 @@ use roaring::RoaringTreemap;
 use serde_json::{Map, Value, json};
 
 use crate::base::text::counted;
-use crate::cli::output::{self, Format, on_one_line, quoted};
-use crate::operations::audit::{Outcome, Report};
+use crate::cli::output::{self, Format, on_one_line};
+use crate::operations::audit::{Doubt, Outcome, Report};
 
 /// The most ranges of sequences in a list, in text and in JSON.
 const TEXT_RANGES: usize = 50;
 const JSON_RANGES: usize = 100_000;
 
-const ALSO_MISSING: &str = "A message also looks missing if its dead letter was discarded or has \
-    expired, if somebody removed or moved its data, or if an earlier filter or transform left it out.";
+const ALSO_MISSING: &str = "A message also looks missing if its dead letter was discarded without \
+    a record or has expired, if somebody removed or moved its data, or if an earlier filter or \
+    transform left it out.";
 const DOUBLED_REMEDY: &str = "Remove the extra records yourself: jetsink never deletes one.";
+const LOST: &str = "Lost messages have left the stream between stored ones, and have neither a record \
+    nor a dead letter. Usually a limit of the stream has discarded them before they were read.";
 const UNTRACED: &str = "Messages that left the stream without a trace cannot be checked. They may \
     have been skipped, superseded or meant for another consumer, or be lost.";
 
+/// How the report speaks of a doubt.
+struct DoubtText {
+    json_name: &'static str,
+    cause: &'static str,
+    note: &'static str,
+}
+
+const fn text_of(doubt: Doubt) -> DoubtText {
+    match doubt {
+        Doubt::Unreadable => DoubtText {
+            json_name: "unreadable",
+            cause: "data is unreadable",
+            note: "The data that the warnings name may hold the records. Make it readable, or move \
+                it away if it is beyond repair, and audit again.",
+        },
+        Doubt::OtherDaemon => DoubtText {
+            json_name: "other_daemon",
+            cause: "another daemon may have them",
+            note: "Each daemon has a destination of its own. Audit beside each of them: a message \
+                is missing only if all lack it. If no other daemon has stored these messages, add \
+                --assume-one-daemon.",
+        },
+        Doubt::UnknownKey => DoubtText {
+            json_name: "unknown_key",
+            cause: "a newer row may have their key",
+            note: "The key of a newer row is not known, or only the database can compare it. Look \
+                the keys of these messages up in the destination.",
+        },
+        Doubt::InFlight => DoubtText {
+            json_name: "in_flight",
+            cause: "some are unsettled",
+            note: "The server does not say which messages are unsettled. Audit again when those \
+                that wait are stored or have dead letters.",
+        },
+    }
+}
+
 pub(super) struct Printer<'a> {
     pub(super) report: &'a Report,
-    /// The path of the configuration, for the command that repairs.
-    pub(super) config: String,
+    /// Whether the exit code is 0.
+    pub(super) is_clean: bool,
+    /// The command that repairs, without its `--repair`.
+    pub(super) repair_command: Option<String>,
 }
 
 impl Printer<'_> {
@@ -35,31 +77,43 @@ impl Printer<'_> {
     }
 
     fn json(&self) -> Value {
-        let tally = &self.report.tally;
+        let report = self.report;
+        let tally = &report.tally;
         let counts = Outcome::NAMES
             .iter()
             .map(|(outcome, name, _)| ((*name).to_owned(), tally.count(*outcome).into()));
         let list = |sequences| ranges(sequences).take(JSON_RANGES).collect::<Vec<_>>();
+        let unchecked = tally.unchecked.iter().map(|(doubt, sequences)| {
+            (text_of(*doubt).json_name.to_owned(), list(sequences).into())
+        });
+        let durables = report.durables.iter();
+        let durables = durables.map(|(name, floor)| json!({ "durable": name, "ack_floor": floor }));
         json!({
-            "clean": self.report.is_clean(),
-            "stream": self.report.stream,
-            "durable": self.report.durable,
-            "sink": self.report.sink,
-            "first_sequence": self.report.sequences.min(),
-            "last_sequence": self.report.sequences.max(),
-            "ack_floor": self.report.ack_floor,
+            "clean": self.is_clean,
+            "complete": tally.is_complete(),
+            "stream": report.stream,
+            "durable": report.durable,
+            "durables": durables.collect::<Vec<_>>(),
+            "sink": report.sink,
+            "first_sequence": report.sequences.min(),
+            "last_sequence": report.sequences.max(),
+            "ack_floor": report.ack_floor(),
             "counts": counts.collect::<Map<_, _>>(),
             "gone": {
                 "stored": tally.gone_stored,
                 "dead_lettered": tally.gone_dead_lettered,
+                "discarded": tally.gone_discarded,
                 "untraced": tally.untraced.len(),
             },
             "missing": list(&tally.missing),
             "doubled": list(&tally.doubled),
             "untraced": list(&tally.untraced),
-            "repaired": self.report.repaired,
+            "lost": list(&tally.lost),
+            "unchecked": unchecked.collect::<Map<_, _>>(),
+            "missing_among_unchecked": tally.missing_in_flight,
+            "repaired": report.repaired,
             "warnings": tally.warnings.texts().collect::<Vec<_>>(),
-            "notes": self.notes().collect::<Vec<_>>(),
+            "notes": self.notes(),
         })
     }
 
@@ -69,15 +123,20 @@ impl Printer<'_> {
             durable,
             sink,
             destination,
-            ack_floor,
             tally,
             ..
         } = self.report;
+        let durables = match self.report.durables.as_slice() {
+            [(first, _), .., (last, _)] => format!("durables {first} to {last}"),
+            [(only, _)] => format!("durable {only}"),
+            [] => format!("durable {durable}"),
+        };
         let mut lines = vec![
-            format!("stream {stream}, durable {durable}, {sink} sink writing {destination}"),
+            format!("stream {stream}, {durables}, {sink} sink writing {destination}"),
             format!(
-                "sequences {}; settled up to {ack_floor}",
-                list(&self.report.sequences)
+                "sequences {}; settled up to {}",
+                list(&self.report.sequences),
+                self.report.ack_floor()
             ),
             String::new(),
         ];
@@ -88,29 +147,50 @@ impl Printer<'_> {
         for (name, sequences) in [
             ("missing", &tally.missing),
             ("doubled", &tally.doubled),
-            ("without a trace", &tally.untraced),
+            ("lost", &tally.lost),
+            ("without a trace", &(&tally.untraced - &tally.lost)),
         ] {
             if !sequences.is_empty() {
                 lines.push(format!("{name}: {}", list(sequences)));
             }
         }
-        lines.extend(self.notes().map(str::to_owned));
+        for (doubt, sequences) in &tally.unchecked {
+            let cause = text_of(*doubt).cause;
+            lines.push(format!(
+                "could not check, since {cause}: {}",
+                list(sequences)
+            ));
+        }
+        if tally.missing_in_flight > 0 {
+            let messages = counted(tally.missing_in_flight, "message");
+            lines.push(format!(
+                "acknowledged without a record among these: at least {messages}"
+            ));
+        }
+        lines.extend(self.notes().into_iter().map(str::to_owned));
         lines.extend(self.conclusion());
         lines.join("\n") + "\n"
     }
 
     fn table(&self) -> impl Iterator<Item = String> {
         let tally = &self.report.tally;
-        let rare = [Outcome::Superseded, Outcome::Redriven, Outcome::NotConsumed];
+        let rare = [
+            Outcome::Superseded,
+            Outcome::Discarded,
+            Outcome::Redriven,
+            Outcome::NotConsumed,
+            Outcome::Unchecked,
+        ];
         let outcomes = Outcome::NAMES.into_iter();
         outcomes.filter_map(move |(outcome, _, name)| {
             let count = tally.count(outcome);
             let mut line = format!("  {name:<24}{:>13}", HumanCount(count).to_string());
             if outcome == Outcome::Gone && count > 0 {
                 line.push_str(&format!(
-                    "  ({} stored, {} dead-lettered, {} without a trace)",
+                    "  ({} stored, {} dead-lettered, {} discarded, {} without a trace)",
                     HumanCount(tally.gone_stored),
                     HumanCount(tally.gone_dead_lettered),
+                    HumanCount(tally.gone_discarded),
                     HumanCount(tally.untraced.len())
                 ));
             }
@@ -118,42 +198,50 @@ impl Printer<'_> {
         })
     }
 
-    fn notes(&self) -> impl Iterator<Item = &'static str> {
+    fn notes(&self) -> Vec<&'static str> {
+        let tally = &self.report.tally;
         let notes = [
-            (&self.report.tally.missing, ALSO_MISSING),
-            (&self.report.tally.doubled, DOUBLED_REMEDY),
-            (&self.report.tally.untraced, UNTRACED),
+            (!tally.missing.is_empty(), ALSO_MISSING),
+            (!tally.doubled.is_empty(), DOUBLED_REMEDY),
+            (!tally.lost.is_empty(), LOST),
+            (tally.untraced.len() > tally.lost.len(), UNTRACED),
         ];
         let notes = notes.into_iter();
-        notes.filter_map(|(sequences, note)| (!sequences.is_empty()).then_some(note))
+        let notes = notes.filter_map(|(applies, note)| applies.then_some(note));
+        let doubts = tally.unchecked.keys().map(|doubt| text_of(*doubt).note);
+        notes.chain(doubts).collect()
     }
 
     fn conclusion(&self) -> Option<String> {
-        let missing = &self.report.tally.missing;
+        let tally = &self.report.tally;
         if let Some(written) = self.report.repaired {
-            let rest = match missing.len() + self.report.tally.untraced.len() {
+            let rest = match self.report.unrepaired() {
                 0 => "none of these is missing now".to_owned(),
                 count => format!("{count} could not be repaired"),
             };
             return Some(format!("Wrote {}; {rest}.", counted(written, "message")));
         }
-        if missing.is_empty() {
-            let verdict = if self.report.tally.untraced.is_empty() {
+        if tally.missing.is_empty() {
+            let verdict = if tally.is_complete() {
                 "Nothing is missing or doubled."
             } else {
-                "Of the messages that can be checked, none is missing or doubled."
+                "The audit is not complete. Of the messages that can be checked, none is missing or doubled."
             };
-            return self.report.is_clean().then(|| verdict.to_owned());
+            return self.report.has_succeeded().then(|| verdict.to_owned());
         }
-        let sequences = if ranges(missing).nth(TEXT_RANGES).is_some() {
+        let sequences = if ranges(&tally.missing).nth(TEXT_RANGES).is_some() {
             "SEQUENCES".to_owned()
         } else {
-            list(missing)
+            list(&tally.missing)
         };
-        Some(format!(
-            "To write the missing messages: jetsink audit -c {} --repair {sequences}",
-            quoted(&self.config)
-        ))
+        Some(match &self.repair_command {
+            Some(command) => {
+                format!("To write the missing messages: {command} --repair {sequences}")
+            }
+            None => format!(
+                "To write the missing messages, repeat the flags of the pipeline with --repair {sequences}"
+            ),
+        })
     }
 }
 

@@ -12,17 +12,17 @@ pub(super) fn confirm(
     settings: &Settings,
     yes: bool,
 ) -> Result<(), CommandError> {
-    if !plan.tally.missing.is_empty() {
+    if !plan.tally.missing.is_empty() || !plan.tally.unchecked.is_empty() {
         for line in preview(plan) {
             output::to_stderr(&format!("{}\n", on_one_line(&line)));
         }
     }
-    if plan.writable.is_empty() {
+    if plan.writable() == 0 {
         return Ok(());
     }
     let question = format!(
         "Write {} {}",
-        counted(plan.writable.len(), "message"),
+        counted(plan.writable(), "message"),
         settings.sink.chosen().destination()
     );
     output::confirm(&question, yes).map_err(CommandError::Declined)
@@ -45,7 +45,7 @@ fn preview(plan: &RepairPlan) -> Vec<String> {
         }
         lines.push(line);
     }
-    for (count, verb) in [(plan.writable.len(), "can"), (plan.unwritable, "cannot")] {
+    for (count, verb) in [(plan.writable(), "can"), (plan.unwritable, "cannot")] {
         if count > RepairPlan::LISTED_MESSAGES {
             let more = count - RepairPlan::LISTED_MESSAGES;
             lines.push(format!("and {more} more that {verb} be written"));

@@ -88,4 +88,9 @@ impl PipelineFlags {
             ),
         }
     }
+
+    /// Takes `--since` out, for a command in which it does not describe the pipeline.
+    pub(super) const fn take_since(&mut self) -> Option<Timestamp> {
+        self.since.take()
+    }
 }

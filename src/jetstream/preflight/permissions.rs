@@ -145,6 +145,8 @@ const ADVISORIES: &str = "advisories name the messages that exceeded max_deliver
 
 const OVER_A_LEAF: &str = "stored messages are read over a leaf link";
 
+const DISCARDS: &str = "discard leaves a record for audits; leave it out for those who only read";
+
 const CONSUMER: &[Row] = &[
     (
         Required,
@@ -221,6 +223,9 @@ const DEAD_LETTERS: &[Row] = &[
         "{api}.CONSUMER.INFO.{durable}",
         "redrive --wait sees there what is settled",
     ),
+    (TellsMore, "{api}.STREAM.INFO.JETSINK_DISCARDS", DISCARDS),
+    (TellsMore, "{api}.STREAM.CREATE.JETSINK_DISCARDS", DISCARDS),
+    (TellsMore, "$JETSINK.DISCARDS", DISCARDS),
 ];
 
 const AUDIT: &[Row] = &[
@@ -249,6 +254,16 @@ const AUDIT: &[Row] = &[
         Required,
         "{api}.STREAM.MSG.GET.{dead}",
         "dead letters are read",
+    ),
+    (
+        TellsMore,
+        "{api}.STREAM.INFO.JETSINK_DISCARDS",
+        "discards are read",
+    ),
+    (
+        TellsMore,
+        "{api}.STREAM.MSG.GET.JETSINK_DISCARDS",
+        "discards are read",
     ),
     (TellsMore, "{domain}.DIRECT.GET.{stream}", OVER_A_LEAF),
     (TellsMore, "{domain}.DIRECT.GET.{dead}", OVER_A_LEAF),

@@ -292,6 +292,39 @@ impl Template {
     }
 }
 
+#[cfg(feature = "elasticsearch")]
+impl Template {
+    /// Whether some message gives this text, which is in lower case.
+    pub(crate) fn can_give(&self, text: &str) -> bool {
+        let mut ends = vec![0];
+        for part in &self.parts {
+            let fits = |start: &usize, end| {
+                text.get(*start..end)
+                    .is_some_and(|piece| part.can_give(piece))
+            };
+            let is_end = |end: &usize| ends.iter().any(|start| fits(start, *end));
+            ends = (0..=text.len()).filter(is_end).collect();
+        }
+        ends.contains(&text.len())
+    }
+}
+
+#[cfg(feature = "elasticsearch")]
+impl Part {
+    fn can_give(&self, text: &str) -> bool {
+        match self {
+            Self::Text(fixed) => fixed == text,
+            Self::Value(_) => true,
+            Self::Time(format) => {
+                let reads = |text: &str| jiff::fmt::strtime::parse(format, text).is_ok();
+                // If the format cannot read its own output, any text may be its output.
+                let sample = Timestamp(0).strftime(format);
+                reads(text) || !sample.is_some_and(|sample| reads(&sample.to_lowercase()))
+            }
+        }
+    }
+}
+
 /// The template as it is written.
 impl fmt::Display for Template {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {

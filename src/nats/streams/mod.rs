@@ -1,5 +1,6 @@
-//! Reads and creates streams without a consumer.
+//! Reads and creates streams without a durable.
 
+pub(super) mod bulk;
 pub(super) mod leaf;
 pub(super) mod pages;
 pub(super) mod replay;

@@ -1,62 +1,65 @@
 //! Runs the steps of an audit. Beside a daemon or a redrive, a message only moves forward in this
 //! list, and is at the next place before it leaves the previous one. So each is read in this order:
 //!
-//! 1. unsettled: the ack floor is read first, in the snapshot;
+//! 1. unsettled: the position of the durable is read first, in the snapshot;
 //! 2. a dead letter;
-//! 3. a record in the sink;
+//! 3. the record of its discard, or a record in the sink;
 //! 4. a redriven copy at the end of the stream, or a newer row of its key.
 
 use std::ops::RangeInclusive;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use roaring::RoaringTreemap;
 
+use super::destinations::Destinations;
+use super::discarded::Discards;
 use super::expectation::Expectations;
+use super::in_flight::InFlight;
 use super::letters::DeadLetters;
 use super::messages::{StoredMessages, sequences_between};
 use super::report::Report;
-use super::snapshot::{Position, Snapshot, Start};
+use super::snapshot::{Snapshot, Start};
 use super::successors::{self, Copies};
-use super::tally::Tally;
-use super::window::{Status, WINDOW_SEQUENCES, Window};
+use super::tally::{Doubt, Tally};
+use super::window::{Status, Unaccounted, WINDOW_SEQUENCES, Window};
 use super::{AuditError, Request};
 use crate::base::clock::Timestamp;
 use crate::config::Settings;
-use crate::message::envelope::{Identity, SourceNames};
+use crate::message::envelope::Identity;
 use crate::nats::{Connection, StreamPages};
-use crate::operations::progress::{PhaseGuard, Progress};
-use crate::sinks::{ReadBack, ReadScope, RecordVisitor, StoredRecord};
+use crate::operations::progress::Progress;
+use crate::sinks::RecordVisitor;
 
 /// By default the audit includes this many sequences before the first message of the stream. A work
 /// queue has no settled messages, but its sink can still show doubled ones and gaps.
-const LOOKBACK: u64 = 1_000_000;
-/// The progress is updated after this many records.
-const PROGRESS_STEP: u64 = 4096;
+const LOOKBACK_SEQUENCES: u64 = 1_000_000;
 
-/// Audits one pipeline.
+/// Audits one pipeline, with all its partitions.
 pub(crate) struct Auditor<'a> {
     pub(super) connection: &'a Connection,
     pub(super) settings: &'a Settings,
     pub(super) progress: &'a dyn Progress,
-    pub(super) source: Arc<SourceNames>,
-    pub(super) snapshot: Snapshot,
+    pub(super) snapshot: Arc<Snapshot>,
     pub(super) stream: StoredMessages<'a>,
     pub(super) letters: Option<DeadLetters<'a>>,
     pub(super) expectations: Expectations,
     pub(super) copies: Copies,
-    reader: Box<dyn ReadBack>,
+    pub(super) destinations: Destinations,
+    discards: Discards<'a>,
 }
 
 impl<'a> Auditor<'a> {
-    /// Reads the position of the durable. `reader` comes from [`sink_reader`](super::sink_reader).
+    /// Reads the positions of the durables. `discard_files` have the audit lines of discards.
     pub(crate) async fn new(
         connection: &'a Connection,
         settings: &'a Settings,
-        reader: Box<dyn ReadBack>,
+        destinations: Destinations,
+        discard_files: Vec<PathBuf>,
         progress: &'a dyn Progress,
     ) -> Result<Self, AuditError> {
-        let source = SourceNames::shared(&settings.consumer.stream, &settings.consumer.durable);
-        let snapshot = Snapshot::take(connection, &source).await?;
+        let stream = &settings.consumer.stream;
+        let snapshot = Arc::new(Snapshot::take(connection, stream, &settings.pipelines()).await?);
         let letters = match &settings.dead_letter {
             Some(letters) => Some(DeadLetters::open(connection, letters, progress).await?),
             None => None,
@@ -65,42 +68,36 @@ impl<'a> Auditor<'a> {
             connection,
             settings,
             progress,
-            stream: StoredMessages::open(connection, &source.stream, progress).await?,
+            stream: StoredMessages::open(connection, stream, progress).await?,
             letters,
-            expectations: Expectations::new(settings, &source, &snapshot, reader.shape())?,
+            expectations: Expectations::new(settings, &snapshot, destinations.shape.clone())?,
             copies: Copies::default(),
-            source,
+            discards: Discards::in_files(discard_files),
             snapshot,
-            reader,
+            destinations,
         })
     }
 
     /// Accounts for the requested messages.
     pub(crate) async fn run(&mut self, request: &Request) -> Result<Report, AuditError> {
-        let sequences = self
-            .range(request.sequences.as_ref(), request.since)
-            .await?;
+        let sequences = self.range(request).await?;
         let tally = self.audit(&sequences).await?;
         Ok(Report::new(self, sequences, tally))
     }
 
-    async fn range(
-        &self,
-        sequences: Option<&RangeInclusive<u64>>,
-        since: Option<Timestamp>,
-    ) -> Result<RoaringTreemap, AuditError> {
-        let state = &self.snapshot.stream.state;
-        let (named_first, last) = sequences.map_or((0, u64::MAX), |all| all.clone().into_inner());
-        let mut first = named_first;
-        if named_first == 0 {
+    async fn range(&self, request: &Request) -> Result<RoaringTreemap, AuditError> {
+        let named = request.sequences.clone().unwrap_or(0..=u64::MAX);
+        let mut first = *named.start();
+        if first == 0 {
             first = self.default_first().await?;
         } else {
-            self.check_in_stream(named_first)?;
+            self.check_in_stream(first)?;
         }
-        if let Some(time) = since {
+        if let Some(time) = request.since {
             first = first.max(self.first_since(time).await?);
         }
-        Ok(sequences_between(first, last.min(state.last_seq)))
+        let last = self.snapshot.stream.state.last_seq.min(*named.end());
+        Ok(sequences_between(first, last))
     }
 
     /// Refuses a sequence that the stream has not reached: an empty audit would look clean.
@@ -111,62 +108,173 @@ impl<'a> Auditor<'a> {
         }
         Err(AuditError::BeyondEnd {
             sequence,
-            stream: self.source.stream.clone(),
+            stream: self.snapshot.stream_name().to_owned(),
             last,
         })
     }
 
     async fn default_first(&self) -> Result<u64, AuditError> {
         let first_in_stream = self.snapshot.stream.state.first_seq;
-        let start = match self.snapshot.start {
-            Start::Sequence(first) => first,
-            Start::Time(time) | Start::Creation(time) => Some(self.first_since(time).await?)
-                .filter(|first| *first > first_in_stream)
-                .unwrap_or(1),
-        };
-        Ok(start.max(first_in_stream.saturating_sub(LOOKBACK)))
+        let mut earliest = u64::MAX;
+        for durable in &self.snapshot.durables {
+            earliest = earliest.min(match durable.start {
+                Start::Sequence(first) => first,
+                Start::Time(time) | Start::Creation(time) => Some(self.first_since(time).await?)
+                    .filter(|first| *first > first_in_stream)
+                    .unwrap_or(1),
+            });
+        }
+        Ok(earliest.max(first_in_stream.saturating_sub(LOOKBACK_SEQUENCES)))
     }
 
     /// A sequence shortly before the first message of this time or later.
     async fn first_since(&self, time: Timestamp) -> Result<u64, AuditError> {
-        let (mut pages, state) = StreamPages::open(self.connection, &self.source.stream).await?;
+        let stream = self.snapshot.stream_name();
+        let (mut pages, state) = StreamPages::open(self.connection, stream).await?;
         Ok(pages.first_since(time, (state.first, state.last)).await?)
     }
 
     /// Finds the outcome of each sequence.
     pub(super) async fn audit(&mut self, sequences: &RoaringTreemap) -> Result<Tally, AuditError> {
         let mut tally = Tally::default();
-        let backlog = sequences & &self.plain_backlog();
-        tally.add_unsettled(backlog.len());
-        let mut remaining = sequences - &backlog;
-        let mut unaccounted = RoaringTreemap::new();
-        while let Some(first) = remaining.min() {
-            let last = first.saturating_add(WINDOW_SEQUENCES - 1);
-            let part = &remaining & &sequences_between(first, last);
-            remaining.remove_range(first..=last);
-            let window = self.read_window(first, &part).await?;
-            unaccounted |= window.finish(&part, &mut tally);
-            unaccounted.optimize();
-            tally.compact();
+        let Unaccounted {
+            settled: mut absent,
+            mut in_flight,
+        } = self.match_records(sequences, &mut tally).await?;
+        for (durable, messages) in &mut in_flight {
+            self.count_unsettled(*durable, messages, sequences, &mut tally)
+                .await?;
+            absent |= &messages.without_trace;
         }
-        successors::account_for(self, unaccounted, &mut tally).await?;
-        let stream = self.connection.stream(&self.source.stream).await?;
+        let mut absent = Box::pin(successors::account_for(self, absent, &mut tally)).await?;
+        let doubt = self.doubt(&tally);
+        for messages in in_flight.values() {
+            messages.take_uncertain(&mut absent, doubt, &mut tally);
+        }
+        tally.add_absent(&absent, doubt);
+        self.weigh_removed_letters(&mut tally).await?;
+        for warning in &self.destinations.warnings {
+            tally.warnings.add(warning.clone());
+        }
+        let name = self.snapshot.stream_name();
+        let stream = self.connection.stream(name).await?;
         if !stream.is_same_as(self.snapshot.stream.created_at()) {
-            return Err(AuditError::StreamRecreated(self.source.stream.clone()));
+            return Err(AuditError::StreamRecreated(name.to_owned()));
         }
         Ok(tally)
     }
 
+    /// Why a message without a record need not be missing.
+    fn doubt(&self, tally: &Tally) -> Option<Doubt> {
+        if tally.has_unread_data {
+            return Some(Doubt::Unreadable);
+        }
+        let may_be_elsewhere = self.destinations.may_be_elsewhere;
+        may_be_elsewhere.then_some(Doubt::OtherDaemon)
+    }
+
+    /// Counts the messages that records, dead letters and discards account for.
+    async fn match_records(
+        &mut self,
+        sequences: &RoaringTreemap,
+        tally: &mut Tally,
+    ) -> Result<Unaccounted, AuditError> {
+        let backlog = sequences & &self.plain_backlog();
+        tally.add_unsettled(backlog.len());
+        let mut remaining = sequences - &backlog;
+        let mut unaccounted = Unaccounted::default();
+        while let Some(first) = remaining.min() {
+            let last = first.saturating_add(WINDOW_SEQUENCES - 1);
+            let part = &remaining & &sequences_between(first, last);
+            remaining.remove_range(first..=last);
+            let window = Box::pin(self.read_window(first, &part)).await?;
+            window.finish(&part, tally, &mut unaccounted);
+        }
+        Ok(unaccounted)
+    }
+
+    /// Compares the messages above the ack floor with the server's count of unsettled messages.
+    ///
+    /// If it counts one, that is the message which pins the floor, and all others are acknowledged.
+    /// The floor can also lag behind, so this holds only if that message has left no trace.
+    async fn count_unsettled(
+        &mut self,
+        index: u16,
+        in_flight: &mut InFlight,
+        audited: &RoaringTreemap,
+        tally: &mut Tally,
+    ) -> Result<(), AuditError> {
+        let snapshot = Arc::clone(&self.snapshot);
+        let Some(durable) = snapshot.durables.get(usize::from(index)) else {
+            return Ok(());
+        };
+        in_flight.unsettled = durable.info.num_ack_pending;
+        let filters = durable.info.config.filters();
+        let above_floor = durable.ack_floor() + 1;
+        if in_flight.unsettled == 1
+            && let Some(oldest) = self.stream.first_from(above_floor, &filters).await?
+        {
+            if in_flight.without_trace.remove(oldest) {
+                tally.add_unsettled(1);
+                in_flight.unsettled = 0;
+            } else if !audited.contains(oldest) && self.has_no_trace(oldest).await? {
+                in_flight.unsettled = 0;
+            }
+        }
+        in_flight.count_unsettled(tally);
+        Ok(())
+    }
+
+    /// For a message above the ack floor.
+    async fn has_no_trace(&mut self, sequence: u64) -> Result<bool, AuditError> {
+        let sequences = sequences_between(sequence, sequence);
+        let found = self
+            .match_records(&sequences, &mut Tally::default())
+            .await?;
+        let mut in_flight = found.in_flight.values();
+        Ok(in_flight.any(|messages| messages.without_trace.contains(sequence)))
+    }
+
+    /// A dead letter that has left its stream can explain a message without a trace.
+    async fn weigh_removed_letters(&self, tally: &mut Tally) -> Result<(), AuditError> {
+        if tally.missing.is_empty() && tally.untraced.is_empty() {
+            return Ok(());
+        }
+        let removed_letters = match &self.letters {
+            Some(letters) => letters.removed().await?,
+            None => 0,
+        };
+        if removed_letters > 0 {
+            self.discards.warn_if_unread(&mut tally.warnings);
+        }
+        // A mirror with a filter skips the sequences of the messages that it leaves out.
+        let mirror = self.snapshot.stream.config.mirror.as_ref();
+        let has_own_gaps = mirror.is_some_and(|mirror| {
+            !mirror.filter_subject.is_empty() || !mirror.subject_transforms.is_empty()
+        });
+        if let Some(durable) = self.snapshot.unfiltered_durable()
+            && self.expectations.all_leave_a_trace()
+            && self.doubt(tally).is_none()
+            && !has_own_gaps
+        {
+            let first = match durable.start {
+                Start::Sequence(first) => first,
+                Start::Time(_) | Start::Creation(_) => 1,
+            };
+            tally.find_lost(first..=durable.ack_floor(), removed_letters);
+        }
+        Ok(())
+    }
+
     /// The sequences that are known to be unsettled without reading them.
     fn plain_backlog(&self) -> RoaringTreemap {
-        let Snapshot {
-            durable, stream, ..
-        } = &self.snapshot;
-        if !durable.config.filters().is_empty() || stream.state.num_deleted > 0 {
+        let state = &self.snapshot.stream.state;
+        let durable = self.snapshot.unfiltered_durable();
+        let Some(durable) = durable.filter(|_| state.num_deleted == 0) else {
             return RoaringTreemap::new();
-        }
-        let first = self.snapshot.ack_floor().saturating_add(1);
-        sequences_between(first.max(stream.state.first_seq), stream.state.last_seq)
+        };
+        let first = durable.last_delivered().saturating_add(1);
+        sequences_between(first.max(state.first_seq), state.last_seq)
     }
 
     async fn read_window(
@@ -178,39 +286,30 @@ impl<'a> Auditor<'a> {
         let mut window = Window::new(first, last, self.snapshot.earliest_timestamp());
         let mut messages = self.stream.read("reading the stream", sequences);
         while let Some(message) = messages.next().await? {
-            self.copies.note(&message, &self.source, &self.snapshot);
+            self.copies.note(&message, &self.snapshot);
             let identity = Identity {
                 sequence: message.sequence,
                 stored_at: message.stored_at,
             };
-            let status = self.status_of(identity, &message.subject);
+            let status = self.snapshot.status_of(identity, &message.subject);
             let records = match status {
-                Status::Settled | Status::NearStart => self.expectations.records(message),
-                Status::Gone | Status::NotConsumed | Status::Unsettled => 0,
+                Status::Delivered(_) => self.expectations.records(message),
+                Status::Gone | Status::NotConsumed | Status::Undelivered => 0,
             };
             window.add_message(identity, status, records);
         }
         drop(messages);
         self.copies.note_searched(sequences);
         if let Some(letters) = &self.letters {
-            letters.mark(&self.source, &mut window).await?;
+            letters.mark(&self.snapshot, &mut window).await?;
+            if !letters.is_complete_since(self.snapshot.existed_at).await? {
+                let opened = self.discards.open_stream(self.connection, self.progress);
+                opened.await?;
+            }
         }
+        self.discards.mark(&self.snapshot, &mut window).await?;
         self.read_sink(first..=last, &mut window).await?;
         Ok(window)
-    }
-
-    fn status_of(&self, message: Identity, subject: &str) -> Status {
-        if !self.snapshot.delivers(subject) {
-            return Status::NotConsumed;
-        }
-        match self.snapshot.start.position_of(message) {
-            Position::Before => Status::NotConsumed,
-            Position::Near | Position::After if message.sequence > self.snapshot.ack_floor() => {
-                Status::Unsettled
-            }
-            Position::Near => Status::NearStart,
-            Position::After => Status::Settled,
-        }
     }
 
     /// Gives the records of these sequences to the visitor.
@@ -219,37 +318,9 @@ impl<'a> Auditor<'a> {
         sequences: RangeInclusive<u64>,
         visitor: &mut dyn RecordVisitor,
     ) -> Result<(), AuditError> {
-        let scope = ReadScope {
-            sequences,
-            stream_created: Timestamp(self.snapshot.stream.created_at()),
-            stream_existed_at: self.snapshot.existed_at,
-        };
-        let mut visitor = WithProgress {
-            visitor,
-            records: 0,
-            phase: PhaseGuard::begin(self.progress, "reading the sink", None),
-        };
-        Ok(self.reader.read(&scope, &mut visitor).await?)
-    }
-}
-
-/// Shows how many records have passed.
-struct WithProgress<'a> {
-    visitor: &'a mut dyn RecordVisitor,
-    records: u64,
-    phase: PhaseGuard<'a>,
-}
-
-impl RecordVisitor for WithProgress<'_> {
-    fn record(&mut self, record: StoredRecord) {
-        self.records += 1;
-        if self.records.is_multiple_of(PROGRESS_STEP) {
-            self.phase.advance(self.records);
-        }
-        self.visitor.record(record);
-    }
-
-    fn warn(&mut self, warning: String) {
-        self.visitor.warn(warning);
+        let reading = self
+            .destinations
+            .read(sequences, &self.snapshot, self.progress, visitor);
+        Ok(reading.await?)
     }
 }

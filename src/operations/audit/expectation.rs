@@ -5,47 +5,61 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::destinations::Destinations;
 use super::snapshot::Snapshot;
 use crate::base::subject::without_partition;
 use crate::config::Settings;
 use crate::message::envelope::{Body, Envelope, SourceNames};
 use crate::nats::StreamMessage;
 use crate::operations::preview::{Keys, Outcome, Previewer, SinkCheck, Stages};
-use crate::sinks::RecordShape;
+use crate::sinks::{RecordShape, RowKey};
 use crate::stages::GateError;
 
 /// Predicts the records of messages.
 pub(super) struct Expectations {
+    snapshot: Arc<Snapshot>,
+    /// For a message that no audited durable delivers.
     source: Arc<SourceNames>,
     shape: RecordShape,
     /// `None` if the records do not depend on the content. Then the audit needs no key files.
     previewer: Option<Previewer>,
-    partition: Option<u32>,
-    is_headers_only: bool,
+    can_skip: bool,
     skips_markers: bool,
     hasher: RandomState,
+}
+
+/// The hashes of a [`RowKey`] and its destination.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Key {
+    /// The message gives no row.
+    None,
+    /// Only the database knows which keys are equal to this key.
+    Unknown,
+    Known {
+        exact: u64,
+        folded: u64,
+    },
 }
 
 impl Expectations {
     pub(super) fn new(
         settings: &Settings,
-        source: &Arc<SourceNames>,
-        snapshot: &Snapshot,
+        snapshot: &Arc<Snapshot>,
         shape: RecordShape,
     ) -> Result<Self, GateError> {
+        let consumer = &settings.consumer;
         let needs_content =
             !settings.gate.transform.is_off() || shape != RecordShape::OnePerMessage;
         let previewer =
             needs_content.then(|| Previewer::open(settings, Stages::All, Keys::ExceptEncryption));
-        let sink = settings.sink.chosen();
         Ok(Self {
-            source: Arc::clone(source),
+            snapshot: Arc::clone(snapshot),
+            source: SourceNames::shared(&consumer.stream, &consumer.durable),
             shape,
             previewer: previewer.transpose()?,
-            partition: settings.consumer.partition,
-            is_headers_only: snapshot.durable.config.headers_only,
+            can_skip: settings.gate.transform.can_skip(),
             skips_markers: snapshot.stream.config.makes_markers()
-                && !sink.takes_markers(&source.stream),
+                && !settings.sink.chosen().takes_markers(&consumer.stream),
             hasher: RandomState::new(),
         })
     }
@@ -54,11 +68,19 @@ impl Expectations {
         matches!(self.shape, RecordShape::OnePerKey(_))
     }
 
-    /// The message as the durable would deliver it.
+    /// Whether each delivered message gets a record or a dead letter, and keeps it.
+    pub(super) fn all_leave_a_trace(&self) -> bool {
+        self.shape == RecordShape::OnePerMessage && !self.can_skip && !self.skips_markers
+    }
+
+    /// The message as its durable would deliver it.
     pub(super) fn envelope(&self, message: StreamMessage) -> Envelope {
-        let mut envelope = message.into_envelope(&self.source, 1);
-        envelope.subject = without_partition(envelope.subject, self.partition);
-        if self.is_headers_only {
+        let durable = self.snapshot.durable_of(&message.subject);
+        let source = durable.map_or(&self.source, |durable| &durable.source);
+        let mut envelope = message.into_envelope(source, 1);
+        let partition = durable.and_then(|durable| durable.partition);
+        envelope.subject = without_partition(envelope.subject, partition);
+        if durable.is_some_and(|durable| durable.info.config.headers_only) {
             let size = std::mem::take(&mut envelope.payload).len();
             let header = Bytes::from(size.to_string());
             envelope.headers.append("Nats-Msg-Size", header);
@@ -73,6 +95,10 @@ impl Expectations {
 
     /// How many records the message must have unless it has a dead letter; 0 if it is skipped.
     pub(super) fn records(&self, message: StreamMessage) -> usize {
+        let has_items = self.shape == RecordShape::OnePerItem;
+        if !(has_items || self.can_skip || self.skips_markers) {
+            return 1;
+        }
         let envelope = self.envelope(message);
         if self.skips_markers && envelope.looks_like_a_marker() {
             return 0;
@@ -80,7 +106,7 @@ impl Expectations {
         let Some(previewer) = &self.previewer else {
             return 1;
         };
-        let sink_check = if self.shape == RecordShape::OnePerItem {
+        let sink_check = if has_items {
             SinkCheck::DeclaredTypes
         } else {
             SinkCheck::Nothing
@@ -92,20 +118,24 @@ impl Expectations {
         }
     }
 
-    /// A hash of the message's table and key; `None` if it gives no row.
-    pub(super) fn key(&self, message: StreamMessage) -> Option<u64> {
-        let RecordShape::OnePerKey(columns) = &self.shape else {
-            return None;
+    /// The key of the message's row.
+    pub(super) fn key(&self, message: StreamMessage, destinations: &Destinations) -> Key {
+        let Some(previewer) = self.previewer.as_ref().filter(|_| self.has_keys()) else {
+            return Key::None;
         };
-        let previewer = self.previewer.as_ref()?;
-        let preview = previewer.preview(self.envelope(message), SinkCheck::DeclaredTypes);
+        let durable = self.snapshot.durable_of(&message.subject);
+        let durable = durable.map_or(0, |durable| durable.index);
+        let preview = previewer.preview(self.envelope(message), SinkCheck::Nothing);
         let Outcome::Stored(stored) = preview.outcome else {
-            return None;
+            return Key::None;
         };
-        let found = stored.rows?;
-        let row = found.rows.first()?;
-        let key = row.iter().filter(|value| columns.contains(&value.column));
-        let key: Vec<_> = key.map(|value| &value.value).collect();
-        Some(self.hasher.hash_one((&found.table, key)))
+        match destinations.key(durable, &stored.record) {
+            None => Key::None,
+            Some((_, RowKey::Unknown)) => Key::Unknown,
+            Some((destination, RowKey::Known { exact, folded })) => Key::Known {
+                exact: self.hasher.hash_one((destination, exact)),
+                folded: self.hasher.hash_one((destination, folded)),
+            },
+        }
     }
 }

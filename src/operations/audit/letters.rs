@@ -1,11 +1,11 @@
 //! Reads which messages of the durable have a dead letter.
 
 use super::AuditError;
-use super::messages::{StoredMessages, sequences_between};
-use super::window::Window;
+use super::messages::StoredMessages;
+use super::snapshot::Snapshot;
+use super::window::{Letter, Window};
 use crate::base::clock::Timestamp;
 use crate::dead_letter::{Form, is_newer, summarise};
-use crate::message::envelope::SourceNames;
 use crate::nats::{Connection, NatsError, PublisherSettings, find_capturing_stream};
 use crate::operations::progress::Progress;
 use crate::sinks::RecordVisitor as _;
@@ -45,11 +45,10 @@ impl<'a> DeadLetters<'a> {
     /// Notes the dead letters of this durable in the window. Other pipelines can share the stream.
     pub(super) async fn mark(
         &self,
-        source: &SourceNames,
+        snapshot: &Snapshot,
         window: &mut Window,
     ) -> Result<(), AuditError> {
-        let state = self.connection.stream(&self.stream).await?.state;
-        let sequences = sequences_between(state.first_seq, state.last_seq);
+        let sequences = self.messages.present_sequences().await?;
         let mut messages = self.messages.read("reading dead letters", &sequences);
         while let Some(message) = messages.next().await? {
             let Some(letter) = summarise(&message.headers, &message.body) else {
@@ -61,16 +60,27 @@ impl<'a> DeadLetters<'a> {
                 }
                 continue;
             };
-            let is_of_durable = letter.stream.as_ref() == Some(&source.stream)
-                && letter.consumer.is_none_or(|name| name == source.consumer);
+            let is_of_durable =
+                snapshot.owns_letter(letter.stream.as_deref(), letter.consumer.as_deref());
             if let Some(sequence) = letter.stream_sequence
                 && is_of_durable
                 && letter.form != Form::LaterPart
             {
-                window.add_letter(sequence, letter.stored_at, message.stored_at);
+                window.add_letter(
+                    Letter::Present,
+                    sequence,
+                    letter.stored_at,
+                    message.stored_at,
+                );
             }
         }
         Ok(())
+    }
+
+    /// How many messages have left the stream, of whatever pipeline.
+    pub(super) async fn removed(&self) -> Result<u64, AuditError> {
+        let state = self.connection.stream(&self.stream).await?.state;
+        Ok(state.last_seq.saturating_sub(state.messages))
     }
 
     /// Whether the stream still has every dead letter since this time. Then none was redriven.

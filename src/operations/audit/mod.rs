@@ -2,39 +2,46 @@
 //!
 //! | file | what it does |
 //! |---|---|
-//! | `snapshot` | the durable and the stream when the audit begins |
-//! | `messages` | reads stored messages |
+//! | `auditor` | runs the steps in an order that is safe beside a daemon |
+//! | `snapshot` | the durables and the stream when the audit begins |
+//! | `messages`, `single_reads` | read stored messages |
 //! | `expectation` | what today's configuration makes of a message |
-//! | `letters` | reads the dead letters of the durable |
+//! | `letters`, `discarded` | read the dead letters of the pipeline, and which were discarded |
+//! | `destinations` | reads the records |
 //! | `window` | matches messages with records and dead letters |
-//! | `successors` | finds redriven copies, and newer messages of the same key |
-//! | `auditor` | runs these steps in an order that is safe beside a daemon |
+//! | `in_flight` | the messages above the ack floor |
+//! | `successors`, `superseded` | find redriven copies, and newer messages of the same key |
 //! | `tally`, `report` | the result |
 //! | `repair` | plans a repair, and writes the missing messages |
 
 mod auditor;
+mod destinations;
+mod discarded;
 mod expectation;
+mod in_flight;
 mod letters;
 mod messages;
 mod repair;
 mod report;
+mod single_reads;
 mod snapshot;
 mod successors;
+mod superseded;
 mod tally;
 mod window;
 
 use std::ops::RangeInclusive;
+use std::path::PathBuf;
 
 pub(crate) use self::auditor::Auditor;
+pub(crate) use self::destinations::{Destinations, OtherDaemons};
 pub(crate) use self::repair::RepairPlan;
 pub(crate) use self::report::Report;
-pub(crate) use self::tally::Outcome;
+pub(crate) use self::tally::{Doubt, Outcome};
 use crate::base::clock::Timestamp;
 use crate::base::text::counted;
-use crate::config::Settings;
-use crate::message::envelope::SourceNames;
 use crate::nats::{ApiError, NatsError};
-use crate::sinks::{ReadBack, ReadBackError};
+use crate::sinks::ReadBackError;
 use crate::stages::GateError;
 
 /// The messages to audit.
@@ -65,6 +72,11 @@ pub(crate) enum AuditError {
         stream: String,
         last: u64,
     },
+    #[error("cannot read {}: {cause}", path.display())]
+    DiscardFile {
+        path: PathBuf,
+        cause: std::io::Error,
+    },
     #[error("{0}; stop the daemon, run the repair, then start it again")]
     SinkLocked(String),
     #[error("stopped after {}: {cause}; the command can be repeated", counted(*written, "message"))]
@@ -74,14 +86,5 @@ pub(crate) enum AuditError {
 impl From<ApiError> for AuditError {
     fn from(error: ApiError) -> Self {
         Self::Nats(error.into())
-    }
-}
-
-/// The reader of the pipeline's sink. It needs no server, so a caller can ask before it connects.
-pub(crate) fn sink_reader(settings: &Settings) -> Result<Box<dyn ReadBack>, AuditError> {
-    let source = SourceNames::shared(&settings.consumer.stream, &settings.consumer.durable);
-    match settings.sink.chosen().read_back(&source) {
-        Err(ReadBackError::Unsupported) => Err(AuditError::UnsupportedSink(settings.sink.name())),
-        reader => Ok(reader?),
     }
 }

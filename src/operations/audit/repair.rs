@@ -1,5 +1,6 @@
 //! Writes named messages through the checks and into the sink, if they are missing.
 
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -10,6 +11,7 @@ use super::auditor::Auditor;
 use super::report::Report;
 use super::tally::Tally;
 use crate::base::clock::Timestamp;
+use crate::config::Settings;
 use crate::delivery::{Rejected, Rejection};
 use crate::message::envelope::Envelope;
 use crate::nats::replayed;
@@ -25,8 +27,8 @@ pub(crate) struct RepairPlan {
     named: RoaringTreemap,
     /// The audit of the named messages.
     pub(crate) tally: Tally,
-    /// The missing messages that the pipeline would accept.
-    pub(crate) writable: RoaringTreemap,
+    /// The missing messages that the pipeline would accept, for each durable.
+    writable: BTreeMap<u16, RoaringTreemap>,
     /// How many missing messages it would not accept.
     pub(crate) unwritable: u64,
     /// The first [`LISTED_MESSAGES`](Self::LISTED_MESSAGES) of both kinds.
@@ -35,6 +37,11 @@ pub(crate) struct RepairPlan {
 
 impl RepairPlan {
     pub(crate) const LISTED_MESSAGES: u64 = 20;
+
+    /// How many messages the repair would write.
+    pub(crate) fn writable(&self) -> u64 {
+        self.writable.values().map(RoaringTreemap::len).sum()
+    }
 }
 
 /// A missing message.
@@ -61,7 +68,7 @@ impl Auditor<'_> {
         let mut plan = RepairPlan {
             tally: self.audit(&named).await?,
             named,
-            writable: RoaringTreemap::new(),
+            writable: BTreeMap::new(),
             unwritable: 0,
             listed: Vec::new(),
         };
@@ -75,6 +82,8 @@ impl Auditor<'_> {
         let previewer = Previewer::open(self.settings, Stages::All, Keys::All)?;
         let mut messages = self.stream.read("preview", &plan.tally.missing);
         while let Some(message) = messages.next().await? {
+            let durable = self.snapshot.durable_of(&message.subject);
+            let durable = durable.map_or(0, |durable| durable.index);
             let envelope = self.expectations.envelope(message);
             let planned = PlannedMessage {
                 sequence: envelope.stream_sequence,
@@ -86,8 +95,11 @@ impl Auditor<'_> {
                 plan.unwritable += 1;
                 plan.unwritable
             } else {
-                plan.writable.insert(planned.sequence);
-                plan.writable.len()
+                plan.writable
+                    .entry(durable)
+                    .or_default()
+                    .insert(planned.sequence);
+                plan.writable()
             };
             if of_its_kind <= RepairPlan::LISTED_MESSAGES {
                 plan.listed.push(planned);
@@ -100,8 +112,12 @@ impl Auditor<'_> {
     pub(crate) async fn repair(&mut self, plan: RepairPlan) -> Result<Report, AuditError> {
         let mut tally = plan.tally;
         let mut written = 0;
+        for (durable, pipeline) in (0..=u16::MAX).zip(self.settings.pipelines()) {
+            if let Some(confirmed) = plan.writable.get(&durable) {
+                Box::pin(self.open_and_write(&pipeline, confirmed, &mut written)).await?;
+            }
+        }
         if !plan.writable.is_empty() {
-            written = self.open_and_write(&plan.writable).await?;
             tally = self.audit(&plan.named).await?;
         }
         Ok(Report {
@@ -110,32 +126,39 @@ impl Auditor<'_> {
         })
     }
 
-    async fn open_and_write(&mut self, confirmed: &RoaringTreemap) -> Result<u64, AuditError> {
-        let gate = Arc::new(Gate::open(self.settings.gate.clone())?);
-        let opened = OpenReplay::open(self.connection, self.settings, gate, Purpose::Repair).await;
+    async fn open_and_write(
+        &mut self,
+        pipeline: &Settings,
+        confirmed: &RoaringTreemap,
+        written: &mut u64,
+    ) -> Result<(), AuditError> {
+        let gate = Arc::new(Gate::open(pipeline.gate.clone())?);
+        let opened = OpenReplay::open(self.connection, pipeline, gate, Purpose::Repair).await;
         let mut sink = opened.map_err(|error| match error {
             ReplayError::Locked(cause) => AuditError::SinkLocked(cause),
             ReplayError::Unavailable(cause) => ReadBackError::Unavailable(cause).into(),
             ReplayError::Refused(cause) => ReadBackError::Refused(cause).into(),
         })?;
-        let written = self.write_missing(confirmed, &mut sink.replay).await;
+        let ended = self
+            .write_missing(confirmed, &mut sink.replay, written)
+            .await;
         if let Err(error) = sink.close().await {
             let warning = format!("warning: the sink did not close cleanly: {error}");
             self.progress.say(&warning);
         }
-        written
+        ended
     }
 
-    /// Writes those of the confirmed messages that are still missing. Returns their number.
+    /// Writes those of the confirmed messages that are still missing. Adds them to `written`.
     async fn write_missing(
         &mut self,
         confirmed: &RoaringTreemap,
         replay: &mut Replay,
-    ) -> Result<u64, AuditError> {
+        written: &mut u64,
+    ) -> Result<(), AuditError> {
         // Another repair or a redrive may have run while the operator was asked, and the sink would
         // not notice.
         let missing = self.audit(confirmed).await?.missing;
-        let mut written = 0;
         let mut is_empty = true;
         let mut messages = self.stream.read("writing", &missing);
         loop {
@@ -147,17 +170,20 @@ impl Auditor<'_> {
             if !has_room && !is_empty {
                 let flushed = replay.flush().await;
                 is_empty = true;
-                written += u64::try_from(flushed.stored.len()).unwrap_or_default();
+                *written += u64::try_from(flushed.stored.len()).unwrap_or_default();
                 for rejected in &flushed.refused {
                     self.report_rejection(rejected);
                 }
                 if let Some(error) = flushed.error {
                     let cause = error.to_string();
-                    return Err(AuditError::RepairStopped { written, cause });
+                    return Err(AuditError::RepairStopped {
+                        written: *written,
+                        cause,
+                    });
                 }
             }
             let Some(envelope) = envelope else {
-                return Ok(written);
+                return Ok(());
             };
             match replay.add_missing(replayed(envelope)).await {
                 Added::Batched => is_empty = false,

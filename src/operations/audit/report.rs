@@ -3,17 +3,19 @@
 use roaring::RoaringTreemap;
 
 use super::auditor::Auditor;
-use super::tally::Tally;
+use super::tally::{Outcome, Tally};
 
 #[derive(Debug)]
 pub(crate) struct Report {
     pub(crate) stream: String,
+    /// With partitions, the names of their durables begin with this.
     pub(crate) durable: String,
+    /// The name and the ack floor of each audited durable.
+    pub(crate) durables: Vec<(String, u64)>,
     pub(crate) sink: &'static str,
     /// Where records go, as the end of a sentence.
     pub(crate) destination: String,
     pub(crate) sequences: RoaringTreemap,
-    pub(crate) ack_floor: u64,
     pub(crate) tally: Tally,
     /// How many messages a repair has written; `None` for a plain audit.
     pub(crate) repaired: Option<u64>,
@@ -21,25 +23,39 @@ pub(crate) struct Report {
 
 impl Report {
     pub(super) fn new(auditor: &Auditor<'_>, sequences: RoaringTreemap, tally: Tally) -> Self {
+        let durables = auditor.snapshot.durables.iter();
         Self {
-            stream: auditor.source.stream.clone(),
-            durable: auditor.source.consumer.clone(),
+            stream: auditor.snapshot.stream_name().to_owned(),
+            durable: auditor.settings.consumer.durable.clone(),
+            durables: durables
+                .map(|durable| (durable.source.consumer.clone(), durable.ack_floor()))
+                .collect(),
             sink: auditor.settings.sink.name(),
             destination: auditor.settings.sink.chosen().destination(),
             sequences,
-            ack_floor: auditor.snapshot.ack_floor(),
             tally,
             repaired: None,
         }
     }
 
-    /// Whether the operation has succeeded. A repair fails for a message that it cannot bring back,
-    /// and has nothing to do with doubled messages.
-    pub(crate) fn is_clean(&self) -> bool {
-        let unresolved = match self.repaired {
-            Some(_) => &self.tally.untraced,
-            None => &self.tally.doubled,
-        };
-        self.tally.missing.is_empty() && unresolved.is_empty()
+    /// Everything up to this sequence is settled.
+    pub(crate) fn ack_floor(&self) -> u64 {
+        let floors = self.durables.iter().map(|(_, floor)| *floor);
+        floors.min().unwrap_or_default()
+    }
+
+    /// Whether the operation has succeeded. A repair fails for a message that it cannot bring back
+    /// or check, and has nothing to do with doubled messages.
+    pub(crate) fn has_succeeded(&self) -> bool {
+        match self.repaired {
+            Some(_) => self.unrepaired() == 0,
+            None => !self.tally.has_faults(),
+        }
+    }
+
+    /// How many messages have neither a record nor a reason to lack one.
+    pub(crate) fn unrepaired(&self) -> u64 {
+        let tally = &self.tally;
+        tally.missing.len() + tally.untraced.len() + tally.count(Outcome::Unchecked)
     }
 }

@@ -1,11 +1,14 @@
-//! The durable and its stream when the audit begins. All that was settled then must be in the sink
-//! or in a dead letter, whatever a daemon does meanwhile.
+//! The durables and their stream when the audit begins. All that was settled then must be in the
+//! sink or in a dead letter, whatever a daemon does meanwhile.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::AuditError;
+use super::window::{Delivery, Status};
 use crate::base::clock::Timestamp;
 use crate::base::subject::SubjectPattern;
+use crate::config::Settings;
 use crate::jetstream::api::{ConsumerInfo, StreamInfo, nanoseconds};
 use crate::message::envelope::{Identity, SourceNames};
 use crate::nats::{ApiError, Connection, NatsError};
@@ -16,13 +19,23 @@ const START_MARGIN: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 pub(super) struct Snapshot {
-    pub(super) durable: ConsumerInfo,
+    /// One for each audited partition, in their order; one without partitions.
+    pub(super) durables: Vec<Durable>,
     pub(super) stream: StreamInfo,
-    pub(super) start: Start,
-    /// The filters of the durable, parsed once; none for all subjects.
-    filters: Vec<SubjectPattern>,
     /// The earliest time at which the stream is known to have existed.
     pub(super) existed_at: Timestamp,
+}
+
+#[derive(Debug)]
+pub(super) struct Durable {
+    /// Its position in [`Snapshot::durables`].
+    pub(super) index: u16,
+    pub(super) source: Arc<SourceNames>,
+    pub(super) partition: Option<u32>,
+    pub(super) info: ConsumerInfo,
+    pub(super) start: Start,
+    /// Parsed once; none for all subjects.
+    filters: Vec<SubjectPattern>,
 }
 
 /// Where the durable began.
@@ -37,7 +50,7 @@ pub(super) enum Start {
 
 /// Where a message is, relative to the start of the durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Position {
+enum Position {
     Before,
     /// So close to the start that its time does not tell.
     Near,
@@ -45,47 +58,71 @@ pub(super) enum Position {
 }
 
 impl Snapshot {
+    /// `pipelines` read the stream of this name.
     pub(super) async fn take(
         connection: &Connection,
-        source: &SourceNames,
+        stream: &str,
+        pipelines: &[Settings],
     ) -> Result<Self, AuditError> {
-        let SourceNames { stream, consumer } = source;
-        // The durable comes first, so that its ack floor is within the stream.
-        let durable = match connection.durable_info(stream, consumer).await {
-            Err(ApiError::StreamNotFound) => return Err(NatsError::no_stream(stream).into()),
-            Err(ApiError::ConsumerNotFound) => {
-                return Err(NatsError::Missing(format!(
-                    "stream {stream} has no durable {consumer}; without its ack floor an audit cannot \
-                     tell which messages must be stored"
-                ))
-                .into());
-            }
-            durable => durable?,
-        };
+        // The durables come first, so that their positions are within the stream.
+        let mut durables = Vec::new();
+        for (index, pipeline) in (0..=u16::MAX).zip(pipelines) {
+            durables.push(Durable::read(connection, index, pipeline).await?);
+        }
         let stream = connection.stream(stream).await?;
-        let age = connection.older_than_stated(&stream, Some(&durable));
-        let filters = durable.config.filters();
-        let filters = filters.iter().map(|filter| SubjectPattern::parse(filter));
-        let filters = filters.collect::<Result<_, _>>().map_err(|error| {
-            NatsError::Settings(format!("a filter of durable {consumer}: {error}"))
-        })?;
+        let ages = durables
+            .iter()
+            .filter_map(|durable| connection.older_than_stated(&stream, Some(&durable.info)));
+        let existed_at = ages.map(|age| age.existed_at).min();
         Ok(Self {
-            filters,
-            start: Start::of(&durable),
-            existed_at: age.map_or_else(|| Timestamp(stream.created_at()), |age| age.existed_at),
-            durable,
+            existed_at: existed_at.unwrap_or_else(|| Timestamp(stream.created_at())),
+            durables,
             stream,
         })
     }
 
-    /// Whether the durable's filters let this subject pass.
-    pub(super) fn delivers(&self, subject: &str) -> bool {
-        self.filters.is_empty() || self.filters.iter().any(|filter| filter.matches(subject))
+    pub(super) fn stream_name(&self) -> &str {
+        &self.stream.config.name
     }
 
-    /// Everything up to this sequence is settled.
-    pub(super) const fn ack_floor(&self) -> u64 {
-        self.durable.done_up_to()
+    /// The durable whose filters let this subject pass.
+    pub(super) fn durable_of(&self, subject: &str) -> Option<&Durable> {
+        let mut durables = self.durables.iter();
+        durables.find(|durable| durable.delivers(subject))
+    }
+
+    /// The one durable, if it gets every message of the stream.
+    pub(super) fn unfiltered_durable(&self) -> Option<&Durable> {
+        let [durable] = self.durables.as_slice() else {
+            return None;
+        };
+        durable.filters.is_empty().then_some(durable)
+    }
+
+    /// Whether a dead letter with this stream and durable is from the audited pipeline. The dead
+    /// letters of nats-sinks can lack the durable.
+    pub(super) fn owns_letter(&self, stream: Option<&str>, durable: Option<&str>) -> bool {
+        let mut durables = self.durables.iter();
+        stream == Some(self.stream_name())
+            && durable.is_none_or(|name| durables.any(|known| known.source.consumer == name))
+    }
+
+    pub(super) fn status_of(&self, message: Identity, subject: &str) -> Status {
+        let Some(durable) = self.durable_of(subject) else {
+            return Status::NotConsumed;
+        };
+        let position = durable.start.position_of(message);
+        if position == Position::Before {
+            Status::NotConsumed
+        } else if message.sequence > durable.last_delivered() {
+            Status::Undelivered
+        } else {
+            Status::Delivered(Delivery {
+                durable: durable.index,
+                is_near_start: position == Position::Near,
+                is_above_floor: message.sequence > durable.ack_floor(),
+            })
+        }
     }
 
     /// Messages with an earlier timestamp are from an earlier stream of this name. A mirror keeps
@@ -96,6 +133,54 @@ impl Snapshot {
         } else {
             self.existed_at
         }
+    }
+}
+
+impl Durable {
+    async fn read(
+        connection: &Connection,
+        index: u16,
+        pipeline: &Settings,
+    ) -> Result<Self, NatsError> {
+        let stream = &pipeline.consumer.stream;
+        let name = &pipeline.consumer.durable;
+        let info = match connection.durable_info(stream, name).await {
+            Err(ApiError::StreamNotFound) => return Err(NatsError::no_stream(stream)),
+            Err(ApiError::ConsumerNotFound) => {
+                return Err(NatsError::Missing(format!(
+                    "stream {stream} has no durable {name}; without its ack floor an audit cannot \
+                     tell which messages must be stored"
+                )));
+            }
+            info => info?,
+        };
+        let filters = info.config.filters();
+        let filters = filters.iter().map(|filter| SubjectPattern::parse(filter));
+        let filters = filters
+            .collect::<Result<_, _>>()
+            .map_err(|error| NatsError::Settings(format!("a filter of durable {name}: {error}")))?;
+        Ok(Self {
+            index,
+            source: SourceNames::shared(stream, name),
+            partition: pipeline.consumer.partition,
+            start: Start::of(&info),
+            filters,
+            info,
+        })
+    }
+
+    fn delivers(&self, subject: &str) -> bool {
+        self.filters.is_empty() || self.filters.iter().any(|filter| filter.matches(subject))
+    }
+
+    /// Everything up to this sequence is settled.
+    pub(super) const fn ack_floor(&self) -> u64 {
+        self.info.done_up_to()
+    }
+
+    /// Nothing after this sequence is settled.
+    pub(super) fn last_delivered(&self) -> u64 {
+        self.info.delivered.stream_seq.max(self.ack_floor())
     }
 }
 
@@ -110,7 +195,7 @@ impl Start {
         }
     }
 
-    pub(super) fn position_of(self, message: Identity) -> Position {
+    fn position_of(self, message: Identity) -> Position {
         match self {
             Self::Sequence(first) if message.sequence < first => Position::Before,
             Self::Time(time) | Self::Creation(time) if message.stored_at < time => Position::Before,

@@ -7,14 +7,13 @@ use roaring::RoaringTreemap;
 
 use super::AuditError;
 use super::auditor::Auditor;
+use super::expectation::Key;
 use super::messages::sequences_between;
 use super::snapshot::Snapshot;
-use super::tally::{Outcome, Tally};
-use crate::base::clock::Timestamp;
-use crate::base::text::counted;
-use crate::message::envelope::{Identity, Origin, SourceNames};
+use super::superseded::{self, Succession};
+use super::tally::{Doubt, Outcome, Tally, Trace};
+use crate::message::envelope::{Identity, Origin};
 use crate::nats::StreamMessage;
-use crate::sinks::{RecordTime, RecordVisitor, StoredRecord};
 
 /// The most messages that are examined together. It bounds the memory.
 const GROUP_SIZE: usize = 250_000;
@@ -28,14 +27,9 @@ pub(super) struct Copies {
 }
 
 impl Copies {
-    pub(super) fn note(
-        &mut self,
-        message: &StreamMessage,
-        source: &SourceNames,
-        snapshot: &Snapshot,
-    ) {
-        if Origin::of_redriven(&message.headers, &source.stream).is_some()
-            && snapshot.delivers(&message.subject)
+    pub(super) fn note(&mut self, message: &StreamMessage, snapshot: &Snapshot) {
+        if Origin::of_redriven(&message.headers, snapshot.stream_name()).is_some()
+            && snapshot.durable_of(&message.subject).is_some()
         {
             self.found.insert(message.sequence);
         }
@@ -48,28 +42,14 @@ impl Copies {
 
 /// A message without an outcome so far.
 #[derive(Debug)]
-struct Candidate {
-    sequence: u64,
+pub(super) struct Candidate {
+    pub(super) sequence: u64,
     /// The message itself, or the first original if it is a copy. A row has the sequence of that.
-    original: Identity,
-    key: Option<u64>,
+    pub(super) original: Identity,
+    pub(super) key: Key,
 }
 
 impl Candidate {
-    /// `rows` are the sequences in the table, `newest` the message in the row of each key.
-    fn outcome_in_table(
-        &self,
-        rows: &RoaringTreemap,
-        newest: &HashMap<u64, Option<Identity>>,
-    ) -> Option<Outcome> {
-        let version = self.original.sequence;
-        if rows.contains(version) {
-            return Some(Outcome::Stored);
-        }
-        let row = (*newest.get(&self.key?)?)?;
-        (row.sequence > version && rows.contains(row.sequence)).then_some(Outcome::Superseded)
-    }
-
     /// `copies` has the sequence of the newest copy of each original.
     fn is_redriven(&self, copies: &HashMap<Identity, u64>) -> bool {
         let copy = copies.get(&self.original);
@@ -77,64 +57,51 @@ impl Candidate {
     }
 }
 
-/// The sequences in the rows of a table with a key.
-#[derive(Debug, Default)]
-struct RowSequences {
-    sequences: RoaringTreemap,
-    have_times: bool,
-}
-
-impl RecordVisitor for RowSequences {
-    fn record(&mut self, record: StoredRecord) {
-        self.sequences.insert(record.sequence);
-        self.have_times |= record.stored_at != RecordTime::Unrecorded;
-    }
-
-    /// The windows have reported the same.
-    fn warn(&mut self, _warning: String) {}
-}
-
-/// The timestamps of messages, by their sequences, for which no row with that time has been seen.
-/// After a server has lost writes, a row with the sequence can be that of a lost message.
-#[derive(Debug)]
-struct Unconfirmed(HashMap<u64, Timestamp>);
-
-impl RecordVisitor for Unconfirmed {
-    fn record(&mut self, record: StoredRecord) {
-        let expected = self.0.get(&record.sequence);
-        if expected.is_some_and(|time| record.stored_at.fits(*time)) {
-            self.0.remove(&record.sequence);
-        }
-    }
-
-    fn warn(&mut self, _warning: String) {}
-}
-
-/// Adds the outcome of each of these messages to the tally.
+/// Counts those of the messages that a later message accounts for, or may. Returns the others.
 pub(super) async fn account_for(
     auditor: &mut Auditor<'_>,
     mut sequences: RoaringTreemap,
     tally: &mut Tally,
-) -> Result<(), AuditError> {
+) -> Result<RoaringTreemap, AuditError> {
+    let has_keys = auditor.expectations.has_keys();
+    if has_keys && !sequences.is_empty() {
+        auditor.destinations.prepare_keys().await?;
+    }
+    let mut absent = RoaringTreemap::new();
     while !sequences.is_empty() {
         let group: RoaringTreemap = sequences.iter().take(GROUP_SIZE).collect();
         sequences -= &group;
         let mut candidates = read_candidates(auditor, &group, tally).await?;
-        if auditor.expectations.has_keys() {
-            remove_superseded(auditor, &mut candidates, tally).await?;
+        let mut doubtful = RoaringTreemap::new();
+        if has_keys {
+            let rows = superseded::read_rows(auditor, &candidates).await?;
+            candidates.retain(|candidate| {
+                let succession = rows.succession_of(candidate);
+                match succession {
+                    Succession::Stored => tally.add(candidate.sequence, Outcome::Stored),
+                    Succession::Superseded => tally.add(candidate.sequence, Outcome::Superseded),
+                    Succession::Unknown => drop(doubtful.insert(candidate.sequence)),
+                    Succession::None => {}
+                }
+                matches!(succession, Succession::Unknown | Succession::None)
+            });
         }
         remove_redriven(auditor, &mut candidates, tally).await?;
-        if auditor.expectations.has_keys() {
+        if has_keys {
             // A key-value bucket can have dropped a message together with its successor.
-            let rest = candidates.iter().map(|candidate| candidate.sequence);
-            candidates = read_candidates(auditor, &rest.collect(), tally).await?;
+            candidates = read_candidates(auditor, &sequences_of(&candidates), tally).await?;
         }
-        for candidate in candidates {
-            tally.add(candidate.sequence, Outcome::Missing);
-        }
-        tally.compact();
+        let rest = sequences_of(&candidates);
+        tally.add_absent(&(&rest & &doubtful), Some(Doubt::UnknownKey));
+        absent |= rest - doubtful;
+        absent.optimize();
     }
-    Ok(())
+    Ok(absent)
+}
+
+fn sequences_of(candidates: &[Candidate]) -> RoaringTreemap {
+    let sequences = candidates.iter().map(|candidate| candidate.sequence);
+    sequences.collect()
 }
 
 /// Reads the messages again, and counts those that the stream has removed meanwhile.
@@ -144,92 +111,20 @@ async fn read_candidates(
     tally: &mut Tally,
 ) -> Result<Vec<Candidate>, AuditError> {
     let mut candidates = Vec::new();
-    let mut gone = sequences.clone();
     let mut messages = auditor
         .stream
         .read("reading messages without a record", sequences);
     while let Some(message) = messages.next().await? {
-        gone.remove(message.sequence);
         candidates.push(Candidate {
             sequence: message.sequence,
-            original: original_of(&message, &auditor.source),
-            key: auditor.expectations.key(message),
+            original: original_of(&message, &auditor.snapshot),
+            key: auditor.expectations.key(message, &auditor.destinations),
         });
     }
-    for sequence in gone {
-        tally.add_gone(sequence, false, false);
+    for sequence in sequences - sequences_of(&candidates) {
+        tally.add_gone(sequence, Trace::Nothing);
     }
     Ok(candidates)
-}
-
-/// Finds the row of each candidate's key. The key of a row is taken from its message, not from the
-/// table, so both keys have passed the same conversion.
-async fn remove_superseded(
-    auditor: &mut Auditor<'_>,
-    candidates: &mut Vec<Candidate>,
-    tally: &mut Tally,
-) -> Result<(), AuditError> {
-    let versions = candidates
-        .iter()
-        .map(|candidate| candidate.original.sequence);
-    let Some(oldest) = versions.min() else {
-        return Ok(());
-    };
-    let mut found = RowSequences::default();
-    auditor.read_sink(oldest..=u64::MAX, &mut found).await?;
-    let mut rows = found.sequences;
-    let keys = candidates.iter().filter_map(|candidate| candidate.key);
-    let mut newest: HashMap<u64, Option<Identity>> = keys.map(|key| (key, None)).collect();
-    let mut without_message = rows.len();
-    let mut messages = auditor.stream.read("reading the keys of rows", &rows);
-    while let Some(message) = messages.next().await? {
-        without_message -= 1;
-        let identity = Identity {
-            sequence: message.sequence,
-            stored_at: message.stored_at,
-        };
-        let key = auditor.expectations.key(message);
-        if let Some(row) = key.and_then(|key| newest.get_mut(&key)) {
-            *row = Some(identity);
-        }
-    }
-    drop(messages);
-    if found.have_times {
-        let originals = candidates.iter().map(|candidate| candidate.original);
-        let expected = originals.chain(newest.values().copied().flatten());
-        let expected = expected.filter(|message| rows.contains(message.sequence));
-        rows -= of_other_messages(auditor, expected.collect(), oldest).await?;
-    }
-    candidates.retain(|candidate| {
-        let Some(outcome) = candidate.outcome_in_table(&rows, &newest) else {
-            return true;
-        };
-        tally.add(candidate.sequence, outcome);
-        false
-    });
-    if without_message > 0 && !candidates.is_empty() {
-        tally.warnings.add(format!(
-            "the stream no longer has the messages of {}; older messages of their keys look missing",
-            counted(without_message, "row")
-        ));
-    }
-    Ok(())
-}
-
-/// The sequences of these messages whose rows have the time of another message.
-async fn of_other_messages(
-    auditor: &mut Auditor<'_>,
-    messages: Vec<Identity>,
-    oldest: u64,
-) -> Result<RoaringTreemap, AuditError> {
-    let times = messages
-        .into_iter()
-        .map(|message| (message.sequence, message.stored_at));
-    let mut unconfirmed = Unconfirmed(times.collect());
-    auditor
-        .read_sink(oldest..=u64::MAX, &mut unconfirmed)
-        .await?;
-    Ok(unconfirmed.0.into_keys().collect())
 }
 
 /// Finds a later copy of each candidate. The copy has an outcome of its own.
@@ -251,7 +146,7 @@ async fn remove_redriven(
     let mut newest: HashMap<Identity, u64> = originals().map(|original| (original, 0)).collect();
     let mut messages = auditor.stream.read("reading redriven messages", &copies);
     while let Some(copy) = messages.next().await? {
-        if let Some(sequence) = newest.get_mut(&original_of(&copy, &auditor.source)) {
+        if let Some(sequence) = newest.get_mut(&original_of(&copy, &auditor.snapshot)) {
             *sequence = copy.sequence;
         }
     }
@@ -270,23 +165,24 @@ async fn copies_after(
     auditor: &mut Auditor<'_>,
     sequence: u64,
 ) -> Result<RoaringTreemap, AuditError> {
-    let stream = auditor.connection.stream(&auditor.source.stream).await?;
+    let stream = auditor
+        .connection
+        .stream(auditor.snapshot.stream_name())
+        .await?;
     let later = sequences_between(sequence.saturating_add(1), stream.state.last_seq);
     let unread = &later - &auditor.copies.searched;
     let mut messages = auditor
         .stream
         .read("searching for redriven messages", &unread);
     while let Some(message) = messages.next().await? {
-        auditor
-            .copies
-            .note(&message, &auditor.source, &auditor.snapshot);
+        auditor.copies.note(&message, &auditor.snapshot);
     }
     auditor.copies.note_searched(&unread);
     Ok(later & &auditor.copies.found)
 }
 
-fn original_of(message: &StreamMessage, source: &SourceNames) -> Identity {
-    let origin = Origin::of_redriven(&message.headers, &source.stream);
+fn original_of(message: &StreamMessage, snapshot: &Snapshot) -> Identity {
+    let origin = Origin::of_redriven(&message.headers, snapshot.stream_name());
     Identity {
         sequence: origin.map_or(message.sequence, |origin| origin.sequence),
         stored_at: origin.map_or(message.stored_at, |origin| origin.stored_at),
@@ -296,53 +192,24 @@ fn original_of(message: &StreamMessage, source: &SourceNames) -> Identity {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    const KEY: u64 = 77;
-
-    fn identity(sequence: u64) -> Identity {
-        Identity {
-            sequence,
-            stored_at: Timestamp(1000),
-        }
-    }
-
-    fn candidate(sequence: u64, original: u64) -> Candidate {
-        Candidate {
-            sequence,
-            original: identity(original),
-            key: Some(KEY),
-        }
-    }
-
-    fn outcome_with_row(candidate: &Candidate, key: u64, row: u64) -> Option<Outcome> {
-        let newest = HashMap::from([(key, Some(identity(row)))]);
-        candidate.outcome_in_table(&RoaringTreemap::from_iter([row]), &newest)
-    }
-
-    #[test]
-    fn only_a_newer_row_of_its_key_supersedes_a_message() {
-        let message = candidate(5, 5);
-        assert_eq!(
-            outcome_with_row(&message, KEY, 9),
-            Some(Outcome::Superseded)
-        );
-        assert_eq!(outcome_with_row(&message, KEY, 3), None);
-        assert_eq!(outcome_with_row(&message, KEY + 1, 9), None);
-    }
-
-    #[test]
-    fn a_copy_is_stored_in_the_row_of_its_original() {
-        let copy = candidate(9, 5);
-        assert_eq!(outcome_with_row(&copy, KEY, 5), Some(Outcome::Stored));
-        assert_eq!(outcome_with_row(&copy, KEY, 7), Some(Outcome::Superseded));
-    }
+    use crate::base::clock::Timestamp;
 
     #[test]
     fn only_a_later_copy_makes_a_message_redriven() {
+        let identity = |sequence| Identity {
+            sequence,
+            stored_at: Timestamp(1000),
+        };
         let copies = HashMap::from([(identity(5), 9)]);
-        assert!(candidate(5, 5).is_redriven(&copies));
-        assert!(candidate(7, 5).is_redriven(&copies));
-        assert!(!candidate(9, 5).is_redriven(&copies));
-        assert!(!candidate(6, 6).is_redriven(&copies));
+        for (sequence, original, is_redriven) in
+            [(5, 5, true), (7, 5, true), (9, 5, false), (6, 6, false)]
+        {
+            let candidate = Candidate {
+                sequence,
+                original: identity(original),
+                key: Key::None,
+            };
+            assert_eq!(candidate.is_redriven(&copies), is_redriven, "{sequence}");
+        }
     }
 }

@@ -1,8 +1,11 @@
 //! The result of an audit.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 
 use roaring::RoaringTreemap;
+
+use super::messages::sequences_between;
 
 /// The most warnings that are kept.
 const MAX_WARNINGS: usize = 20;
@@ -14,30 +17,58 @@ pub(crate) enum Outcome {
     /// The row of its key is from a newer message.
     Superseded,
     DeadLettered,
+    /// An operator has discarded its dead letter.
+    Discarded,
     /// A later message of the stream is its copy.
     Redriven,
     Skipped,
     NotConsumed,
     Unsettled,
     Gone,
+    /// It has no record, and yet is not known to be missing.
+    Unchecked,
     Missing,
     Doubled,
 }
 
 impl Outcome {
     /// Each outcome with its name in JSON and in text.
-    pub(crate) const NAMES: [(Self, &'static str, &'static str); 10] = [
+    pub(crate) const NAMES: [(Self, &'static str, &'static str); 12] = [
         (Self::Stored, "stored", "stored"),
         (Self::Superseded, "superseded", "superseded"),
         (Self::DeadLettered, "dead_lettered", "dead-lettered"),
+        (Self::Discarded, "discarded", "discarded"),
         (Self::Redriven, "redriven", "redriven"),
         (Self::Skipped, "skipped", "skipped"),
         (Self::NotConsumed, "not_consumed", "not for this durable"),
         (Self::Unsettled, "unsettled", "unsettled"),
         (Self::Gone, "gone", "no longer on the stream"),
+        (Self::Unchecked, "unchecked", "could not check"),
         (Self::Missing, "missing", "missing"),
         (Self::Doubled, "doubled", "doubled"),
     ];
+}
+
+/// Why a message without a record could not be checked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Doubt {
+    /// Data that may hold its record could not be read.
+    Unreadable,
+    /// Another daemon may have stored it on its own disk.
+    OtherDaemon,
+    /// A newer row may have its key.
+    UnknownKey,
+    /// The server says how many messages wait for their acknowledgement, but not which.
+    InFlight,
+}
+
+/// What is left of a message that is no longer on the stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Trace {
+    Record,
+    DeadLetter,
+    Discard,
+    Nothing,
 }
 
 #[derive(Debug, Default)]
@@ -45,12 +76,24 @@ pub(crate) struct Tally {
     counts: BTreeMap<Outcome, u64>,
     pub(crate) missing: RoaringTreemap,
     pub(crate) doubled: RoaringTreemap,
+    /// No set is empty.
+    pub(crate) unchecked: BTreeMap<Doubt, RoaringTreemap>,
+    /// At least this many of the messages with [`Doubt::InFlight`] are missing.
+    pub(crate) missing_in_flight: u64,
     /// Of the messages that are no longer on the stream: how many the sink has.
     pub(crate) gone_stored: u64,
     /// How many others have a dead letter.
     pub(crate) gone_dead_lettered: u64,
+    /// How many others had a dead letter that was discarded.
+    pub(crate) gone_discarded: u64,
     /// The rest of them.
     pub(crate) untraced: RoaringTreemap,
+    /// Those of `untraced` that must have left a trace.
+    pub(crate) lost: RoaringTreemap,
+    /// The first and the last sequence with a record.
+    stored_span: Option<(u64, u64)>,
+    /// Data that may hold records or dead letters was not read. A warning names it.
+    pub(crate) has_unread_data: bool,
     pub(crate) warnings: Warnings,
 }
 
@@ -68,19 +111,74 @@ impl Tally {
         }
     }
 
-    pub(super) fn add_gone(&mut self, sequence: u64, is_stored: bool, has_letter: bool) {
+    pub(super) fn add_gone(&mut self, sequence: u64, trace: Trace) {
         self.add(sequence, Outcome::Gone);
-        if is_stored {
-            self.gone_stored += 1;
-        } else if has_letter {
-            self.gone_dead_lettered += 1;
-        } else {
-            self.untraced.insert(sequence);
+        match trace {
+            Trace::Record => self.gone_stored += 1,
+            Trace::DeadLetter => self.gone_dead_lettered += 1,
+            Trace::Discard => self.gone_discarded += 1,
+            Trace::Nothing => drop(self.untraced.insert(sequence)),
         }
     }
 
     pub(super) fn add_unsettled(&mut self, count: u64) {
         *self.counts.entry(Outcome::Unsettled).or_default() += count;
+    }
+
+    /// Counts messages that nothing accounts for. They are missing unless there is a doubt.
+    pub(super) fn add_absent(&mut self, sequences: &RoaringTreemap, doubt: Option<Doubt>) {
+        if sequences.is_empty() {
+            return;
+        }
+        let (outcome, list) = match doubt {
+            Some(doubt) => (Outcome::Unchecked, self.unchecked.entry(doubt).or_default()),
+            None => (Outcome::Missing, &mut self.missing),
+        };
+        *list |= sequences;
+        *self.counts.entry(outcome).or_default() += sequences.len();
+    }
+
+    /// Notes a sequence with a record. The sequences come in their order.
+    pub(super) fn note_record(&mut self, sequence: u64) {
+        let first = self.stored_span.map_or(sequence, |(first, _)| first);
+        self.stored_span = Some((first, sequence));
+    }
+
+    /// For a pipeline in which every message leaves a trace: finds the messages that were settled
+    /// between stored ones and left none.
+    ///
+    /// Each of the `removed_letters` that have left the dead-letter stream can explain one of them,
+    /// since a redriven or expired dead letter leaves no trace either.
+    pub(super) fn find_lost(&mut self, settled: RangeInclusive<u64>, removed_letters: u64) {
+        let Some((first, last)) = self.stored_span else {
+            return;
+        };
+        let between = sequences_between(first.max(*settled.start()), last.min(*settled.end()));
+        let candidates = &self.untraced & &between;
+        let discarded = self.count(Outcome::Discarded) + self.gone_discarded;
+        let unexplained = removed_letters.saturating_sub(discarded + self.count(Outcome::Redriven));
+        if candidates.len() <= unexplained {
+            return;
+        }
+        self.lost = candidates;
+        if unexplained > 0 {
+            self.warnings.add(format!(
+                "up to {unexplained} of the lost messages may have had a dead letter that was redriven or removed"
+            ));
+        }
+    }
+
+    /// Whether every message is accounted for, if only as missing or lost.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.unchecked.is_empty() && self.untraced.len() == self.lost.len() && !self.has_unread_data
+    }
+
+    /// Whether something is wrong with the destination.
+    pub(super) fn has_faults(&self) -> bool {
+        let lists = [&self.missing, &self.doubled, &self.lost];
+        lists.iter().any(|list| !list.is_empty())
+            || self.missing_in_flight > 0
+            || self.unchecked.contains_key(&Doubt::Unreadable)
     }
 
     /// Stores runs of sequences as ranges.
@@ -115,5 +213,65 @@ impl Warnings {
     pub(crate) fn texts(&self) -> impl Iterator<Item = &str> {
         let more = self.is_truncated.then_some("more warnings are omitted");
         self.texts.iter().map(String::as_str).chain(more)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The messages 3 and 6 have records, and the others of 1 to 8 have left no trace.
+    fn with_gaps() -> Tally {
+        let mut tally = Tally::default();
+        for sequence in 1..=8 {
+            if sequence == 3 || sequence == 6 {
+                tally.note_record(sequence);
+                tally.add_gone(sequence, Trace::Record);
+            } else {
+                tally.add_gone(sequence, Trace::Nothing);
+            }
+        }
+        tally
+    }
+
+    #[test]
+    fn only_settled_messages_between_stored_ones_are_lost() {
+        for (settled, lost) in [(1..=8, vec![4, 5]), (1..=4, vec![4]), (5..=8, vec![5])] {
+            let mut tally = with_gaps();
+            assert!(!tally.has_faults());
+            tally.find_lost(settled, 0);
+            assert!(tally.has_faults() && !tally.is_complete());
+            assert_eq!(Vec::from_iter(tally.lost), lost);
+        }
+    }
+
+    #[test]
+    fn messages_are_not_lost_if_removed_dead_letters_can_explain_them_all() {
+        for (removed_letters, lost) in [(1, 2), (2, 0)] {
+            let mut tally = with_gaps();
+            tally.find_lost(1..=8, removed_letters);
+            assert_eq!(tally.lost.len(), lost);
+        }
+        let mut tally = with_gaps();
+        tally.add(9, Outcome::Discarded);
+        tally.find_lost(1..=9, 2);
+        assert_eq!(tally.lost.len(), 2);
+    }
+
+    #[test]
+    fn of_the_doubts_only_unreadable_data_is_a_fault() {
+        for (doubt, is_fault) in [
+            (Doubt::Unreadable, true),
+            (Doubt::OtherDaemon, false),
+            (Doubt::UnknownKey, false),
+        ] {
+            let mut tally = Tally::default();
+            tally.add_absent(&RoaringTreemap::new(), Some(doubt));
+            assert!(tally.is_complete());
+            tally.add_absent(&sequences_between(1, 2), Some(doubt));
+            assert_eq!(tally.count(Outcome::Unchecked), 2);
+            assert!(tally.missing.is_empty() && !tally.is_complete());
+            assert_eq!(tally.has_faults(), is_fault, "{doubt:?}");
+        }
     }
 }

@@ -18,6 +18,7 @@ use crate::base::clock::{Clock as _, SystemClock};
 use crate::base::input::expand_home;
 use crate::base::text::json_for_terminal;
 use crate::nats::Requests;
+use crate::operations::discards::DiscardRecorder;
 
 /// Stored messages that are deleted together. The audit lines of their dead letters are synced together too.
 const GROUP_MESSAGES: usize = 256;
@@ -112,6 +113,8 @@ impl Request {
             .map(open_audit_file)
             .transpose()?;
         let mut requests = Requests::open(&session.connection).await?;
+        let mut recorder =
+            DiscardRecorder::new(&session.connection, session.pages.stream(), &self.because);
         let mut left = self.limit;
         letters.report_as("discarding", left, session);
         // Ctrl-C ends the command only between two groups, so that every dead letter with an audit line is also deleted and
@@ -134,6 +137,10 @@ impl Request {
             }
             let lines = group.iter().map(|letter| (letter.facts(), "discard"));
             self.audit(session, file.as_mut(), lines)?;
+            let summaries: Vec<_> = group.iter().map(|letter| &letter.summary).collect();
+            if let Err(error) = recorder.record(&summaries).await {
+                session.reporter.say(&format!("warning: {error}"));
+            }
             let (deletions, ended) = delete(session, &mut requests, &group).await;
             // The audit already says that each dead letter was discarded. A second line corrects that.
             let mut corrections = Vec::new();

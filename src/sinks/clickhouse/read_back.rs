@@ -1,11 +1,15 @@
 //! Runs the query of `jetsink audit`, and parses the response while it arrives.
 
 use super::answer::code_in_body;
+use super::schema::{Schema, dialect};
 use super::session::Server;
 use super::{Clickhouse, ClickhouseSettings};
 use crate::delivery::BoxFuture;
 use crate::sinks::ReadBackError;
-use crate::sinks::kit::table::{Database as _, IntegerRow, Select, next_in_time, qualified};
+use crate::sinks::kit::table::{
+    Database as _, IntegerRow, Layout, Select, Table, TableSettings, TextRules, next_in_time,
+    qualified,
+};
 use crate::sinks::kit::web;
 
 /// `final` hides the rows that a `ReplacingMergeTree` has not merged away yet. Without the overflow
@@ -22,6 +26,18 @@ impl Select for ClickhouseSettings {
 
     fn table(name: &str) -> String {
         qualified(name)
+    }
+
+    fn describe<'a>(
+        &'a self,
+        settings: &'a TableSettings,
+    ) -> BoxFuture<'a, Result<(Option<Table>, TextRules), ReadBackError>> {
+        Box::pin(async move {
+            let server = Server::new(self).map_err(|wrong| self.cannot_use(&wrong))?;
+            let schema = Schema::read(&server, &settings.table, &Layout::new(settings)).await;
+            let schema = schema.map_err(|error| self.cannot_use(error.detail()))?;
+            Ok((schema.table, dialect("", "").text))
+        })
     }
 
     fn select<'a>(

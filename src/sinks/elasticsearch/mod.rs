@@ -13,6 +13,7 @@ mod index_name;
 mod indices;
 mod lookup;
 mod mapping;
+mod own_indices;
 mod read_back;
 mod response;
 mod settings;

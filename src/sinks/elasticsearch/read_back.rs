@@ -7,19 +7,21 @@ use serde_json::{Value, json};
 
 use super::cluster::Cluster;
 use super::error::RequestError;
+use super::own_indices::OwnIndices;
 use super::{ElasticsearchSettings, document, index_name, lookup};
 use crate::base::clock::Timestamp;
 use crate::delivery::BoxFuture;
 use crate::disposition::Fault;
 use crate::message::envelope::Identity;
-use crate::message::record::RecordContent;
-use crate::sinks::{ReadBack, ReadBackError, ReadScope, RecordShape, RecordVisitor};
+use crate::message::record::{Record, RecordContent};
+use crate::sinks::{ReadBack, ReadBackError, ReadScope, RecordShape, RecordVisitor, RowKey};
 
 /// The name under which `SinkSettings::rows` gives the key.
 pub(super) const KEY_COLUMN: &str = "_id";
 const PAGE_SIZE: usize = 2000;
 const KEEP_ALIVE: &str = "2m";
-const FILTER: &str = "error,_scroll_id,timed_out,_shards.failed,hits.hits._id,hits.hits._source";
+const FILTER: &str =
+    "error,_scroll_id,timed_out,_shards.failed,hits.hits._index,hits.hits._id,hits.hits._source";
 
 pub(super) struct IndexReader {
     settings: ElasticsearchSettings,
@@ -49,6 +51,8 @@ struct Hits {
 
 #[derive(Deserialize)]
 struct Hit {
+    #[serde(rename = "_index")]
+    index: String,
     #[serde(rename = "_id")]
     id: String,
     #[serde(default, rename = "_source")]
@@ -85,6 +89,7 @@ impl IndexReader {
                 "the credentials may not refresh {pattern}, so its newest documents can look missing"
             ));
         }
+        let mut own_indices = OwnIndices::read(&cluster, &self.settings.index).await?;
         let query = [
             ("filter_path", FILTER),
             ("scroll", KEEP_ALIVE),
@@ -98,7 +103,19 @@ impl IndexReader {
             if page.timed_out || page.shards.failed > 0 {
                 return Err(Fault::transient("some shards did not respond").into());
             }
-            for identity in page.hits.hits.iter().filter_map(|hit| self.identity(hit)) {
+            for hit in &page.hits.hits {
+                let Some(identity) = self.identity(hit) else {
+                    continue;
+                };
+                if !own_indices.contains(&hit.index) {
+                    if !own_indices.knows_aliases {
+                        visitor.warn(format!(
+                            "the credentials may not resolve {pattern}, so the indices behind its aliases and \
+                             data streams were not read; grant view_index_metadata"
+                        ));
+                    }
+                    continue;
+                }
                 // A keyed document of a deleted stream must not pass for a successor.
                 if self.settings.id.is_none() || identity.stored_at >= scope.stream_existed_at {
                     visitor.record(identity.into());
@@ -157,6 +174,18 @@ impl ReadBack for IndexReader {
             Some(_) => RecordShape::OnePerKey(vec![KEY_COLUMN.into()]),
             None => RecordShape::OnePerMessage,
         }
+    }
+
+    fn key(&self, record: &Record) -> Option<RowKey> {
+        let mut key = String::new();
+        index_name::write(&self.settings.index, record, &mut key).ok()?;
+        // No name of an index has a slash.
+        key.push('/');
+        key.push_str(&document::key_id(self.settings.id.as_ref()?, record).ok()?);
+        Some(RowKey::Known {
+            exact: key.clone().into(),
+            folded: key.into(),
+        })
     }
 
     fn read<'a>(

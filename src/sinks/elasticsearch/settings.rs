@@ -290,7 +290,7 @@ impl SinkSettings for ElasticsearchSettings {
         Bulk::new(self, &[]).add(self, &record).err()
     }
 
-    /// With `id`, the index and the key. The audit needs them to tell which message replaces which.
+    /// With `id`, the index and the key.
     fn rows(&self, record: &Record) -> Result<Option<TableRows>, Refusal> {
         let Some(id) = &self.id else {
             return Ok(None);

@@ -5,6 +5,7 @@ use std::fs::{File, Metadata};
 use std::io::Read as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use tokio::task::block_in_place;
 
@@ -12,6 +13,7 @@ use super::FileSettings;
 use crate::delivery::BoxFuture;
 use crate::message::envelope::SourceNames;
 use crate::message::record::RecordContent;
+use crate::sinks::kit::disk::Directory;
 use crate::sinks::kit::disk::walk::{cannot_read, each_file, each_folder, unless_gone};
 use crate::sinks::kit::ndjson::{self, Encoding};
 use crate::sinks::{ReadBack, ReadBackError, ReadScope, RecordVisitor};
@@ -35,8 +37,8 @@ const MAX_CACHED: usize = 100_000;
 /// Reads a directory of segments.
 #[derive(Debug)]
 pub(super) struct SegmentReader {
-    directory: PathBuf,
-    stream: String,
+    directory: Directory,
+    source: Arc<SourceNames>,
     /// The lowest and highest sequence of intact files. A long audit reads the directory once for
     /// each part of its range, and can then skip most of them.
     spans: HashMap<FileVersion, (u64, u64)>,
@@ -67,8 +69,8 @@ impl SegmentReader {
         }
         settings.as_directory().check_readable(source)?;
         Ok(Self {
-            directory: settings.directory.clone(),
-            stream: source.stream.clone(),
+            directory: settings.as_directory(),
+            source: SourceNames::shared(&source.stream, &source.consumer),
             spans: HashMap::new(),
         })
     }
@@ -127,7 +129,7 @@ impl SegmentReader {
         let (mut lowest, mut highest) = (u64::MAX, 0);
         // What the daemon appends from now on was unsettled when the audit began.
         let data = file.take(metadata.len());
-        let mut damage = ndjson::scan(data, encoding, &self.stream, |identity| {
+        let mut damage = ndjson::scan(data, encoding, &self.source.stream, |identity| {
             lowest = lowest.min(identity.sequence);
             highest = highest.max(identity.sequence);
             visitor.record(identity.into());
@@ -135,7 +137,10 @@ impl SegmentReader {
         // A write is in progress, or the next start removes the line. It is not acknowledged.
         damage.has_torn_end &= !is_open;
         match damage.describe() {
-            Some(damage) => visitor.warn(format!("{} {damage}", path.display())),
+            Some(text) if damage.is_only_a_torn_end() => {
+                visitor.note_destroyed(format!("{} {text}", path.display()));
+            }
+            Some(text) => visitor.warn(format!("{} {text}", path.display())),
             None if self.spans.len() < MAX_CACHED => {
                 self.spans.insert(version, (lowest, highest));
             }
@@ -146,6 +151,10 @@ impl SegmentReader {
 }
 
 impl ReadBack for SegmentReader {
+    fn is_local(&self) -> bool {
+        true
+    }
+
     fn read<'a>(
         &'a mut self,
         scope: &'a ReadScope,
@@ -153,8 +162,9 @@ impl ReadBack for SegmentReader {
     ) -> BoxFuture<'a, Result<(), ReadBackError>> {
         Box::pin(async move {
             let directory = self.directory.clone();
+            let source = Arc::clone(&self.source);
             block_in_place(|| {
-                each_folder(&directory, &mut |folder| {
+                each_folder(&directory, &source, &mut |folder| {
                     stems(folder, visitor)?
                         .iter()
                         .try_for_each(|stem| self.read_segment(folder, stem, scope, visitor))

@@ -2,7 +2,8 @@
 
 use std::fs::File;
 use std::io::{self, BufReader};
-use std::path::{Path, PathBuf};
+use std::path::Path;
+use std::sync::Arc;
 
 use serde::de::IgnoredAny;
 use tokio::task::block_in_place;
@@ -12,6 +13,7 @@ use super::memory::identity_in_name;
 use crate::delivery::BoxFuture;
 use crate::message::envelope::SourceNames;
 use crate::message::record::RecordContent;
+use crate::sinks::kit::disk::Directory;
 use crate::sinks::kit::disk::stream_part;
 use crate::sinks::kit::disk::walk::{cannot_read, each_file, each_folder, unless_gone};
 use crate::sinks::{ReadBack, ReadBackError, ReadScope, RecordVisitor};
@@ -19,7 +21,8 @@ use crate::sinks::{ReadBack, ReadBackError, ReadScope, RecordVisitor};
 /// Reads a directory with one file for every message.
 #[derive(Debug)]
 pub(super) struct FilesReader {
-    directory: PathBuf,
+    directory: Directory,
+    source: Arc<SourceNames>,
     stream_part: String,
     record: RecordContent,
 }
@@ -31,7 +34,8 @@ impl FilesReader {
     ) -> Result<Self, ReadBackError> {
         settings.as_directory().check_readable(source)?;
         Ok(Self {
-            directory: settings.directory.clone(),
+            directory: settings.as_directory(),
+            source: SourceNames::shared(&source.stream, &source.consumer),
             stream_part: stream_part(&source.stream),
             record: settings.record,
         })
@@ -54,7 +58,9 @@ impl FilesReader {
                 .map_err(|cause| cannot_read(&path, &cause))?
             {
                 Some(true) => visitor.record(identity.into()),
-                Some(false) => visitor.warn(format!("{} is not a complete record", path.display())),
+                Some(false) => {
+                    visitor.note_destroyed(format!("{} is not a complete record", path.display()));
+                }
                 None => {}
             }
             Ok(())
@@ -74,6 +80,10 @@ impl FilesReader {
 }
 
 impl ReadBack for FilesReader {
+    fn is_local(&self) -> bool {
+        true
+    }
+
     fn read<'a>(
         &'a mut self,
         scope: &'a ReadScope,
@@ -81,7 +91,7 @@ impl ReadBack for FilesReader {
     ) -> BoxFuture<'a, Result<(), ReadBackError>> {
         Box::pin(async move {
             block_in_place(|| {
-                each_folder(&self.directory, &mut |folder| {
+                each_folder(&self.directory, &self.source, &mut |folder| {
                     self.read_folder(folder, scope, visitor)
                 })
             })

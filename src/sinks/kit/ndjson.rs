@@ -56,6 +56,11 @@ pub(in crate::sinks) struct Damage {
 }
 
 impl Damage {
+    /// Whether all was read, and every complete line is a record.
+    pub(in crate::sinks) const fn is_only_a_torn_end(&self) -> bool {
+        self.has_torn_end && self.invalid_lines == 0 && self.corrupt.is_none()
+    }
+
     /// The damage as the end of a sentence about the file; `None` if there is none.
     pub(in crate::sinks) fn describe(&self) -> Option<String> {
         let first = self.first_invalid;

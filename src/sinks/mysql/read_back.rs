@@ -5,10 +5,13 @@ use mysql_async::prelude::Queryable as _;
 
 use super::connect::{Connection, cell, texts};
 use super::faults::{NO_SUCH_TABLE, cannot_use, code_of, is_denied};
+use super::schema::Schema;
 use super::{Mysql, MysqlSettings};
 use crate::delivery::BoxFuture;
 use crate::sinks::ReadBackError;
-use crate::sinks::kit::table::{Database as _, IntegerRow, Select, next_in_time, qualified};
+use crate::sinks::kit::table::{
+    Database as _, IntegerRow, Select, Table, TableSettings, TextRules, next_in_time, qualified,
+};
 
 /// With a weaker default the query could see rows that are rolled back later.
 const SNAPSHOT: &str = "SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ";
@@ -22,6 +25,20 @@ impl Select for MysqlSettings {
 
     fn table(name: &str) -> String {
         qualified(name)
+    }
+
+    fn describe<'a>(
+        &'a self,
+        settings: &'a TableSettings,
+    ) -> BoxFuture<'a, Result<(Option<Table>, TextRules), ReadBackError>> {
+        Box::pin(async move {
+            let mut connection = Connection::open(self).await?;
+            let schema = Schema::read(&mut connection, &qualified(&settings.table)).await;
+            let schema = schema.map_err(|error| query_error(self, &settings.table, &error))?;
+            let text = connection.flavor.dialect().text;
+            connection.close().await;
+            Ok((schema.map(|schema| schema.table), text))
+        })
     }
 
     fn select<'a>(

@@ -9,6 +9,7 @@ mod listing;
 mod memory;
 mod name;
 mod parquet;
+mod parquet_identities;
 mod provider;
 mod read_back;
 mod settings;

@@ -164,8 +164,8 @@ impl ObjectFormat {
                 ndjson::scan(&*bytes, encoding, stream, |message| messages.push(message))
                     .map_or_else(|error| Some(unreadable(&error)), |damage| damage.describe())
             }
-            Self::Parquet => super::parquet::read(bytes)
-                .map(|entries| messages.extend(entries.iter().map(|entry| entry.identity)))
+            Self::Parquet => super::parquet_identities::read(bytes)
+                .map(|identities| messages = identities)
                 .err()
                 .map(|error| unreadable(&error)),
         };

@@ -8,18 +8,39 @@ use tokio_postgres::{Error, SimpleQueryMessage};
 
 use super::connect::connect;
 use super::faults::cannot_use;
+use super::schema::{DIALECT, Schema};
 use super::{Postgres, PostgresSettings};
 use crate::delivery::BoxFuture;
 use crate::sinks::ReadBackError;
-use crate::sinks::kit::table::{Database as _, IntegerRow, Select, next_in_time, qualified};
+use crate::sinks::kit::table::{
+    Database as _, IntegerRow, Layout, Select, Table, TableSettings, TextRules, TimePrecision,
+    next_in_time, qualified,
+};
 
 impl Select for PostgresSettings {
+    const TIME_PRECISION: TimePrecision = TimePrecision {
+        default_digits: 6,
+        rounds: true,
+    };
+
     fn microseconds(time: &str) -> String {
         Postgres::microseconds(time)
     }
 
     fn table(name: &str) -> String {
         qualified(name)
+    }
+
+    fn describe<'a>(
+        &'a self,
+        settings: &'a TableSettings,
+    ) -> BoxFuture<'a, Result<(Option<Table>, TextRules), ReadBackError>> {
+        Box::pin(async move {
+            let (client, _connection) = connect(self).await?;
+            let schema = Schema::read(&client, &settings.table, &Layout::new(settings)).await;
+            let schema = schema.map_err(|error| query_error(self, &settings.table, &error))?;
+            Ok((schema.table, DIALECT.text))
+        })
     }
 
     fn select<'a>(

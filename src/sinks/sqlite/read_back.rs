@@ -4,20 +4,40 @@ use rusqlite::OpenFlags;
 use rusqlite::config::DbConfig;
 use tokio::task::block_in_place;
 
-use super::connection::connect;
+use super::connection::{connect, read_table};
 use super::faults::cannot_use;
+use super::settings::DIALECT;
 use super::{Sqlite, SqliteSettings};
 use crate::delivery::BoxFuture;
 use crate::sinks::ReadBackError;
-use crate::sinks::kit::table::{Database as _, IntegerRow, Select, quoted};
+use crate::sinks::kit::table::{
+    Database as _, IntegerRow, Select, Table, TableSettings, TextRules, quoted,
+};
 
 impl Select for SqliteSettings {
+    const IS_LOCAL: bool = true;
+
     fn microseconds(time: &str) -> String {
         Sqlite::microseconds(time)
     }
 
     fn table(name: &str) -> String {
         quoted(name)
+    }
+
+    fn describe<'a>(
+        &'a self,
+        settings: &'a TableSettings,
+    ) -> BoxFuture<'a, Result<(Option<Table>, TextRules), ReadBackError>> {
+        Box::pin(async move {
+            let table = block_in_place(|| {
+                read_table(&connect(self, OpenFlags::SQLITE_OPEN_READ_ONLY)?, settings)
+            });
+            Ok((
+                table.map_err(|error| cannot_use(self, &error))?,
+                DIALECT.text,
+            ))
+        })
     }
 
     fn select<'a>(

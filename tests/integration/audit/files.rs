@@ -30,7 +30,16 @@ async fn an_audit_stays_clean_while_a_daemon_rotates_and_compresses() {
             .await;
         let report = audit(&settings, &[]).await;
         assert_eq!(report["clean"], true, "{report}");
-        assert_eq!(report["counts"]["stored"], report["ack_floor"], "{report}");
+        let count = |outcome: &str| report["counts"][outcome].as_u64().unwrap();
+        assert!(
+            count("stored") >= report["ack_floor"].as_u64().unwrap(),
+            "{report}"
+        );
+        assert_eq!(
+            count("stored") + count("unsettled"),
+            80 * (round + 1),
+            "{report}"
+        );
     }
     rig.drained(SOON).await;
     assert_eq!(
@@ -46,7 +55,11 @@ async fn an_audit_stays_clean_while_a_daemon_rotates_and_compresses() {
         .unwrap();
     fs::write(path, &bytes[..bytes.len() / 2]).unwrap();
     let report = audit(&settings, &[]).await;
-    assert_ne!(report["counts"]["missing"], 0);
+    assert!(report["unchecked"]["unreadable"].is_array(), "{report}");
+    assert_eq!(report["counts"]["missing"], 0);
+    assert_eq!(report["clean"], false);
+    let repair = audit(&settings, &["--repair", "1..480", "--yes"]).await;
+    assert_eq!(repair["repaired"], 0);
     let warning = report["warnings"][0].as_str().unwrap();
     assert!(warning.starts_with(path.to_str().unwrap()), "{warning}");
 }

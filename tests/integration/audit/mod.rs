@@ -1,6 +1,9 @@
 //! `jetsink audit` against real servers and sinks.
 
+mod bulk;
 mod damage;
+mod discards;
+mod doubts;
 mod files;
 mod outcomes;
 mod tables;
@@ -103,7 +106,7 @@ pub(crate) fn files_below(folder: &Path) -> Vec<PathBuf> {
 }
 
 /// Removes and doubles records in the uncompressed NDJSON files below a folder.
-fn edit_records(folder: &Path, removed: &[u64], doubled: &[u64]) {
+pub(crate) fn edit_records(folder: &Path, removed: &[u64], doubled: &[u64]) {
     for path in files_below(folder) {
         let (text, mut edited) = (fs::read_to_string(&path).unwrap(), String::new());
         for line in text.split_inclusive('\n') {

@@ -115,9 +115,10 @@ async fn an_audit_changes_nothing_on_a_work_queue_or_an_interest_stream() {
             counts(&report),
             json!({ "gone": 10, "doubled": 1, "unsettled": 2 })
         );
-        let gone = json!({ "stored": 8, "dead_lettered": 1, "untraced": 1 });
+        let gone = json!({ "stored": 8, "dead_lettered": 1, "discarded": 0, "untraced": 1 });
         assert_eq!(report["gone"], gone);
         assert_eq!(report["untraced"], json!(["4"]));
+        assert_eq!(report["lost"], json!(["4"]));
         let repair = audit(&settings, &["--repair", "4", "--yes"]).await;
         assert_eq!(repair["clean"], false);
         assert_eq!(state().await, before);

@@ -15,6 +15,12 @@ const KEYED: &str = r#"
     delete_when = '"Deleted" in headers'
     columns = { id = { from = "payload.id", type = "integer" } }
 "#;
+/// The test creates a table whose types the configuration does not declare.
+const UNDECLARED: &str = r#"
+    table = "daily"
+    key = ["day", "price"]
+    columns = { day = "payload.at", price = "payload.price" }
+"#;
 const ITEMS: &str = r#"
     table = "lines_{tokens[1]}"
     tables = ["lines_a", "lines_b"]
@@ -112,6 +118,35 @@ async fn keyed_table(rig: &Rig, database: &Database) {
     assert_eq!(counts(&after), json!({ "stored": 4, "superseded": 3 }));
 }
 
+async fn keys_in_other_spellings(rig: &Rig, database: &Database) {
+    let sql = match database {
+        Database::Clickhouse(_) => {
+            "CREATE TABLE daily (day Date, price Decimal(9, 2), stream_sequence UInt64, stream_created DateTime64(6, 'UTC')) \
+             ENGINE = ReplacingMergeTree(stream_sequence) ORDER BY (day, price)"
+        }
+        Database::Mysql(_) => {
+            "CREATE TABLE daily (day date, price decimal(9, 2), stream_sequence bigint, stream_created datetime(6), PRIMARY KEY (day, price))"
+        }
+        Database::Postgres(_) => {
+            "CREATE TABLE daily (day date, price numeric, stream_sequence bigint, stream_created timestamptz, PRIMARY KEY (day, price))"
+        }
+        Database::Sqlite(_) => {
+            "CREATE TABLE daily (day date, price real, stream_sequence integer, stream_created text, PRIMARY KEY (day, price))"
+        }
+    };
+    database.execute(sql).await;
+    let settings = database.settings(rig, UNDECLARED);
+    recreate_stream(rig).await;
+    for (at, price) in [("01T10", "2.5"), ("01T10", "1.5"), ("01T11", "1.50")] {
+        let body = format!(r#"{{"at":"2026-03-{at}:00:00Z","price":{price}}}"#);
+        rig.client.publish("src.a", body).await;
+    }
+    lose_next(&rig.client, "SRC").await;
+    store(rig, &settings).await;
+    let expected = json!({ "stored": 1, "superseded": 1, "missing": 1 });
+    assert_eq!(counts(&audit(&settings, &[]).await), expected);
+}
+
 async fn table_of_items(rig: &Rig, database: &Database) {
     let settings = database.settings(rig, ITEMS);
     recreate_stream(rig).await;
@@ -146,6 +181,7 @@ async fn audits_every_kind_of_table(database: &Database) {
     let rig = RigPlan::patient().start().await;
     Box::pin(plain_table(&rig, database)).await;
     Box::pin(keyed_table(&rig, database)).await;
+    Box::pin(keys_in_other_spellings(&rig, database)).await;
     Box::pin(table_of_items(&rig, database)).await;
 }
 

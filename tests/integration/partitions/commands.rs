@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{KEYS, daemon, jetsink, publish, rig, settings, settled, stream};
+use crate::audit::{audit, counts, edit_records, finds_and_repairs};
 use crate::harness::{Daemon, Ran, Rig, RigPlan, Settings, records};
 
 #[track_caller]
@@ -88,7 +89,6 @@ async fn what_partitions_cannot_do_is_refused_with_a_remedy() {
             2,
             "--partition 0 to --partition 1",
         ),
-        (&usual, "audit", 2, "--partition 0 to --partition 1"),
         (&usual, "audit --partition 2", 2, "there is no partition 2"),
         (
             &rig.settings(),
@@ -205,4 +205,36 @@ async fn the_tools_see_subjects_as_they_were_published() {
         let words = format!("audit --partition {partition} --format json");
         says(&jetsink(&rig, &settings, &words).await, 0, &["\"clean\""]);
     }
+}
+
+#[tokio::test]
+async fn one_audit_covers_and_repairs_all_partitions() {
+    let rig = rig(3).await;
+    let alone = settings(&rig, 3, 1);
+    let mut running = daemon(&alone, 0);
+    running.ready().await;
+    publish(&rig, "{}").await;
+    settled(&rig, 3).await;
+    running.stop().await;
+    let report = audit(&alone, &[]).await;
+    assert_eq!(counts(&report), json!({ "stored": KEYS }));
+    assert_eq!(report["durables"][2]["durable"], "p-2");
+
+    let removed: Vec<u64> = (1..=12).collect();
+    edit_records(&rig.sink(), &removed, &[]);
+    let one = jetsink(&rig, &alone, "audit --partition 1").await;
+    says(&one, 1, &["--partition 1 --repair"]);
+    // With two daemons, a guest may have stored them on its own disk.
+    let shared = audit(&settings(&rig, 3, 2), &[]).await;
+    assert_eq!(shared["unchecked"], json!({ "other_daemon": ["1..12"] }));
+    finds_and_repairs(&alone, &["1..12"]).await;
+    for partition in ["0", "1", "2"] {
+        let report = audit(&alone, &["--partition", partition]).await;
+        assert_eq!(report["clean"], true, "{report}");
+    }
+    assert!(
+        subjects(&rig)
+            .iter()
+            .all(|subject| subject.starts_with("src.k"))
+    );
 }

@@ -104,7 +104,7 @@ async fn pull(connection: &Connection, operation: &str) -> Result<Option<Read>, 
 }
 
 /// `None`: this is not a delivery.
-fn stored(message: Message) -> Option<StreamMessage> {
+pub(in crate::nats::streams) fn stored(message: Message) -> Option<StreamMessage> {
     let facts = reply::parse(message.reply.as_ref()?)?;
     Some(StreamMessage {
         sequence: facts.stream_sequence,

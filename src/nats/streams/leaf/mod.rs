@@ -6,7 +6,7 @@
 //! The other ways to read bring the headers as they are stored, and malformed ones end the client's connection. So they have
 //! connections of their own.
 
-mod consumer;
+pub(super) mod consumer;
 mod direct;
 
 use std::collections::BTreeMap;
@@ -127,6 +127,11 @@ impl LeafReads {
         );
         streams.insert(name.to_owned(), (Instant::now(), Arc::clone(&stream)));
         Ok(stream)
+    }
+
+    /// Another connection with the same settings, which a malformed message may end.
+    pub(super) async fn new_connection(&self) -> Result<Connection, ApiError> {
+        self.connection(&mut None).await
     }
 
     /// The connection in this slot. One that was lost is replaced, which is sooner than its reconnect.

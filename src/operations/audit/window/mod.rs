@@ -4,28 +4,50 @@
 #[cfg(test)]
 mod tests;
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use roaring::RoaringTreemap;
 
-use super::tally::{Outcome, Tally, Warnings};
+use super::in_flight::InFlight;
+use super::tally::{Outcome, Tally, Trace, Warnings};
 use crate::base::clock::Timestamp;
 use crate::message::envelope::Identity;
 use crate::sinks::{RecordTime, RecordVisitor, StoredRecord};
 
-/// The most sequences of a window. Each takes 16 bytes.
+/// The most sequences of a window. Each takes 24 bytes.
 pub(super) const WINDOW_SEQUENCES: u64 = 2_000_000;
 
-/// What the stream and the durable say about a sequence.
+/// What the stream and the durables say about a sequence.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Status {
     /// The stream does not have the message.
     #[default]
     Gone,
-    /// The durable does not deliver it: it is outside the filters, or before the start.
+    /// No durable delivers it: it is outside the filters, or before the start.
     NotConsumed,
-    Unsettled,
-    /// As `Settled`, if the durable has begun at this message or an earlier one.
-    NearStart,
-    Settled,
+    /// Its durable has not reached it.
+    Undelivered,
+    Delivered(Delivery),
+}
+
+/// What is known about a message that its durable has reached.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Delivery {
+    /// The position of the durable among the audited ones.
+    pub(super) durable: u16,
+    /// The message may be before the start of the durable, since its time does not tell.
+    pub(super) is_near_start: bool,
+    /// The message may be unsettled.
+    pub(super) is_above_floor: bool,
+}
+
+/// What the dead-letter stream says about a message. The greater value wins.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Letter {
+    #[default]
+    None,
+    Discarded,
+    Present,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -37,7 +59,7 @@ struct Slot {
     expected: u16,
     found: u16,
     is_doubled: bool,
-    has_letter: bool,
+    letter: Letter,
 }
 
 #[derive(Debug)]
@@ -46,7 +68,17 @@ pub(super) struct Window {
     slots: Vec<Slot>,
     /// Records with an earlier timestamp are from an earlier stream of this name.
     earliest: Timestamp,
+    has_unread_data: bool,
     warnings: Warnings,
+}
+
+/// The messages whose outcome a window cannot tell.
+#[derive(Debug, Default)]
+pub(super) struct Unaccounted {
+    /// They are settled, and have neither their records nor a dead letter.
+    pub(super) settled: RoaringTreemap,
+    /// For each durable.
+    pub(super) in_flight: BTreeMap<u16, InFlight>,
 }
 
 impl Window {
@@ -57,6 +89,7 @@ impl Window {
             first,
             slots: vec![Slot::default(); length],
             earliest,
+            has_unread_data: false,
             warnings: Warnings::default(),
         }
     }
@@ -70,46 +103,77 @@ impl Window {
         }
     }
 
-    /// Notes a dead letter. `original` is the timestamp of its message, which some letters lack.
+    /// Notes a dead letter or its discard. `original` is the timestamp of the message, which some
+    /// letters lack. `noted_at` is when the letter was published or discarded.
     pub(super) fn add_letter(
         &mut self,
+        letter: Letter,
         sequence: u64,
         original: Option<Timestamp>,
-        published_at: Timestamp,
+        noted_at: Timestamp,
     ) {
         let earliest = self.earliest;
         let Some(slot) = self.slot(sequence) else {
             return;
         };
-        slot.has_letter |= match (slot.status == Status::Gone, original) {
-            (true, original) => original.unwrap_or(published_at) >= earliest,
+        let is_of_message = match (slot.status == Status::Gone, original) {
+            (true, original) => original.unwrap_or(noted_at) >= earliest,
             (false, Some(original)) => original == slot.stored_at,
-            (false, None) => published_at >= slot.stored_at,
+            (false, None) => noted_at >= slot.stored_at,
         };
+        if is_of_message {
+            slot.letter = slot.letter.max(letter);
+        }
     }
 
-    /// Counts the outcomes of these sequences. Returns those that are settled and have neither
-    /// their records nor a dead letter.
+    /// Counts the outcomes of these sequences, as far as the window can tell them.
     pub(super) fn finish(
         mut self,
         sequences: &RoaringTreemap,
         tally: &mut Tally,
-    ) -> RoaringTreemap {
-        let mut unaccounted = RoaringTreemap::new();
-        let mut has_started = false;
+        unaccounted: &mut Unaccounted,
+    ) {
+        // The durables that have left a trace of a message near their start.
+        let mut started = BTreeSet::new();
         for sequence in sequences {
             let Some(&mut slot) = self.slot(sequence) else {
                 continue;
             };
-            has_started |= slot.status == Status::NearStart && (slot.found > 0 || slot.has_letter);
-            match slot.outcome(has_started) {
-                Some(Outcome::Gone) => tally.add_gone(sequence, slot.found > 0, slot.has_letter),
-                Some(outcome) => tally.add(sequence, outcome),
-                None => drop(unaccounted.insert(sequence)),
+            if slot.found > 0 {
+                tally.note_record(sequence);
+            }
+            match slot.status {
+                Status::Gone if slot.is_doubled => tally.add(sequence, Outcome::Doubled),
+                Status::Gone => tally.add_gone(sequence, slot.trace()),
+                Status::Undelivered => tally.add(sequence, Outcome::Unsettled),
+                Status::NotConsumed => {
+                    tally.add(sequence, slot.outcome().unwrap_or(Outcome::NotConsumed));
+                }
+                Status::Delivered(delivery) => {
+                    if delivery.is_near_start && slot.trace() != Trace::Nothing {
+                        started.insert(delivery.durable);
+                    }
+                    let is_consumed =
+                        !delivery.is_near_start || started.contains(&delivery.durable);
+                    match (slot.outcome(), is_consumed) {
+                        (Some(Outcome::Doubled), _) if delivery.is_above_floor => {
+                            unaccounted.of_durable(delivery).doubled.insert(sequence);
+                        }
+                        (Some(outcome), _) => tally.add(sequence, outcome),
+                        (None, false) if delivery.is_above_floor => {
+                            tally.add(sequence, Outcome::Unsettled);
+                        }
+                        (None, false) => tally.add(sequence, Outcome::NotConsumed),
+                        (None, true) if slot.expected == 0 => tally.add(sequence, Outcome::Skipped),
+                        (None, true) => unaccounted.add(sequence, delivery),
+                    }
+                }
             }
         }
+        unaccounted.settled.optimize();
+        tally.has_unread_data |= self.has_unread_data;
         tally.warnings.append(self.warnings);
-        unaccounted
+        tally.compact();
     }
 
     fn slot(&mut self, sequence: u64) -> Option<&mut Slot> {
@@ -145,35 +209,48 @@ impl RecordVisitor for Window {
     }
 
     fn warn(&mut self, warning: String) {
+        self.has_unread_data = true;
+        self.warnings.add(warning);
+    }
+
+    fn note_destroyed(&mut self, warning: String) {
         self.warnings.add(warning);
     }
 }
 
+impl Unaccounted {
+    fn of_durable(&mut self, delivery: Delivery) -> &mut InFlight {
+        self.in_flight.entry(delivery.durable).or_default()
+    }
+
+    fn add(&mut self, sequence: u64, delivery: Delivery) {
+        if delivery.is_above_floor {
+            self.of_durable(delivery).without_trace.insert(sequence);
+        } else {
+            self.settled.insert(sequence);
+        }
+    }
+}
+
 impl Slot {
-    /// `None` if the message is missing, unless a later message accounts for it.
-    fn outcome(self, has_started: bool) -> Option<Outcome> {
+    const fn trace(self) -> Trace {
+        match (self.found, self.letter) {
+            (1.., _) => Trace::Record,
+            (0, Letter::Present) => Trace::DeadLetter,
+            (0, Letter::Discarded) => Trace::Discard,
+            (0, Letter::None) => Trace::Nothing,
+        }
+    }
+
+    /// What its records and its dead letter say about a message that the stream has.
+    const fn outcome(self) -> Option<Outcome> {
         let is_complete = self.found > 0 && self.found >= self.expected;
-        let is_consumed = self.status == Status::Settled || has_started;
-        Some(match self.status {
-            // A failed write can show a record twice until the daemon has cut it off.
-            Status::Unsettled => Outcome::Unsettled,
-            Status::Gone if !self.is_doubled => Outcome::Gone,
-            Status::Gone => Outcome::Doubled,
-            Status::NotConsumed | Status::NearStart | Status::Settled if is_complete => {
-                if self.is_doubled {
-                    Outcome::Doubled
-                } else {
-                    Outcome::Stored
-                }
-            }
-            Status::NotConsumed | Status::NearStart | Status::Settled if self.has_letter => {
-                Outcome::DeadLettered
-            }
-            Status::NearStart | Status::Settled if is_consumed && self.expected == 0 => {
-                Outcome::Skipped
-            }
-            Status::NearStart | Status::Settled if is_consumed => return None,
-            Status::NotConsumed | Status::NearStart | Status::Settled => Outcome::NotConsumed,
-        })
+        match (is_complete, self.letter) {
+            (true, _) if self.is_doubled => Some(Outcome::Doubled),
+            (true, _) => Some(Outcome::Stored),
+            (false, Letter::Present) => Some(Outcome::DeadLettered),
+            (false, Letter::Discarded) => Some(Outcome::Discarded),
+            (false, Letter::None) => None,
+        }
     }
 }

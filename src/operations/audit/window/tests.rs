@@ -6,6 +6,18 @@ const CREATED: Timestamp = Timestamp(1_000_000);
 /// When the stream stored its messages.
 const STORED: Timestamp = Timestamp(5_000_000);
 
+const SETTLED: Status = delivered(false, false);
+const NEAR_START: Status = delivered(true, false);
+const ABOVE_FLOOR: Status = delivered(false, true);
+
+const fn delivered(is_near_start: bool, is_above_floor: bool) -> Status {
+    Status::Delivered(Delivery {
+        durable: 0,
+        is_near_start,
+        is_above_floor,
+    })
+}
+
 const fn message(sequence: u64) -> Identity {
     Identity {
         sequence,
@@ -22,12 +34,17 @@ fn window_with(status: Status, expected: usize) -> Window {
     window
 }
 
-/// The tally of a window, in which all that is unaccounted for is missing.
+/// The tally of a window, in which every settled message without a trace is missing. The server
+/// counts one unsettled message.
 fn tally_of(window: Window) -> Tally {
     let last = u64::try_from(window.slots.len()).unwrap();
     let mut tally = Tally::default();
-    for sequence in window.finish(&sequences_between(1, last), &mut tally) {
-        tally.add(sequence, Outcome::Missing);
+    let mut unaccounted = Unaccounted::default();
+    window.finish(&sequences_between(1, last), &mut tally, &mut unaccounted);
+    tally.add_absent(&unaccounted.settled, None);
+    for in_flight in unaccounted.in_flight.values_mut() {
+        in_flight.unsettled = 1;
+        in_flight.count_unsettled(&mut tally);
     }
     tally
 }
@@ -40,28 +57,38 @@ fn outcome_of(window: Window) -> Outcome {
 
 #[test]
 fn status_records_and_dead_letter_give_one_outcome() {
-    // The status, the expected and the found records, whether there is a dead letter.
+    // The status, the expected and the found records, the dead letter.
     let cases = [
-        (Status::Settled, 1, 1, false, Outcome::Stored),
-        (Status::Settled, 1, 1, true, Outcome::Stored),
-        (Status::Settled, 0, 1, false, Outcome::Stored),
-        (Status::Settled, 1, 2, false, Outcome::Doubled),
-        (Status::Settled, 1, 0, true, Outcome::DeadLettered),
-        (Status::Settled, 0, 0, false, Outcome::Skipped),
-        (Status::Settled, 1, 0, false, Outcome::Missing),
-        (Status::NotConsumed, 0, 0, false, Outcome::NotConsumed),
-        (Status::NotConsumed, 0, 1, false, Outcome::Stored),
-        (Status::NearStart, 1, 0, false, Outcome::NotConsumed),
-        (Status::Unsettled, 0, 0, false, Outcome::Unsettled),
-        (Status::Unsettled, 0, 2, false, Outcome::Unsettled),
-        (Status::Gone, 0, 1, false, Outcome::Gone),
-        (Status::Gone, 0, 2, false, Outcome::Doubled),
+        (SETTLED, 1, 1, Letter::None, Outcome::Stored),
+        (SETTLED, 1, 1, Letter::Present, Outcome::Stored),
+        (SETTLED, 0, 1, Letter::None, Outcome::Stored),
+        (SETTLED, 1, 2, Letter::None, Outcome::Doubled),
+        (SETTLED, 1, 0, Letter::Present, Outcome::DeadLettered),
+        (SETTLED, 0, 0, Letter::None, Outcome::Skipped),
+        (SETTLED, 1, 0, Letter::None, Outcome::Missing),
+        (SETTLED, 1, 0, Letter::Discarded, Outcome::Discarded),
+        (SETTLED, 1, 1, Letter::Discarded, Outcome::Stored),
+        (ABOVE_FLOOR, 1, 1, Letter::None, Outcome::Stored),
+        (ABOVE_FLOOR, 1, 0, Letter::Present, Outcome::DeadLettered),
+        (ABOVE_FLOOR, 1, 0, Letter::None, Outcome::Unsettled),
+        (ABOVE_FLOOR, 1, 2, Letter::None, Outcome::Unsettled),
+        (
+            Status::NotConsumed,
+            0,
+            0,
+            Letter::None,
+            Outcome::NotConsumed,
+        ),
+        (Status::NotConsumed, 0, 1, Letter::None, Outcome::Stored),
+        (NEAR_START, 1, 0, Letter::None, Outcome::NotConsumed),
+        (Status::Undelivered, 0, 0, Letter::None, Outcome::Unsettled),
+        (Status::Undelivered, 0, 2, Letter::None, Outcome::Unsettled),
+        (Status::Gone, 0, 1, Letter::None, Outcome::Gone),
+        (Status::Gone, 0, 2, Letter::None, Outcome::Doubled),
     ];
-    for case @ (status, expected, found, has_letter, outcome) in cases {
+    for case @ (status, expected, found, letter, outcome) in cases {
         let mut window = window_with(status, expected);
-        if has_letter {
-            window.add_letter(1, Some(STORED), STORED);
-        }
+        window.add_letter(letter, 1, Some(STORED), STORED);
         for _ in 0..found {
             window.record(message(1).into());
         }
@@ -76,7 +103,7 @@ fn a_message_with_items_needs_a_row_for_each() {
         (2, false, Outcome::Missing),
         (3, true, Outcome::Doubled),
     ] {
-        let mut window = window_with(Status::Settled, 3);
+        let mut window = window_with(SETTLED, 3);
         window.record(StoredRecord {
             items,
             has_duplicates,
@@ -92,21 +119,23 @@ fn records_and_dead_letters_of_an_earlier_stream_do_not_count() {
     let with_leftovers = |status| {
         let mut window = window_with(status, 1);
         window.record(StoredRecord::new(1, RecordTime::Exact(earlier)));
-        window.add_letter(1, Some(earlier), STORED);
-        window.add_letter(1, None, earlier);
+        window.add_letter(Letter::Present, 1, Some(earlier), STORED);
+        window.add_letter(Letter::Present, 1, None, earlier);
         tally_of(window)
     };
-    assert!(with_leftovers(Status::Settled).missing.contains(1));
+    assert!(with_leftovers(SETTLED).missing.contains(1));
     assert!(with_leftovers(Status::Gone).untraced.contains(1));
 }
 
 #[test]
 fn messages_that_are_gone_are_split_by_their_traces() {
-    let mut window = Window::new(1, 3, CREATED);
+    let mut window = Window::new(1, 4, CREATED);
+    window.add_letter(Letter::Discarded, 4, Some(STORED), STORED);
     window.record(message(1).into());
-    window.add_letter(2, Some(STORED), STORED);
+    window.add_letter(Letter::Present, 2, Some(STORED), STORED);
     let tally = tally_of(window);
-    assert_eq!(tally.count(Outcome::Gone), 3);
+    assert_eq!(tally.count(Outcome::Gone), 4);
+    assert_eq!(tally.gone_discarded, 1);
     assert_eq!(tally.gone_stored, 1);
     assert_eq!(tally.gone_dead_lettered, 1);
     assert_eq!(Vec::from_iter(tally.untraced), [3]);
@@ -116,10 +145,33 @@ fn messages_that_are_gone_are_split_by_their_traces() {
 fn near_the_start_of_the_durable_the_first_record_marks_the_start() {
     let mut window = Window::new(1, 3, CREATED);
     for sequence in 1..=3 {
-        window.add_message(message(sequence), Status::NearStart, 1);
+        window.add_message(message(sequence), NEAR_START, 1);
     }
     window.record(message(2).into());
     let tally = tally_of(window);
     assert_eq!(tally.count(Outcome::NotConsumed), 1);
     assert_eq!(Vec::from_iter(tally.missing), [3]);
+}
+
+#[test]
+fn a_dead_letter_that_outlived_its_discard_counts() {
+    let mut window = window_with(SETTLED, 1);
+    window.add_letter(Letter::Present, 1, Some(STORED), STORED);
+    window.add_letter(Letter::Discarded, 1, Some(STORED), STORED);
+    assert_eq!(outcome_of(window), Outcome::DeadLettered);
+}
+
+#[test]
+fn only_data_that_may_hold_records_leaves_an_audit_incomplete() {
+    let mut torn = window_with(SETTLED, 1);
+    torn.note_destroyed("a torn line".into());
+    assert!(tally_of(torn).is_complete());
+    let mut unread = window_with(SETTLED, 1);
+    unread.warn("an unknown format".into());
+    assert!(!tally_of(unread).is_complete());
+}
+
+#[test]
+fn a_slot_is_as_small_as_the_size_of_a_window_assumes() {
+    assert!(size_of::<Slot>() <= 24);
 }

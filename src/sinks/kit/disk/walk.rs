@@ -23,14 +23,23 @@ impl Directory {
     }
 }
 
-/// Calls `visit` for `base` and each folder below it, at any depth: `partition` may have changed.
-/// It skips hidden folders and follows no link to a folder. Blocks.
+/// Calls `visit` for the directory and each folder below it, at any depth: `partition` may have
+/// changed. It skips hidden folders and the directories of other pipelines, and follows no link to
+/// a folder. Blocks.
 pub(in crate::sinks) fn each_folder(
-    base: &Path,
+    directory: &Directory,
+    source: &SourceNames,
     visit: &mut dyn FnMut(&Path) -> Result<(), ReadBackError>,
 ) -> Result<(), ReadBackError> {
-    let mut pending: Vec<PathBuf> = vec![base.to_owned()];
+    let mut pending: Vec<PathBuf> = vec![directory.path.clone()];
     while let Some(folder) = pending.pop() {
+        let nested = Directory {
+            path: folder.clone(),
+            ..directory.clone()
+        };
+        if belongs_to_another(&nested, source).is_some() {
+            continue;
+        }
         visit(&folder)?;
         each_entry(&folder, &mut |name, is_folder| {
             // Only root can read this folder at the top of a file system.

@@ -4,14 +4,18 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
+use super::convert::TextRules;
 use super::epochs::{Epoch, EpochQuery, MAX_STEPS, Step};
 use super::layout::{Layout, Source};
+use super::row_key::{KeyMaker, TimePrecision};
 use super::settings::TableSettings;
-use super::sql::{literal, quoted};
+use super::sql::{Table, literal, quoted};
 use crate::base::clock::Timestamp;
 use crate::delivery::BoxFuture;
+use crate::message::record::Record;
 use crate::sinks::{
-    ReadBack, ReadBackError, ReadScope, RecordShape, RecordTime, RecordVisitor, StoredRecord,
+    ReadBack, ReadBackError, ReadScope, RecordShape, RecordTime, RecordVisitor, RowKey,
+    StoredRecord,
 };
 
 /// How long a query may send nothing. It can have to scan a large table first.
@@ -26,11 +30,25 @@ pub(in crate::sinks) trait Select: Send + Sync {
     /// The type of `CAST` for an integer of 64 bits.
     const INTEGER: &'static str = "bigint";
 
+    /// As [`ReadBack::is_local`].
+    const IS_LOCAL: bool = false;
+
+    const TIME_PRECISION: TimePrecision = TimePrecision {
+        default_digits: 0,
+        rounds: false,
+    };
+
     /// As [`Database::microseconds`](super::Database::microseconds).
     fn microseconds(time: &str) -> String;
 
     /// The name of a table in SQL.
     fn table(name: &str) -> String;
+
+    /// The one table of these settings as it is, and what the database does with text.
+    fn describe<'a>(
+        &'a self,
+        settings: &'a TableSettings,
+    ) -> BoxFuture<'a, Result<(Option<Table>, TextRules), ReadBackError>>;
 
     /// Calls `visit` for each row as it arrives. All rows come from one snapshot of the table, so
     /// a row that the daemon replaces meanwhile appears exactly once.
@@ -45,9 +63,11 @@ pub(in crate::sinks) trait Select: Send + Sync {
 /// Reads the tables of a sink.
 pub(in crate::sinks) struct TableReader<D> {
     database: D,
-    tables: Vec<String>,
+    settings: TableSettings,
     layout: Layout,
     stream: String,
+    /// One for each table, once the audit has asked for keys.
+    key_makers: Vec<KeyMaker>,
 }
 
 impl<D: Select> TableReader<D> {
@@ -66,9 +86,10 @@ impl<D: Select> TableReader<D> {
         }
         Ok(Self {
             database,
-            tables: settings.table_names().to_vec(),
+            settings: settings.clone(),
             layout,
             stream: stream.to_owned(),
+            key_makers: Vec::new(),
         })
     }
 
@@ -139,6 +160,33 @@ impl<D: Select> ReadBack for TableReader<D> {
         }
     }
 
+    fn is_local(&self) -> bool {
+        D::IS_LOCAL
+    }
+
+    fn prepare_keys(&mut self) -> BoxFuture<'_, Result<(), ReadBackError>> {
+        Box::pin(async move {
+            self.key_makers.clear();
+            for settings in self.settings.each_table(&self.stream) {
+                let name = &settings.table;
+                let (table, text) = next_in_time(name, self.database.describe(&settings)).await??;
+                let absent = || ReadBackError::Unavailable(format!("table {name} does not exist"));
+                let table = table.ok_or_else(absent)?;
+                let maker = KeyMaker::new(settings, table, text, D::TIME_PRECISION);
+                self.key_makers.push(maker);
+            }
+            Ok(())
+        })
+    }
+
+    fn key(&self, record: &Record) -> Option<RowKey> {
+        let table = self.settings.table_of(record).ok()?;
+        let mut makers = self.key_makers.iter();
+        makers
+            .find(|maker| maker.table_name() == table)?
+            .key(record)
+    }
+
     fn read<'a>(
         &'a mut self,
         scope: &'a ReadScope,
@@ -151,7 +199,7 @@ impl<D: Select> ReadBack for TableReader<D> {
                     visitor.record(record);
                 }
             };
-            for table in &self.tables {
+            for table in self.settings.table_names() {
                 let steps = self.steps(table, scope).await?;
                 let sql = self.query(&D::table(table), scope, &steps);
                 self.database.select(table, sql, &mut visit).await?;

@@ -25,7 +25,7 @@ pub(super) async fn bad_messages_throttling_and_the_audit(api: &Api) {
     rig.client.publish_many("src.a", bodies.collect()).await;
     gateway.rules().busy_requests = 4;
     let keys =
-        "index = 'sales-{tokens[1]}'\nfields.total = { from = 'payload.total', type = 'long' }";
+        "index = 'sales-{tokens[1]}-eu'\nfields.total = { from = 'payload.total', type = 'long' }";
     let mut settings = daemon_settings(&rig, &gateway.url(), keys);
     settings
         .unset("delivery.batch_size")
@@ -36,7 +36,7 @@ pub(super) async fn bad_messages_throttling_and_the_audit(api: &Api) {
     assert!(!daemon.log().contains(CANARY));
     daemon.stop().await;
     assert_eq!(gateway.rules().busy_requests, 0);
-    assert_eq!(api.count("sales-a", "*").await, 9963);
+    assert_eq!(api.count("sales-a-eu", "*").await, 9963);
     assert_eq!(rig.dead_letters().await, bad);
     for letter in rig.client.messages("DLQ").await {
         assert_eq!(letter.header("Jetsink-Reason"), Some("sink_refused"));
@@ -57,14 +57,20 @@ pub(super) async fn bad_messages_throttling_and_the_audit(api: &Api) {
 
     // One document is deleted, one is copied to another index, and one is of another program.
     let search = json!({ "query": { "terms": { "total": [5, 6] } }, "sort": ["total"] });
-    let found = api.send("POST /sales-a/_search", search).await;
+    let found = api.send("POST /sales-a-eu/_search", search).await;
     let [deleted, copied] = [0, 1].map(|n| found["hits"]["hits"][n]["_id"].as_str().unwrap());
-    api.send(&format!("DELETE /sales-a/_doc/{deleted}"), Value::Null)
+    api.send(&format!("DELETE /sales-a-eu/_doc/{deleted}"), Value::Null)
         .await;
     for id in [copied, "foreign"] {
-        api.send(&format!("PUT /sales-b/_doc/{id}"), json!({ "a": 1 }))
+        api.send(&format!("PUT /sales-b-eu/_doc/{id}"), json!({ "a": 1 }))
             .await;
     }
+    // The template cannot give the name of this index, which another pipeline may have.
+    api.send(
+        &format!("PUT /sales-a-review/_doc/{deleted}"),
+        json!({ "a": 1 }),
+    )
+    .await;
     let report = finds_and_repairs(&settings, &["5"]).await;
     assert_eq!(report["doubled"], json!(["6"]));
 }

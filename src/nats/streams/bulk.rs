@@ -1,0 +1,177 @@
+//! Reads many stored messages in their order, with a temporary consumer that acknowledges nothing.
+//!
+//! Use it only on a stream with limits retention: a work queue refuses such a consumer, and on an
+//! interest stream it changes which messages are kept. A malformed message ends the connection that
+//! receives it, so the reader has a connection of its own.
+
+use std::time::Duration;
+
+use async_nats::{Message, Subscriber};
+use futures_util::{FutureExt as _, StreamExt as _};
+use serde_json::{Value, json};
+use tokio::time::timeout;
+
+use super::leaf::consumer::stored;
+use super::stored::StreamMessage;
+use crate::jetstream::api::ConsumerInfo;
+use crate::nats::client::connect::{Connection, SEND};
+use crate::nats::error::ApiError;
+use crate::nats::reply;
+
+const PULL_MESSAGES: usize = 2000;
+/// Bounds the memory. A pull always has room for the largest message.
+const PULL_BYTES: usize = 4 << 20;
+/// Room for the subjects of the largest message.
+const DELIVERY_OVERHEAD_BYTES: usize = 64 << 10;
+/// The messages are stored, so a pull waits only if they were removed meanwhile.
+const PULL_EXPIRES: Duration = Duration::from_secs(2);
+/// The longest wait for the next delivery or status.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The server deletes the consumer after this time if jetsink does not.
+const INACTIVE_THRESHOLD: Duration = Duration::from_secs(30);
+
+/// Delivers the messages from one sequence on, and leaves none out.
+#[derive(Debug)]
+pub(crate) struct BulkReader {
+    main: Connection,
+    receiver: Connection,
+    /// `STREAM.NAME`, as the subjects of the API end.
+    consumer: String,
+    pull: Option<Pull>,
+    delivered: u64,
+    has_more: bool,
+}
+
+/// A pull has an inbox of its own, so that its late status does not end the next pull.
+#[derive(Debug)]
+struct Pull {
+    inbox: Subscriber,
+    received: usize,
+}
+
+impl BulkReader {
+    /// Creates the consumer. Call [`close`](Self::close) at the end.
+    pub(crate) async fn open(
+        main: &Connection,
+        stream: &str,
+        first: u64,
+    ) -> Result<Self, ApiError> {
+        let inbox = main.client.new_inbox();
+        let unique = inbox.rsplit('.').next().unwrap_or_default();
+        let name = format!("jetsink_read_{unique}");
+        let config = json!({
+            "name": name,
+            "deliver_policy": "by_start_sequence",
+            "opt_start_seq": first.max(1),
+            "ack_policy": "none",
+            "inactive_threshold": nanoseconds(INACTIVE_THRESHOLD),
+            "mem_storage": true,
+            "num_replicas": 1,
+        });
+        let consumer = format!("{stream}.{name}");
+        let operation = format!("CONSUMER.CREATE.{consumer}");
+        let request = json!({ "stream_name": stream, "config": config });
+        let created: ConsumerInfo = main.api.call(&operation, &request).await?;
+        Ok(Self {
+            main: main.clone(),
+            receiver: main.leaf_reads.new_connection().await?,
+            consumer,
+            pull: None,
+            delivered: 0,
+            has_more: created.num_pending > 0,
+        })
+    }
+
+    /// The next message. `None` does not prove that the stream has no more: a connection may have
+    /// been lost, or the consumer may be on a replica that is behind.
+    ///
+    /// # Errors
+    /// Pulls are denied or get no response, so another reader would fail too.
+    pub(crate) async fn next(&mut self) -> Result<Option<StreamMessage>, ApiError> {
+        while self.has_more {
+            let mut pull = match self.pull.take() {
+                Some(pull) => pull,
+                None => self.send_pull().await?,
+            };
+            let delivery = self.receive(&mut pull).await?;
+            let facts = delivery
+                .as_ref()
+                .and_then(|message| reply::parse(message.reply.as_ref()?));
+            let Some(facts) = facts else {
+                self.has_more = pull.received > 0 && !self.has_lost_connection();
+                continue;
+            };
+            self.delivered += 1;
+            if facts.consumer_sequence != self.delivered {
+                // A delivery was lost, and its message would look deleted.
+                break;
+            }
+            self.has_more = facts.pending > 0;
+            pull.received += 1;
+            self.pull = (pull.received < PULL_MESSAGES).then_some(pull);
+            return Ok(delivery.and_then(stored));
+        }
+        self.has_more = false;
+        Ok(None)
+    }
+
+    /// Deletes the consumer.
+    pub(crate) async fn close(self) {
+        let operation = format!("CONSUMER.DELETE.{}", self.consumer);
+        let _expires_anyway = self.main.api.ask(&operation, &Value::Null).await;
+    }
+
+    fn pull_subject(&self) -> String {
+        let operation = format!("CONSUMER.MSG.NEXT.{}", self.consumer);
+        self.receiver.api.subject(&operation)
+    }
+
+    fn has_lost_connection(&self) -> bool {
+        *self.receiver.losses().borrow() > 0
+    }
+
+    async fn send_pull(&self) -> Result<Pull, ApiError> {
+        let client = &self.receiver.client;
+        let request = json!({
+            "batch": PULL_MESSAGES,
+            "max_bytes": PULL_BYTES.max(self.receiver.max_payload() + DELIVERY_OVERHEAD_BYTES),
+            "expires": nanoseconds(PULL_EXPIRES),
+        });
+        let send = async {
+            let reply = client.new_inbox();
+            let inbox = client.subscribe(reply.clone()).await.ok()?;
+            let body = request.to_string().into();
+            let sent = client.publish_with_reply(self.pull_subject(), reply, body);
+            sent.await.ok()?;
+            Some(Pull { inbox, received: 0 })
+        };
+        let sent = timeout(SEND, send).await;
+        sent.ok().flatten().ok_or(ApiError::Dead)
+    }
+
+    /// A delivery or a status. `None`: the pull has ended without a status.
+    async fn receive(&self, pull: &mut Pull) -> Result<Option<Message>, ApiError> {
+        // Most messages have arrived already, and need no timer.
+        if let Some(message) = pull.inbox.next().now_or_never() {
+            return Ok(message);
+        }
+        let subject = self.pull_subject();
+        let subjects = [subject.as_str()];
+        let mut losses = self.receiver.losses();
+        tokio::select! {
+            biased;
+            message = timeout(RESPONSE_TIMEOUT, pull.inbox.next()) => match message {
+                Ok(message) => Ok(message),
+                // Old servers send no status for a pull whose bytes are used up exactly.
+                Err(_elapsed) if pull.received > 0 => Ok(None),
+                Err(_elapsed) => Err(ApiError::TimedOut(subject.clone())),
+            },
+            _lost = losses.wait_for(|losses| *losses > 0) => Ok(None),
+            () = self.receiver.denied.since(0, &subjects) => Err(ApiError::Denied(subject.clone())),
+        }
+    }
+}
+
+fn nanoseconds(duration: Duration) -> u64 {
+    duration.as_nanos().try_into().unwrap_or(u64::MAX)
+}

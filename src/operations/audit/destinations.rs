@@ -1,0 +1,143 @@
+//! The readers of the sink: one for each partition, unless the partitions share the sink.
+
+use std::ops::RangeInclusive;
+
+use super::AuditError;
+use super::snapshot::Snapshot;
+use crate::base::clock::Timestamp;
+use crate::config::{Partitioned, Settings};
+use crate::message::envelope::SourceNames;
+use crate::message::record::Record;
+use crate::operations::progress::{PhaseGuard, Progress};
+use crate::sinks::{
+    ReadBack, ReadBackError, ReadScope, RecordShape, RecordVisitor, RowKey, StoredRecord,
+};
+
+/// The progress is updated after this many records.
+const PROGRESS_STEP: u64 = 4096;
+
+/// Whether daemons on other machines may have stored messages of the pipeline.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum OtherDaemons {
+    AsConfigured,
+    /// The operator knows that there are none, whatever the configuration allows.
+    None,
+}
+
+/// Reads the records of one configuration.
+pub(crate) struct Destinations {
+    /// `None` for the directory of a partition that only other machines have.
+    readers: Vec<Option<Box<dyn ReadBack>>>,
+    pub(super) shape: RecordShape,
+    /// Another daemon may have records that these readers do not see.
+    pub(super) may_be_elsewhere: bool,
+    /// Why readers are absent.
+    pub(super) warnings: Vec<String>,
+}
+
+impl Destinations {
+    /// This needs no server, so a caller can find out before it connects.
+    pub(crate) fn open(settings: &Settings, others: OtherDaemons) -> Result<Self, AuditError> {
+        let mut pipelines = settings.pipelines();
+        let partitioned = settings.partitioned.as_ref();
+        if partitioned.is_some_and(Partitioned::has_one_sink) {
+            pipelines.truncate(1);
+        }
+        let opened: Vec<_> = pipelines.iter().map(open_reader).collect();
+        let any_reader = opened.iter().flatten().next();
+        let shape = any_reader.map_or(RecordShape::OnePerMessage, |reader| reader.shape());
+        let has_guests = settings.consumer.partitions.daemons > Some(1);
+        let may_be_elsewhere = others == OtherDaemons::AsConfigured
+            && (settings.has_sink_per_instance || has_guests)
+            && any_reader.is_some_and(|reader| reader.is_local());
+        let mut warnings = Vec::new();
+        let mut readers = Vec::new();
+        for reader in opened {
+            readers.push(match reader {
+                Err(ReadBackError::Unsupported) => {
+                    return Err(AuditError::UnsupportedSink(settings.sink.name()));
+                }
+                Err(ReadBackError::Unavailable(cause)) if may_be_elsewhere => {
+                    warnings.push(cause);
+                    None
+                }
+                reader => Some(reader?),
+            });
+        }
+        Ok(Self {
+            readers,
+            shape,
+            may_be_elsewhere,
+            warnings,
+        })
+    }
+
+    /// Gives the records of these sequences to the visitor.
+    pub(super) async fn read(
+        &mut self,
+        sequences: RangeInclusive<u64>,
+        snapshot: &Snapshot,
+        progress: &dyn Progress,
+        visitor: &mut dyn RecordVisitor,
+    ) -> Result<(), ReadBackError> {
+        let scope = ReadScope {
+            sequences,
+            stream_created: Timestamp(snapshot.stream.created_at()),
+            stream_existed_at: snapshot.existed_at,
+        };
+        let mut visitor = WithProgress {
+            visitor,
+            records: 0,
+            phase: PhaseGuard::begin(progress, "reading the sink", None),
+        };
+        for reader in self.readers.iter_mut().flatten() {
+            reader.read(&scope, &mut visitor).await?;
+        }
+        Ok(())
+    }
+
+    /// Must run before [`key`](Self::key).
+    pub(super) async fn prepare_keys(&mut self) -> Result<(), ReadBackError> {
+        for reader in self.readers.iter_mut().flatten() {
+            reader.prepare_keys().await?;
+        }
+        Ok(())
+    }
+
+    /// The key of a message of this durable, after a number that tells the destinations apart.
+    pub(super) fn key(&self, durable: u16, record: &Record) -> Option<(usize, RowKey)> {
+        let destination = usize::from(durable).min(self.readers.len().checked_sub(1)?);
+        let reader = self.readers.get(destination)?.as_ref()?;
+        Some((destination, reader.key(record)?))
+    }
+}
+
+fn open_reader(pipeline: &Settings) -> Result<Box<dyn ReadBack>, ReadBackError> {
+    let source = SourceNames::shared(&pipeline.consumer.stream, &pipeline.consumer.durable);
+    pipeline.sink.chosen().read_back(&source)
+}
+
+/// Shows how many records have passed.
+struct WithProgress<'a> {
+    visitor: &'a mut dyn RecordVisitor,
+    records: u64,
+    phase: PhaseGuard<'a>,
+}
+
+impl RecordVisitor for WithProgress<'_> {
+    fn record(&mut self, record: StoredRecord) {
+        self.records += 1;
+        if self.records.is_multiple_of(PROGRESS_STEP) {
+            self.phase.advance(self.records);
+        }
+        self.visitor.record(record);
+    }
+
+    fn warn(&mut self, warning: String) {
+        self.visitor.warn(warning);
+    }
+
+    fn note_destroyed(&mut self, warning: String) {
+        self.visitor.note_destroyed(warning);
+    }
+}

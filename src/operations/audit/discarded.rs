@@ -1,0 +1,136 @@
+//! Reads which dead letters of the pipeline an operator has discarded.
+
+use std::fs::File;
+use std::io::{self, BufRead as _, BufReader, Read as _};
+use std::path::{Path, PathBuf};
+
+use tokio::task::block_in_place;
+
+use super::AuditError;
+use super::messages::StoredMessages;
+use super::snapshot::Snapshot;
+use super::tally::Warnings;
+use super::window::{Letter, Window};
+use crate::base::clock::Timestamp;
+use crate::base::input::expand_home;
+use crate::nats::{ApiError, Connection, NatsError};
+use crate::operations::discards::{self, DiscardedMessage, RecordError};
+use crate::operations::progress::Progress;
+use crate::sinks::RecordVisitor as _;
+
+/// A longer line of an audit file is read in pieces, which are no audit lines.
+const MAX_LINE_BYTES: u64 = 4 << 20;
+
+/// The stream with the records of discards, and the audit files that the operator has named.
+pub(super) struct Discards<'a> {
+    stream: Option<StoredMessages<'a>>,
+    files: Vec<PathBuf>,
+    /// Why the stream cannot be read, although it may exist.
+    unreadable: Option<ApiError>,
+}
+
+impl<'a> Discards<'a> {
+    pub(super) const fn in_files(files: Vec<PathBuf>) -> Self {
+        Self {
+            stream: None,
+            files,
+            unreadable: None,
+        }
+    }
+
+    /// Adds the stream, which exists since the first discard. Permissions that were granted before
+    /// that stream existed must not end the audit.
+    pub(super) async fn open_stream(
+        &mut self,
+        connection: &'a Connection,
+        progress: &'a dyn Progress,
+    ) -> Result<(), NatsError> {
+        if self.stream.is_some() || self.unreadable.is_some() {
+            return Ok(());
+        }
+        match StoredMessages::open(connection, discards::STREAM, progress).await {
+            Ok(stream) => self.stream = Some(stream),
+            Err(NatsError::Missing(_)) => {}
+            Err(NatsError::Api(error)) => self.unreadable = Some(error),
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
+    /// Notes the discards of this pipeline in the window.
+    pub(super) async fn mark(
+        &self,
+        snapshot: &Snapshot,
+        window: &mut Window,
+    ) -> Result<(), AuditError> {
+        for path in &self.files {
+            block_in_place(|| mark_from_file(path, snapshot, window)).map_err(|cause| {
+                let path = path.clone();
+                AuditError::DiscardFile { path, cause }
+            })?;
+        }
+        let Some(stream) = &self.stream else {
+            return Ok(());
+        };
+        let sequences = stream.present_sequences().await?;
+        let mut records = stream.read("reading discards", &sequences);
+        while let Some(record) = records.next().await? {
+            match discards::parse_record(&record.body) {
+                Ok(messages) => {
+                    for message in &messages {
+                        mark(message, record.stored_at, snapshot, window);
+                    }
+                }
+                Err(RecordError::Newer) => window.warn(format!(
+                    "stream {} has records of a newer jetsink, which were not read",
+                    discards::STREAM
+                )),
+                Err(RecordError::Foreign) => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Says so if messages may look missing because the stream was not read.
+    pub(super) fn warn_if_unread(&self, warnings: &mut Warnings) {
+        if let Some(cause) = &self.unreadable {
+            warnings.add(format!(
+                "stream {} was not read, so a message whose dead letter was discarded looks missing: {cause}",
+                discards::STREAM
+            ));
+        }
+    }
+}
+
+fn mark_from_file(path: &Path, snapshot: &Snapshot, window: &mut Window) -> io::Result<()> {
+    let mut file = BufReader::new(File::open(expand_home(path))?);
+    let mut line = Vec::new();
+    while (&mut file)
+        .take(MAX_LINE_BYTES)
+        .read_until(b'\n', &mut line)?
+        > 0
+    {
+        if let Some((message, discarded_at)) = discards::parse_audit_line(&line) {
+            mark(&message, discarded_at, snapshot, window);
+        }
+        line.clear();
+    }
+    Ok(())
+}
+
+fn mark(
+    message: &DiscardedMessage,
+    discarded_at: Timestamp,
+    snapshot: &Snapshot,
+    window: &mut Window,
+) {
+    if snapshot.owns_letter(Some(&message.stream), message.consumer.as_deref()) {
+        let sequence = message.stream_sequence;
+        window.add_letter(
+            Letter::Discarded,
+            sequence,
+            message.stored_at(),
+            discarded_at,
+        );
+    }
+}

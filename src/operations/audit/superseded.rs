@@ -1,0 +1,228 @@
+//! Finds the row of a message's key. The key of a row is taken from its message, and not from the
+//! table, so both keys have passed the same conversion.
+
+use std::collections::HashMap;
+
+use roaring::RoaringTreemap;
+
+use super::AuditError;
+use super::auditor::Auditor;
+use super::expectation::Key;
+use super::successors::Candidate;
+use crate::base::clock::Timestamp;
+use crate::message::envelope::Identity;
+use crate::sinks::{RecordTime, RecordVisitor, StoredRecord};
+
+/// What the rows say about a message that has no row with its own sequence.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Succession {
+    /// It is a copy, and the row has the sequence of its original.
+    Stored,
+    Superseded,
+    /// A newer row may have its key.
+    Unknown,
+    None,
+}
+
+/// The rows that can have replaced those of some candidates.
+#[derive(Debug, Default)]
+pub(super) struct NewerRows {
+    sequences: RoaringTreemap,
+    have_times: bool,
+    /// For the exact key of each candidate: the message in its row.
+    by_key: HashMap<u64, Option<Identity>>,
+    /// For each folded key: the exact key and the sequence of its newest row.
+    by_folded_key: HashMap<u64, (u64, u64)>,
+    /// The sequence of the newest row whose key is not known; 0 for none.
+    newest_unknown: u64,
+}
+
+impl NewerRows {
+    fn for_candidates(candidates: &[Candidate]) -> Self {
+        let mut rows = Self::default();
+        for candidate in candidates {
+            if let Key::Known { exact, folded } = candidate.key {
+                rows.by_key.insert(exact, None);
+                rows.by_folded_key.insert(folded, (exact, 0));
+            }
+        }
+        rows
+    }
+
+    /// Notes the message of a row. The messages come in their order.
+    fn add(&mut self, message: Identity, key: Key) {
+        let Key::Known { exact, folded } = key else {
+            self.newest_unknown = message.sequence;
+            return;
+        };
+        if let Some(row) = self.by_key.get_mut(&exact) {
+            *row = Some(message);
+        }
+        if let Some(row) = self.by_folded_key.get_mut(&folded) {
+            *row = (exact, message.sequence);
+        }
+    }
+
+    pub(super) fn succession_of(&self, candidate: &Candidate) -> Succession {
+        let version = candidate.original.sequence;
+        if self.sequences.contains(version) {
+            return Succession::Stored;
+        }
+        let newest_possible = match candidate.key {
+            Key::None => 0,
+            Key::Unknown => self.sequences.max().unwrap_or_default(),
+            Key::Known { exact, folded } => {
+                let row = self.by_key.get(&exact).copied().flatten();
+                let row = row.map_or(0, |row| row.sequence);
+                if row > version && self.sequences.contains(row) {
+                    return Succession::Superseded;
+                }
+                let similar = self.by_folded_key.get(&folded);
+                let similar = similar.filter(|(key, _)| *key != exact);
+                similar.map_or(0, |(_, row)| *row).max(self.newest_unknown)
+            }
+        };
+        if newest_possible > version {
+            Succession::Unknown
+        } else {
+            Succession::None
+        }
+    }
+}
+
+impl RecordVisitor for NewerRows {
+    fn record(&mut self, record: StoredRecord) {
+        self.sequences.insert(record.sequence);
+        self.have_times |= record.stored_at != RecordTime::Unrecorded;
+    }
+
+    /// The windows have reported the same.
+    fn warn(&mut self, _warning: String) {}
+}
+
+/// The timestamps of messages, by their sequences, for which no row with that time has been seen.
+/// After a server has lost writes, a row with the sequence can be that of a lost message.
+#[derive(Debug)]
+struct Unconfirmed(HashMap<u64, Timestamp>);
+
+impl RecordVisitor for Unconfirmed {
+    fn record(&mut self, record: StoredRecord) {
+        let expected = self.0.get(&record.sequence);
+        if expected.is_some_and(|time| record.stored_at.fits(*time)) {
+            self.0.remove(&record.sequence);
+        }
+    }
+
+    fn warn(&mut self, _warning: String) {}
+}
+
+/// Reads the rows from the oldest candidate on, and then their messages.
+pub(super) async fn read_rows(
+    auditor: &mut Auditor<'_>,
+    candidates: &[Candidate],
+) -> Result<NewerRows, AuditError> {
+    let mut rows = NewerRows::for_candidates(candidates);
+    let originals = || candidates.iter().map(|candidate| candidate.original);
+    let Some(oldest) = originals().map(|original| original.sequence).min() else {
+        return Ok(rows);
+    };
+    auditor.read_sink(oldest..=u64::MAX, &mut rows).await?;
+    read_keys(auditor, &mut rows).await?;
+    if rows.have_times {
+        let expected = originals().chain(rows.by_key.values().copied().flatten());
+        let expected = expected.filter(|message| rows.sequences.contains(message.sequence));
+        let times = expected.map(|message| (message.sequence, message.stored_at));
+        let mut unconfirmed = Unconfirmed(times.collect());
+        auditor
+            .read_sink(oldest..=u64::MAX, &mut unconfirmed)
+            .await?;
+        rows.sequences -= unconfirmed.0.into_keys().collect::<RoaringTreemap>();
+    }
+    Ok(rows)
+}
+
+async fn read_keys(auditor: &Auditor<'_>, rows: &mut NewerRows) -> Result<(), AuditError> {
+    // A row beyond the end of the stream is from a write that the server has lost.
+    let stream = auditor.snapshot.stream_name();
+    let end = auditor.connection.stream(stream).await?.state.last_seq;
+    rows.sequences.remove_range(end.saturating_add(1)..);
+    let sequences = rows.sequences.clone();
+    let mut with_message = RoaringTreemap::new();
+    let mut messages = auditor.stream.read("reading the keys of rows", &sequences);
+    while let Some(message) = messages.next().await? {
+        with_message.insert(message.sequence);
+        let identity = Identity {
+            sequence: message.sequence,
+            stored_at: message.stored_at,
+        };
+        let is_consumed = auditor.snapshot.durable_of(&message.subject).is_some();
+        let key = auditor.expectations.key(message, &auditor.destinations);
+        // Other pipelines can share the table, and their messages need not give a key here.
+        if is_consumed || key != Key::None {
+            rows.add(identity, key);
+        }
+    }
+    let without_message = (&sequences - with_message).max();
+    rows.newest_unknown = rows.newest_unknown.max(without_message.unwrap_or_default());
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const KEY: Key = Key::Known {
+        exact: 1,
+        folded: 1,
+    };
+    /// As `KEY`, but in another letter case.
+    const SIMILAR_KEY: Key = Key::Known {
+        exact: 2,
+        folded: 1,
+    };
+    const OTHER_KEY: Key = Key::Known {
+        exact: 3,
+        folded: 3,
+    };
+
+    const fn identity(sequence: u64) -> Identity {
+        Identity {
+            sequence,
+            stored_at: Timestamp(1000),
+        }
+    }
+
+    /// For the message 8, which is a copy of the message 5, and a table with one row.
+    fn succession(key: Key, row: u64, key_of_row: Key) -> Succession {
+        let candidate = Candidate {
+            sequence: 8,
+            original: identity(5),
+            key,
+        };
+        let mut rows = NewerRows::for_candidates(std::slice::from_ref(&candidate));
+        rows.record(identity(row).into());
+        rows.add(identity(row), key_of_row);
+        rows.succession_of(&candidate)
+    }
+
+    #[test]
+    fn only_a_newer_row_of_its_key_supersedes_a_message() {
+        assert_eq!(succession(KEY, 7, KEY), Succession::Superseded);
+        assert_eq!(succession(KEY, 3, KEY), Succession::None);
+        assert_eq!(succession(KEY, 7, OTHER_KEY), Succession::None);
+        assert_eq!(succession(Key::None, 7, KEY), Succession::None);
+    }
+
+    #[test]
+    fn a_copy_is_stored_in_the_row_of_its_original() {
+        assert_eq!(succession(KEY, 5, KEY), Succession::Stored);
+    }
+
+    #[test]
+    fn a_newer_row_that_may_have_the_key_leaves_the_outcome_open() {
+        for (key, key_of_row) in [(KEY, SIMILAR_KEY), (KEY, Key::Unknown), (Key::Unknown, KEY)] {
+            assert_eq!(succession(key, 7, key_of_row), Succession::Unknown);
+            assert_eq!(succession(key, 3, key_of_row), Succession::None);
+        }
+    }
+}
