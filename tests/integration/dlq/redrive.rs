@@ -7,6 +7,7 @@ use jetsink::base::reason::{ReasonCode, Stage};
 use jetsink::dead_letter::Format;
 use jetsink::testing::builders::envelope;
 use serde_json::json;
+use sha2::{Digest as _, Sha256};
 
 use crate::dlq::list::of_nats_sinks;
 use crate::harness::{
@@ -163,9 +164,11 @@ async fn originals_come_back_as_they_were_and_in_their_order() {
 async fn a_letter_stays_when_another_message_has_the_id_of_its_redrive() {
     let rig = Rig::start().await;
     letters(&rig, 1).await;
+    let original = envelope(1).build();
+    let subject = u64::from_be_bytes(*Sha256::digest(&original.subject).first_chunk().unwrap());
     let id = format!(
-        "jetsink.redrive.SRC.1.{}.1",
-        envelope(1).build().stored_at.0
+        "jetsink.redrive.SRC.1.{}.1.{subject:016x}",
+        original.stored_at.0
     );
     let mut headers = async_nats::HeaderMap::new();
     headers.insert("Nats-Msg-Id", id.as_str());

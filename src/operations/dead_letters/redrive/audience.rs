@@ -26,6 +26,7 @@ pub(super) struct Audience {
     reader: FactsReader,
     /// By stream; `None` if its consumers cannot be listed.
     streams: BTreeMap<String, Option<Vec<Receiver>>>,
+    has_recommended: bool,
     has_warned_of_repeats: bool,
 }
 
@@ -45,6 +46,7 @@ impl Audience {
         Self {
             reader: FactsReader::new(&session.connection, session.request_timeout),
             streams: BTreeMap::new(),
+            has_recommended: false,
             has_warned_of_repeats: false,
         }
     }
@@ -95,7 +97,7 @@ impl Audience {
         }
         if !names.is_empty() {
             let names = names.join(", ");
-            warn(
+            self.warn(
                 session,
                 &format!(
                     "other consumers of stream {stream} get the redriven messages too: {names}"
@@ -154,12 +156,20 @@ impl Audience {
             .then_some("the keep of its pipeline may have skipped that copy")
     }
 
-    async fn list(&self, session: &Session, stream: &str) -> Option<Vec<Receiver>> {
+    fn warn(&mut self, session: &Session, warning: &str) {
+        let mut line = format!("warning: {}", on_one_line(warning));
+        if !std::mem::replace(&mut self.has_recommended, true) {
+            line.push_str(&format!("; {RECOMMENDATION}"));
+        }
+        session.reporter.say(&line);
+    }
+
+    async fn list(&mut self, session: &Session, stream: &str) -> Option<Vec<Receiver>> {
         let consumers = match self.reader.consumers(stream).await {
             Seen::Found(consumers) => consumers,
             Seen::Missing | Seen::NotAsked => Vec::new(),
             Seen::Unseen(_) => {
-                warn(
+                self.warn(
                     session,
                     &format!(
                         "the consumers of stream {stream} cannot be listed, and others may get the redriven messages too"
@@ -201,13 +211,6 @@ pub(crate) async fn has_several_consumers(session: &Session) -> bool {
     false
 }
 
-fn warn(session: &Session, warning: &str) {
-    session.reporter.say(&format!(
-        "warning: {}; {RECOMMENDATION}",
-        on_one_line(warning)
-    ));
-}
-
 fn repeat_warning(durable: &str, pipeline: Option<&Pipeline>, count: u64, is_sent: bool) -> String {
     let name = pipeline.and_then(|pipeline| pipeline.name.as_ref());
     let who = name.map_or_else(
@@ -228,6 +231,6 @@ fn repeat_warning(durable: &str, pipeline: Option<&Pipeline>, count: u64, is_sen
     };
     let messages = counted(count, "message");
     format!(
-        "warning: {who} {verb} {messages} a second time{exception}: this redrive has no dead letter of it for them"
+        "warning: {who} {verb} {messages} a second time{exception}: this redrive has no dead letters of that durable for them"
     )
 }

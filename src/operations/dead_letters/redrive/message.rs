@@ -165,7 +165,8 @@ pub(super) fn rebuild(
         letter.now,
     )?;
     let count = redriven + 1;
-    let id = kept_id(&received, options).unwrap_or_else(|| copy_id(letter, count, options).into());
+    let id = kept_id(&received, options)
+        .unwrap_or_else(|| copy_id(letter, count, &subject, options).into());
     let message = |headers| Message {
         subject: subject.clone(),
         headers,
@@ -201,29 +202,28 @@ pub(super) fn rebuild(
 }
 
 /// The same for all dead letters of one original, so that the stream stores one copy. A copy with
-/// another subject or without headers cannot stand for the plain one, and has another id.
-fn copy_id(letter: Source<'_>, count: u64, options: &PublishOptions) -> String {
+/// another subject or without headers cannot stand for this one, and has another id. Body and
+/// headers are not part of it, since their digest would confirm a guess of a masked value.
+fn copy_id(letter: Source<'_>, count: u64, subject: &str, options: &PublishOptions) -> String {
+    let Some(origin) = letter.origin else {
+        let Source {
+            stream, sequence, ..
+        } = letter;
+        return format!(
+            "{REDRIVE_ID}{stream}.{sequence}.{}.{count}",
+            letter.stored_at.0
+        );
+    };
     let Origin {
-        stream,
-        sequence,
-        stored_at,
-    } = letter.origin.unwrap_or(Origin {
-        stream: letter.stream,
-        sequence: letter.sequence,
-        stored_at: letter.stored_at,
-    });
-    let mut id = format!("{REDRIVE_ID}{stream}.{sequence}.{}.{count}", stored_at.0);
-    if options.without_headers {
-        id.push_str(".body");
-    }
-    if let Some(subject) = &options.to {
-        let digest = Sha256::digest(subject)
-            .first_chunk()
-            .copied()
-            .unwrap_or_default();
-        id.push_str(&format!(".{:016x}", u64::from_be_bytes(digest)));
-    }
-    id
+        stream, sequence, ..
+    } = origin;
+    let digest = Sha256::digest(subject).first_chunk().copied();
+    let subject = u64::from_be_bytes(digest.unwrap_or_default());
+    let kind = if options.without_headers { ".body" } else { "" };
+    format!(
+        "{REDRIVE_ID}{stream}.{sequence}.{}.{count}.{subject:016x}{kind}",
+        origin.stored_at.0
+    )
 }
 
 impl Message {
@@ -504,34 +504,34 @@ mod tests {
 
     #[test]
     fn the_letters_of_one_original_have_one_id_for_each_kind_of_copy() {
-        let id = |letter: u64, options: &PublishOptions| {
+        let id = |letter: u64, subject: &str, without_headers: bool| {
             let origin = Origin {
                 stream: "A",
                 sequence: 3,
                 stored_at: Timestamp(1),
             };
+            let letter = Source {
+                sequence: letter,
+                origin: Some(origin),
+                ..LETTER
+            };
             copy_id(
-                Source {
-                    sequence: letter,
-                    origin: Some(origin),
-                    ..LETTER
-                },
+                letter,
                 1,
-                options,
+                subject,
+                &PublishOptions {
+                    without_headers,
+                    ..options()
+                },
             )
         };
-        assert_eq!(id(7, &options()), "jetsink.redrive.A.3.1.1");
-        assert_eq!(id(8, &options()), id(7, &options()));
-        let to = |subject: &str| PublishOptions {
-            to: Some(subject.into()),
-            ..options()
-        };
-        let body = PublishOptions {
-            without_headers: true,
-            ..options()
-        };
-        let ids = [options(), to("a"), to("b"), body].map(|options| id(7, &options));
-        assert_eq!(std::collections::BTreeSet::from(ids).len(), 4);
+        assert_eq!(
+            id(7, "a", false),
+            "jetsink.redrive.A.3.1.1.ca978112ca1bbdca"
+        );
+        assert_eq!(id(8, "a", false), id(7, "a", false));
+        assert_ne!(id(7, "b", false), id(7, "a", false));
+        assert_ne!(id(7, "a", true), id(7, "a", false));
     }
 
     #[test]
