@@ -141,7 +141,7 @@ async fn a_locked_or_unknown_pipeline_keeps_its_letters_and_the_others_go_on() {
 async fn init_makes_one_stream_for_the_subjects_of_a_folder() {
     let rig = Rig::start().await;
     rig.client.api("STREAM.DELETE.DLQ", &Value::Null).await;
-    let folder = folder(&rig, "dead_letter.subject = 'dlq.b'").await;
+    let folder = folder(&rig, "dead_letter = { subject = 'dlq.b', stream = 'DLQ' }").await;
     let printed = dlq(&rig.server, &["init", "-c", &folder, "--print"])
         .await
         .fine();
