@@ -834,7 +834,8 @@ fn the_page_explains_every_reason_code_in_its_order() {
 
 #[test]
 fn a_letter_without_a_masked_body_has_no_hash_of_it() {
-    let envelope = envelope(vec![b'x'; 100_000], &[]);
+    // Two messages of the small budget cannot hold it.
+    let envelope = envelope(vec![b'x'; 150_000], &[]);
     let hash = sha256_hex(&envelope.payload);
     let letter = Letter {
         envelope: &envelope,

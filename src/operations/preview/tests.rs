@@ -61,7 +61,7 @@ fn a_false_keep_skips() {
 
 #[test]
 fn a_stage_rejects() {
-    let toml = format!("{STDOUT}size_policy.max_payload_bytes = 2");
+    let toml = format!("{STDOUT}size_policy.max_payload_bytes = '2 B'");
     let Outcome::Rejected(rejection) = preview(&toml, "123", SinkCheck::Refusals).outcome else {
         panic!("the body exceeds the limit");
     };
