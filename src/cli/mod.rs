@@ -97,7 +97,7 @@ enum Command {
     Explain(explain::Arguments),
     /// Propose typed columns for a table from the newest messages, without consuming them
     Columns(columns::Arguments),
-    /// Account for every message: compare the stream with the sink and the dead letters; exit code 1 = some are missing or doubled
+    /// Account for every message: compare the stream with the sink and the dead letters; exit code 1 = some are missing, doubled or lost
     Audit(audit::Arguments),
     /// Show dead letters, send them again, or discard them
     #[command(subcommand)]

@@ -25,7 +25,7 @@ const OF_THE_TERMINAL: [&str; 13] = [
 fn names(code: &str, text: &str) -> bool {
     let is_of_a_name = |sign: char| sign.is_alphanumeric() || sign == '_';
     let mut found = code.match_indices(text);
-    found.any(|(start, _)| !code[..start].ends_with(is_of_a_name))
+    found.any(|(start, _)| !code.split_at(start).0.ends_with(is_of_a_name))
 }
 
 #[test]

@@ -48,7 +48,13 @@ impl<'a> Discards<'a> {
         if self.stream.is_some() || self.unreadable.is_some() {
             return Ok(());
         }
-        match StoredMessages::open(connection, discards::STREAM, progress).await {
+        let opened = async {
+            let stream = StoredMessages::open(connection, discards::STREAM, progress).await?;
+            // Seeing the stream and reading its messages are two permissions.
+            stream.first_from(1, &[]).await?;
+            Ok(stream)
+        };
+        match opened.await {
             Ok(stream) => self.stream = Some(stream),
             Err(NatsError::Missing(_)) => {}
             Err(NatsError::Api(error)) => self.unreadable = Some(error),

@@ -43,6 +43,7 @@ async fn without_the_permission_a_discard_warns_and_its_audit_file_serves() {
     bench.client.publish_many("a.x", oversized(2)).await;
     let mut settings = bench.settings("A");
     settings
+        .set("dead_letter.stream", "DLQ")
         .set("consumer.mode", "create_if_missing")
         .set("size_policy.max_payload_bytes", "2 B");
     jetsink(&settings, &["run", "--until-end"]).await.fine();
@@ -64,6 +65,8 @@ async fn without_the_permission_a_discard_warns_and_its_audit_file_serves() {
     restricted(&mut bench, &mut settings, &block).await;
     let words = [&DISCARD[..], &["2"]].concat();
     jetsink(&settings, &words).await.fine();
+    // This user may see the stream of the records, but not read them.
+    assert_eq!(audit(&settings, &[]).await["counts"]["missing"], 2);
     let block = jetsink(&settings, &["permissions", "--for", "audit"]).await;
     restricted(&mut bench, &mut settings, &block.fine().text()).await;
     let report = audit(&settings, &["--discards", file]).await;

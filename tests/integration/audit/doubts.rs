@@ -12,7 +12,7 @@ use crate::harness::{
 
 /// Runs a daemon until it has acknowledged all messages but these.
 async fn store_all_but(rig: &Rig, settings: &Settings, waiting: u64) {
-    let mut daemon = Daemon::start(settings, &[]);
+    let daemon = Daemon::start(settings, &[]);
     eventually(SOON, "only the rejected messages wait", async || {
         let info = rig.client.consumer_info("SRC", "w").await;
         let is_done = info["num_pending"] == 0 && info["num_ack_pending"] == waiting;

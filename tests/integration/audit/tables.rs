@@ -121,8 +121,10 @@ async fn keyed_table(rig: &Rig, database: &Database) {
 async fn keys_in_other_spellings(rig: &Rig, database: &Database) {
     let sql = match database {
         Database::Clickhouse(_) => {
-            "CREATE TABLE daily (day Date, price Decimal(9, 2), stream_sequence UInt64, stream_created DateTime64(6, 'UTC')) \
-             ENGINE = ReplacingMergeTree(stream_sequence) ORDER BY (day, price)"
+            "CREATE TABLE daily (day Date, price Decimal(9, 2), stream_sequence UInt64, stream_created DateTime64(6, 'UTC'), \
+             jetsink_version UInt128 MATERIALIZED \
+             bitOr(bitShiftLeft(toUInt128(toUnixTimestamp64Micro(stream_created)), 64), toUInt128(stream_sequence))) \
+             ENGINE = ReplacingMergeTree(jetsink_version) ORDER BY (day, price)"
         }
         Database::Mysql(_) => {
             "CREATE TABLE daily (day date, price decimal(9, 2), stream_sequence bigint, stream_created datetime(6), PRIMARY KEY (day, price))"
@@ -137,8 +139,11 @@ async fn keys_in_other_spellings(rig: &Rig, database: &Database) {
     database.execute(sql).await;
     let settings = database.settings(rig, UNDECLARED);
     recreate_stream(rig).await;
-    for (at, price) in [("01T10", "2.5"), ("01T10", "1.5"), ("01T11", "1.50")] {
-        let body = format!(r#"{{"at":"2026-03-{at}:00:00Z","price":{price}}}"#);
+    // SQLite has no type for dates, so it keeps the whole time.
+    let is_sqlite = matches!(database, Database::Sqlite(_));
+    let last_hour = if is_sqlite { 10 } else { 11 };
+    for (hour, price) in [(10, "2.5"), (10, "1.5"), (last_hour, "1.50")] {
+        let body = format!(r#"{{"at":"2026-03-01T{hour}:00:00Z","price":{price}}}"#);
         rig.client.publish("src.a", body).await;
     }
     lose_next(&rig.client, "SRC").await;
