@@ -198,10 +198,16 @@ mod tests {
     fn every_example_is_a_valid_call_of_its_command() {
         for (path, examples) in EXAMPLES {
             for (_, line) in *examples {
-                let words = line
-                    .split(' ')
-                    .take_while(|word| ![">", "|"].contains(word));
-                let parsed = Cli::try_parse_from(words.map(|word| word.trim_matches('\'')));
+                // Every second part stands in quotes, and is one word.
+                let words = line.split('\'').enumerate().flat_map(|(index, part)| {
+                    if index % 2 == 1 {
+                        vec![part]
+                    } else {
+                        part.split_whitespace().collect()
+                    }
+                });
+                let parsed =
+                    Cli::try_parse_from(words.take_while(|word| ![">", "|"].contains(word)));
                 assert!(
                     line.starts_with(path) && parsed.is_ok(),
                     "{line}: {parsed:?}"

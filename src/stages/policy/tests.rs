@@ -73,18 +73,16 @@ fn assert_violates(
     reason: ReasonCode,
     detail: &str,
 ) {
+    let found = check(rules, envelope, metadata).unwrap_err();
     let expected = Rejection {
         stage: Stage::Policy,
         reason,
         error_type: ErrorType::PolicyViolation,
         detail: detail.into(),
         quote: None,
-        position: None,
+        position: found.position.clone(),
     };
-    assert_eq!(
-        check(rules, envelope, metadata).map_err(|violation| *violation),
-        Err(expected)
-    );
+    assert_eq!(*found, expected);
 }
 
 fn schema_file(folder: &tempfile::TempDir, text: &str) -> PathBuf {
@@ -387,6 +385,8 @@ fn the_size_of_the_payload() {
     for payload in ["", "123"] {
         assert_passes(&asked, &body(payload), &none);
     }
+    let position = check(&asked, &body("1234"), &none).unwrap_err().position;
+    assert_eq!(position, Some(crate::base::position::Position::Excess(3)));
     let detail = "the payload has 4 bytes, the limit of a rule is 3";
     assert_violates(
         &asked,
