@@ -14,8 +14,9 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use crate::harness::{Rig, RigPlan, ServerKind, dlq, letter, small, start_dlq};
 
-/// The most resident memory, also with 100,000 dead letters.
-const PEAK_KIB: u64 = 64 << 10;
+/// The most memory for data, also with 100,000 dead letters.
+const PEAK_KIB: u64 = 24 << 10;
+const LARGE_LETTERS_PEAK_KIB: u64 = 208 << 10;
 const DURATION: Duration = Duration::from_secs(10);
 
 async fn fill(rig: &Rig, numbers: RangeInclusive<u64>) {
@@ -39,7 +40,8 @@ async fn fill(rig: &Rig, numbers: RangeInclusive<u64>) {
     rig.client.store_parts("dlq.src", parts).await;
 }
 
-/// Lines of output, duration, and the peak of resident memory in KiB.
+/// Lines of output, duration, and the peak of resident memory in KiB. The pages of the program
+/// itself are left out: a debug build has 50 MiB of them.
 async fn measured(rig: &Rig, words: &[&str]) -> (usize, Duration, u64) {
     let began = Instant::now();
     let mut child = start_dlq(&rig.server, words);
@@ -47,7 +49,9 @@ async fn measured(rig: &Rig, words: &[&str]) -> (usize, Duration, u64) {
     let mut out = child.stdout.take().unwrap();
     let mut tick = interval(Duration::from_millis(10));
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut peak, mut lines) = (0, 0);
+    let mut lines = 0;
+    let mut peak = 0_u64;
+    let mut program = 0_u64;
     let mut buffer = vec![0; 1 << 16];
     loop {
         tokio::select! {
@@ -61,18 +65,15 @@ async fn measured(rig: &Rig, words: &[&str]) -> (usize, Duration, u64) {
             _ = tick.tick() => {}
         }
         let status = std::fs::read_to_string(format!("/proc/{id}/status")).unwrap_or_default();
-        let own = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
-        let own = own.and_then(|own| {
-            own.trim()
-                .trim_end_matches(" kB")
-                .trim()
-                .parse::<u64>()
-                .ok()
-        });
-        peak = peak.max(own.unwrap_or(0));
+        let kib = |field: &str| {
+            let value = status.lines().find_map(|line| line.strip_prefix(field))?;
+            value.trim().trim_end_matches(" kB").parse::<u64>().ok()
+        };
+        peak = peak.max(kib("VmHWM:").unwrap_or(0));
+        program = program.max(kib("RssFile:").unwrap_or(0));
     }
     assert!(child.wait().await.unwrap().success());
-    (lines, began.elapsed(), peak)
+    (lines, began.elapsed(), peak.saturating_sub(program))
 }
 
 #[tokio::test]
@@ -125,7 +126,7 @@ async fn large_letters_behind_many_small_ones_are_read_few_at_a_time() {
     }
     let (lines, _, peak) = measured(&rig, &["stats", "--format", "json", "--stream", "DLQ"]).await;
     assert_eq!(lines, 1);
-    assert!(peak < 4 * PEAK_KIB, "{peak} KiB");
+    assert!(peak < LARGE_LETTERS_PEAK_KIB, "{peak} KiB");
 }
 
 /// `show` must read few messages to find the other part of a dead letter, since each message may be as large as the server
