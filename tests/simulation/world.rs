@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use jetsink::delivery::{ConsumerFacts, Effect, Gate, Guarantee, Judgement, Sink};
+use jetsink::delivery::{ConsumerFacts, Effect, Gate, Guarantee, Judgement};
 use jetsink::disposition::{Death, LeftBehind};
 use jetsink::envelope::{Envelope, Headers, Identity};
 use jetsink::message::record::Content;

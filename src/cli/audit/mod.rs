@@ -33,6 +33,10 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 )]
 // The line that has stored the messages can be repeated with these flags, which an audit ignores.
 #[command(mut_arg("from_sequence", hidden), mut_arg("admin", hidden))]
+#[allow(
+    clippy::duplicated_attributes,
+    reason = "clap takes one `mut_arg` for each flag"
+)]
 pub(super) struct Arguments {
     #[command(flatten)]
     file: ConfigFile,

@@ -27,6 +27,10 @@ const MAX_REPORTED_DENIALS: usize = 8;
     mut_arg("inbox_prefix", without_wildcard),
     mut_arg("domain", without_wildcard)
 )]
+#[allow(
+    clippy::duplicated_attributes,
+    reason = "clap takes one `mut_arg` for each flag"
+)]
 pub(super) struct Target {
     /// The daemon's configuration, or its folder of pipelines. Without any of these flags ./jetsink.toml
     #[arg(short = 'c', long = "config", value_name = "FILE|FOLDER", conflicts_with_all = ConnectionFlags::IDS)]

@@ -156,7 +156,7 @@ impl<'a> Messages<'a> {
         Ok(None)
     }
 
-    async fn choose_method(&self) -> Method<'a> {
+    async fn choose_method(&mut self) -> Method<'a> {
         let stream = self.stream;
         if stream.allows_bulk.load(Ordering::Relaxed)
             && let Some(first) = start_of_bulk(self.sequences, self.position)
