@@ -74,10 +74,18 @@ impl Tally {
     pub(crate) fn search_remarks(&self) -> Vec<String> {
         let mut remarks = Vec::new();
         if self.unsearched > 0 {
-            remarks.push(format!("skipped {} whose original cannot be searched: it is not included, or it is encrypted and --key-file is missing", counted(self.unsearched, "dead letter")));
+            remarks.push(format!(
+                "skipped {} whose original cannot be searched: it is not included, or it is \
+                 encrypted and --key-file is missing",
+                counted(self.unsearched, "dead letter")
+            ));
         }
         if self.without_result > 0 {
-            remarks.push(format!("skipped {} for which the expression has no result, as when a field is missing or has another type, or the body is not JSON", counted(self.without_result, "dead letter")));
+            remarks.push(format!(
+                "skipped {} for which the expression has no result, as when a field is missing \
+                 or has another type, or the body is not JSON",
+                counted(self.without_result, "dead letter")
+            ));
         }
         remarks
     }

@@ -470,13 +470,22 @@ impl Publisher {
         {
             Ok(Some(found))
                 if found.body == message.payload
-                    && found.headers.get(COUNT) == message.headers.get(COUNT) => {
-let doubt = self.audience.doubts_earlier_copy(pass.session, letter, &stored.stream, found.stored_at);
-let Some(doubt) = doubt else {
-return Ok(stored);
-};
-format!("an earlier redrive has sent it, and {doubt}; see whether the destination has it, then discard the letter, or use --through-pipeline")
-}
+                    && found.headers.get(COUNT) == message.headers.get(COUNT) =>
+            {
+                let doubt = self.audience.doubts_earlier_copy(
+                    pass.session,
+                    letter,
+                    &stored.stream,
+                    found.stored_at,
+                );
+                let Some(doubt) = doubt else {
+                    return Ok(stored);
+                };
+                format!(
+                    "an earlier redrive has sent it, and {doubt}; see whether the destination has \
+                     it, then discard the letter, or use --through-pipeline"
+                )
+            }
             Ok(Some(_)) => "that one is another message; redrive the letter after the window".to_owned(),
             Ok(None) | Err(_) => {
                 "that message cannot be read: it was consumed since, or another one had the id; see whether its receiver has it, \
