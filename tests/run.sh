@@ -2,7 +2,7 @@
 # The test command: brings the tools, then runs all tests but those of tests/soak.sh. Exit 0 only if all of them passed and no process is left.
 #
 #   tests/run.sh            everything; about 20 minutes on two cores, once it is built
-#   tests/run.sh quick      the tests that need no server and no download
+#   tests/run.sh quick      the fast tests, which need no server and no download
 #   tests/run.sh SINK       brings only the servers that this sink needs, and runs its tests
 #   tests/run.sh NAME…      the stages of these names only: tools manifests tests
 set -uo pipefail
@@ -107,6 +107,14 @@ test_sink() {
         recorded alone cargo test --no-fail-fast --lib --test integration -- "${filters[@]}"
 }
 
+# Leaves to the full run the comparison with a real server, three exhaustive tests and most seeds.
+test_quickly() {
+    JETSINK_SIM_SEEDS=${JETSINK_SIM_SEEDS:-10} recorded alone cargo test --no-fail-fast \
+        --lib --test tidy --test reference --test simulation --test compile_fail --test fuzz -- \
+        --skip real_server:: --skip secrets_under_every_key --skip inspection_leaves_nothing_for_serde \
+        --skip chance_explains_a_verdict
+}
+
 # Most tests wait for real servers: on two cores, twelve at once are done soonest.
 export RUST_TEST_THREADS=${RUST_TEST_THREADS:-12}
 [ $# -gt 0 ] || set -- tools manifests tests
@@ -115,9 +123,7 @@ for name in "$@"; do
         tools) stage tools tests/tools.sh ;;
         manifests) stage manifests tests/manifests.sh ;;
         tests) stage tests recorded alone cargo test --no-fail-fast ;;
-        quick)
-            JETSINK_SIM_SEEDS=${JETSINK_SIM_SEEDS:-10} stage quick recorded alone cargo test --no-fail-fast \
-                --lib --test tidy --test reference --test simulation --test compile_fail --test fuzz -- --skip real_server:: ;;
+        quick) stage quick test_quickly ;;
         *)
             choose_sink "$name" || { printf 'no such stage or sink: %s\n' "$name" >&2; exit 2; }
             stage "$name" test_sink ;;
