@@ -132,6 +132,7 @@ impl Daemon {
 
     /// As [`stop`](Self::stop). Returns its whole log.
     pub(crate) async fn log_after_stop(mut self) -> String {
+        self.handles_termination().await;
         self.signal(Signal::TERM);
         let code = self.exit_code(Duration::from_secs(40)).await;
         assert_eq!(
@@ -141,6 +142,22 @@ impl Daemon {
             self.log()
         );
         self.log()
+    }
+
+    /// Waits until SIGTERM no longer kills the process. If the daemon has nothing to do, a test can
+    /// reach its stop before the daemon has installed its handler.
+    async fn handles_termination(&mut self) {
+        let path = format!("/proc/{}/status", self.child.id());
+        eventually(SOON, "the daemon handles SIGTERM", async || {
+            let status = fs::read_to_string(&path).unwrap_or_default();
+            let caught = status.lines().find_map(|line| line.strip_prefix("SigCgt:"));
+            let caught = caught.map_or(0, |mask| u64::from_str_radix(mask.trim(), 16).unwrap());
+            let is_handled = caught & (1 << (Signal::TERM.as_raw() - 1)) != 0;
+            (is_handled || self.ended().is_some())
+                .then_some(())
+                .ok_or(status)
+        })
+        .await;
     }
 
     /// The answer of `/readyz`.
