@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # The test command: brings the tools, then runs all tests but those of tests/soak.sh. Exit 0 only if all of them passed and no process is left.
 #
-#   tests/run.sh            everything; about 20 minutes on two cores, once it is built
+#   tests/run.sh            everything; about half an hour on two cores, once it is built
 #   tests/run.sh quick      the fast tests, which need no server and no download
 #   tests/run.sh SINK       brings only the servers that this sink needs, and runs its tests
 #   tests/run.sh NAME…      the stages of these names only: tools manifests tests

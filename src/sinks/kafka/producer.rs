@@ -33,6 +33,8 @@ pub(super) enum Until {
     Complete,
     /// Or complete. After a failure, a transaction's other records may get no report until its abort.
     FirstFailure,
+    /// Or complete. The reports that have come by then are the result.
+    Silence,
 }
 
 /// One producer of librdkafka.
@@ -181,11 +183,16 @@ impl Producer {
                     Err(code) => failures.push((position, code)),
                 }
             }
-            if is_complete || (until == Until::FirstFailure && !failures.is_empty()) {
+            let stalled_for = progress_at.elapsed();
+            let has_enough = match until {
+                Until::Complete => false,
+                Until::FirstFailure => !failures.is_empty(),
+                Until::Silence => stalled_for >= limit,
+            };
+            if is_complete || has_enough {
                 failures.sort_unstable_by_key(|(position, _)| *position);
                 return Ok(failures);
             }
-            let stalled_for = progress_at.elapsed();
             let recovery = if self.context().is_login_refused() {
                 LOGIN_TIMEOUT
             } else {

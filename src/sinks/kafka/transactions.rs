@@ -30,6 +30,8 @@ use crate::message::envelope::{Identity, SourceNames};
 
 /// The deadline of fencing, and of a commit.
 const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long jetsink waits for further reports after an abort has failed.
+const LAST_REPORTS_TIMEOUT: Duration = Duration::from_secs(2);
 /// Stands for the journal's record among the positions of a request.
 const JOURNAL_POSITION: usize = usize::MAX;
 /// How many commits without a result are remembered.
@@ -275,10 +277,16 @@ impl Transactions {
         let first_fault = shared_fault(&failures, producer);
         let aborting = Arc::clone(producer);
         // If this fails, the next producer or the transaction's timeout aborts it.
-        off_runtime(move || Ok(aborting.client().abort_transaction(REQUEST_TIMEOUT).is_ok()))
-            .await?;
-        // Who is to blame shows only in all reports together.
-        let rest = producer.wait_for(&reports, Until::Complete, REQUEST_TIMEOUT, |_, _| ());
+        let abort = move || Ok(aborting.client().abort_transaction(REQUEST_TIMEOUT).is_ok());
+        // Who is to blame shows only in all reports of a Kafka batch together. An abort times out
+        // if librdkafka has queued another batch again, and that batch never gets its reports.
+        let is_aborted = off_runtime(abort).await?;
+        let (until, limit) = if is_aborted {
+            (Until::Complete, REQUEST_TIMEOUT)
+        } else {
+            (Until::Silence, LAST_REPORTS_TIMEOUT)
+        };
+        let rest = producer.wait_for(&reports, until, limit, |_, _| ());
         failures.extend(rest.await?);
         failures.sort_unstable_by_key(|(position, _)| *position);
         // No message is to blame for the journal's record.
