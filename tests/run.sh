@@ -107,12 +107,10 @@ test_sink() {
         recorded alone cargo test --no-fail-fast --lib --test integration -- "${filters[@]}"
 }
 
-# Leaves to the full run the comparison with a real server, three exhaustive tests and most seeds.
+# Leaves the simulation and three exhaustive tests to the full run.
 test_quickly() {
-    JETSINK_SIM_SEEDS=${JETSINK_SIM_SEEDS:-10} recorded alone cargo test --no-fail-fast \
-        --lib --test tidy --test reference --test simulation --test compile_fail --test fuzz -- \
-        --skip real_server:: --skip secrets_under_every_key --skip inspection_leaves_nothing_for_serde \
-        --skip chance_explains_a_verdict
+    recorded alone cargo test --no-fail-fast --lib --test tidy --test reference --test compile_fail --test fuzz -- \
+        --skip secrets_under_every_key --skip inspection_leaves_nothing_for_serde --skip chance_explains_a_verdict
 }
 
 # Most tests wait for real servers: on two cores, twelve at once are done soonest.
