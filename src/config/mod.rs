@@ -23,6 +23,7 @@ mod extends;
 pub(crate) mod folder;
 mod inspect;
 mod keys;
+mod mirrors;
 mod nearest;
 mod partitions;
 mod problem;

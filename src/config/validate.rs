@@ -4,6 +4,7 @@ use std::path::Path;
 
 use super::defaults::{ack_wait, defaulted};
 use super::keys::join;
+use super::mirrors;
 use super::partitions::Partitioned;
 use super::problem::Problem;
 use super::settings::{Sections, Settings};
@@ -67,6 +68,9 @@ pub(super) fn validate(
         has_transform: !(transform.is_off() && encryption.is_off()),
         ..letters
     });
+    if transform.makes_deletes() {
+        sections.sink.chosen_mut().expect_deletes();
+    }
     let sink = Box::new(sink(&sections, instance, &mut run));
     let has_sink_per_instance = names_instance(&sections.sink);
     let partitioned = partitioned(&sections, instance, &mut run);
@@ -79,6 +83,8 @@ pub(super) fn validate(
         check_authenticity(&sections, &authenticity, checks);
         check_policy(&sections, &policy, checks);
         check_transform(&sections, &transform, checks);
+        let filters = &sections.consumer.filter_subjects;
+        mirrors::check(&transform, filters, sink.chosen().record_key(), checks);
         check_encryption(&sections, &encryption, &sink, dead_letter.as_ref(), checks);
         if let Some(letters) = &dead_letter {
             let are_encrypted = encryption.covers_all(&sections.consumer.filter_subjects);

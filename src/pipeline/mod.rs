@@ -8,6 +8,7 @@ mod binder;
 mod binding_loop;
 mod comparison;
 mod creation;
+mod deletes;
 mod interest_watch;
 mod observer;
 mod open_sink;
@@ -28,6 +29,7 @@ use tracing::{debug, info};
 pub(crate) use self::backfill::{Backfill, Outcome, Report, Until};
 use self::binder::CLOSE_TIMEOUT;
 pub(crate) use self::creation::create_durable;
+use self::deletes::Deletes;
 pub(crate) use self::open_sink::{OpenSinkError, check_destination, open_sink};
 pub(crate) use self::preflight::{plan, wanted_ack_pending};
 pub(crate) use self::rule_watch::{filters_in_effect, reach, review_rules};
@@ -79,6 +81,7 @@ pub struct Pipeline {
     /// The filters of the durable, and the keys for which the sink reads bodies. No reload changes them.
     filter_subjects: Vec<String>,
     keys_reading_body: Vec<String>,
+    deletes: Deletes,
     dead_letter_sequences: watch::Sender<Vec<u64>>,
     state: watch::Sender<State>,
     stop: CancellationToken,
@@ -118,6 +121,7 @@ impl Pipeline {
         log_encryption(&settings.gate.encryption);
         let filter_subjects = settings.consumer.published_filters();
         let keys_reading_body = settings.sink.keys_reading_body();
+        let deletes = Deletes::of(&settings);
         let dead_letter_sequences =
             watch::Sender::new(settings.delivery.dead_letter_sequences.clone());
         let state = watch::Sender::new(State::Created);
@@ -141,6 +145,7 @@ impl Pipeline {
             gate,
             filter_subjects,
             keys_reading_body,
+            deletes,
             dead_letter_sequences,
             state,
             stop,
@@ -246,6 +251,7 @@ impl Pipeline {
     pub(crate) fn reload(&self, settings: Settings) -> Result<(), GateError> {
         let encryption = settings.gate.encryption.clone();
         check_encryption(&encryption, &self.keys_reading_body, &self.filter_subjects)?;
+        self.deletes.check_reload(&settings.gate.transform)?;
         let had_rules = self.gate.encrypts();
         self.gate.replace(settings.gate.clone())?;
         rule_watch::log_flaws(&settings);
@@ -283,6 +289,7 @@ pub(crate) fn check_reload(in_use: &Settings, new: &Settings) -> Result<(), Gate
         in_use.consumer.published_filters(),
     );
     check_encryption(&new.gate.encryption, &keys, &filters)?;
+    Deletes::of(in_use).check_reload(&new.gate.transform)?;
     Gate::open(new.gate.clone()).map(drop)
 }
 

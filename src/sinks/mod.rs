@@ -50,7 +50,8 @@ pub use read_back::{
     StoredRecord,
 };
 pub use settings::{
-    BatchDefaults, DestinationCheck, ExclusiveUse, OpenError, RowValue, SinkSettings, TableRows,
+    BatchDefaults, DestinationCheck, ExclusiveUse, OpenError, RecordKey, RowValue, SinkSettings,
+    TableRows,
 };
 pub use shorthand::{Address, Destination, Shorthand};
 

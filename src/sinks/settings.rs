@@ -80,6 +80,20 @@ pub trait SinkSettings: Send + Sync {
         None
     }
 
+    /// As [`refuses`](Self::refuses), and what jetsink calls. A record also knows whether the
+    /// transform has made it a delete.
+    fn refuses_record(&self, record: &Record) -> Option<Refusal> {
+        self.refuses(record)
+    }
+
+    /// `None` unless a newer message replaces the record of an older one with the same key.
+    fn record_key(&self) -> Option<RecordKey> {
+        None
+    }
+
+    /// Learns that the transform can mark messages as deletes. Called before `check_values`.
+    fn expect_deletes(&mut self) {}
+
     /// For a sink that writes into a table: the first row of this message, if the table has the
     /// types that the configuration declares. It opens and writes nothing.
     ///
@@ -156,6 +170,16 @@ impl TableRows {
     pub fn into_first(self) -> Vec<RowValue> {
         self.rows.into_iter().next().unwrap_or_default()
     }
+}
+
+/// What jetsink must know about the key of a sink to check the rest of the configuration.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RecordKey {
+    /// The key, or the name of the table or index, takes a value from the subject.
+    pub separates_subjects: bool,
+    /// The key reads a field in `before` or `after`, as an event of Debezium has them.
+    pub reads_change_event: bool,
 }
 
 /// The result of [`SinkSettings::exclusive_use`].

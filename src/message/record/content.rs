@@ -4,6 +4,7 @@ use std::fmt;
 
 use bytes::Bytes;
 
+use super::Change;
 use crate::message::envelope::{Envelope, Headers};
 
 /// Other headers, another body, or both. A change is nothing else, so the subject and the identity
@@ -23,6 +24,8 @@ pub struct Content {
     pub(crate) is_encrypted: bool,
     /// No transform had a part in the change.
     pub(crate) is_untransformed: bool,
+    /// What the transform knows about the message as the change of a row.
+    pub(crate) change: Option<Box<Change>>,
 }
 
 impl Content {

@@ -202,13 +202,11 @@ impl FieldPath {
     }
 
     /// Whether all messages of one subject have the same value here.
-    #[cfg(feature = "_table")]
     pub(crate) const fn follows_from_subject(&self) -> bool {
         matches!(self.fact, Fact::Token(_) | Fact::Stream) || self.identifies_subject()
     }
 
     /// Whether two subjects of a key-value bucket never have the same value here.
-    #[cfg(feature = "_table")]
     pub(crate) const fn identifies_subject(&self) -> bool {
         matches!(self.fact, Fact::Subject | Fact::KvKey)
     }

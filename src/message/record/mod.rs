@@ -5,12 +5,14 @@
 //! templates.
 
 mod body;
+mod change;
 mod content;
 mod field_path;
 mod line;
 pub(crate) mod payload;
 mod template;
 pub(crate) mod time_text;
+pub(crate) mod unavailable;
 mod value_type;
 
 use std::fmt;
@@ -22,6 +24,7 @@ pub use payload::{PayloadMode, RecordContent};
 pub use template::{Missing, Template, TemplateError};
 
 pub(crate) use body::JsonBody;
+pub(crate) use change::{Change, Spelling};
 pub(crate) use field_path::{
     Absent, PathValue, Step as PathStep, TextType, child_path, follow, step as parse_step,
 };
@@ -42,6 +45,7 @@ pub struct Record {
     cache: ParseCache,
     is_transformed: bool,
     is_encrypted: bool,
+    change: Option<Box<Change>>,
 }
 
 impl Record {
@@ -53,6 +57,7 @@ impl Record {
             cache: ParseCache::default(),
             is_transformed: false,
             is_encrypted: false,
+            change: None,
         }
     }
 
@@ -80,6 +85,16 @@ impl Record {
         self.is_encrypted
     }
 
+    /// What the transform knows about the message as the change of a row.
+    pub(crate) fn change(&self) -> Option<&Change> {
+        self.change.as_deref()
+    }
+
+    /// Whether the transform has found or decided that the message ends the row of its key.
+    pub(crate) fn ends_key(&self) -> bool {
+        self.change().is_some_and(|change| change.is_delete)
+    }
+
     /// Takes the new content, and leaves the parts that it replaces in `content`.
     pub(crate) fn transform(&mut self, content: &mut Content) {
         if content.payload.is_some() {
@@ -92,6 +107,9 @@ impl Record {
         content.swap(&mut self.envelope);
         self.is_transformed |= !content.is_untransformed;
         self.is_encrypted |= content.is_encrypted;
+        if content.change.is_some() {
+            self.change = content.change.take();
+        }
     }
 
     pub(crate) fn json_body(&self) -> JsonBody<'_> {

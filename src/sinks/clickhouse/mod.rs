@@ -31,7 +31,9 @@ use self::session::Session;
 use crate::delivery::BoxFuture;
 use crate::disposition::Fault;
 use crate::sinks::kit::driver::Call;
-use crate::sinks::kit::table::{Database, EpochQuery, Rows, Version, qualified};
+use crate::sinks::kit::table::{
+    Database, EpochQuery, Layout, Literals, Newest, Rows, Version, qualified,
+};
 
 /// jetsink forgets an insert that ClickHouse has not answered after this time.
 const LONGEST_INSERT: Duration = Duration::from_secs(300);
@@ -76,6 +78,15 @@ impl Clickhouse {
         fault
     }
 
+    /// The rows may be stored, so the failure of such a request is no refusal.
+    fn fault_after_insert(&self, failure: Failure) -> Fault {
+        if failure.is_refusal() {
+            Fault::transient(failure.detail())
+        } else {
+            self.fault(failure)
+        }
+    }
+
     /// Inserts the rows that the table does not have.
     async fn insert(&self, rows: &Rows, call: &Call<'_>) -> Result<Vec<Version>, Fault> {
         let session = self.session().await?;
@@ -91,14 +102,7 @@ impl Clickhouse {
         };
         let Err(failure) = self.send(&session, lines.text, call).await else {
             let response = session.rivals(rows, first..last + 1, &lines.keys).await;
-            // The rows are stored, so a failure of this query is no refusal.
-            let response = response.map_err(|failure| {
-                if failure.is_refusal() {
-                    Fault::transient(failure.detail())
-                } else {
-                    self.fault(failure)
-                }
-            })?;
+            let response = response.map_err(|failure| self.fault_after_insert(failure))?;
             let versions = integers(&response).filter_map(|row| Version::read(&row));
             return Ok(versions.collect());
         };
@@ -172,6 +176,7 @@ impl Database for Clickhouse {
     const NAME: &'static str = "clickhouse";
     const CONCURRENCY: usize = usize::MAX;
     const KEEPS_ROWS_OUT: bool = false;
+    const ONLY_NEWEST: &'static str = " FINAL";
 
     fn store<'a>(
         &'a self,
@@ -206,6 +211,31 @@ impl Database for Clickhouse {
                 .map_err(|failure| self.fault(failure))?;
             Ok(integers(&response).collect())
         })
+    }
+
+    fn select_integers(&self, sql: String) -> BoxFuture<'_, Result<Vec<Vec<Option<i64>>>, Fault>> {
+        Box::pin(async move {
+            let response = self.session().await?.run(sql).await;
+            let response = response.map_err(|failure| self.fault_after_insert(failure))?;
+            Ok(integers(&response).collect())
+        })
+    }
+
+    fn change(&self, sql: String) -> BoxFuture<'_, Result<(), Fault>> {
+        Box::pin(async move {
+            let response = self.session().await?.run(sql).await;
+            response
+                .map(drop)
+                .map_err(|failure| self.fault_after_insert(failure))
+        })
+    }
+
+    fn literals<'a>(&'a self, rows: &'a Arc<Rows>) -> BoxFuture<'a, Result<Literals, Fault>> {
+        Box::pin(async move { Ok(self.session().await?.literals(rows)) })
+    }
+
+    fn end_items(layout: &Layout, table: &str, parents: &[Newest], deleted: &str) -> String {
+        layout.end_items_by_insert(table, parents, deleted)
     }
 
     fn count(&self, condition: String) -> BoxFuture<'_, Result<u64, Fault>> {

@@ -43,16 +43,7 @@ impl RivalQuery {
             if is_tuple && index == 0 {
                 out.push(b'(');
             }
-            match value {
-                Value::Null => out.extend_from_slice(b"NULL"),
-                Value::Boolean(value) => write_string(&[b'0' + u8::from(*value)], out),
-                Value::Number(text)
-                | Value::Text(text)
-                | Value::Unchecked(text)
-                | Value::Json(text) => write_string(text.as_bytes(), out),
-                Value::Bytes(bytes) => write_string(bytes, out),
-                Value::Array(_) | Value::Map(_) => write_string(&value.to_json(), out),
-            }
+            write_literal(value, out);
         }
         if is_tuple {
             out.push(b')');
@@ -87,5 +78,18 @@ impl RivalQuery {
         );
         sql.extend_from_slice(order.as_bytes());
         Some(sql)
+    }
+}
+
+/// Appends a value as a string, which ClickHouse converts to the type of its column.
+pub(super) fn write_literal(value: &Value<'_>, out: &mut Vec<u8>) {
+    match value {
+        Value::Null => out.extend_from_slice(b"NULL"),
+        Value::Boolean(value) => write_string(&[b'0' + u8::from(*value)], out),
+        Value::Number(text) | Value::Text(text) | Value::Unchecked(text) | Value::Json(text) => {
+            write_string(text.as_bytes(), out)
+        }
+        Value::Bytes(bytes) => write_string(bytes, out),
+        Value::Array(_) | Value::Map(_) => write_string(&value.to_json(), out),
     }
 }

@@ -10,14 +10,14 @@ use tokio::time::Instant;
 
 use super::ClickhouseSettings;
 use super::answer::{Failure, Names, code_in_body};
-use super::rivals::RivalQuery;
+use super::rivals::{RivalQuery, write_literal};
 use super::row;
 use super::schema::{Schema, create, dialect};
 use super::views::{DEFAULT_QUERY_SIZE, Views};
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::base::error::chain;
 use crate::disposition::{Fault, Refusal};
-use crate::sinks::kit::table::{Converter, Layout, Rows, qualified};
+use crate::sinks::kit::table::{Converter, Layout, Literals, Rows, qualified};
 use crate::sinks::kit::url::UrlSettings as _;
 use crate::sinks::kit::web;
 
@@ -261,6 +261,24 @@ impl Session {
         let settings = [("max_query_size", size.as_str()), ("log_queries", "0")];
         let url = self.server.url_with(&[READ, settings].concat());
         self.server.send(url, sql.into()).await
+    }
+
+    /// Runs a query, or an insert of what a query reads. It can contain values of messages, so it
+    /// stays out of the server's query log.
+    pub(super) async fn run(&self, sql: String) -> Result<String, Failure> {
+        let size = (sql.len() + 1).max(DEFAULT_QUERY_SIZE).to_string();
+        let settings = [("max_query_size", size.as_str()), ("log_queries", "0")];
+        let settings = [INSERT.as_slice(), &READ, &settings].concat();
+        let url = self.server.url_with(&settings);
+        self.server.send(url, sql.into()).await
+    }
+
+    pub(super) fn literals(&self, rows: &Rows) -> Literals {
+        self.converter.literals(rows, |_, value| {
+            let mut literal = Vec::new();
+            write_literal(value, &mut literal);
+            Ok(String::from_utf8_lossy(&literal).into_owned())
+        })
     }
 
     /// Runs a query that returns a number.

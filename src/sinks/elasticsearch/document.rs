@@ -122,6 +122,9 @@ fn is_delete(settings: &ElasticsearchSettings, record: &Record) -> Result<bool, 
     if settings.has_deletes(&record.source.stream) && record.is_delete() {
         return Ok(true);
     }
+    if settings.id.is_some() && record.ends_key() {
+        return Ok(true);
+    }
     let Some(condition) = &settings.delete_when else {
         return Ok(false);
     };

@@ -14,14 +14,14 @@ use crate::base::value::{ByteSize, Checks, Password, Url};
 use crate::delivery::{BoxFuture, Order, Sink};
 use crate::disposition::{PartialOutages, Refusal};
 use crate::message::envelope::{Envelope, SourceNames, bucket_of};
-use crate::message::expression::Expression;
+use crate::message::expression::{Expression, Operand};
 use crate::message::record::{PayloadMode, Record, RecordContent, Template};
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
 use crate::sinks::kit::web;
 use crate::sinks::{
-    BatchDefaults, DestinationCheck, OpenError, ReadBack, ReadBackError, RowValue, Shorthand,
-    SinkSettings, TableRows,
+    BatchDefaults, DestinationCheck, OpenError, ReadBack, ReadBackError, RecordKey, RowValue,
+    Shorthand, SinkSettings, TableRows,
 };
 
 secret_setting! {
@@ -286,8 +286,23 @@ impl SinkSettings for ElasticsearchSettings {
     }
 
     fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
-        let record = Record::new(envelope.clone());
-        Bulk::new(self, &[]).add(self, &record).err()
+        self.refuses_record(&Record::new(envelope.clone()))
+    }
+
+    fn refuses_record(&self, record: &Record) -> Option<Refusal> {
+        Bulk::new(self, &[]).add(self, record).err()
+    }
+
+    fn record_key(&self) -> Option<RecordKey> {
+        let reads_subject = self.id.as_ref()?.outline().reads.iter().any(
+            |read| matches!(&read.operand, Operand::Message(path) if path.follows_from_subject()),
+        );
+        let mut index_paths = self.index.paths();
+        Some(RecordKey {
+            separates_subjects: reads_subject
+                || index_paths.any(|path| path.follows_from_subject()),
+            ..RecordKey::default()
+        })
     }
 
     /// With `id`, the index and the key.

@@ -11,7 +11,7 @@ use super::schema::Schema;
 use crate::base::reason::ReasonCode;
 use crate::disposition::Refusal;
 use crate::sinks::kit::table::{
-    ColumnType, Converter, Database as _, Field, Layout, Rows, Value, list, quoted,
+    ColumnType, Converter, Database as _, Field, Layout, Literals, Rows, Value, list, quoted,
 };
 
 /// No `bigint` holds this value, so assigning it fails the statement.
@@ -199,6 +199,22 @@ impl Insert {
             }
         }
         Ok(())
+    }
+
+    /// See [`Database::literals`](crate::sinks::kit::table::Database::literals).
+    pub(super) fn literals(&self, rows: &Rows) -> Literals {
+        self.converter.literals(rows, |position, value| {
+            let Some(column) = self.columns.get(position).filter(|_| *value != Value::Null) else {
+                return Ok("NULL".to_owned());
+            };
+            let mut literal = Vec::new();
+            let written = column.spelling.write(value, &mut literal);
+            written.map_err(|unfit| Refusal {
+                reason: ReasonCode::SinkRefused,
+                detail: format!("column {} ({}): {unfit}", column.name, column.kind),
+            })?;
+            Ok(String::from_utf8_lossy(&literal).into_owned())
+        })
     }
 
     /// The query for the versions of the rows with these keys; `None` for a table without `key`.

@@ -35,7 +35,9 @@ use crate::delivery::BoxFuture;
 use crate::disposition::Fault;
 use crate::sinks::kit::driver::Call;
 use crate::sinks::kit::table::locks::Locks;
-use crate::sinks::kit::table::{Database, EpochQuery, Layout, Rows, Version, literal, qualified};
+use crate::sinks::kit::table::{
+    Database, EpochQuery, Layout, Literals, Rows, Version, literal, qualified,
+};
 
 /// One connection, and the settings to open another one.
 struct Mysql {
@@ -182,6 +184,41 @@ impl Database for Mysql {
             let rows = self.integers(query.sql(&self.table())).await;
             rows.map_err(Failure::into_fault)
         })
+    }
+
+    fn select_integers(&self, sql: String) -> BoxFuture<'_, Result<Vec<Vec<Option<i64>>>, Fault>> {
+        Box::pin(async move { self.integers(sql).await.map_err(Failure::into_fault) })
+    }
+
+    fn change(&self, sql: String) -> BoxFuture<'_, Result<(), Fault>> {
+        let changed = async move {
+            let mut slot = self.session.lock().await;
+            let mut session = self.begin(&mut slot).await?;
+            session.integers(&sql).await?;
+            session.end(Ending::Commit).await?;
+            *slot = Some(session);
+            Ok(())
+        };
+        Box::pin(async { changed.await.map_err(Failure::into_fault) })
+    }
+
+    fn literals<'a>(&'a self, rows: &'a Arc<Rows>) -> BoxFuture<'a, Result<Literals, Fault>> {
+        Box::pin(async move {
+            let mut slot = self.session.lock().await;
+            let session = match slot.take() {
+                Some(session) => session,
+                None => Session::connect(&self.settings, false).await?,
+            };
+            Ok(slot.insert(session).literals(rows))
+        })
+    }
+
+    fn has_text(column: &str, literal: &str) -> String {
+        // The first comparison uses the index, whose collation can ignore the case.
+        format!(
+            "{column} = {literal} AND \
+             CAST(CONVERT({column} USING utf8mb4) AS BINARY) = CAST({literal} AS BINARY)"
+        )
     }
 
     fn count(&self, condition: String) -> BoxFuture<'_, Result<u64, Fault>> {

@@ -72,6 +72,18 @@ impl Schema {
         let is_json = attributes.contains(&format!("CHECK (json_valid({}))", quoted(name)));
         if nullable == "YES" {
             self.table.nullable.push(name.to_owned());
+        } else {
+            let collate = if collation.is_empty() {
+                ""
+            } else {
+                " COLLATE "
+            };
+            let attributes = attributes.replacen("NOT NULL", "NULL", 1);
+            let clause = format!(
+                "MODIFY {} {kind}{collate}{collation} {attributes}",
+                quoted(name)
+            );
+            self.table.allow_null.insert(name.to_owned(), clause);
         }
         self.table.columns.push(TableColumn {
             name: name.to_owned(),

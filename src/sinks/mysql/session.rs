@@ -13,7 +13,7 @@ use super::requirements::Inspection;
 use super::schema::definition;
 use crate::disposition::Fault;
 use crate::sinks::kit::table::locks::LOCK_TIMEOUT;
-use crate::sinks::kit::table::{Rows, Search, Version};
+use crate::sinks::kit::table::{Literals, Rows, Search, Version};
 
 /// A statement has about this size. Larger ones are no faster, and cost more to repeat.
 const STATEMENT_BYTES: usize = 256 << 10;
@@ -206,6 +206,10 @@ impl Session {
         let integers =
             |row: Vec<Option<String>>| row.into_iter().map(|text| text?.parse().ok()).collect();
         Ok(rows.into_iter().map(integers).collect())
+    }
+
+    pub(super) fn literals(&self, rows: &Rows) -> Literals {
+        self.insert.literals(rows)
     }
 
     pub(super) async fn close(self) {

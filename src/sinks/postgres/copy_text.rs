@@ -119,6 +119,20 @@ fn write_literal(value: &Value<'_>, out: &mut Vec<u8>) {
     }
 }
 
+/// A string that takes the type of its column, whatever `standard_conforming_strings` is. Poolers
+/// lose prepared statements, so the value is no parameter.
+pub(super) fn sql_literal(value: &Value<'_>) -> String {
+    let mut text = Vec::new();
+    if let Value::Boolean(value) = value {
+        // As in `COPY`: integer columns take these too.
+        text.push(b'0' + u8::from(*value));
+    } else {
+        write_literal(value, &mut text);
+    }
+    let text = String::from_utf8_lossy(&text);
+    format!("E'{}'", text.replace('\\', "\\\\").replace('\'', "''"))
+}
+
 /// Quotes keep commas, braces and the word `null` within their element.
 fn write_element(value: &Value<'_>, out: &mut Vec<u8>) {
     if matches!(value, Value::Null | Value::Array(_)) {

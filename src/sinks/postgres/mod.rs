@@ -33,7 +33,7 @@ use crate::delivery::BoxFuture;
 use crate::disposition::Fault;
 use crate::sinks::kit::driver::Call;
 use crate::sinks::kit::table::locks::Locks;
-use crate::sinks::kit::table::{Database, EpochQuery, Layout, Rows, Version, qualified};
+use crate::sinks::kit::table::{Database, EpochQuery, Layout, Literals, Rows, Version, qualified};
 
 /// Another program behind the same pooler can have used this many names of statements.
 const MOST_NAMES: usize = 1000;
@@ -67,6 +67,23 @@ impl Postgres {
         match slot.take() {
             Some(session) => Ok((session, false)),
             None => Ok((Session::connect(&self.settings, false).await?, true)),
+        }
+    }
+
+    /// Runs statements that can be repeated, in one transaction. Returns their rows.
+    async fn run(&self, sql: &str) -> Result<Vec<Vec<Option<i64>>>, Fault> {
+        let mut slot = self.session.lock().await;
+        loop {
+            let (session, is_new) = self.take(&mut slot).await?;
+            match session.run(sql).await {
+                Ok(rows) => {
+                    *slot = Some(session);
+                    return Ok(rows);
+                }
+                // An idle connection may be dead.
+                Err(Failure::Lost) if !is_new => {}
+                Err(failure) => return Err(failure.into_fault()),
+            }
         }
     }
 
@@ -175,6 +192,22 @@ impl Database for Postgres {
             let rows = session.epochs(&query).await.map_err(Failure::into_fault)?;
             *slot = Some(session);
             Ok(rows)
+        })
+    }
+
+    fn select_integers(&self, sql: String) -> BoxFuture<'_, Result<Vec<Vec<Option<i64>>>, Fault>> {
+        Box::pin(async move { self.run(&sql).await })
+    }
+
+    fn change(&self, sql: String) -> BoxFuture<'_, Result<(), Fault>> {
+        Box::pin(async move { self.run(&sql).await.map(drop) })
+    }
+
+    fn literals<'a>(&'a self, rows: &'a Arc<Rows>) -> BoxFuture<'a, Result<Literals, Fault>> {
+        Box::pin(async move {
+            let mut slot = self.session.lock().await;
+            let (session, _) = self.take(&mut slot).await?;
+            Ok(slot.insert(session).literals(rows))
         })
     }
 

@@ -10,13 +10,15 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::PostgresSettings;
 use super::connect::connect;
-use super::copy_text::Lines;
+use super::copy_text::{Lines, sql_literal};
 use super::faults::{Failure, Judge, cannot_use};
 use super::schema::{DIALECT, Schema, create, rows, version_query};
 use super::stage::{KEEP, STAGE, Stage, UNDO};
 use crate::disposition::Fault;
 use crate::sinks::kit::table::locks::LOCK_TIMEOUT;
-use crate::sinks::kit::table::{Converter, EpochQuery, Layout, Rows, Search, Version, qualified};
+use crate::sinks::kit::table::{
+    Converter, EpochQuery, Layout, Literals, Rows, Search, Version, qualified,
+};
 
 /// How many messages the first part has when some of them lack their parents.
 const FIRST_PART: usize = 8;
@@ -300,6 +302,22 @@ impl Session {
     ) -> Result<Vec<Vec<Option<i64>>>, Failure> {
         let rows = self.integers(&query.sql(&self.table)).await;
         rows.map_err(|error| self.judge.failure(&error, Way::Staged))
+    }
+
+    /// Runs statements in one transaction. Returns their rows. After a failure the session must be
+    /// dropped.
+    pub(super) async fn run(&self, sql: &str) -> Result<Vec<Vec<Option<i64>>>, Failure> {
+        let milliseconds = LOCK_TIMEOUT.as_millis();
+        let begin = format!("BEGIN; SET LOCAL lock_timeout = {milliseconds}; {SET_UP}");
+        let failure = |error| self.judge.failure(&error, Way::Staged);
+        self.client.batch_execute(&begin).await.map_err(failure)?;
+        let rows = self.integers(&format!("{sql}; COMMIT")).await;
+        rows.map_err(failure)
+    }
+
+    pub(super) fn literals(&self, rows: &Rows) -> Literals {
+        self.converter
+            .literals(rows, |_, value| Ok(sql_literal(value)))
     }
 
     /// The rows of the query. A value that is no integer counts as NULL.

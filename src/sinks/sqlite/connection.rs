@@ -11,11 +11,11 @@ use tokio::time::Instant;
 
 use super::SqliteSettings;
 use super::faults::{cannot_use, fault_of, is_code, is_conflict};
-use super::insert::{Insert, execute};
+use super::insert::{Insert, execute, sql_literal};
 use super::types::{flexible_type, strict_type};
 use crate::disposition::Fault;
 use crate::sinks::kit::table::{
-    EpochQuery, Layout, Rows, Table, TableColumn, TableSettings, Version, quoted,
+    EpochQuery, Layout, Literals, Rows, Table, TableColumn, TableSettings, Version, quoted,
 };
 
 /// How long SQLite waits for another program that writes.
@@ -170,12 +170,30 @@ impl Connection {
         }
     }
 
-    /// The rows of the query. A value that is no integer counts as NULL.
-    pub(super) fn epochs(&self, query: &EpochQuery) -> Result<Vec<Vec<Option<i64>>>, Fault> {
-        let mut statement = self
+    /// Runs statements in one transaction. They are safe on the disk when this returns.
+    pub(super) fn change(&mut self, sql: &str) -> Result<(), Fault> {
+        let transaction = self
             .inner
-            .prepare(&query.sql(&self.table))
+            .transaction_with_behavior(TransactionBehavior::Immediate)
             .map_err(fault_of)?;
+        transaction.execute_batch(sql).map_err(fault_of)?;
+        transaction.commit().map_err(fault_of)?;
+        self.check_is_in_place()
+    }
+
+    pub(super) fn literals(&mut self, rows: &Rows) -> Result<Literals, Fault> {
+        self.insert.refresh(&self.inner, &self.settings)?;
+        let converter = &self.insert.converter;
+        Ok(converter.literals(rows, |_, value| Ok(sql_literal(value))))
+    }
+
+    pub(super) fn epochs(&self, query: &EpochQuery) -> Result<Vec<Vec<Option<i64>>>, Fault> {
+        self.integers(&query.sql(&self.table))
+    }
+
+    /// The rows of the query. A value that is no integer counts as NULL.
+    pub(super) fn integers(&self, sql: &str) -> Result<Vec<Vec<Option<i64>>>, Fault> {
+        let mut statement = self.inner.prepare(sql).map_err(fault_of)?;
         let columns = statement.column_count();
         let rows = statement.query_map([], |row| {
             Ok((0..columns).map(|column| row.get(column).ok()).collect())

@@ -7,6 +7,7 @@ use super::connection::read_table;
 use super::faults::cannot_use;
 use super::settings::DIALECT;
 use super::{Sqlite, SqliteSettings};
+use crate::base::json;
 use crate::disposition::Fault;
 use crate::sinks::kit::table::{Converter, Database as _, Layout, Value, Version, quoted};
 
@@ -119,6 +120,26 @@ fn bind<'a>(
         statement.raw_bind_parameter::<usize, _>(index, parameter)?;
     }
     Ok(())
+}
+
+/// The SQL for the value that [`bind`] would pass. Text is in hexadecimal, since it can have a NUL.
+pub(super) fn sql_literal(value: &Value<'_>) -> String {
+    let blob = |bytes: &[u8]| {
+        let mut digits = Vec::new();
+        json::write_hex(bytes, &mut digits);
+        format!("x'{}'", String::from_utf8_lossy(&digits))
+    };
+    let text = |bytes: &[u8]| format!("CAST({} AS TEXT)", blob(bytes));
+    match value {
+        Value::Null => "NULL".to_owned(),
+        Value::Boolean(value) => u8::from(*value).to_string(),
+        Value::Number(number) if number.parse::<f64>().is_ok() => number.to_string(),
+        Value::Number(own) | Value::Text(own) | Value::Unchecked(own) | Value::Json(own) => {
+            text(own.as_bytes())
+        }
+        Value::Bytes(bytes) => blob(bytes),
+        Value::Array(_) | Value::Map(_) => text(&value.to_json()),
+    }
 }
 
 fn numeric(number: &str) -> ValueRef<'_> {

@@ -18,7 +18,7 @@ use self::connection::{Connection, Stored};
 use crate::delivery::BoxFuture;
 use crate::disposition::Fault;
 use crate::sinks::kit::driver::Call;
-use crate::sinks::kit::table::{Database, EpochQuery, Rows, Version, quoted};
+use crate::sinks::kit::table::{Database, EpochQuery, Literals, Rows, Version, quoted};
 
 /// The database file. One thread uses it at a time.
 struct Sqlite {
@@ -113,6 +113,19 @@ impl Database for Sqlite {
 
     fn epochs(&self, query: EpochQuery) -> BoxFuture<'_, Result<Vec<Vec<Option<i64>>>, Fault>> {
         self.run(move |connection| connection.epochs(&query))
+    }
+
+    fn select_integers(&self, sql: String) -> BoxFuture<'_, Result<Vec<Vec<Option<i64>>>, Fault>> {
+        self.run(move |connection| connection.integers(&sql))
+    }
+
+    fn change(&self, sql: String) -> BoxFuture<'_, Result<(), Fault>> {
+        self.run(move |connection| connection.change(&sql))
+    }
+
+    fn literals<'a>(&'a self, rows: &'a Arc<Rows>) -> BoxFuture<'a, Result<Literals, Fault>> {
+        let rows = Arc::clone(rows);
+        self.run(move |connection| connection.literals(&rows))
     }
 
     fn count(&self, condition: String) -> BoxFuture<'_, Result<u64, Fault>> {

@@ -3,6 +3,7 @@
 //!
 //! The texts of its rejections have keys and paths of the configuration, and nothing of a message.
 
+mod changes;
 mod decode;
 mod edit;
 mod hash;
@@ -55,6 +56,9 @@ pub enum TransformError {
         "a rule has keep, and the stream deletes settled messages or cannot be read: a skipped message would be gone; set transform.allow_skip_loss = true if that is intended"
     )]
     SkipLoss,
+    /// A reload has brought the first rule that makes deletes.
+    #[error("a rule now makes deletes, and the sink was opened without them; restart jetsink")]
+    NewDeletes,
 }
 
 /// The rules, with the files that they name.

@@ -8,7 +8,8 @@ use bytes::Bytes;
 use tracing::warn;
 
 use super::TransformError;
-use super::decode::{DecodeError, Decoder};
+use super::changes::{self, Otherwise};
+use super::decode::{DecodeError, Decoder, Event};
 use super::edit::{self, EditError, Edited, Step};
 use super::hash::HashKey;
 use super::probes::RuleProbes;
@@ -22,7 +23,7 @@ use crate::base::text::counted;
 use crate::delivery::{Effect, Rejection};
 use crate::message::envelope::{Envelope, Headers};
 use crate::message::expression::{Expression, Failure};
-use crate::message::record::{Content, PathStep, Record, follow};
+use crate::message::record::{Change, Content, PathStep, Record, Spelling, follow};
 use crate::stages::watch::{PathProbes, Weight};
 
 const MASK: &str = "***";
@@ -88,13 +89,17 @@ impl Rule {
             trace,
             weight: self.probes.sampler.weight(record.stream_sequence),
             has_added_nesting: false,
+            change: None,
         };
         let mut draft = Draft {
             record,
             has_new_body: false,
         };
-        let unknown_fields = run.decode(&mut draft)?;
-        if !run.keep(&draft.record)? {
+        let Some(unknown_fields) = run.decode(&mut draft)? else {
+            return Ok(Effect::Skipped);
+        };
+        let has_new_headers = run.change.is_some();
+        if !run.keep(&draft.record)? && !run.turn_into_delete() {
             return Ok(Effect::Skipped);
         }
         run.payload(&mut draft)?;
@@ -107,7 +112,8 @@ impl Rule {
             .map(into_bytes)
             .or_else(|| draft.has_new_body.then(|| record.payload.clone()));
         let headers = run.redact_headers(&record.headers, payload.is_some());
-        if payload.is_none() && headers.is_none() {
+        let headers = headers.or_else(|| has_new_headers.then(|| record.headers.clone()));
+        if payload.is_none() && headers.is_none() && run.change.is_none() {
             return Ok(Effect::Unchanged);
         }
         Ok(Effect::Changed(Box::new(Content {
@@ -115,6 +121,7 @@ impl Rule {
             payload,
             unknown_fields,
             is_json,
+            change: run.change,
             ..Content::default()
         })))
     }
@@ -145,36 +152,34 @@ struct Run<'a> {
     weight: Option<Weight>,
     /// Edits keep JSON strict, unless `set` nests it too deeply.
     has_added_nesting: bool,
+    change: Option<Box<Change>>,
 }
 
 impl Run<'_> {
-    /// Returns how many Protobuf fields the new body lacks.
-    fn decode(&mut self, draft: &mut Draft<'_>) -> Result<usize, Box<Rejection>> {
+    /// Returns how many Protobuf fields the new body lacks. `None` for a tombstone of Debezium.
+    fn decode(&mut self, draft: &mut Draft<'_>) -> Result<Option<usize>, Box<Rejection>> {
         let Some(decoder) = &self.rule.decoder else {
-            return Ok(0);
+            return Ok(Some(0));
         };
         // As Protobuf its empty body would give zeros.
         if draft.record.is_delete() {
             self.trace
                 .note("decode", decoder, "nothing: a delete has no body");
-            return Ok(0);
+            return Ok(Some(0));
         }
-        let decoded = decoder.decode(&draft.record.payload).map_err(|error| {
-            let reason = if matches!(error, DecodeError::TooLarge { .. }) {
-                ReasonCode::PayloadTooLarge
-            } else {
-                ReasonCode::DecodeFailed
-            };
-            self.rejection("decode", reason, &error)
-                .at(error.position())
-        })?;
+        let event = decoder.event(&draft.record.payload);
+        if let Some(event) = event.map_err(|error| self.not_decoded(&error))? {
+            return Ok(self.take_row(decoder, event, draft)?.then_some(0));
+        }
+        let decoded = decoder.decode(&draft.record.payload);
+        let decoded = decoded.map_err(|error| self.not_decoded(&error))?;
         if decoded.body.len() > self.shared.max_payload_bytes {
             return Err(self.not_edited("decode", EditError::TooLarge));
         }
         self.trace.note("decode", decoder, decoded.display());
         draft.replace_body(decoded.body.into());
         let Some(unknown) = decoded.unknown_fields else {
-            return Ok(0);
+            return Ok(Some(0));
         };
         self.rule.unknown_fields_warning.call_once(|| {
             warn!(
@@ -182,13 +187,76 @@ impl Run<'_> {
                 self.rule.key
             );
         });
-        Ok(unknown.count)
+        Ok(Some(unknown.count))
+    }
+
+    /// Makes the row of a Debezium event the body. Returns whether the event has one.
+    fn take_row(
+        &mut self,
+        decoder: &Decoder,
+        event: Event,
+        draft: &mut Draft<'_>,
+    ) -> Result<bool, Box<Rejection>> {
+        let Event::Row {
+            json,
+            operation,
+            change,
+        } = event
+        else {
+            self.trace
+                .note("decode", decoder, "a tombstone, which is skipped");
+            return Ok(false);
+        };
+        if json.len() > self.shared.max_payload_bytes {
+            return Err(self.not_edited("decode", EditError::TooLarge));
+        }
+        let row = str::from_utf8(&json).unwrap_or_default();
+        self.trace
+            .note("decode", decoder, format_args!("op {operation}: {row}"));
+        draft.record = Cow::Owned(changes::with_operation(&draft.record, operation));
+        draft.replace_body(json.into_boxed_slice().into());
+        self.change = Some(Box::new(change));
+        Ok(true)
+    }
+
+    fn not_decoded(&self, error: &DecodeError) -> Box<Rejection> {
+        let reason = if matches!(error, DecodeError::TooLarge { .. }) {
+            ReasonCode::PayloadTooLarge
+        } else {
+            ReasonCode::DecodeFailed
+        };
+        self.rejection("decode", reason, error).at(error.position())
+    }
+
+    /// Whether `decode` or `keep` has made the message a delete, whose body only gives its key.
+    fn ends_key(&self) -> bool {
+        self.change.as_ref().is_some_and(|change| change.is_delete)
+    }
+
+    /// For a message for which `keep` is false. Returns whether it goes on, as a delete.
+    fn turn_into_delete(&mut self) -> bool {
+        if self.rule.settings.otherwise != Some(Otherwise::Delete) {
+            return false;
+        }
+        self.trace
+            .note("otherwise", "delete", "the message ends its key");
+        let spelling = self.change.take().map(|change| change.spelling);
+        self.change = Some(Box::new(Change {
+            is_delete: true,
+            spelling: spelling.unwrap_or(Spelling::Plain),
+        }));
+        true
     }
 
     fn keep(&mut self, record: &Record) -> Result<bool, Box<Rejection>> {
         let Some(condition) = &self.rule.settings.keep else {
             return Ok(true);
         };
+        if self.ends_key() {
+            let is_kept = changes::keeps_delete(condition, record);
+            self.trace.note("keep", condition, is_kept);
+            return Ok(is_kept);
+        }
         self.examine(&self.rule.probes.keep_paths, record);
         let is_kept = match condition.holds(record) {
             // A table may have the row that this message deletes.
@@ -244,7 +312,11 @@ impl Run<'_> {
         let mut edited: Option<String> = None;
         for assignment in &self.rule.settings.set {
             let step = format_args!("set.{}", assignment.key);
-            let value = assignment.value.json(record);
+            let value = match assignment.value.json(record) {
+                // A delete is not expected to have more than its key.
+                Err(_) if self.ends_key() => Ok(None),
+                value => value,
+            };
             let value = value.map_err(|failure| self.failed(step, &failure, record))?;
             if value.is_none() && self.is_renamed_already(assignment, record) {
                 self.trace.note(
@@ -285,7 +357,7 @@ impl Run<'_> {
     }
 
     fn examine(&self, paths: &PathProbes, record: &Record) {
-        if let Some(weight) = self.weight {
+        if let Some(weight) = self.weight.filter(|_| !self.ends_key()) {
             paths.examine(record, None, weight);
         }
     }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
+use super::changes::Otherwise;
 use super::decode::{DecodeSettings, Encoding, ProtobufSettings};
 use super::edit::Step;
 use super::target::{Target, field_names};
@@ -63,6 +64,10 @@ struct RuleTable {
     /// A condition. Where it is false, the message is skipped: acknowledged and counted, but not
     /// stored. Example: `"payload.total > 100"`.
     keep: Option<Expression>,
+    /// What a message for which `keep` is false does to the row or document of its key. Not set:
+    /// `skip`, with a warning if the sink has a key. See
+    /// docs/guides/table-recipes.md#a-filter-that-ends-rows. Example: `"delete"`.
+    otherwise: Option<Otherwise>,
     /// The new body, which the later steps see. Example: `"payload.order"`.
     payload: Option<Expression>,
     /// Fields to add to the body or to replace, each with its expression. A key is the name of a
@@ -85,6 +90,7 @@ impl Default for RuleTable {
             decode: Vec::new(),
             protobuf: ProtobufSettings::default(),
             keep: None,
+            otherwise: None,
             payload: None,
             set: BTreeMap::new(),
             hash: Vec::new(),
@@ -110,6 +116,7 @@ pub(super) struct RuleSettings {
     pub(super) subject: SubjectPattern,
     pub(super) decode: Option<DecodeSettings>,
     pub(super) keep: Option<Expression>,
+    pub(super) otherwise: Option<Otherwise>,
     pub(super) payload: Option<Expression>,
     /// In the order of the file.
     pub(super) set: Vec<Assignment>,
@@ -197,6 +204,12 @@ impl TransformTable {
 
 impl RuleTable {
     fn read(&self, rule: &str, max_decoded_bytes: usize, checks: &mut Checks<'_>) -> RuleSettings {
+        checks.require(
+            self.otherwise.is_none() || self.keep.is_some(),
+            &[&format!("{rule}.otherwise")],
+            "has no effect, since the rule has no keep",
+            "remove it",
+        );
         RuleSettings {
             subject: self.subject.clone(),
             decode: DecodeSettings::read(
@@ -207,6 +220,7 @@ impl RuleTable {
                 checks,
             ),
             keep: self.keep.clone(),
+            otherwise: self.otherwise,
             payload: self.payload.clone(),
             set: self.assignments(rule, checks),
             redactions: self.redactions(rule, checks),
@@ -389,13 +403,18 @@ impl TransformSettings {
         })
     }
 
+    /// Whether a rule can skip a message, if only a tombstone of Debezium.
     pub(crate) fn can_skip(&self) -> bool {
+        self.has_keep() || self.rules.iter().any(RuleSettings::decodes_debezium)
+    }
+
+    fn has_keep(&self) -> bool {
         self.rules.iter().any(|rule| rule.keep.is_some())
     }
 
-    /// Whether a rule can skip, and `allow_skip_loss` is off.
+    /// Whether a rule has `keep`, and `allow_skip_loss` is off.
     pub(crate) fn needs_kept_source(&self) -> bool {
-        !self.allow_skip_loss && self.can_skip()
+        !self.allow_skip_loss && self.has_keep()
     }
 
     /// The index of the first rule that reads or changes the body.
@@ -403,10 +422,14 @@ impl TransformSettings {
         self.rules.iter().position(RuleSettings::uses_body)
     }
 
-    /// The index of the first rule that decodes some of these subjects.
+    /// The index of the first rule that decodes binary bodies of some of these subjects.
     pub(crate) fn first_rule_decoding(&self, subjects: &SubjectPattern) -> Option<usize> {
         for (index, rule) in self.rules.iter().enumerate() {
-            if rule.decode.is_some() && rule.subject.overlaps(subjects) {
+            let is_binary = rule
+                .decode
+                .as_ref()
+                .is_some_and(|decode| !decode.takes_json());
+            if is_binary && rule.subject.overlaps(subjects) {
                 return Some(index);
             }
             if rule.subject.covers(subjects) {

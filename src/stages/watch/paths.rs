@@ -32,7 +32,7 @@ impl PathProbes {
     /// Tries each path on the message. `rows` gives the items.
     pub(crate) fn examine(&self, record: &Record, rows: Option<&RowExpression>, weight: Weight) {
         // Deletes and lost messages are expected to have no values.
-        if record.is_delete() || record.body == Body::Lost {
+        if record.is_delete() || record.ends_key() || record.body == Body::Lost {
             return;
         }
         let body = record.json_body().skipping_byte_order_mark();

@@ -2,9 +2,9 @@
 //! message that is delivered again would bring the row back.
 
 use super::column_type::ColumnType;
-use super::layout::{DELETED, Layout, Source};
+use super::layout::{Column, DELETED, Layout, Source};
 use super::settings::TableSettings;
-use super::sql::{Dialect, Table, TableColumn, list, quoted};
+use super::sql::{Dialect, Missing, Table, TableColumn, list, quoted};
 use crate::base::value::DataType;
 use crate::jetstream::preflight::{Code, Finding};
 use crate::message::record::FieldPath;
@@ -30,8 +30,11 @@ impl TableSettings {
 }
 
 impl Layout {
-    /// Whether the subject alone gives the key. A marker has nothing else.
+    /// Whether the subject alone gives the key, or that of the parent. A marker has nothing else.
     pub(super) fn has_key_in_subject(&self) -> bool {
+        if let Some(parents) = &self.parents {
+            return parents.has_key_in_subject();
+        }
         let needs_more = |path: &FieldPath| !path.follows_from_subject();
         !self.key.is_empty()
             && self.key_columns().all(|column| match &column.source {
@@ -58,9 +61,10 @@ impl Layout {
     }
 
     /// The layout without `deleted`, if the table exists and lacks it. That column is the last, so
-    /// rows of the whole layout still fit.
+    /// rows of the whole layout still fit. A table with `parent_key` must have it.
     pub(in crate::sinks) fn for_table(mut self, table: Option<&Table>) -> Self {
-        if table.is_some_and(|table| !table.columns.iter().any(is_deleted_flag)) {
+        let lacks_flag = table.is_some_and(|table| !table.columns.iter().any(is_deleted_flag));
+        if lacks_flag && self.parents.is_none() {
             self.columns
                 .pop_if(|column| column.source == Source::Deleted);
         }
@@ -90,7 +94,11 @@ impl Dialect<'_> {
     ) -> Vec<Finding> {
         let mut findings = Vec::from_iter(bucket_key(layout));
         if layout.has_deletes {
-            findings.extend(table.and_then(|table| self.not_null(name, table, layout)));
+            // With `parent_key` such a column keeps jetsink from writing, and `missing` says so.
+            let not_null = table
+                .filter(|_| layout.parents.is_none())
+                .and_then(|table| self.not_null(name, table, layout));
+            findings.extend(not_null.map(|missing| missing.finding("run")));
             findings.extend(if layout.marks_deleted() {
                 self.view_and_cleanup(name, layout).into()
             } else {
@@ -100,34 +108,50 @@ impl Dialect<'_> {
         findings
     }
 
-    /// Columns that would make the database refuse each delete.
-    fn not_null(&self, name: &str, table: &Table, layout: &Layout) -> Option<Finding> {
-        let cleared = layout
-            .columns
-            .iter()
-            .filter(|column| layout.delete_clears(column));
-        let columns: Vec<_> = cleared
-            .filter_map(|column| table.column(&column.name))
-            .filter(|column| column.needs_value)
-            .map(|column| column.name.as_str())
-            .collect();
-        let seen = format!(
-            "column {} of table {name} is NOT NULL, and a delete has no value for it: each delete \
-             becomes a dead letter",
+    /// The columns that would make the database refuse each delete.
+    pub(super) fn not_null(&self, name: &str, table: &Table, layout: &Layout) -> Option<Missing> {
+        let refuses_null = |column: &Column| {
+            let found = table.column(&column.name)?;
+            // A default does not replace a NULL that a statement names, except in ClickHouse.
+            let ignores_default = found.default.is_some()
+                && !table.nullable.contains(&found.name)
+                && matches!(self.replacement, Replacement::Immediate)
+                && (!column.options.use_default || layout.parents.is_some());
+            (found.needs_value || ignores_default).then_some(found.name.as_str())
+        };
+        let columns = layout.columns.iter();
+        let cleared = columns.filter(|column| layout.delete_clears(column));
+        let columns: Vec<_> = cleared.filter_map(refuses_null).collect();
+        if columns.is_empty() {
+            return None;
+        }
+        let consequence = if layout.parents.is_some() {
+            "jetsink cannot mark items as deleted"
+        } else {
+            "each delete becomes a dead letter"
+        };
+        let what = format!(
+            "column {} of table {name} is NOT NULL, and a delete has no value for it: {consequence}",
             columns.join(", ")
         );
-        let remedy = if self.can_change_types {
-            let changes = columns
-                .iter()
-                .map(|column| format!("ALTER COLUMN {} DROP NOT NULL", quoted(column)));
-            format!(
-                "run: ALTER TABLE {name} {};",
-                changes.collect::<Vec<_>>().join(", ")
-            )
-        } else {
-            "let the column take NULL".to_owned()
+        let change = |column: &&str| {
+            if self.can_change_types {
+                return Some(format!("ALTER COLUMN {} DROP NOT NULL", quoted(column)));
+            }
+            table.allow_null.get(*column).cloned()
         };
-        (!columns.is_empty()).then(|| Finding::warning(Code::SinkTable, seen, remedy))
+        Some(
+            match columns.iter().map(change).collect::<Option<Vec<_>>>() {
+                Some(changes) => Missing {
+                    what,
+                    sql: format!("ALTER TABLE {name} {};", changes.join(", ")),
+                },
+                None => Missing {
+                    what: format!("{what}; create the table again without NOT NULL there"),
+                    sql: String::new(),
+                },
+            },
+        )
     }
 
     fn without_flag(&self, name: &str, table: Option<&Table>) -> Finding {
@@ -198,7 +222,7 @@ fn bucket_key(layout: &Layout) -> Option<Finding> {
     }
     let seen = "the key of the table is made of single tokens, so keys of the bucket that have \
                 further dots share a row, and the delete of one ends it";
-    let is_whole = layout
+    let is_whole = (layout.parents.as_deref().unwrap_or(layout))
         .key_columns()
         .any(|column| column.source.reads(FieldPath::identifies_subject));
     (!is_whole).then(|| advice(seen.to_owned(), remedy.to_owned()))

@@ -49,6 +49,8 @@ pub(in crate::sinks) struct Layout {
     pub(super) delete_when: Option<RowExpression>,
     /// The stream is a key-value bucket.
     pub(super) is_of_bucket: bool,
+    /// With `parent_key`: the columns of the table of parents.
+    pub(super) parents: Option<Box<Self>>,
 }
 
 /// A column that jetsink writes.
@@ -165,6 +167,15 @@ impl Column {
 
 impl Layout {
     pub(in crate::sinks) fn new(settings: &TableSettings) -> Self {
+        let parents = settings.of_parents();
+        let parents = parents.map(|parents| Box::new(Self::without_parents(&parents)));
+        Self {
+            parents,
+            ..Self::without_parents(settings)
+        }
+    }
+
+    pub(super) fn without_parents(settings: &TableSettings) -> Self {
         let configured = settings.values().into_iter().map(|(name, value)| {
             let options = settings.column_options.get(&name).cloned();
             Column::configured(&name, value, options.unwrap_or_default())
@@ -206,13 +217,17 @@ impl Layout {
             has_deletes: false,
             delete_when: mapping.delete_when.clone(),
             is_of_bucket: mapping.is_bucket,
+            parents: None,
         };
         if layout.has_items() && layout.column_of(&Source::ItemIndex).is_none() {
             let column = Column::added(ITEM_INDEX, Source::ItemIndex, None);
             layout.columns.push(column);
         }
-        layout.has_deletes = (is_upsert && mapping.delete_when.is_some())
-            || (mapping.is_bucket && layout.has_key_in_subject());
+        let has_own_deletes = mapping.delete_when.is_some()
+            || mapping.expects_deletes
+            || !mapping.parent_key.is_empty();
+        layout.has_deletes =
+            (is_upsert && has_own_deletes) || (mapping.is_bucket && layout.has_key_in_subject());
         if layout.has_deletes
             && !layout
                 .names()

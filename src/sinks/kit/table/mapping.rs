@@ -6,7 +6,8 @@ use super::layout::{DELETED, ITEM_INDEX, Layout};
 use crate::base::value::Checks;
 use crate::message::expression::RowExpression;
 
-/// The keys `rows`, `tables` and `delete_when`, and the columns whose value is no bare field path.
+/// The keys `rows`, `parent_key`, `tables` and `delete_when`, and the columns whose value is no bare
+/// field path.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RowMapping {
@@ -14,6 +15,9 @@ pub struct RowMapping {
     pub(super) rows: Option<RowExpression>,
     pub(super) tables: Vec<String>,
     pub(super) delete_when: Option<RowExpression>,
+    pub(super) parent_key: Vec<String>,
+    /// The transform can mark messages as deletes.
+    pub(super) expects_deletes: bool,
     /// The stream is a key-value bucket. Set by `TableSettings::for_stream`.
     pub(super) is_bucket: bool,
 }
@@ -32,11 +36,13 @@ impl RowMapping {
                 "a delete needs a key that says which row it ends",
                 "set key",
             );
+        }
+        if self.delete_when.is_some() || self.expects_deletes || !self.parent_key.is_empty() {
             checks.require(
                 layout.key.is_empty() || layout.marks_deleted(),
                 &["columns"],
-                &format!("with delete_when, jetsink writes the column {DELETED} itself"),
-                "remove it from columns",
+                &format!("in a table with deletes, jetsink writes the column {DELETED} itself"),
+                "remove it from columns, or give your column another name",
             );
         }
     }

@@ -80,7 +80,7 @@ impl<D: Select> TableReader<D> {
         if layout.has_items() && !layout.key.is_empty() {
             return Err(ReadBackError::Refused(
                 "a table with both rows and key cannot be audited: it does not show which items of a \
-                 message were replaced and which are missing"
+                 message were replaced and which are missing, unless parent_key is set"
                     .into(),
             ));
         }

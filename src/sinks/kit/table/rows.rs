@@ -26,6 +26,17 @@ pub(in crate::sinks) struct Rows {
     has_items: bool,
     pub(super) may_be_stored: bool,
     pub(super) is_strict: bool,
+    /// The rows that come from events of Debezium, in their order.
+    debezium: Vec<(usize, DebeziumRow)>,
+    /// With `parent_key`: the row of each message for the table of parents.
+    pub(super) parents: Option<Box<Self>>,
+}
+
+/// Whether the schema of a Debezium event has converted the values of a row.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum DebeziumRow {
+    Converted,
+    Unconverted,
 }
 
 /// A value ends here in the buffer, and begins where the one before ends.
@@ -73,6 +84,13 @@ impl Rows {
             has_items: layout.has_items(),
             may_be_stored: false,
             is_strict: false,
+            debezium: Vec::new(),
+            parents: layout.parents.as_deref().map(|parents| {
+                Box::new(Self {
+                    message_ends: Some(Vec::new()),
+                    ..Self::new(parents)
+                })
+            }),
         }
     }
 
@@ -82,8 +100,9 @@ impl Rows {
     }
 
     /// The memory that the rows take.
-    pub(super) const fn size(&self) -> usize {
-        self.bytes.len() + self.cells.len() * size_of::<Cell>()
+    pub(super) fn size(&self) -> usize {
+        let parents = self.parents.as_deref().map_or(0, Self::size);
+        self.bytes.len() + self.cells.len() * size_of::<Cell>() + parents
     }
 
     /// The rows of the message at this position.
@@ -193,14 +212,17 @@ impl Rows {
     pub(super) fn with_stream_created(
         &self,
         layout: &Layout,
-        messages: impl Iterator<Item = (usize, Timestamp)>,
+        messages: &[(usize, Timestamp)],
     ) -> Self {
         let mut copy = self.clone();
+        let parents = self.parents.as_deref().zip(layout.parents.as_deref());
+        copy.parents =
+            parents.map(|(rows, layout)| Box::new(rows.with_stream_created(layout, messages)));
         let mut columns = layout.columns.iter();
         let Some(column) = columns.position(|own| own.source == Source::StreamCreated) else {
             return copy;
         };
-        for (position, created) in messages {
+        for &(position, created) in messages {
             // All times have the same length.
             let text = time_text(created);
             for row in self.of_message(position) {
@@ -212,6 +234,75 @@ impl Rows {
             }
         }
         copy
+    }
+
+    /// A copy in which only the messages at these ascending positions have rows.
+    pub(super) fn of_only(&self, positions: impl Iterator<Item = usize>) -> Self {
+        let mut copy = self.without_messages();
+        let mut positions = positions.peekable();
+        for position in 0..self.message_ends.as_ref().map_or(0, Vec::len) {
+            if positions.next_if_eq(&position).is_some() {
+                for row in self.of_message(position) {
+                    if let Some(origin) = self.debezium_row(row) {
+                        copy.debezium.push((copy.len(), origin));
+                    }
+                    self.cells(row).for_each(|cell| copy.push_value(cell));
+                }
+            }
+            copy.end_message();
+        }
+        copy
+    }
+
+    /// For each row of a parent, a deleted item that has only the values of that row.
+    pub(super) fn as_deleted_items(&self, parents: &Layout, items: &Layout) -> Self {
+        let mut deleted = Self {
+            columns: items.columns.len(),
+            message_ends: None,
+            ..self.without_messages()
+        };
+        for row in 0..self.len() {
+            for column in &items.columns {
+                let of_parent = parents.names().position(|name| name == column.name);
+                deleted.push_value(match of_parent.and_then(|at| self.cells(row).nth(at)) {
+                    Some(cell) => cell,
+                    None if column.source == Source::Deleted => (Kind::Json, b"true".as_slice()),
+                    None => (Kind::Missing, b"".as_slice()),
+                });
+            }
+        }
+        deleted
+    }
+
+    const fn without_messages(&self) -> Self {
+        Self {
+            bytes: Vec::new(),
+            cells: Vec::new(),
+            columns: self.columns,
+            message_ends: Some(Vec::new()),
+            has_items: self.has_items,
+            may_be_stored: self.may_be_stored,
+            is_strict: self.is_strict,
+            debezium: Vec::new(),
+            parents: None,
+        }
+    }
+
+    fn push_value(&mut self, (kind, bytes): (Kind, &[u8])) {
+        self.bytes.extend_from_slice(bytes);
+        self.end_value(kind);
+    }
+
+    /// Notes that the rows from `first` on come from an event of Debezium.
+    pub(super) fn note_debezium(&mut self, first: usize, origin: DebeziumRow) {
+        let rows = first..self.len();
+        self.debezium.extend(rows.map(|row| (row, origin)));
+    }
+
+    /// `None` unless the row comes from an event of Debezium.
+    pub(super) fn debezium_row(&self, row: usize) -> Option<DebeziumRow> {
+        let found = self.debezium.binary_search_by_key(&row, |(row, _)| *row);
+        self.debezium.get(found.ok()?).map(|(_, origin)| *origin)
     }
 
     /// The bytes since the previous value are the next one. Only a body may be other than UTF-8.
@@ -239,6 +330,9 @@ impl Rows {
         if let Some(ends) = &mut self.message_ends {
             ends.push(self.cells.len() / self.columns.max(1));
         }
+        if let Some(parents) = &mut self.parents {
+            parents.end_message();
+        }
     }
 
     /// Removes the values of a message that has not ended.
@@ -250,6 +344,9 @@ impl Rows {
         self.cells.truncate(complete * self.columns);
         self.bytes
             .truncate(self.cells.last().map_or(0, |cell| cell.end));
+        if let Some(parents) = &mut self.parents {
+            parents.drop_incomplete_message();
+        }
     }
 
     fn cells(&self, row: usize) -> impl Iterator<Item = (Kind, &[u8])> {

@@ -14,9 +14,9 @@ use super::routing::Router;
 use super::rows::Rows;
 use crate::base::value::Checks;
 use crate::disposition::Refusal;
-use crate::message::envelope::Envelope;
 use crate::message::expression::RowExpression;
-use crate::message::record::{FieldPath, PayloadMode, Record, Template};
+use crate::message::record::{FieldPath, PathStep, PayloadMode, Record, Template};
+use crate::sinks::RecordKey;
 
 /// The table, and what jetsink writes into it. Put this into the settings of a sink with `#[serde(flatten)]`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -67,6 +67,12 @@ struct TableKeys {
     /// Example: `["id"]`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     key: Vec<String>,
+    /// With `rows`: the first columns of `key`, which name the parent of the items. An item that the
+    /// newest message of its parent lacks is marked as deleted. See
+    /// docs/guides/table-recipes.md#items-that-leave-their-array.
+    /// Example: `["order_id"]`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    parent_key: Vec<String>,
     /// With `key`: a message for which this is true deletes the row of its key. A key-value bucket
     /// needs none. See docs/guides/table-recipes.md#deletes.
     /// Example: `'payload.op == "d"'`.
@@ -85,6 +91,7 @@ impl From<TableKeys> for TableSettings {
             payload_mode: keys.payload_mode,
             mapping: RowMapping {
                 rows: keys.rows,
+                parent_key: keys.parent_key,
                 tables: keys.tables,
                 delete_when: keys.delete_when,
                 ..RowMapping::default()
@@ -124,6 +131,7 @@ impl From<TableSettings> for TableKeys {
             tables: settings.mapping.tables,
             rows: settings.mapping.rows,
             key: settings.key,
+            parent_key: settings.mapping.parent_key,
             delete_when: settings.mapping.delete_when,
             payload_mode: settings.payload_mode,
         }
@@ -159,6 +167,7 @@ impl TableSettings {
         }
         let layout = Layout::new(self);
         self.mapping.check(&layout, checks);
+        self.check_parent_key(&layout, checks);
         for name in values.keys() {
             if layout.names().filter(|written| written == name).count() < 2 {
                 continue;
@@ -219,11 +228,32 @@ impl TableSettings {
     }
 
     /// Why no table can have a row for this message, whatever the types of its columns.
-    pub(in crate::sinks) fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
-        let record = Record::new(envelope.clone());
+    pub(in crate::sinks) fn refuses(&self, record: &Record) -> Option<Refusal> {
         let layout = Layout::new(&self.for_stream(&record.source.stream));
-        let table = self.table_of(&record);
-        table.and_then(|_| self.rows(&layout, &record)).err()
+        let table = self.table_of(record);
+        table.and_then(|_| self.rows(&layout, record)).err()
+    }
+
+    /// See [`SinkSettings::record_key`](crate::sinks::SinkSettings::record_key).
+    pub(in crate::sinks) fn record_key(&self) -> Option<RecordKey> {
+        let layout = Layout::new(self);
+        let reads = |test: fn(&FieldPath) -> bool| {
+            layout.key_columns().any(|column| column.source.reads(test))
+        };
+        let reads_event = |path: &FieldPath| {
+            let is_side = |step: &PathStep| matches!(step, PathStep::Field(name) if name == "before" || name == "after");
+            let steps = path.payload_steps().unwrap_or_default();
+            steps.iter().rev().skip(1).any(is_side)
+        };
+        (!self.key.is_empty()).then(|| RecordKey {
+            separates_subjects: reads(FieldPath::follows_from_subject)
+                || self.table_names().len() > 1,
+            reads_change_event: reads(reads_event),
+        })
+    }
+
+    pub(in crate::sinks) const fn expect_deletes(&mut self) {
+        self.mapping.expects_deletes = true;
     }
 
     /// The name of the table for one message.

@@ -1,5 +1,7 @@
 //! The SQL that the databases share: what the table needs, and the statement that says what is missing.
 
+use std::collections::BTreeMap;
+
 use super::column_type::ColumnType;
 use super::convert::{TextRules, target_type};
 use super::deletes::Replacement;
@@ -64,6 +66,9 @@ impl Syntax {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(in crate::sinks) struct Table {
     pub(in crate::sinks) columns: Vec<TableColumn>,
+    /// For each NOT NULL column, the clause of `ALTER TABLE` that lets it take NULL, in a database
+    /// that needs its whole definition for that.
+    pub(in crate::sinks) allow_null: BTreeMap<String, String>,
     /// The columns of each unique index.
     pub(in crate::sinks) unique: Vec<Vec<String>>,
     /// The columns in which a NULL makes a row different from all others for a unique index.
@@ -214,6 +219,12 @@ impl Dialect<'_> {
             .unfit(name, table, layout)
             .or_else(|| unfit_option(name, table, layout))
             .or_else(|| index_without_item(name, table, layout))
+            .or_else(|| {
+                layout
+                    .parents
+                    .as_ref()
+                    .and(self.not_null(name, table, layout))
+            })
         {
             return Some(unfit);
         }

@@ -10,8 +10,8 @@ use crate::disposition::{Fault, PartialOutages, Refusal};
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::Record;
 use crate::sinks::{
-    BatchDefaults, DestinationCheck, OpenError, ReadBack, ReadBackError, RowValue, Shorthand,
-    SinkSettings, TableRows,
+    BatchDefaults, DestinationCheck, OpenError, ReadBack, ReadBackError, RecordKey, RowValue,
+    Shorthand, SinkSettings, TableRows,
 };
 
 /// What differs between the settings of the SQL sinks.
@@ -57,6 +57,16 @@ fn each_table<S: SqlSettings>(settings: &S, source: &SourceNames) -> Vec<S> {
     tables.into_iter().map(alone).collect()
 }
 
+/// The same for the tables of parents, if there are any.
+fn each_parent_table<S: SqlSettings>(settings: &S, source: &SourceNames) -> Vec<S> {
+    let of_parents = |mut alone: S| {
+        *alone.table_mut() = alone.table().of_parents()?;
+        Some(alone)
+    };
+    let tables = each_table(settings, source).into_iter();
+    tables.filter_map(of_parents).collect()
+}
+
 #[diagnostic::do_not_recommend]
 impl<S: SqlSettings> SinkSettings for S {
     fn check_values(&mut self, checks: &mut Checks<'_>) {
@@ -85,7 +95,19 @@ impl<S: SqlSettings> SinkSettings for S {
     }
 
     fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
-        self.table().refuses(envelope)
+        self.refuses_record(&Record::new(envelope.clone()))
+    }
+
+    fn refuses_record(&self, record: &Record) -> Option<Refusal> {
+        self.table().refuses(record)
+    }
+
+    fn record_key(&self) -> Option<RecordKey> {
+        self.table().record_key()
+    }
+
+    fn expect_deletes(&mut self) {
+        self.table_mut().expect_deletes();
     }
 
     fn row(&self, record: &Record) -> Result<Vec<RowValue>, Refusal> {
@@ -111,11 +133,15 @@ impl<S: SqlSettings> SinkSettings for S {
             check.unwrap_or_else(|fault| DestinationCheck::down(fault.detail()))
         };
         let tables = each_table(self, source).into_iter();
+        let tables = tables.chain(each_parent_table(self, source));
         Box::pin(check_tables(tables.map(check).collect()))
     }
 
     fn read_back(&self, source: &SourceNames) -> Result<Box<dyn ReadBack>, ReadBackError> {
-        let reader = TableReader::new(self.clone(), self.table(), &source.stream)?;
+        // The row of a parent shows which of its messages is stored, also one without items.
+        let parents = self.table().of_parents();
+        let table = parents.as_ref().unwrap_or_else(|| self.table());
+        let reader = TableReader::new(self.clone(), table, &source.stream)?;
         Ok(Box::new(reader))
     }
 
@@ -125,7 +151,8 @@ impl<S: SqlSettings> SinkSettings for S {
     ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
         Box::pin(async move {
             let mut databases = Vec::new();
-            for settings in each_table(self, source) {
+            let tables = each_table(self, source).into_iter();
+            for settings in tables.chain(each_parent_table(self, source)) {
                 let opened = settings.open_table().await;
                 databases.push(opened.map_err(|fault| OpenError::Down(fault.detail().to_owned()))?);
             }

@@ -74,6 +74,19 @@ impl Layout {
         ))
     }
 
+    /// The [rank](Version::rank) that this row will have in the table.
+    pub(super) fn rank_of(&self, rows: &Rows, row: usize) -> Option<(Timestamp, u64)> {
+        let text = |source: Source| {
+            let column = self.columns.iter().position(|own| own.source == source)?;
+            let Field::Text(text) = rows.row(row).nth(column)? else {
+                return None;
+            };
+            Some(text)
+        };
+        let created = Timestamp::from_rfc3339(text(Source::StreamCreated)?)?;
+        Some((created, text(Source::StreamSequence)?.parse().ok()?))
+    }
+
     /// The position of each column of the key among all columns, and its name.
     pub(in crate::sinks) fn key_positions(&self) -> impl Iterator<Item = (usize, &str)> {
         let columns = self.names().enumerate();

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use super::Encoding;
+use super::debezium::EventError;
 use crate::base::json::{self, MAX_DEPTH};
 use crate::base::position::Position;
 
@@ -25,6 +26,8 @@ pub(crate) enum DecodeError {
         failure: Failure,
         actual: &'static str,
     },
+    #[error("debezium: {0}")]
+    Event(EventError),
 }
 
 impl DecodeError {
@@ -34,7 +37,7 @@ impl DecodeError {
             Self::Invalid { failure, .. } | Self::OtherEncoding { failure, .. } => {
                 Some(Position::Byte(failure.offset))
             }
-            Self::TooLarge { .. } | Self::Empty { .. } => None,
+            Self::TooLarge { .. } | Self::Empty { .. } | Self::Event(_) => None,
         }
     }
 

@@ -5,6 +5,7 @@
 
 mod cbor;
 mod compression;
+mod debezium;
 mod error;
 mod keys;
 mod msgpack;
@@ -20,6 +21,8 @@ mod tests;
 use std::borrow::Cow;
 use std::fmt;
 
+pub(crate) use self::debezium::Event;
+use self::debezium::EventError;
 pub(crate) use self::error::DecodeError;
 use self::error::Failure;
 pub(crate) use self::protobuf::{MessageType, NotInSchema, SchemaError, UnknownFields};
@@ -32,6 +35,8 @@ pub(crate) struct Decoder {
     steps: Vec<Step>,
     /// The most bytes that a step may produce.
     limit: usize,
+    /// The steps give an event of Debezium.
+    has_events: bool,
 }
 
 #[derive(Debug)]
@@ -84,11 +89,13 @@ impl Decoder {
                 Encoding::Msgpack => Step::Msgpack,
                 Encoding::Cbor => Step::Cbor,
                 Encoding::Protobuf => Step::Protobuf(MessageType::load(&settings.protobuf)?),
+                Encoding::Debezium => continue,
             });
         }
         Ok(Self {
             steps,
             limit: settings.limit,
+            has_events: settings.is_debezium(),
         })
     }
 
@@ -98,6 +105,28 @@ impl Decoder {
             return None;
         };
         Some(message)
+    }
+
+    /// The event in this body, if the format is Debezium's. It takes the place of
+    /// [`decode`](Self::decode), since an event says more than a body.
+    pub(crate) fn event(&self, body: &[u8]) -> Result<Option<Event>, DecodeError> {
+        if !self.has_events {
+            return Ok(None);
+        }
+        // A tombstone is not compressed.
+        let event = if self.steps.is_empty() || body.is_empty() {
+            debezium::read(body, self.limit)
+        } else {
+            debezium::read(&self.decode(body)?.body, self.limit)
+        };
+        match event {
+            Ok(event) => Ok(Some(event)),
+            Err(EventError::TooLarge) => Err(DecodeError::TooLarge {
+                encoding: Encoding::Debezium,
+                limit: self.limit,
+            }),
+            Err(error) => Err(DecodeError::Event(error)),
+        }
     }
 
     pub(crate) fn decode(&self, body: &[u8]) -> Result<Decoded, DecodeError> {
@@ -127,6 +156,9 @@ impl fmt::Display for Decoder {
         for step in &self.steps {
             write!(formatter, "{separator}{}", step.encoding())?;
             separator = ", ";
+        }
+        if self.has_events {
+            write!(formatter, "{separator}{}", Encoding::Debezium)?;
         }
         Ok(())
     }

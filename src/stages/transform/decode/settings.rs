@@ -49,9 +49,18 @@ impl DecodeSettings {
             limit,
         })
     }
+
+    pub(crate) fn is_debezium(&self) -> bool {
+        self.encodings.contains(&Encoding::Debezium)
+    }
+
+    /// Whether the body is JSON before it is decoded.
+    pub(crate) fn takes_json(&self) -> bool {
+        self.encodings == [Encoding::Debezium]
+    }
 }
 
-/// A compression or a binary format.
+/// A compression or a format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Encoding {
@@ -65,12 +74,17 @@ pub(crate) enum Encoding {
     Cbor,
     /// The binary format of Protocol Buffers.
     Protobuf,
+    /// A change event of Debezium in JSON, which gives its row.
+    Debezium,
 }
 
 impl Encoding {
     /// Whether decoding gives JSON, which no further step can decode.
     pub(crate) const fn gives_json(self) -> bool {
-        matches!(self, Self::Msgpack | Self::Cbor | Self::Protobuf)
+        matches!(
+            self,
+            Self::Msgpack | Self::Cbor | Self::Protobuf | Self::Debezium
+        )
     }
 }
 
@@ -82,6 +96,7 @@ impl fmt::Display for Encoding {
             Self::Msgpack => "msgpack",
             Self::Cbor => "cbor",
             Self::Protobuf => "protobuf",
+            Self::Debezium => "debezium",
         })
     }
 }

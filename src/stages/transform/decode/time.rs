@@ -37,7 +37,7 @@ pub(super) fn duration(seconds: i64, nanos: i64) -> Result<String, Cause> {
 }
 
 /// No digits, or 3, 6 or 9.
-fn fraction(nanos: u32) -> String {
+pub(super) fn fraction(nanos: u32) -> String {
     if nanos == 0 {
         String::new()
     } else if nanos.is_multiple_of(1_000_000) {

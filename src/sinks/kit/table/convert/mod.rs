@@ -2,6 +2,7 @@
 //! (docs/guides/tables.md#what-a-column-takes). A value arrives as it was meant, or its row is refused.
 
 mod cast;
+mod debezium;
 mod number;
 pub(super) mod time;
 mod value;
@@ -123,6 +124,7 @@ impl Converter {
         values: &mut Vec<Value<'a>>,
     ) -> Result<(), Refusal> {
         values.clear();
+        self.check_debezium_row(rows, row)?;
         for (field, column) in rows.row(row).zip(&self.columns) {
             let value = column.convert(field, self.rules).map_err(|mismatch| {
                 let detail = format!("column {} ({}): {mismatch}", column.name, column.type_name);

@@ -35,7 +35,46 @@ fn array_of<'a>(
 }
 
 impl RowEncoder<'_> {
-    pub(super) fn write_items(
+    /// Appends the rows of the items, and with `parent_key` the row of their parent.
+    pub(super) fn write_array(
+        &mut self,
+        array: &RowExpression,
+        message: &Message<'_>,
+        rows: &mut Rows,
+    ) -> Result<(), Refusal> {
+        let layout = self.layout;
+        let record = message.record;
+        let is_bare_delete = self.is_bare_delete(record);
+        if let (Some(parents), Some(parent_rows)) = (&layout.parents, &mut rows.parents) {
+            let condition = layout.delete_when.as_ref();
+            let is_about_parent = condition.is_some_and(|condition| !condition.reads_item());
+            let is_delete = is_bare_delete
+                || record.ends_key()
+                || (is_about_parent && self.is_delete(message, None, &mut None)?);
+            let row = Row {
+                item: None,
+                is_delete,
+            };
+            for column in &parents.columns {
+                self.write_cell(column, message, row, &mut None, parent_rows)?;
+            }
+            // A parent without items ends all that the table has.
+            if is_delete {
+                return Ok(());
+            }
+        } else if layout.key.is_empty() && (is_bare_delete || record.ends_key()) {
+            // It has no row to end.
+            return Ok(());
+        } else if is_bare_delete {
+            return Err(refusal(
+                "the delete has no items, so jetsink cannot tell which rows it ends; set parent_key"
+                    .into(),
+            ));
+        }
+        self.write_items(array, message, rows)
+    }
+
+    fn write_items(
         &mut self,
         array: &RowExpression,
         message: &Message<'_>,

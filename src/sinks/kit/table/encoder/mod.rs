@@ -5,7 +5,7 @@ mod items;
 use super::epochs::Epochs;
 use super::layout::{Column, Layout, Source, write_time};
 use super::refusal;
-use super::rows::{Kind, Rows};
+use super::rows::{DebeziumRow, Kind, Rows};
 use super::storable::{replace_escaped_nul, write_storable_payload};
 use crate::base::clock::Timestamp;
 use crate::base::json;
@@ -15,7 +15,8 @@ use crate::message::expression::{Evaluation, Failure, Item};
 use crate::message::record::payload::PayloadWriter;
 use crate::message::record::time_text::TimeText;
 use crate::message::record::{
-    FieldPath, JsonBody, PathValue, PayloadMode, Record, RecordContent, RecordEncoder,
+    FieldPath, JsonBody, PathValue, PayloadMode, Record, RecordContent, RecordEncoder, Spelling,
+    unavailable,
 };
 
 const TOMBSTONE_HINT: &str =
@@ -86,26 +87,36 @@ impl<'a> RowEncoder<'a> {
             stream_created,
             sequence,
         };
-        let layout = self.layout;
-        let is_delete = match &layout.rows {
-            Some(array) if !self.is_bare_delete(record) => {
-                return self.write_items(array, &message, rows);
-            }
-            // It has no items, and no row to end.
-            Some(_) if layout.key.is_empty() => return Ok(()),
-            Some(_) => {
-                return Err(refusal(
-                    "the delete has no items, so jetsink cannot tell which rows it ends".into(),
-                ));
-            }
-            None => layout.has_deletes && self.is_delete(&message, None, &mut None)?,
+        let Some(change) = record.change() else {
+            return self.write_message(&message, rows);
         };
+        let first = rows.len();
+        let first_parent = rows.parents.as_deref().map_or(0, Rows::len);
+        self.write_message(&message, rows)?;
+        let origin = match change.spelling {
+            Spelling::Plain => return Ok(()),
+            Spelling::Converted(_) => DebeziumRow::Converted,
+            Spelling::Unconverted => DebeziumRow::Unconverted,
+        };
+        rows.note_debezium(first, origin);
+        if let Some(parents) = &mut rows.parents {
+            parents.note_debezium(first_parent, origin);
+        }
+        Ok(())
+    }
+
+    fn write_message(&mut self, message: &Message<'_>, rows: &mut Rows) -> Result<(), Refusal> {
+        let layout = self.layout;
+        if let Some(array) = &layout.rows {
+            return self.write_array(array, message, rows);
+        }
+        let is_delete = layout.has_deletes && self.is_delete(message, None, &mut None)?;
         let row = Row {
             item: None,
             is_delete,
         };
         for column in &layout.columns {
-            self.write_cell(column, &message, row, &mut None, rows)?;
+            self.write_cell(column, message, row, &mut None, rows)?;
         }
         Ok(())
     }
@@ -125,7 +136,7 @@ impl<'a> RowEncoder<'a> {
     ) -> Result<bool, Refusal> {
         let record = message.record;
         let layout = self.layout;
-        if record.is_delete() {
+        if record.is_delete() || record.ends_key() {
             return Ok(true);
         }
         let Some(condition) = &layout.delete_when else {
@@ -162,6 +173,8 @@ impl<'a> RowEncoder<'a> {
         }
         if kind == Kind::Missing {
             self.check_may_be_missing(column, message, row)?;
+        } else if !self.layout.key.is_empty() {
+            refuse_placeholder(column, kind, rows.bytes.get(start..).unwrap_or_default())?;
         }
         rows.end_value(kind);
         Ok(())
@@ -309,6 +322,28 @@ impl Message<'_> {
             format!("{setting}: {failure}")
         })
     }
+}
+
+/// In a table with `key`, Debezium's placeholder would replace the value that it stands for.
+fn refuse_placeholder(column: &Column, kind: Kind, value: &[u8]) -> Result<(), Refusal> {
+    let is_field = matches!(column.source, Source::Other(_) | Source::Computed(_));
+    if !is_field || value.len() < unavailable::MIN_BYTES {
+        return Ok(());
+    }
+    let is_placeholder = match kind {
+        Kind::String => unavailable::is_text(value),
+        Kind::Json => str::from_utf8(value).is_ok_and(unavailable::is_within),
+        Kind::Missing | Kind::Text | Kind::Body { .. } => false,
+    };
+    if is_placeholder {
+        let detail = format!(
+            "the value for column {} {}",
+            column.name,
+            unavailable::EXPLANATION
+        );
+        return Err(refusal(detail));
+    }
+    Ok(())
 }
 
 fn write_json(json: &str, out: &mut Vec<u8>) -> Kind {

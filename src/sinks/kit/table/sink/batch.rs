@@ -98,6 +98,9 @@ impl<'sink, D: Database> Writer for BatchWriter<'sink, D> {
         let history = self.histories.get(table)?;
         let mut rows = Rows::new(layout);
         rows.is_strict = self.is_strict;
+        if let Some(parents) = &mut rows.parents {
+            parents.is_strict = self.is_strict;
+        }
         Some(Insert {
             table: tables.get(table)?,
             history,
@@ -150,20 +153,21 @@ impl<'sink, D: Database> Writer for BatchWriter<'sink, D> {
             for deferred in *encoded..call.positions().end {
                 call.report(deferred, Err(Fault::Deferred));
             }
-            if rows.of_messages(call.positions()).is_empty() {
+            let needed = rows.parents.as_deref().unwrap_or(rows);
+            if needed.of_messages(call.positions()).is_empty() {
                 return Ok(());
             }
             match self.sink.followed_stream() {
                 Some(stream) => {
                     let keyed = KeyedTable {
                         sink: self.sink,
-                        database: &table.database,
+                        target: table,
                         history,
                         stream: &*stream,
                     };
                     keyed.store(rows, &encoder.epochs, call).await?;
                 }
-                None => drop(table.database.store(rows, call).await?),
+                None => drop(table.store(layout, rows, call).await?),
             }
             let stored = call.positions().find_map(|position| {
                 let first = rows.of_message(position).next();

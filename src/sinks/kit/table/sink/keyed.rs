@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 use tracing::warn;
 
-use super::{Database, Stream, TableSink};
+use super::{Database, Stream, TableSink, Target};
 use crate::delivery::{SinkNotice, StreamHistory, StreamUnavailable, WriteBatch};
 use crate::disposition::{Fault, Refusal};
 use crate::message::envelope::Identity;
@@ -26,7 +26,7 @@ const MAX_WRITES: usize = 4;
 /// A table, and the stream whose history it follows.
 pub(super) struct KeyedTable<'a, D> {
     pub(super) sink: &'a TableSink<D>,
-    pub(super) database: &'a D,
+    pub(super) target: &'a Target<D>,
     pub(super) history: &'a History,
     pub(super) stream: &'a dyn StreamHistory,
 }
@@ -48,10 +48,10 @@ impl<D: Database> KeyedTable<'_, D> {
             let prepared = self.history.prepare(&mut messages, self.stream).await;
             if prepared.map_err(unavailable)? {
                 let created = messages.iter().map(|message| message.created);
-                let created = positions.iter().copied().zip(created);
-                rows = Arc::new(rows.with_stream_created(&self.sink.layout, created));
+                let created: Vec<_> = positions.iter().copied().zip(created).collect();
+                rows = Arc::new(rows.with_stream_created(&self.sink.layout, &created));
             }
-            let rivals = self.database.store(&rows, call).await?;
+            let rivals = self.target.store(&self.sink.layout, &rows, call).await?;
             (positions, messages) = positions
                 .into_iter()
                 .zip(messages)
@@ -76,7 +76,7 @@ impl<D: Database> KeyedTable<'_, D> {
     async fn scan_if_needed(&self) -> Result<(), Fault> {
         if self.history.needs_scan(self.stream) {
             let connects = self.stream.connects();
-            let in_table = self.sink.scan_if_possible(self.database).await?;
+            let in_table = self.sink.scan_if_possible(self.target.versions()).await?;
             self.history.note_scan(&in_table, Some(connects));
         }
         Ok(())
@@ -95,7 +95,7 @@ impl<D: Database> TableSink<D> {
         let read = async || {
             let mut histories = Vec::new();
             for table in &self.tables {
-                histories.push(self.read_history(&table.database, stream).await?);
+                histories.push(self.read_history(table, stream).await?);
             }
             Ok::<_, Fault>(histories)
         };
@@ -120,7 +120,7 @@ impl<D: Database> TableSink<D> {
         for (target, history) in self.tables.iter().zip(histories) {
             let table = KeyedTable {
                 sink: self,
-                database: &target.database,
+                target,
                 history,
                 stream: &*stream,
             };
@@ -132,7 +132,8 @@ impl<D: Database> TableSink<D> {
         }
     }
 
-    async fn read_history(&self, database: &D, stream: &Stream) -> Result<History, Fault> {
+    async fn read_history(&self, target: &Target<D>, stream: &Stream) -> Result<History, Fault> {
+        let database = target.versions();
         let mut connects = self.followed_stream().map(|stream| stream.connects());
         let correction = stream.correction.as_ref();
         let mut epochs = Epochs::since(stream.created);
@@ -154,7 +155,7 @@ impl<D: Database> TableSink<D> {
                 Err(_) if self.tables.len() > 1 => connects = None,
                 Err(fault) => return Err(fault),
             }
-            self.note_earlier_bucket(database, &in_table, &epochs);
+            self.note_earlier_bucket(target, &in_table, &epochs);
         }
         let history = History::new(epochs);
         history.note_scan(&in_table, connects);
@@ -192,16 +193,19 @@ impl<D: Database> TableSink<D> {
     }
 
     /// A bucket that is deleted sends no delete for its keys.
-    fn note_earlier_bucket(&self, database: &D, in_table: &[Epoch], epochs: &Epochs) {
+    fn note_earlier_bucket(&self, target: &Target<D>, in_table: &[Epoch], epochs: &Epochs) {
         let created = epochs.created_before_steps(0);
         let is_earlier = |epoch: &Epoch| epoch.newest().created < created;
         if !self.layout.is_of_bucket || !in_table.iter().any(is_earlier) {
             return;
         }
         let stream = &self.source.stream;
-        let table = database.table();
+        let table = target.database.table();
         let condition = self.layout.of_earlier_streams(stream, created, D::time);
-        let sql = D::for_operator(format!("DELETE FROM {table} WHERE {condition};"));
+        let tables = std::iter::once(&target.database).chain(&target.parents);
+        let statements =
+            tables.map(|table| format!("DELETE FROM {} WHERE {condition};", table.table()));
+        let sql = D::for_operator(statements.collect::<Vec<_>>().join(" "));
         let detail = format!(
             "table {table} has rows of an earlier bucket: stream {stream} was created again, and \
              keys that the new bucket lacks keep their rows. If no other stream writes to the \

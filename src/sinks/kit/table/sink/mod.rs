@@ -1,6 +1,7 @@
 //! The sink around a database.
 
 mod batch;
+mod items;
 mod keyed;
 
 use std::fmt;
@@ -14,9 +15,11 @@ use tokio::sync::OnceCell;
 use tokio::time::timeout;
 
 use self::batch::BatchWriter;
+use self::items::ItemTables;
 use super::epochs::EpochQuery;
 use super::history::History;
 use super::layout::{Layout, Scope};
+use super::parents::{Literals, Newest};
 use super::routing::Router;
 use super::rows::Rows;
 use super::settings::TableSettings;
@@ -42,6 +45,9 @@ pub(in crate::sinks) trait Database: Send + Sync {
 
     /// Whether [`store`](Self::store) returns rows only after a write that has left a row as it was.
     const KEEPS_ROWS_OUT: bool = true;
+
+    /// What follows the name of the table in a query that must see only the newest row of a key.
+    const ONLY_NEWEST: &'static str = "";
 
     /// Stores the messages at the positions of the call, as [`driver::Writer::store`] does: all rows of a
     /// message or none. A row that is there already stays as it is.
@@ -81,6 +87,27 @@ pub(in crate::sinks) trait Database: Send + Sync {
     /// The rows of this query. `None` is NULL.
     fn epochs(&self, query: EpochQuery) -> BoxFuture<'_, Result<Vec<Vec<Option<i64>>>, Fault>>;
 
+    /// The rows of a query that contains values of messages. `None` is NULL.
+    fn select_integers(&self, sql: String) -> BoxFuture<'_, Result<Vec<Vec<Option<i64>>>, Fault>>;
+
+    /// Runs statements that change the table. They are as durable as rows when this returns.
+    fn change(&self, sql: String) -> BoxFuture<'_, Result<(), Fault>>;
+
+    /// The values of these rows as [`store`](Self::store) would store them. Only texts, integers,
+    /// UUIDs and booleans need to be exact.
+    fn literals<'a>(&'a self, rows: &'a Arc<Rows>) -> BoxFuture<'a, Result<Literals, Fault>>;
+
+    /// The SQL condition that a column has exactly this text.
+    fn has_text(column: &str, literal: &str) -> String {
+        format!("{column} = {literal}")
+    }
+
+    /// The SQL that marks the older items of these parents as deleted. `deleted` is the literal for
+    /// true in that column.
+    fn end_items(layout: &Layout, table: &str, parents: &[Newest], deleted: &str) -> String {
+        layout.end_items_by_update(table, parents, deleted)
+    }
+
     /// How many messages have rows that match the SQL condition.
     fn count(&self, condition: String) -> BoxFuture<'_, Result<u64, Fault>>;
 
@@ -107,9 +134,39 @@ pub(in crate::sinks) struct TableSink<D> {
 /// One table.
 struct Target<D> {
     database: D,
+    /// With `parent_key`: the table of parents.
+    parents: Option<D>,
     destination: Destination,
     /// A row like one that the table has stored.
     known_good: Mutex<Option<Arc<Rows>>>,
+}
+
+impl<D: Database> Target<D> {
+    /// The table that has the version of each stored message, until a newer one replaces it.
+    fn versions(&self) -> &D {
+        self.parents.as_ref().unwrap_or(&self.database)
+    }
+
+    /// As [`Database::store`], and with `parent_key` into both tables.
+    async fn store(
+        &self,
+        layout: &Layout,
+        rows: &Arc<Rows>,
+        call: &Call<'_>,
+    ) -> Result<Vec<Version>, Fault> {
+        let (Some(parents), Some(parent_layout), Some(parent_rows)) =
+            (&self.parents, &layout.parents, &rows.parents)
+        else {
+            return self.database.store(rows, call).await;
+        };
+        let tables = ItemTables {
+            items: &self.database,
+            item_layout: layout,
+            parents,
+            parent_layout,
+        };
+        Box::pin(tables.store(rows, parent_rows, call)).await
+    }
 }
 
 /// What the last bind has found out about the stream.
@@ -124,14 +181,17 @@ struct Stream {
 }
 
 impl<D: Database> TableSink<D> {
-    /// `databases` has one for each of [`TableSettings::each_table`].
+    /// `databases` has one for each of [`TableSettings::each_table`], and then with `parent_key`
+    /// one for the parents of each.
     pub(in crate::sinks) fn new(
-        databases: Vec<D>,
+        mut databases: Vec<D>,
         settings: &TableSettings,
         source: &Arc<SourceNames>,
     ) -> Self {
         let layout = Layout::new(&settings.for_stream(&source.stream));
         let router = Router::new(settings);
+        let first_parents = settings.table_names().len().min(databases.len());
+        let mut parents = databases.split_off(first_parents).into_iter();
         let notices = SinkNotices::default();
         for (database, name) in databases.iter().zip(settings.table_names()) {
             if database.is_new() {
@@ -141,6 +201,7 @@ impl<D: Database> TableSink<D> {
         }
         let target = |(database, name): (D, &String)| Target {
             database,
+            parents: parents.next(),
             destination: router
                 .as_ref()
                 .map(|_| Destination::named(name))
@@ -214,7 +275,11 @@ impl<D: Database> Sink for TableSink<D> {
         Box::pin(async move {
             let mut first_fault = None;
             for table in &self.tables {
-                match table.database.probe().await {
+                let mut probed = table.database.probe().await;
+                if let (Ok(()), Some(parents)) = (&probed, &table.parents) {
+                    probed = parents.probe().await;
+                }
+                match probed {
                     Ok(()) => return Ok(()),
                     Err(fault) => first_fault.get_or_insert(fault),
                 };
@@ -251,6 +316,10 @@ impl<D: Database> Sink for TableSink<D> {
             message.stored_at..=message.stored_at,
         );
         Box::pin(async move {
+            // No row shows that the last step of such a message has run, and it can be repeated.
+            if self.layout.parents.is_some() {
+                return Some(false);
+            }
             let has_row = self.count_remembered(sequences, times).await? > 0;
             Some(has_row && self.can_recognize(message).await?)
         })
@@ -274,7 +343,7 @@ impl<D: Database> Sink for TableSink<D> {
                     stored_at: stored_at.clone(),
                 };
                 let condition = self.layout.condition(&scope, D::time);
-                count += table.database.count(condition).await.ok()?;
+                count += table.versions().count(condition).await.ok()?;
             }
             Some(count)
         })
@@ -315,7 +384,8 @@ impl<D: Database> Sink for TableSink<D> {
             let closing: Vec<_> = self
                 .tables
                 .iter()
-                .map(|table| table.database.close())
+                .flat_map(|table| std::iter::once(&table.database).chain(&table.parents))
+                .map(D::close)
                 .collect();
             let closed = timeout(deadline, join_all(closing)).await.map(drop);
             closed.map_err(|_| Fault::transient("the database did not answer in time"))

@@ -1,0 +1,219 @@
+//! The setting `parent_key`: each message has all items of its parent.
+//!
+//! The items cannot tell which message of a parent is the newest, since that message may have none.
+//! So a second table has a row for each parent. It is an ordinary table with `key`, and stands for
+//! both where jetsink compares versions or audits.
+
+use std::collections::BTreeMap;
+
+use super::convert::{Converter, Value};
+use super::layout::{DELETED, Layout, Source};
+use super::mapping::RowMapping;
+use super::rows::Rows;
+use super::settings::TableSettings;
+use super::sql::{list, quoted};
+use crate::base::value::{Checks, DataType};
+use crate::disposition::Refusal;
+
+const SUFFIX: &str = "_parents";
+/// PostgreSQL cuts longer names, which could make the two tables one.
+const MAX_NAME_BYTES: usize = 63;
+
+/// For each row, its values as SQL literals, or why one does not fit its column.
+pub(in crate::sinks) type Literals = Vec<Result<Vec<String>, Refusal>>;
+
+/// A parent whose items from older messages must be marked as deleted. All parts are SQL.
+#[derive(Debug)]
+pub(in crate::sinks) struct Newest {
+    /// The condition for the items of the parent.
+    pub(super) items: String,
+    /// The version of its newest message.
+    pub(super) created: String,
+    pub(super) sequence: u64,
+}
+
+impl TableSettings {
+    /// The settings of the table of parents, if there is one.
+    pub(super) fn of_parents(&self) -> Option<Self> {
+        let key = &self.mapping.parent_key;
+        if key.is_empty() {
+            return None;
+        }
+        let items = Layout::without_parents(self);
+        let is_kept = |name: &String| {
+            let mut columns = items.columns.iter();
+            key.contains(name)
+                || columns.any(|column| column.name == *name && column.source.identifies_message())
+        };
+        let tables = self.mapping.tables.iter();
+        Some(Self {
+            table: format!("{}{SUFFIX}", self.table),
+            columns: only(&self.columns, is_kept),
+            column_options: only(&self.column_options, is_kept),
+            column_order: self.column_order.clone(),
+            key: key.clone(),
+            mapping: RowMapping {
+                computed: only(&self.mapping.computed, is_kept),
+                tables: tables.map(|name| format!("{name}{SUFFIX}")).collect(),
+                ..RowMapping::default()
+            },
+            ..Self::default()
+        })
+    }
+
+    pub(super) fn check_parent_key(&self, layout: &Layout, checks: &mut Checks<'_>) {
+        let parent_key = &self.mapping.parent_key;
+        if parent_key.is_empty() {
+            return;
+        }
+        checks.require(
+            layout.has_items(),
+            &["parent_key"],
+            "names the parent of items, and rows is not set",
+            "name the array, like rows = \"payload.items\"",
+        );
+        checks.require(
+            self.key.starts_with(parent_key),
+            &["parent_key"],
+            "must be the beginning of key, so that the index finds the items of a parent",
+            "write it like key = [\"order_id\", \"sku\"] and parent_key = [\"order_id\"]",
+        );
+        let columns = layout.columns.iter();
+        for column in columns.filter(|column| parent_key.contains(&column.name)) {
+            let name = &column.name;
+            checks.require(
+                !column.source.differs_by_item(),
+                &["parent_key"],
+                &format!("column {name} reads the item, and an empty array has a parent too"),
+                "take its value from the subject, or from the body outside the array",
+            );
+            // A database can round other types, and would then not find the value again.
+            let is_exact = matches!(
+                column.options.data_type,
+                Some(DataType::Text | DataType::Integer | DataType::Uuid)
+            );
+            checks.require(
+                is_exact,
+                &["parent_key"],
+                &format!("column {name} needs a type for the table of parents"),
+                "give it the type \"text\", \"integer\" or \"uuid\"",
+            );
+        }
+        let max_bytes = MAX_NAME_BYTES - SUFFIX.len();
+        let fits = |name: &String| name.rsplit('.').next().unwrap_or(name).len() <= max_bytes;
+        checks.require(
+            self.table_names().iter().all(fits),
+            &["parent_key"],
+            &format!("the name of the table leaves no room for {SUFFIX}"),
+            &format!("use a name of at most {max_bytes} bytes"),
+        );
+    }
+}
+
+fn only<T: Clone>(
+    columns: &BTreeMap<String, T>,
+    is_kept: impl Fn(&String) -> bool,
+) -> BTreeMap<String, T> {
+    let mut columns = columns.clone();
+    columns.retain(|name, _| is_kept(name));
+    columns
+}
+
+impl Converter {
+    /// The values of each row, as `spell` writes them for the column at a position.
+    pub(in crate::sinks) fn literals(
+        &self,
+        rows: &Rows,
+        spell: impl Fn(usize, &Value<'_>) -> Result<String, Refusal>,
+    ) -> Literals {
+        let of_row = |row| {
+            let mut values = Vec::new();
+            self.convert(rows, row, &mut values)?;
+            let values = values.iter().enumerate();
+            values.map(|(column, value)| spell(column, value)).collect()
+        };
+        (0..rows.len()).map(of_row).collect()
+    }
+}
+
+impl Layout {
+    /// The statements that mark the items from older messages as deleted. `deleted` is the literal
+    /// for true in that column.
+    pub(in crate::sinks) fn end_items_by_update(
+        &self,
+        table: &str,
+        parents: &[Newest],
+        deleted: &str,
+    ) -> String {
+        let columns = self.columns.iter();
+        let cleared = columns.filter(|column| self.delete_clears(column));
+        let cleared = cleared.map(|column| format!("{} = NULL, ", quoted(&column.name)));
+        let cleared: String = cleared.collect();
+        let flag = quoted(DELETED);
+        let created = list(self.column_of(&Source::StreamCreated));
+        let sequence = list(self.column_of(&Source::StreamSequence));
+        let statements = parents.iter().map(|newest| {
+            format!(
+                "UPDATE {table} SET {cleared}{flag} = {deleted}, {created} = {}, {sequence} = {} \
+                 WHERE {} AND ({flag} = {deleted}) IS NOT TRUE AND ({}) IS NOT TRUE",
+                newest.created,
+                newest.sequence,
+                newest.items,
+                self.is_current(newest)
+            )
+        });
+        statements.collect::<Vec<_>>().join("; ")
+    }
+
+    /// The same for a table in which a row with a higher version replaces the old one.
+    pub(in crate::sinks) fn end_items_by_insert(
+        &self,
+        table: &str,
+        parents: &[Newest],
+        deleted: &str,
+    ) -> String {
+        let by_parent = |value: fn(&Newest) -> String| {
+            let cases = parents.iter();
+            let cases = cases.map(|newest| format!("{}, {}, ", newest.items, value(newest)));
+            let otherwise = parents.first().map(value).unwrap_or_default();
+            format!("multiIf({}{otherwise})", cases.collect::<String>())
+        };
+        let columns = self.columns.iter();
+        let (names, values): (Vec<_>, Vec<_>) = columns
+            .filter(|column| !self.delete_clears(column))
+            .map(|column| {
+                let value = if column.source == Source::StreamCreated {
+                    by_parent(|newest| newest.created.clone())
+                } else if column.source == Source::StreamSequence {
+                    by_parent(|newest| newest.sequence.to_string())
+                } else if column.source == Source::Deleted {
+                    deleted.to_owned()
+                } else {
+                    quoted(&column.name)
+                };
+                (column.name.as_str(), value)
+            })
+            .unzip();
+        let outdated = parents
+            .iter()
+            .map(|newest| format!("({} AND NOT ({}))", newest.items, self.is_current(newest)));
+        format!(
+            "INSERT INTO {table} ({}) SELECT {} FROM {table} FINAL WHERE ifNull({}, 0) = 0 AND ({})",
+            list(names),
+            values.join(", "),
+            quoted(DELETED),
+            outdated.collect::<Vec<_>>().join(" OR ")
+        )
+    }
+
+    /// The condition that a row is from the newest message of its parent, or from a later one.
+    fn is_current(&self, newest: &Newest) -> String {
+        let created = list(self.column_of(&Source::StreamCreated));
+        let sequence = list(self.column_of(&Source::StreamSequence));
+        format!(
+            "{created} > {time} OR ({created} = {time} AND {sequence} >= {})",
+            newest.sequence,
+            time = newest.created
+        )
+    }
+}

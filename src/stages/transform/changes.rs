@@ -1,0 +1,99 @@
+//! Rules that make deletes: `decode = "debezium"`, and `otherwise = "delete"` beside `keep`.
+
+use bytes::Bytes;
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use super::decode::DecodeSettings;
+use super::settings::{RuleSettings, TransformSettings};
+use crate::base::subject::SubjectPattern;
+use crate::message::envelope::Envelope;
+use crate::message::expression::{Expression, Operand};
+use crate::message::record::Record;
+
+/// Has the `op` of a Debezium event, for expressions and for sinks without a key.
+const OPERATION_HEADER: &str = "Debezium-Operation";
+
+/// What happens to a message for which `keep` is false.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Otherwise {
+    /// It is skipped, and an older message of its key stays in the sink.
+    Skip,
+    /// It deletes the row or document of its key.
+    Delete,
+}
+
+/// The message with the header that names its operation.
+pub(super) fn with_operation(envelope: &Envelope, operation: &'static str) -> Record {
+    let mut envelope = envelope.clone();
+    while envelope.headers.remove_last(OPERATION_HEADER).is_some() {}
+    envelope.headers.append(OPERATION_HEADER, operation);
+    Record::new(envelope)
+}
+
+/// Whether `keep` lets a Debezium delete pass. Its row usually has only the key, and made-up values
+/// in the other fields. So it is skipped only if the condition is false whatever the body is.
+pub(super) fn keeps_delete(condition: &Expression, delete: &Envelope) -> bool {
+    let without_row = Record::new(Envelope {
+        payload: Bytes::from_static(b"not JSON"),
+        ..delete.clone()
+    });
+    condition.holds(&without_row).unwrap_or(true)
+}
+
+impl RuleSettings {
+    pub(super) fn decodes_debezium(&self) -> bool {
+        self.decode
+            .as_ref()
+            .is_some_and(DecodeSettings::is_debezium)
+    }
+
+    /// Whether `keep` can hold for a message of a key, and not for a later one.
+    fn keep_can_change(&self) -> bool {
+        self.keep.as_ref().is_some_and(|keep| {
+            let varies = |operand: &Operand| match operand {
+                Operand::Message(path) => !path.follows_from_subject(),
+                Operand::Item(_) => true,
+            };
+            // The usual way to skip tombstones, which repeat a delete.
+            let skips_tombstones = keep.to_string().trim() == r#"payload != """#;
+            !skips_tombstones
+                && keep
+                    .outline()
+                    .reads
+                    .iter()
+                    .any(|read| varies(&read.operand))
+        })
+    }
+}
+
+impl TransformSettings {
+    /// Whether a rule can mark a message as the delete of its key.
+    pub(crate) fn makes_deletes(&self) -> bool {
+        self.rules.iter().any(RuleSettings::decodes_debezium)
+            || self.rules_deleting_skipped().next().is_some()
+    }
+
+    /// The indexes of the rules with `otherwise = "delete"`.
+    pub(crate) fn rules_deleting_skipped(&self) -> impl Iterator<Item = usize> {
+        self.indexes_of(|rule| rule.otherwise == Some(Otherwise::Delete))
+    }
+
+    /// The indexes of the rules whose `keep` can leave an outdated row, unless that is declared.
+    pub(crate) fn rules_leaving_old_rows(&self) -> impl Iterator<Item = usize> {
+        self.indexes_of(|rule| rule.otherwise.is_none() && rule.keep_can_change())
+    }
+
+    /// The subjects of the rules that decode Debezium's events, and do not skip them all.
+    pub(crate) fn debezium_subjects(&self) -> impl Iterator<Item = &SubjectPattern> {
+        let rules = self.rules.iter();
+        let rules = rules.filter(|rule| rule.decodes_debezium() && !rule.skips_all());
+        rules.map(|rule| &rule.subject)
+    }
+
+    fn indexes_of(&self, test: fn(&RuleSettings) -> bool) -> impl Iterator<Item = usize> {
+        let rules = self.rules.iter().enumerate();
+        rules.filter_map(move |(index, rule)| test(rule).then_some(index))
+    }
+}

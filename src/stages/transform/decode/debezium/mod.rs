@@ -1,0 +1,207 @@
+//! Turns a change event of Debezium into its row (docs/guides/debezium.md).
+
+mod decimal;
+mod schema;
+mod values;
+
+#[cfg(test)]
+mod tests;
+
+use std::borrow::Cow;
+use std::fmt;
+
+use self::schema::Schema;
+use super::error::Cause;
+use super::writer::Writer;
+use crate::base::json::{self, Members};
+use crate::message::record::{Change, Spelling, unavailable};
+
+/// A message on a subject of Debezium.
+pub(crate) enum Event {
+    /// It repeats the delete before it, for the log compaction of Kafka.
+    Tombstone,
+    Row {
+        /// The row after the change, or before a delete.
+        json: Vec<u8>,
+        /// Debezium's `op`.
+        operation: &'static str,
+        change: Change,
+    },
+}
+
+/// Why an event gives no row. The texts name columns of the source, and never a value.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum EventError {
+    #[error("the body is not JSON: {0}")]
+    NotJson(String),
+    #[error(
+        "the body is not the change of a row; name the subject of one source table in \
+         consumer.filter_subjects, and do not let Debezium flatten its events"
+    )]
+    NoChange,
+    #[error(
+        "the source table was truncated, and jetsink cannot tell which rows that ends; remove the \
+         rows whose stream_sequence is below that of this message"
+    )]
+    Truncated,
+    #[error(
+        "the event has no row in {0}; the source must be a relational table with a primary key or \
+         REPLICA IDENTITY FULL"
+    )]
+    NoRow(&'static str),
+    #[error("the schema of the event does not describe its row")]
+    NoSchema,
+    #[error("field {0} {explanation}", explanation = unavailable::EXPLANATION)]
+    Unavailable(FieldName),
+    #[error("field {field}: {unfit}")]
+    Value { field: FieldName, unfit: Unfit },
+    #[error("the row is too large")]
+    TooLarge,
+}
+
+/// Why a value cannot be converted.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Unfit {
+    #[error("the value does not have the type that the schema of the event gives it")]
+    Type,
+    #[error("the time is outside the years 1 to 9999")]
+    TimeOutOfRange,
+    #[error("the decimal has too many digits; set decimal.handling.mode=string in Debezium")]
+    LongDecimal,
+    #[error("the value is not strict JSON: {0}")]
+    NotJson(String),
+    #[error("the value is too large")]
+    TooLarge,
+}
+
+impl From<Cause> for EventError {
+    fn from(_: Cause) -> Self {
+        Self::TooLarge
+    }
+}
+
+/// The name of a column of the source, cut and escaped for an error.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct FieldName(String);
+
+impl FieldName {
+    /// The longest name of a column in MySQL, and one more than in PostgreSQL.
+    const MAX_CHARACTERS: usize = 64;
+
+    fn new(name: &str) -> Self {
+        let shown = name.chars().take(Self::MAX_CHARACTERS);
+        Self(shown.flat_map(char::escape_debug).collect())
+    }
+}
+
+impl fmt::Display for FieldName {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(&self.0)
+    }
+}
+
+/// Reads an event, with or without its schema. `limit` is the most bytes of the row.
+pub(super) fn read(body: &[u8], limit: usize) -> Result<Event, EventError> {
+    if body.is_empty() {
+        return Ok(Event::Tombstone);
+    }
+    let text = json::strict(body).ok_or_else(|| EventError::NotJson(json::why_not_strict(body)))?;
+    let (schema, event) = match members(text, ["schema", "payload"]) {
+        [Some(schema), Some(payload)] => (Some(schema).filter(|json| *json != "null"), payload),
+        [_, _] => (None, text),
+    };
+    if event == "null" {
+        return Ok(Event::Tombstone);
+    }
+    let [operation, before, after] = members(event, ["op", "before", "after"]);
+    let operation = match operation.and_then(json::string).as_deref() {
+        Some("c") => "c",
+        Some("r") => "r",
+        Some("u") => "u",
+        Some("d") => "d",
+        Some("t") => return Err(EventError::Truncated),
+        Some(_) | None => return Err(EventError::NoChange),
+    };
+    let is_delete = operation == "d";
+    let (side, row) = if is_delete {
+        ("before", before)
+    } else {
+        ("after", after)
+    };
+    let row = row.filter(|row| row.starts_with('{'));
+    let row = row.ok_or(EventError::NoRow(side))?;
+    let schema = schema.map(|json| Schema::of_row(json, side).ok_or(EventError::NoSchema));
+    let schema = schema.transpose()?;
+    Ok(Event::Row {
+        json: write_row(row, schema.as_ref(), is_delete, limit)?,
+        operation,
+        change: Change {
+            is_delete,
+            spelling: schema.map_or(Spelling::Unconverted, |schema| {
+                Spelling::Converted(schema.field_types())
+            }),
+        },
+    })
+}
+
+/// The values of these fields of an object.
+fn members<'a, const N: usize>(object: &'a str, names: [&str; N]) -> [Option<&'a str>; N] {
+    let mut values = [None; N];
+    for member in Members::of(object) {
+        let name = member.name();
+        for (value, wanted) in values.iter_mut().zip(names) {
+            if name.as_deref() == Some(wanted) {
+                *value = Some(member.value);
+            }
+        }
+    }
+    values
+}
+
+fn write_row(
+    row: &str,
+    schema: Option<&Schema>,
+    is_delete: bool,
+    limit: usize,
+) -> Result<Vec<u8>, EventError> {
+    let mut out = Writer::new(limit);
+    out.open("{")?;
+    for (position, member) in Members::of(row).enumerate() {
+        let name = member.name().unwrap_or_default();
+        out.key(&*name)?;
+        let field = schema.map(|row| row.field(position, &name).ok_or(EventError::NoSchema));
+        let field = field.transpose()?;
+        let value = convert(member.value, field, limit);
+        match value {
+            Ok(Some(json)) => out.raw(&json)?,
+            // A delete needs only its key, and the sink refuses it if that is null.
+            Ok(None) | Err(_) if is_delete => out.raw("null")?,
+            Ok(None) => return Err(EventError::Unavailable(FieldName::new(&name))),
+            Err(Unfit::TooLarge) => return Err(EventError::TooLarge),
+            Err(unfit) => {
+                let field = FieldName::new(&name);
+                return Err(EventError::Value { field, unfit });
+            }
+        }
+    }
+    out.close("}")?;
+    Ok(out.finish())
+}
+
+/// The JSON of one column. `None`: Debezium has sent its placeholder.
+fn convert<'a>(
+    json: &'a str,
+    schema: Option<&Schema>,
+    limit: usize,
+) -> Result<Option<Cow<'a, str>>, Unfit> {
+    if unavailable::is_within(json) {
+        return Ok(None);
+    }
+    let Some(schema) = schema else {
+        return Ok(Some(json.into()));
+    };
+    let converted = values::convert(json, schema, limit)?;
+    // An array of decimals shows the placeholder only now.
+    let is_unavailable = json.starts_with('[') && unavailable::is_within(&converted);
+    Ok((!is_unavailable).then_some(converted))
+}

@@ -1,0 +1,107 @@
+//! Converts one value of a row to the JSON that columns and people read.
+
+use std::borrow::Cow;
+
+use super::schema::{Meaning, Schema};
+use super::{Unfit, decimal, members};
+use crate::base::json::{self, Members};
+use crate::stages::transform::decode::time::{NANOS_PER_SECOND, fraction, rfc3339};
+
+const SECONDS_PER_DAY: i64 = 86_400;
+
+/// What Debezium sends for PostgreSQL's infinite timestamps, in every unit.
+const INFINITY: i64 = 9_223_372_036_825_200_000;
+const NEGATIVE_INFINITY: i64 = -9_223_372_036_832_400_000;
+
+/// `limit` is the most bytes of an array.
+pub(super) fn convert<'a>(
+    json: &'a str,
+    schema: &Schema,
+    limit: usize,
+) -> Result<Cow<'a, str>, Unfit> {
+    if json == "null" {
+        return Ok(json.into());
+    }
+    let string = || json::string(json).ok_or(Unfit::Type);
+    let integer = || json.parse::<i64>().map_err(|_| Unfit::Type);
+    let converted = match schema.meaning() {
+        Meaning::AsWritten => return Ok(json.into()),
+        // The converter's `decimal.format=NUMERIC`.
+        Meaning::Decimal(_) if json.parse::<f64>().is_ok() => return Ok(json.into()),
+        Meaning::Decimal(scale) => decimal::to_json(&string()?, scale.ok_or(Unfit::Type)?)?,
+        Meaning::VariableDecimal => variable_decimal(json)?,
+        Meaning::Json => {
+            let text = string()?;
+            let not_json = || Unfit::NotJson(json::why_not_strict(text.as_bytes()));
+            json::strict(text.as_bytes())
+                .ok_or_else(not_json)?
+                .to_owned()
+        }
+        Meaning::Date => json::quoted(&date(integer()?)?),
+        Meaning::Timestamp(unit) => json::quoted(&timestamp(integer()?, unit)?),
+        Meaning::Duration(unit) => json::quoted(&duration(integer()?, unit)),
+        Meaning::WithZone => json::quoted(string()?.trim_end_matches('Z')),
+        Meaning::Array(items) => array(json, items, limit)?,
+    };
+    Ok(converted.into())
+}
+
+fn variable_decimal(json: &str) -> Result<String, Unfit> {
+    let [scale, value] = members(json, ["scale", "value"]);
+    let scale = scale.and_then(|scale| scale.parse().ok());
+    let (value, scale) = value.and_then(json::string).zip(scale).ok_or(Unfit::Type)?;
+    decimal::to_json(&value, scale)
+}
+
+fn array(json: &str, items: &Schema, limit: usize) -> Result<String, Unfit> {
+    if !json.starts_with('[') {
+        return Err(Unfit::Type);
+    }
+    let mut converted = String::from('[');
+    for (index, item) in Members::of(json).enumerate() {
+        if index > 0 {
+            converted.push(',');
+        }
+        converted.push_str(&convert(item.value, items, limit)?);
+        if converted.len() > limit {
+            return Err(Unfit::TooLarge);
+        }
+    }
+    converted.push(']');
+    Ok(converted)
+}
+
+fn date(days: i64) -> Result<String, Unfit> {
+    let midnight = rfc3339(days.saturating_mul(SECONDS_PER_DAY), 0_u32);
+    let midnight = midnight.map_err(|_| Unfit::TimeOutOfRange)?;
+    Ok(midnight.trim_end_matches("T00:00:00Z").to_owned())
+}
+
+/// Debezium reads a timestamp without a zone as UTC, so UTC gives its digits back.
+fn timestamp(count: i64, unit: i128) -> Result<String, Unfit> {
+    match count {
+        INFINITY => Ok("infinity".to_owned()),
+        NEGATIVE_INFINITY => Ok("-infinity".to_owned()),
+        _ => {
+            let nanoseconds = i128::from(count) * unit;
+            let second = i128::from(NANOS_PER_SECOND);
+            let seconds = i64::try_from(nanoseconds.div_euclid(second)).unwrap_or(i64::MAX);
+            rfc3339(seconds, nanoseconds.rem_euclid(second)).map_err(|_| Unfit::TimeOutOfRange)
+        }
+    }
+}
+
+/// Hours, minutes and seconds, which SQL reads as a time of day and as an interval.
+fn duration(count: i64, unit: i128) -> String {
+    let sign = if count < 0 { "-" } else { "" };
+    let nanoseconds = (i128::from(count) * unit).abs();
+    let second = i128::from(NANOS_PER_SECOND);
+    let seconds = nanoseconds / second;
+    format!(
+        "{sign}{:02}:{:02}:{:02}{}",
+        seconds / 3600,
+        seconds / 60 % 60,
+        seconds % 60,
+        fraction(u32::try_from(nanoseconds % second).unwrap_or_default())
+    )
+}
