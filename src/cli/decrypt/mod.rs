@@ -1,5 +1,6 @@
 //! `jetsink decrypt`: a filter that replaces the envelopes in lines of JSON by their bodies.
 
+mod indented;
 mod keys;
 mod line;
 
@@ -9,6 +10,7 @@ use std::process::ExitCode;
 
 use clap::Args;
 
+use self::indented::{Joiner, Numbered};
 pub(super) use self::keys::Keys;
 use self::line::{Filter, Found};
 use super::{Done, EXIT_DATA, fail, output};
@@ -90,22 +92,28 @@ fn decrypt(
 ) -> Result<(), Stop> {
     let lines = input.lines(MAX_LINE_BYTES).map_err(Stop::Input)?;
     let mut decrypted = Vec::new();
-    for (number, line) in (1_u64..).zip(lines) {
-        let line = line.map_err(Stop::Input)?;
-        if line.trim().is_empty() {
-            continue;
+    let mut handle = |(number, text): Numbered| {
+        if text.trim().is_empty() {
+            return Ok(());
         }
         decrypted.clear();
-        match filter.apply(line.trim(), &mut decrypted) {
+        match filter.apply(text.trim(), &mut decrypted) {
             Ok(found) => {
                 tally.plain += usize::from(found == Found::NoEnvelope);
-                out.write_all(&decrypted).map_err(Stop::Output)?;
+                out.write_all(&decrypted).map_err(Stop::Output)
             }
             Err(error) => {
                 tally.failed += 1;
                 output::to_stderr(&format!("{input}, line {number}: {error}\n"));
+                Ok(())
             }
         }
+    };
+    let mut joiner = Joiner::new(MAX_LINE_BYTES);
+    for (number, line) in (1_u64..).zip(lines) {
+        let texts = joiner.push(number, line.map_err(Stop::Input)?);
+        texts.into_iter().flatten().try_for_each(&mut handle)?;
     }
+    joiner.finish().map(handle).transpose()?;
     out.flush().map_err(Stop::Output)
 }

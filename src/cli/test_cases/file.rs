@@ -53,6 +53,8 @@ struct RawCase {
     expect: Spanned<String>,
     stage: Option<String>,
     stored_payload: Option<String>,
+    #[serde(default)]
+    stored_headers: BTreeMap<String, String>,
     table: Option<String>,
     rows: Option<Vec<ExpectedRow>>,
     #[serde(default)]
@@ -118,6 +120,7 @@ impl CaseFile<'_> {
             .map_err(|what| self.wrong(expect_at, what.to_owned()))?;
         let of_stored = [
             ("stored_payload", raw.stored_payload.is_some()),
+            ("stored_headers", !raw.stored_headers.is_empty()),
             ("table", raw.table.is_some()),
             ("rows", raw.rows.is_some()),
         ];
@@ -167,6 +170,7 @@ impl CaseFile<'_> {
             stage,
             metadata: raw.metadata,
             stored_payload: raw.stored_payload,
+            stored_headers: raw.stored_headers,
             table: raw.table,
             rows: raw.rows,
         })

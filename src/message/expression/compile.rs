@@ -1,40 +1,26 @@
-//! Parses an expression, refuses what jetsink does not run, and rewrites the syntax tree: field
-//! paths become variables, patterns are compiled, and work that the message decides is metered.
+//! Turns the syntax tree into the tree that jetsink evaluates, and refuses what it does not run.
+//! Field paths become variables, and patterns are compiled.
 
-use std::panic::resume_unwind;
-use std::thread;
+use std::cmp::Ordering;
 
 use cel::IdedExpr;
 use cel::common::ast::{
-    CallExpr, ComprehensionExpr, EntryExpr, Expr, LiteralValue, SourceInfo, operators,
+    CallExpr, ComprehensionExpr, EntryExpr, Expr, LiteralValue, MapExpr, SelectExpr, SourceInfo,
+    operators,
 };
-use cel::parser::{ParseErrors, Parser};
 
 use super::error::{ExpressionError, Mistake, Position};
-use super::functions::{self, CHARGE, ITERATE, MATCHES, Pattern};
+use super::functions;
 use super::item::ItemPath;
+use super::meter::steps_of_bytes;
+use super::operators::{Arithmetic, Operator};
 use super::outline::{Comparison, Literal, Operand, Outline};
-use super::program::{METER, Program, Variable, variable_name};
-use crate::message::record::{FieldPath, child_path};
+use super::program::{Aspect, Program, Variable};
+use super::syntax::{self, MAX_DEPTH, Place, TYPES, WrittenPath, operands, string_literal};
+use super::tree::{Connective, Element, Loop, LoopBody, Node};
+use crate::message::record::FieldPath;
 
-pub(super) const MAX_BYTES: usize = 4096;
-/// The interpreter is recursive. Without optimisation, this many levels fit the stack of a worker.
-pub(super) const MAX_DEPTH: u16 = 24;
-/// Without optimisation, the parser takes about 200 KiB for each level.
-const PARSER_STACK_BYTES: usize = 16 << 20;
-
-/// The names that `type(x)` can be compared with.
-const TYPES: [&str; 9] = [
-    "bool",
-    "bytes",
-    "double",
-    "int",
-    "list",
-    "map",
-    "null_type",
-    "string",
-    "uint",
-];
+type Compiled<T = Node> = Result<T, ExpressionError>;
 
 /// The variables that an expression can name.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -44,341 +30,381 @@ pub(super) enum Names {
     WithItem,
 }
 
-pub(super) fn compile(text: &str, names: Names) -> Result<Program, ExpressionError> {
-    if text.len() > MAX_BYTES {
-        return Err(ExpressionError {
-            position: Position::START,
-            mistake: Mistake::TooLong,
-        });
-    }
-    let (mut tree, source) = parse(text)?;
+pub(super) fn compile(text: &str, names: Names) -> Compiled<Program> {
+    let (syntax, source) = syntax::parse(text)?;
     let mut compiler = Compiler {
         source: &source,
         names,
         variables: Vec::new(),
-        loop_variable: None,
+        place: Place::default(),
         steps: 0,
         depth: 0,
         is_heavy: false,
         outline: Outline::default(),
         is_in_branch: false,
     };
-    compiler.rewrite(&mut tree)?;
     Ok(Program {
-        tree,
+        tree: compiler.node(&syntax)?,
         variables: compiler.variables,
         is_heavy: compiler.is_heavy,
         outline: compiler.outline,
     })
 }
 
-/// Parses on a thread with enough stack, or on this one if no other can be started.
-fn parse(text: &str) -> Result<(IdedExpr, SourceInfo), ExpressionError> {
-    let parse = || {
-        Parser::new()
-            .max_recursion_depth(MAX_DEPTH)
-            .parse_with_source_info(text)
-            .map_err(|errors| syntax_error(&errors))
-    };
-    thread::scope(|scope| {
-        let builder = thread::Builder::new().stack_size(PARSER_STACK_BYTES);
-        match builder.spawn_scoped(scope, parse) {
-            Ok(parser) => parser.join().unwrap_or_else(|panic| resume_unwind(panic)),
-            Err(_) => parse(),
-        }
-    })
-}
-
-fn syntax_error(errors: &ParseErrors) -> ExpressionError {
-    let first = errors.errors.first();
-    let (line, column) = first.map_or((1, 1), |error| error.pos);
-    // The parser has no type for this error. Only the wording of the remedy depends on it.
-    let is_too_deep = format!("{errors:?}").to_lowercase().contains("recursion");
-    ExpressionError {
-        position: Position {
-            line: line.unsigned_abs().max(1),
-            column: column.unsigned_abs().max(1),
-        },
-        mistake: if is_too_deep {
-            Mistake::TooDeep
-        } else {
-            Mistake::Syntax
-        },
-    }
-}
-
-struct Compiler<'a> {
-    source: &'a SourceInfo,
+struct Compiler<'tree> {
+    source: &'tree SourceInfo,
     names: Names,
     variables: Vec<Variable>,
-    /// Set within the body of a loop.
-    loop_variable: Option<String>,
+    place: Place<'tree>,
     /// The steps of the nodes so far, without those that depend on the message.
     steps: usize,
     /// The nodes around the present one. The parser does not count those of `&&` and of macros.
     depth: u16,
     is_heavy: bool,
     outline: Outline,
-    /// Within the second or third operand of `?:`.
+    /// Within a branch of `?:`, or within a default.
     is_in_branch: bool,
 }
 
-impl Compiler<'_> {
-    fn rewrite(&mut self, node: &mut IdedExpr) -> Result<(), ExpressionError> {
+impl<'tree> Compiler<'tree> {
+    fn node(&mut self, node: &'tree IdedExpr) -> Compiled {
         if self.depth >= MAX_DEPTH {
             return Err(self.error(node.id, Mistake::TooDeep));
         }
-        self.depth += 1;
-        self.rewrite_node(node)?;
-        self.depth -= 1;
-        Ok(())
-    }
-
-    /// For a node that [`meter`] will put one level deeper.
-    fn rewrite_metered(&mut self, node: &mut IdedExpr) -> Result<(), ExpressionError> {
-        self.depth += 1;
-        self.rewrite(node)?;
-        self.depth -= 1;
-        Ok(())
-    }
-
-    fn rewrite_node(&mut self, node: &mut IdedExpr) -> Result<(), ExpressionError> {
         self.steps += 1;
-        if let Some(variable) = self.as_variable(node)? {
-            self.note_read(&variable);
-            node.expr = self.declare(variable);
-            return Ok(());
-        }
-        let id = node.id;
-        match &mut node.expr {
-            Expr::Ident(name) if self.loop_variable.as_ref() == Some(name) => {
-                meter(node, CHARGE, 0);
+        self.depth += 1;
+        let compiled = match self.variable(node)? {
+            Some(variable) => variable,
+            None => self.operation(node)?,
+        };
+        self.depth -= 1;
+        Ok(compiled)
+    }
+
+    fn boxed(&mut self, node: &'tree IdedExpr) -> Compiled<Box<Node>> {
+        self.node(node).map(Box::new)
+    }
+
+    fn pair(&mut self, left: &'tree IdedExpr, right: &'tree IdedExpr) -> Compiled<Box<[Node; 2]>> {
+        Ok(Box::new([self.node(left)?, self.node(right)?]))
+    }
+
+    /// For a node that only some messages reach.
+    fn branch(&mut self, node: &'tree IdedExpr) -> Compiled {
+        let was_in_branch = std::mem::replace(&mut self.is_in_branch, true);
+        let compiled = self.node(node);
+        self.is_in_branch = was_in_branch;
+        compiled
+    }
+
+    fn operation(&mut self, node: &'tree IdedExpr) -> Compiled {
+        match &node.expr {
+            Expr::Ident(name) if self.place.loop_variable == Some(name.as_str()) => {
+                Ok(Node::LoopVariable)
             }
-            Expr::Ident(_) => {}
-            Expr::Literal(LiteralValue::String(text)) => {
-                self.steps += super::meter::steps_of_bytes(text.inner().len());
+            Expr::Ident(name) => {
+                let known = TYPES.into_iter().find(|known| known == name);
+                known.map(Node::Type).ok_or_else(|| self.unfit(node.id))
             }
-            Expr::Literal(LiteralValue::Bytes(bytes)) => {
-                self.steps += super::meter::steps_of_bytes(bytes.inner().len());
+            Expr::Literal(value) => {
+                if let LiteralValue::String(text) = value {
+                    self.steps += steps_of_bytes(text.inner().len());
+                } else if let LiteralValue::Bytes(bytes) = value {
+                    self.steps += steps_of_bytes(bytes.inner().len());
+                }
+                Ok(Node::Literal(value.clone()))
             }
-            Expr::Literal(_) => {}
-            Expr::Select(select) => self.rewrite(&mut select.operand)?,
-            Expr::Call(call) => self.rewrite_call(id, call)?,
-            Expr::Comprehension(comprehension) => self.rewrite_loop(id, comprehension)?,
+            Expr::Select(select) => self.select(select),
+            Expr::Call(call) => match self.operator(call)? {
+                Some(operator) => Ok(operator),
+                None => self.call(node.id, call),
+            },
+            Expr::Comprehension(comprehension) => self.comprehension(node.id, comprehension),
             Expr::List(list) => {
-                for element in &mut list.elements {
-                    self.rewrite(element)?;
+                let mut elements = Vec::new();
+                for (index, element) in list.elements.iter().enumerate() {
+                    elements.push(Element {
+                        value: self.node(element)?,
+                        is_optional: list.optional_indices.contains(&index),
+                    });
                 }
+                Ok(Node::List(elements))
             }
-            Expr::Map(map) => {
-                for entry in &mut map.entries {
-                    let EntryExpr::MapEntry(entry) = &mut entry.expr else {
-                        return Err(self.error(id, Mistake::Syntax));
-                    };
-                    self.rewrite(&mut entry.key)?;
-                    self.rewrite(&mut entry.value)?;
-                }
-            }
-            Expr::Struct(_) | Expr::Unspecified => return Err(self.error(id, Mistake::Syntax)),
+            Expr::Map(map) => self.map(node.id, map),
+            Expr::Struct(_) | Expr::Unspecified => Err(self.unfit(node.id)),
         }
-        Ok(())
     }
 
     /// The variable that replaces the node, if the node is a field path or asks for one.
-    fn as_variable(&self, node: &IdedExpr) -> Result<Option<Variable>, ExpressionError> {
-        let parse = |(start, text): (u64, String)| {
-            FieldPath::parse(&text).map_err(|error| self.error(start, Mistake::Path(error)))
-        };
-        let of_item = |text: &str| ItemPath::parse(text).filter(|_| self.names == Names::WithItem);
-        if let Some(path) = self.asked_for(node) {
-            return Ok(Some(match of_item(&path.1) {
-                Some(path) => Variable::ItemPresence(path),
-                None => Variable::Presence(parse(path)?),
-            }));
-        }
-        let Some(path) = self.path_text(node) else {
-            return Ok(None);
-        };
-        Ok(Some(match of_item(&path.1) {
-            Some(path) => Variable::ItemValue(path),
-            None => Variable::Value(parse(path)?),
-        }))
-    }
-
-    /// The path that `has(payload.a)`, `"a" in payload` or `"A" in headers` asks for.
-    fn asked_for(&self, node: &IdedExpr) -> Option<(u64, String)> {
-        if let Expr::Select(select) = &node.expr
-            && select.test
-        {
-            let (start, parent) = self.path_text(&select.operand)?;
-            return Some((start, child_path(&parent, &select.field)));
-        }
-        let [key, container] = operands(node, operators::IN)?;
-        let (start, parent) = self.path_text(container)?;
-        let key = string_literal(key)?;
-        // Any other path can lead to a list, in which `in` searches the items.
-        matches!(parent.as_str(), "payload" | "headers").then(|| (start, child_path(&parent, key)))
-    }
-
-    /// The node as the text of a field path, with the id of its first name.
-    fn path_text(&self, node: &IdedExpr) -> Option<(u64, String)> {
-        if let Expr::Ident(name) = &node.expr {
-            // Names with `@` are the accumulators of loops.
-            let is_declared = name.starts_with('@')
-                || self.loop_variable.as_ref() == Some(name)
-                || TYPES.contains(&name.as_str());
-            return (!is_declared).then(|| (node.id, name.clone()));
-        }
-        if let Expr::Select(select) = &node.expr
-            && !select.test
-        {
-            let (start, parent) = self.path_text(&select.operand)?;
-            return Some((start, child_path(&parent, &select.field)));
-        }
-        let [container, index] = operands(node, operators::INDEX)?;
-        let (start, parent) = self.path_text(container)?;
-        if let Expr::Literal(LiteralValue::Int(index)) = &index.expr {
-            return Some((start, format!("{parent}[{}]", index.inner())));
-        }
-        Some((start, child_path(&parent, string_literal(index)?)))
-    }
-
-    fn rewrite_call(&mut self, id: u64, call: &mut CallExpr) -> Result<(), ExpressionError> {
-        match (call.func_name.as_str(), call.args.as_slice()) {
-            (operators::IN, [_, container]) | (operators::INDEX, [container, _]) => {
-                self.refuse_body(container)?;
+    fn variable(&mut self, node: &IdedExpr) -> Compiled<Option<Node>> {
+        let (path, aspect) = if let Some(path) = self.place.asked_for(node) {
+            (path, Aspect::Presence)
+        } else if let Some(body) = self.place.body_within(node, "bytes") {
+            (body, Aspect::BodyAsBytes)
+        } else {
+            match self.place.path(node) {
+                Some(body) if body.is_body_as_json => (body, Aspect::BodyAsJson),
+                Some(path) => (path, Aspect::Value),
+                None => return Ok(None),
             }
-            _ => functions::check(call).map_err(|mistake| self.error(id, mistake))?,
-        }
-        if call.func_name == "matches" {
-            return self.rewrite_matches(id, call);
-        }
-        match call.target.as_deref_mut() {
-            Some(text) if call.func_name == "split" => {
-                self.rewrite_metered(text)?;
-                // Each byte can become an item.
-                meter(text, CHARGE, 1);
-            }
-            Some(target) => self.rewrite(target)?,
-            None => {}
-        }
-        self.note_comparisons(call);
-        let was_in_branch = self.is_in_branch;
-        for argument in &mut call.args {
-            self.rewrite(argument)?;
-            self.is_in_branch |= call.func_name == operators::CONDITIONAL;
-        }
-        self.is_in_branch = was_in_branch;
-        Ok(())
-    }
-
-    fn note_read(&mut self, variable: &Variable) {
-        // `has()` hides a misspelt path also in a branch.
-        let (operand, is_in_branch) = match variable {
-            Variable::Value(path) => (Operand::Message(path.clone()), self.is_in_branch),
-            Variable::Presence(path) => (Operand::Message(path.clone()), false),
-            Variable::ItemValue(path) => (Operand::Item(path.clone()), self.is_in_branch),
-            Variable::ItemPresence(path) => (Operand::Item(path.clone()), false),
-            Variable::Pattern(_) => return,
         };
-        self.outline.add(operand, is_in_branch);
-    }
-
-    /// Notes each literal with which the call compares a field path.
-    fn note_comparisons(&mut self, call: &CallExpr) {
-        let [left, right] = call.args.as_slice() else {
-            return;
+        let is_presence = aspect == Aspect::Presence;
+        let operand = self.operand(&path)?;
+        // `has()` and `.?` hide a misspelt path also in a branch.
+        let is_in_branch = self.is_in_branch && !is_presence && !path.is_optional;
+        self.outline.add(operand.clone(), is_in_branch);
+        let variable = match operand {
+            Operand::Message(path) => Variable::Message(path, aspect),
+            Operand::Item(path) if is_presence => Variable::ItemPresence(path),
+            Operand::Item(path) => Variable::ItemValue(path),
         };
-        let operator = call.func_name.as_str();
-        let pairs: Vec<_> = match (operator, &right.expr) {
-            (operators::IN, Expr::List(list)) => list
-                .elements
-                .iter()
-                .map(|element| (left, element))
-                .collect(),
-            (
-                operators::EQUALS
-                | operators::NOT_EQUALS
-                | operators::LESS
-                | operators::LESS_EQUALS
-                | operators::GREATER
-                | operators::GREATER_EQUALS,
-                _,
-            ) => vec![(left, right), (right, left)],
-            _ => return,
-        };
-        let is_equality =
-            [operators::IN, operators::EQUALS, operators::NOT_EQUALS].contains(&operator);
-        for (value, other) in pairs {
-            let path = self
-                .path_text(value)
-                .and_then(|(_, text)| FieldPath::parse(&text).ok());
-            if let Some((path, literal)) = path.zip(literal(other)) {
-                self.outline.comparisons.push(Comparison {
-                    path,
-                    literal,
-                    is_equality,
-                });
-            }
-        }
-    }
-
-    /// `cel` would compile the pattern at each call.
-    fn rewrite_matches(&mut self, id: u64, call: &mut CallExpr) -> Result<(), ExpressionError> {
-        if let Some(text) = call.target.take() {
-            call.args.insert(0, *text);
-        }
-        let [text, pattern] = call.args.as_mut_slice() else {
-            return Err(self.error(id, Mistake::Syntax));
-        };
-        self.rewrite(text)?;
-        let compiled = string_literal(pattern)
-            .ok_or(Mistake::ComputedPattern)
-            .and_then(Pattern::compile)
-            .map_err(|mistake| self.error(pattern.id, mistake))?;
-        pattern.expr = self.declare(Variable::Pattern(compiled));
-        call.func_name = MATCHES.to_owned();
-        self.is_heavy = true;
-        Ok(())
-    }
-
-    fn rewrite_loop(
-        &mut self,
-        id: u64,
-        comprehension: &mut ComprehensionExpr,
-    ) -> Result<(), ExpressionError> {
-        if self.loop_variable.is_some() {
-            return Err(self.error(id, Mistake::NestedLoop));
-        }
-        self.refuse_body(&comprehension.iter_range)?;
-        self.rewrite_metered(&mut comprehension.iter_range)?;
-        let before = self.steps;
-        self.loop_variable = Some(comprehension.iter_var.clone());
-        // Only the step has text of the user. The macro wrote the other parts.
-        self.rewrite(&mut comprehension.loop_step)?;
-        self.loop_variable = None;
-        meter(&mut comprehension.iter_range, ITERATE, self.steps - before);
-        self.is_heavy = true;
-        Ok(())
-    }
-
-    fn refuse_body(&self, container: &IdedExpr) -> Result<(), ExpressionError> {
-        match self.path_text(container) {
-            Some((start, path)) if path == "payload" => {
-                Err(self.error(start, Mistake::BodyAsContainer))
-            }
-            Some(_) | None => Ok(()),
-        }
-    }
-
-    /// The name by which the tree refers to the variable.
-    fn declare(&mut self, variable: Variable) -> Expr {
         let known = self.variables.iter().position(|other| *other == variable);
         let index = known.unwrap_or_else(|| {
             self.variables.push(variable);
             self.variables.len() - 1
         });
-        Expr::Ident(variable_name(index))
+        Ok(Some(Node::Variable {
+            index,
+            is_optional: path.is_optional && !is_presence,
+        }))
+    }
+
+    fn operand(&self, path: &WrittenPath) -> Compiled<Operand> {
+        match ItemPath::parse(&path.text).filter(|_| self.names == Names::WithItem) {
+            Some(path) => Ok(Operand::Item(path)),
+            None => FieldPath::parse(&path.text)
+                .map(Operand::Message)
+                .map_err(|error| self.error(path.start, Mistake::Path(error))),
+        }
+    }
+
+    fn select(&mut self, select: &'tree SelectExpr) -> Compiled {
+        let container = self.boxed(&select.operand)?;
+        let field = select.field.clone();
+        Ok(if select.test {
+            Node::Has { container, field }
+        } else {
+            Node::Member {
+                container,
+                key: Box::new(Node::Literal(LiteralValue::String(field.into()))),
+                is_optional: false,
+            }
+        })
+    }
+
+    fn map(&mut self, id: u64, map: &'tree MapExpr) -> Compiled {
+        let mut entries = Vec::new();
+        for entry in &map.entries {
+            let EntryExpr::MapEntry(entry) = &entry.expr else {
+                return Err(self.unfit(id));
+            };
+            let key = self.node(&entry.key)?;
+            let element = Element {
+                value: self.node(&entry.value)?,
+                is_optional: entry.optional,
+            };
+            entries.push((key, element));
+        }
+        Ok(Node::Map(entries))
+    }
+
+    /// `None` if the call is no operator.
+    fn operator(&mut self, call: &'tree CallExpr) -> Compiled<Option<Node>> {
+        let name = call.func_name.as_str();
+        Ok(Some(match (name, call.args.as_slice()) {
+            (operators::LOGICAL_NOT, [operand]) => Node::Not(self.boxed(operand)?),
+            (operators::NEGATE, [operand]) => Node::Negate(self.boxed(operand)?),
+            (operators::LOGICAL_AND, [left, right]) => {
+                Node::Logical(Connective::And, self.pair(left, right)?)
+            }
+            (operators::LOGICAL_OR, [left, right]) => {
+                Node::Logical(Connective::Or, self.pair(left, right)?)
+            }
+            (operators::CONDITIONAL, [condition, then, otherwise]) => {
+                Node::Conditional(Box::new([
+                    self.node(condition)?,
+                    self.branch(then)?,
+                    self.branch(otherwise)?,
+                ]))
+            }
+            (operators::INDEX | operators::OPT_INDEX | operators::OPT_SELECT, [container, key]) => {
+                self.refuse_body(container)?;
+                Node::Member {
+                    container: self.boxed(container)?,
+                    key: self.boxed(key)?,
+                    is_optional: name != operators::INDEX,
+                }
+            }
+            (_, [left, right]) => {
+                let Some(operator) = binary_operator(name, left, right) else {
+                    return Ok(None);
+                };
+                if matches!(operator, Operator::In) {
+                    self.refuse_body(right)?;
+                }
+                self.note_comparisons(operator, left, right);
+                Node::Binary(operator, self.pair(left, right)?)
+            }
+            (_, _) => return Ok(None),
+        }))
+    }
+
+    fn call(&mut self, id: u64, call: &'tree CallExpr) -> Compiled {
+        let (name, receiver) = self.place.callee(call);
+        match (name.as_str(), receiver, call.args.as_slice()) {
+            ("coalesce", None, [candidates @ .., default]) if !candidates.is_empty() => {
+                return self.coalesce(candidates, default);
+            }
+            // A field path without `?` is never an optional.
+            ("or" | "orValue", Some(optional), [other])
+                if self
+                    .place
+                    .path(optional)
+                    .is_none_or(|path| path.is_optional) =>
+            {
+                let operands = Box::new([self.node(optional)?, self.branch(other)?]);
+                let node = if name == "or" {
+                    Node::Or
+                } else {
+                    Node::OrValue
+                };
+                return Ok(node(operands));
+            }
+            _ => {}
+        }
+        let function = functions::find(&name, receiver.is_some(), call.args.len())
+            .map_err(|mistake| self.error(id, mistake))?;
+        let written: Vec<_> = receiver.into_iter().chain(&call.args).collect();
+        let arguments = written.iter().map(|argument| self.node(argument));
+        let arguments = arguments.collect::<Result<_, _>>()?;
+        let pattern = match function.constant.zip(written.get(1)) {
+            Some((constant, argument)) => {
+                let checked = constant.check(string_literal(argument));
+                checked.map_err(|mistake| self.error(argument.id, mistake))?
+            }
+            None => None,
+        };
+        self.is_heavy |= function.is_heavy;
+        Ok(Node::Call {
+            function,
+            arguments,
+            pattern,
+        })
+    }
+
+    fn coalesce(&mut self, written: &'tree [IdedExpr], default: &'tree IdedExpr) -> Compiled {
+        let mut candidates = Vec::new();
+        for candidate in written {
+            // A default hides a misspelt path, as `has()` does.
+            if let Some(path) = self.place.path(candidate) {
+                let operand = self.operand(&path)?;
+                self.outline.add(operand, false);
+            }
+            let mut candidate = self.node(candidate)?;
+            candidate.allow_missing();
+            candidates.push(candidate);
+        }
+        Ok(Node::Coalesce {
+            candidates,
+            default: Box::new(self.branch(default)?),
+        })
+    }
+
+    /// Notes each literal with which the operator compares a field path.
+    fn note_comparisons(&mut self, operator: Operator, left: &IdedExpr, right: &IdedExpr) {
+        let pairs: Vec<_> = match (operator, &right.expr) {
+            (Operator::In, Expr::List(list)) => {
+                let elements = list.elements.iter();
+                elements.map(|element| (left, element)).collect()
+            }
+            (Operator::Equals | Operator::NotEquals | Operator::Order(..), _) => {
+                vec![(left, right), (right, left)]
+            }
+            (Operator::In | Operator::Arithmetic(_), _) => return,
+        };
+        for (value, other) in pairs {
+            if let Some((path, literal)) = self.compared_path(value).zip(literal(other)) {
+                self.outline.comparisons.push(Comparison {
+                    path,
+                    literal,
+                    is_equality: !matches!(operator, Operator::Order(..)),
+                });
+            }
+        }
+    }
+
+    /// The field path, if the node has the type of its value.
+    fn compared_path(&self, node: &IdedExpr) -> Option<FieldPath> {
+        let path = self.place.path(node)?;
+        let is_plain = !path.is_optional && !path.is_body_as_json;
+        FieldPath::parse(&path.text).ok().filter(|_| is_plain)
+    }
+
+    fn comprehension(&mut self, id: u64, comprehension: &'tree ComprehensionExpr) -> Compiled {
+        if self.place.loop_variable.is_some() {
+            return Err(self.error(id, Mistake::NestedLoop));
+        }
+        self.refuse_body(&comprehension.iter_range)?;
+        let range = self.node(&comprehension.iter_range)?;
+        let before = self.steps;
+        self.place.loop_variable = Some(&comprehension.iter_var);
+        let body = self.loop_body(comprehension)?;
+        self.place.loop_variable = None;
+        self.is_heavy = true;
+        Ok(Node::Loop(Box::new(Loop {
+            range,
+            body,
+            steps: self.steps - before,
+        })))
+    }
+
+    /// Takes the user's expressions out of the step that the parser's macro has written.
+    fn loop_body(&mut self, comprehension: &'tree ComprehensionExpr) -> Compiled<LoopBody> {
+        let step = &comprehension.loop_step;
+        if let Some([_, condition]) = operands(step, operators::LOGICAL_AND) {
+            return Ok(LoopBody::Fold(Connective::And, self.node(condition)?));
+        }
+        if let Some([_, condition]) = operands(step, operators::LOGICAL_OR) {
+            return Ok(LoopBody::Fold(Connective::Or, self.node(condition)?));
+        }
+        let (condition, addition) = match operands(step, operators::CONDITIONAL) {
+            Some([condition, addition, _]) => (Some(self.node(condition)?), addition),
+            None => (None, step),
+        };
+        let added = operands(addition, operators::ADD).map(|[_, added]| &added.expr);
+        let item = if let Some(Expr::List(list)) = added {
+            list.elements.first()
+        } else {
+            None
+        };
+        match (condition, item) {
+            (Some(condition), None) => Ok(LoopBody::ExistsOne(condition)),
+            (Some(condition), Some(item)) => Ok(LoopBody::Collect {
+                condition: Some(condition),
+                item: self.branch(item)?,
+            }),
+            (None, Some(item)) => Ok(LoopBody::Collect {
+                condition: None,
+                item: self.node(item)?,
+            }),
+            (None, None) => Err(self.unfit(step.id)),
+        }
+    }
+
+    fn refuse_body(&self, container: &IdedExpr) -> Compiled<()> {
+        let path = self.place.path(container);
+        match path.filter(WrittenPath::is_body_as_text) {
+            Some(body) => Err(self.error(body.start, Mistake::BodyAsContainer)),
+            None => Ok(()),
+        }
+    }
+
+    /// For syntax that the parser knows, and that has no meaning here.
+    fn unfit(&self, id: u64) -> ExpressionError {
+        let mistake = Mistake::Syntax {
+            seeks_default: false,
+        };
+        self.error(id, mistake)
     }
 
     fn error(&self, id: u64, mistake: Mistake) -> ExpressionError {
@@ -391,36 +417,25 @@ impl Compiler<'_> {
     }
 }
 
-/// Replaces the node by `function(node, meter, steps_per_item)`.
-fn meter(node: &mut IdedExpr, function: &str, steps_per_item: usize) {
-    let id = node.id;
-    let steps = i64::try_from(steps_per_item).unwrap_or(i64::MAX);
-    let arguments = [
-        std::mem::take(&mut node.expr),
-        Expr::Ident(METER.to_owned()),
-        Expr::Literal(LiteralValue::Int(steps.into())),
-    ];
-    node.expr = Expr::Call(CallExpr {
-        func_name: function.to_owned(),
-        target: None,
-        args: arguments.map(|expr| IdedExpr { id, expr }).into(),
-    });
-}
-
-/// The two operands, if the node is this operator.
-fn operands<'a>(node: &'a IdedExpr, operator: &str) -> Option<&'a [IdedExpr; 2]> {
-    let Expr::Call(call) = &node.expr else {
-        return None;
-    };
-    let operands = call.args.as_slice().try_into().ok();
-    operands.filter(|_| call.func_name == operator)
-}
-
-fn string_literal(node: &IdedExpr) -> Option<&str> {
-    let Expr::Literal(LiteralValue::String(text)) = &node.expr else {
-        return None;
-    };
-    Some(text.inner())
+fn binary_operator(name: &str, left: &IdedExpr, right: &IdedExpr) -> Option<Operator> {
+    Some(match name {
+        operators::EQUALS => Operator::Equals,
+        operators::NOT_EQUALS => Operator::NotEquals,
+        operators::IN => Operator::In,
+        operators::LESS => Operator::Order("<", Ordering::is_lt),
+        operators::LESS_EQUALS => Operator::Order("<=", Ordering::is_le),
+        operators::GREATER => Operator::Order(">", Ordering::is_gt),
+        operators::GREATER_EQUALS => Operator::Order(">=", Ordering::is_ge),
+        operators::ADD => Operator::Arithmetic(Arithmetic::Add),
+        operators::SUBSTRACT => Operator::Arithmetic(Arithmetic::Subtract),
+        operators::MULTIPLY => Operator::Arithmetic(Arithmetic::Multiply),
+        operators::DIVIDE if syntax::is_double(left) || syntax::is_double(right) => {
+            Operator::Arithmetic(Arithmetic::DivideDoubles)
+        }
+        operators::DIVIDE => Operator::Arithmetic(Arithmetic::Divide),
+        operators::MODULO => Operator::Arithmetic(Arithmetic::Remainder),
+        _ => return None,
+    })
 }
 
 fn literal(node: &IdedExpr) -> Option<Literal> {

@@ -2,10 +2,8 @@
 
 use std::fmt;
 
-use cel::ExecutionError;
-
-use super::compile::{MAX_BYTES, MAX_DEPTH};
-use super::meter::MAX_STEPS;
+use super::syntax::{MAX_BYTES, MAX_DEPTH};
+use super::value::Value;
 use crate::message::record::PathError;
 
 /// Why a text is not an expression that jetsink runs.
@@ -25,24 +23,39 @@ pub(super) struct Position {
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Mistake {
+    /// `seeks_default`: the text has `?.` or `??`, as other languages write it.
     #[error("this is not the syntax of CEL")]
-    Syntax,
+    Syntax { seeks_default: bool },
     #[error("the expression is longer than {MAX_BYTES} bytes")]
     TooLong,
     #[error("the expression has more than {MAX_DEPTH} levels")]
     TooDeep,
     #[error("{0}")]
     Path(PathError),
-    #[error("there is no such function")]
-    UnknownFunction { nearest: Option<&'static str> },
-    #[error("the arguments do not fit the function")]
-    Arguments { example: &'static str },
+    #[error("there is no such function as {name}")]
+    UnknownFunction {
+        name: String,
+        nearest: Option<&'static str>,
+    },
+    #[error("the arguments do not fit {name}")]
+    Arguments {
+        name: &'static str,
+        example: &'static str,
+    },
     #[error("a loop within a loop has no bounded cost")]
     NestedLoop,
-    #[error("the pattern of matches is not a literal")]
+    #[error("the pattern is not a literal")]
     ComputedPattern,
-    #[error("the pattern is not a regular expression, or is too large")]
-    InvalidPattern,
+    #[error("the pattern is not a regular expression: {0}")]
+    InvalidPattern(String),
+    #[error("the pattern is too large")]
+    HugePattern,
+    #[error("the pattern has more than one group")]
+    SeveralGroups,
+    #[error("the pattern has no named group")]
+    NoNamedGroup,
+    #[error("the format is not a literal in the syntax of strftime")]
+    TimeFormat,
     #[error("payload alone is the body as text, which has no fields or items")]
     BodyAsContainer,
 }
@@ -51,7 +64,10 @@ impl ExpressionError {
     /// What to do about it.
     pub(crate) fn remedy(&self) -> String {
         match &self.mistake {
-            Mistake::Syntax => {
+            Mistake::Syntax { seeks_default: true } => {
+                "write a default like coalesce(payload.a.b, 0), and an optional field like payload.?a".into()
+            }
+            Mistake::Syntax { .. } => {
                 "write it like payload.total > 100 && payload.status != \"draft\"".into()
             }
             Mistake::TooLong | Mistake::TooDeep => {
@@ -63,20 +79,31 @@ impl ExpressionError {
             ),
             Mistake::Path(error) => error.remedy(),
             Mistake::UnknownFunction {
-                nearest: Some(name),
+                nearest: Some(name), ..
             } => format!("did you mean {name}?"),
-            Mistake::UnknownFunction { nearest: None } => {
+            Mistake::UnknownFunction { name, .. } if name == "now" => {
+                "there is no clock; timestamp is the time at which the stream stored the message".into()
+            }
+            Mistake::UnknownFunction { .. } => {
                 "docs/reference/expressions.md lists the functions".into()
             }
-            Mistake::Arguments { example } => format!("write it like {example}"),
+            Mistake::Arguments { example, .. } => format!("write it like {example}"),
             Mistake::NestedLoop => "use one loop, or in for the inner one".into(),
-            Mistake::ComputedPattern | Mistake::InvalidPattern => {
+            Mistake::ComputedPattern | Mistake::InvalidPattern(_) => {
                 "write it like subject.matches(r\"^orders\\.[a-z]+$\"), without look-around and \
                  back references"
                     .into()
             }
+            Mistake::HugePattern => {
+                "repeat less, or write [[:word:]] for \\w, which covers all of Unicode".into()
+            }
+            Mistake::SeveralGroups => {
+                "write (?:…) for the other groups, or name them all and use regex.captures".into()
+            }
+            Mistake::NoNamedGroup => "name each group, like (?<level>[A-Z]+)".into(),
+            Mistake::TimeFormat => "write it like \"%d.%m.%Y %H:%M:%S %z\", without %Z".into(),
             Mistake::BodyAsContainer => {
-                "name a value in it, like payload.items or payload[0]".into()
+                "write json.decode(payload) for the body as JSON, or name a value like payload.items".into()
             }
         }
     }
@@ -113,22 +140,39 @@ pub(crate) enum Failure {
     /// With the path, as the configuration has it.
     #[error("the message has no {0}")]
     Missing(String),
+    /// With the key, as the configuration has it.
+    #[error("a map has no key {0}")]
+    NoSuchField(String),
     #[error("a map lacks the key, or a list the index")]
     NoSuchMember,
+    #[error("{function} is not defined for ({types})")]
+    Types {
+        function: &'static str,
+        types: String,
+    },
+    #[error("{function}: {why}")]
+    Argument {
+        function: &'static str,
+        why: &'static str,
+    },
     #[error(
-        "an operator or function does not take values of these types; arithmetic needs two int or two double"
+        "/ has an integer and a double; write 5.0 for 5, or double(x), so that it keeps the fraction for every message"
     )]
-    Types,
-    #[error("a function cannot use or convert its argument")]
-    Argument,
+    MixedDivision,
+    /// With the operator or function.
+    #[error("{0} has an integer that a double cannot hold exactly; write double(x) to round it")]
+    InexactInteger(&'static str),
     #[error("division by zero")]
     DivisionByZero,
-    #[error("a number or a time is out of range")]
-    OutOfRange,
+    /// With the operator or function.
+    #[error("the result of {0} is out of range")]
+    OutOfRange(&'static str),
+    #[error("a whole number beyond 64 bits can only be passed on, or converted by string()")]
+    HugeInteger,
     #[error("a map has a key twice")]
     DuplicateKey,
-    #[error("it needs more than {MAX_STEPS} steps")]
-    TooCostly,
+    #[error("it needs more than {limit} steps")]
+    TooCostly { limit: usize },
     #[error("the result is not true or false")]
     NotBoolean,
     #[error(
@@ -137,23 +181,16 @@ pub(crate) enum Failure {
     NotRepresentable,
 }
 
-impl From<&ExecutionError> for Failure {
-    #[expect(
-        clippy::wildcard_enum_match_arm,
-        reason = "the enum is open, and its other variants are about types"
-    )]
-    fn from(error: &ExecutionError) -> Self {
-        match error {
-            ExecutionError::NoSuchKey(_) | ExecutionError::IndexOutOfBounds(_) => {
-                Self::NoSuchMember
-            }
-            ExecutionError::FunctionError { .. } => Self::Argument,
-            ExecutionError::DivisionByZero(_) | ExecutionError::RemainderByZero(_) => {
-                Self::DivisionByZero
-            }
-            ExecutionError::Overflow(..) => Self::OutOfRange,
-            ExecutionError::DuplicateKey(_) => Self::DuplicateKey,
-            _ => Self::Types,
+impl Failure {
+    /// The operator or function does not take values of these types.
+    pub(super) fn types<'value, 'a: 'value>(
+        function: &'static str,
+        values: impl IntoIterator<Item = &'value Value<'a>>,
+    ) -> Self {
+        let types: Vec<_> = values.into_iter().map(Value::type_name).collect();
+        Self::Types {
+            function,
+            types: types.join(", "),
         }
     }
 }

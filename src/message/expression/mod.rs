@@ -1,9 +1,9 @@
 //! Expressions in the Common Expression Language (CEL), over field paths
 //! (docs/reference/expressions.md). Only this module uses the crate `cel`.
 //!
-//! `cel` has no limit on cost, notices unknown names only when it runs, and quotes values in its
-//! errors. So [`compile`] checks and rewrites the syntax tree, [`meter`] counts the work, and
-//! [`Failure`] names only the kind of an error. A bare field path never reaches `cel`.
+//! `cel` parses ([`syntax`]) and knows the time zones. [`compile`] checks the names, and
+//! [`evaluate`] runs the result on the JSON text of the message, so that a value that is only passed
+//! on keeps its spelling. [`meter`] counts the work, and a [`Failure`] quotes no value.
 
 #![cfg_attr(
     not(feature = "_table"),
@@ -16,13 +16,19 @@
 
 mod compile;
 mod error;
+mod evaluate;
 mod functions;
 mod item;
 mod meter;
+mod operators;
 mod outline;
+mod output;
 mod program;
 mod row;
-mod values;
+mod syntax;
+mod text;
+mod tree;
+mod value;
 
 #[cfg(test)]
 mod tests;
@@ -41,7 +47,8 @@ pub(crate) use self::row::{Evaluation, RowExpression};
 
 use self::compile::Names;
 use self::program::Program;
-use crate::message::record::{FieldPath, JsonBody, PathValue, Record};
+use crate::base::json;
+use crate::message::record::{FieldPath, JsonBody, PathValue, Record, TextType};
 
 /// An expression that has been checked.
 #[derive(Clone)]
@@ -101,15 +108,15 @@ impl Expression {
         }
     }
 
-    /// The result as JSON. A bare path keeps the spelling of its value, and gives `None` if the
-    /// message lacks it.
+    /// The result as JSON. `None` for a bare path that the message lacks, and for an empty
+    /// optional.
     pub(crate) fn json<'a>(&self, record: &'a Record) -> Result<Option<Cow<'a, str>>, Failure> {
         match &self.form {
             Form::Path(path) => Ok(find(path, record, &record.json_body())?
-                .map(|value| values::path_to_json(value, path.text_type()))),
-            Form::Program(program) => program
-                .run(record, values::to_json)
-                .map(|json| Some(json.into())),
+                .map(|value| path_to_json(value, path.text_type()))),
+            Form::Program(program) => {
+                Ok(output::result_to_json(program.run(record)?)?.map(Cow::from))
+            }
         }
     }
 
@@ -121,7 +128,7 @@ impl Expression {
                 Some(PathValue::Text(_)) => Err(Failure::NotBoolean),
                 None => Err(Failure::Missing(path.to_string())),
             },
-            Form::Program(program) => program.run(record, values::to_bool),
+            Form::Program(program) => program.run(record)?.as_bool().ok_or(Failure::NotBoolean),
         }
     }
 }
@@ -136,6 +143,13 @@ fn find<'a>(
     match path.find(record, body) {
         None if path.is_within_payload() && !body.is_json() => Err(Failure::NotJson),
         found => Ok(found),
+    }
+}
+
+fn path_to_json(value: PathValue<'_>, text_type: TextType) -> Cow<'_, str> {
+    match (value, text_type) {
+        (PathValue::Json(json), _) | (PathValue::Text(json), TextType::Json) => json,
+        (PathValue::Text(text), TextType::String | TextType::Time) => json::quoted(&text).into(),
     }
 }
 

@@ -16,7 +16,8 @@ pub(crate) struct Outline {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Read {
     pub(crate) operand: Operand,
-    /// Only a branch of `?:` needs the value, so the path can be right although no message has it.
+    /// Only a branch of `?:` or a default needs the value, so the path can be right although no
+    /// message has it.
     pub(crate) is_in_branch: bool,
 }
 

@@ -1,32 +1,24 @@
-//! Runs a compiled expression on one message.
+//! Gives the variables of a compiled expression the values of one message.
 
-use cel::common::types::CelBool;
-use cel::common::value::{CowVal, Val};
-use cel::context::VariableResolver;
-use cel::{ExecutionError, IdedExpr, Value};
+use std::borrow::Cow;
+
+use chrono::DateTime;
 
 use super::error::Failure;
-use super::functions::{Pattern, root_context};
+use super::evaluate::Evaluator;
+use super::find;
 use super::item::{Item, ItemPath};
-use super::meter::{MAX_STEPS, Meter, steps_of};
+use super::meter::Meter;
 use super::outline::Outline;
-use super::{find, values};
-use crate::message::record::{FieldPath, JsonBody, Record};
+use super::text::Text;
+use super::tree::Node;
+use super::value::Value;
+use crate::message::envelope::Body;
+use crate::message::record::{Absent, FieldPath, JsonBody, PathValue, Record, TextType};
 
-/// The variable that has the [`Meter`]. No identifier of CEL begins with `@`.
-pub(super) const METER: &str = "@meter";
-
-pub(super) fn variable_name(index: usize) -> String {
-    format!("@{index}")
-}
-
-fn variable_index(name: &str) -> Option<usize> {
-    name.strip_prefix('@')?.parse().ok()
-}
-
-/// A syntax tree that refers to the message only through its variables.
+/// A checked expression that is more than a field path.
 pub(super) struct Program {
-    pub(super) tree: IdedExpr,
+    pub(super) tree: Node,
     pub(super) variables: Vec<Variable>,
     pub(super) is_heavy: bool,
     pub(super) outline: Outline,
@@ -34,153 +26,141 @@ pub(super) struct Program {
 
 #[derive(PartialEq)]
 pub(super) enum Variable {
-    /// The value at a path.
-    Value(FieldPath),
-    /// Whether the message has a value at a path.
-    Presence(FieldPath),
-    Pattern(Pattern),
+    Message(FieldPath, Aspect),
     ItemValue(ItemPath),
     ItemPresence(ItemPath),
+}
+
+/// What a variable takes from its field path.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Aspect {
+    Value,
+    /// Whether the message has a value there.
+    Presence,
+    /// `json.decode(payload)`
+    BodyAsJson,
+    /// `bytes(payload)`, which need not be UTF-8.
+    BodyAsBytes,
+}
+
+/// `None` if the message lacks the value. A failure matters only if the evaluation reaches it.
+type Binding<'a> = Result<Option<Value<'a>>, Failure>;
+
+/// The variables for one message.
+pub(super) struct Scope<'a> {
+    program: &'a Program,
+    bindings: Vec<Binding<'a>>,
+    pub(super) meter: Meter,
 }
 
 impl Program {
     pub(super) fn paths(&self) -> impl Iterator<Item = &FieldPath> {
         self.variables.iter().filter_map(|variable| match variable {
-            Variable::Value(path) | Variable::Presence(path) => Some(path),
-            Variable::Pattern(_) | Variable::ItemValue(_) | Variable::ItemPresence(_) => None,
+            Variable::Message(path, _) => Some(path),
+            Variable::ItemValue(_) | Variable::ItemPresence(_) => None,
         })
     }
 
     pub(super) fn reads_item(&self) -> bool {
         let mut variables = self.variables.iter();
-        variables
-            .any(|variable| matches!(variable, Variable::ItemValue(_) | Variable::ItemPresence(_)))
+        variables.any(|variable| !matches!(variable, Variable::Message(..)))
     }
 
-    /// Evaluates the tree, and gives its result to `read`.
-    pub(super) fn run<T>(
-        &self,
-        record: &Record,
-        read: impl FnOnce(&dyn Val) -> Result<T, Failure>,
-    ) -> Result<T, Failure> {
-        self.bind(record, &record.json_body()).run(read)
+    pub(super) fn run<'a>(&'a self, record: &'a Record) -> Result<Value<'a>, Failure> {
+        self.bind(record, &record.json_body(), Text::from).run()
     }
 
-    /// Reads the values of the message.
-    pub(super) fn bind<'a>(&self, record: &'a Record, body: &JsonBody<'a>) -> Scope<'_> {
-        let meter = Meter::default();
-        let variables = self.variables.iter();
+    /// Reads the values of the message. `keep` borrows or copies each text.
+    pub(super) fn bind<'message, 'a>(
+        &'a self,
+        record: &'message Record,
+        body: &JsonBody<'message>,
+        keep: fn(Cow<'message, str>) -> Text<'a>,
+    ) -> Scope<'a> {
+        let bindings = self.variables.iter().map(|variable| match variable {
+            Variable::Message(path, aspect) => aspect.bind(path, record, body, keep),
+            Variable::ItemValue(_) | Variable::ItemPresence(_) => Ok(None),
+        });
         Scope {
             program: self,
-            bound: variables
-                .map(|variable| variable.bind(record, body, &meter))
-                .collect(),
-            meter,
+            bindings: bindings.collect(),
+            meter: Meter::for_body(record.payload.len()),
         }
     }
 }
 
-impl Variable {
-    fn bind<'a>(
-        &self,
-        record: &'a Record,
-        body: &JsonBody<'a>,
-        meter: &Meter,
-    ) -> Result<Bound<'_>, Failure> {
-        let value = match self {
-            Self::Value(path) => {
-                let value = match find(path, record, body)? {
-                    Some(value) => values::from_path(&value, path.text_type(), meter)?,
-                    None => values::from_absent(path)?,
-                };
-                CowVal::Owned(value)
+impl Aspect {
+    fn bind<'message, 'a>(
+        self,
+        path: &FieldPath,
+        record: &'message Record,
+        body: &JsonBody<'message>,
+        keep: fn(Cow<'message, str>) -> Text<'a>,
+    ) -> Binding<'a> {
+        Ok(match self {
+            Self::Value => match (find(path, record, body)?, path.text_type()) {
+                (Some(PathValue::Json(json)), _)
+                | (Some(PathValue::Text(json)), TextType::Json) => Some(Value::Json(keep(json))),
+                (Some(PathValue::Text(text)), TextType::String) => Some(Value::String(keep(text))),
+                (Some(PathValue::Text(text)), TextType::Time) => {
+                    let time = DateTime::parse_from_rfc3339(&text).ok();
+                    time.map(|time| Value::Timestamp(time.to_utc()))
+                }
+                (None, _) => match path.when_absent() {
+                    Absent::Null => Some(Value::Null),
+                    Absent::EmptyList => Some(Value::Json(Text::Borrowed("[]"))),
+                    Absent::Missing => None,
+                },
+            },
+            Self::Presence => Some(Value::Bool(find(path, record, body)?.is_some())),
+            Self::BodyAsJson => {
+                let json = body.text().ok_or(Failure::NotJson)?;
+                Some(Value::Json(keep(json.into())))
             }
-            Self::Presence(path) => {
-                CowVal::owned(CelBool::from(find(path, record, body)?.is_some()))
+            Self::BodyAsBytes => {
+                let bytes: &[u8] = &record.payload;
+                (record.body == Body::Present).then(|| Value::Bytes(bytes.into()))
             }
-            Self::Pattern(pattern) => CowVal::Borrowed(pattern),
-            // `Scope::bind_item` replaces them.
-            Self::ItemValue(_) | Self::ItemPresence(_) => return Err(Failure::NoSuchMember),
-        };
-        Ok(Bound::new(value))
+        })
     }
 }
 
-/// The variables for one message. One that failed matters only if the evaluation reaches it.
-pub(super) struct Scope<'program> {
-    program: &'program Program,
-    bound: Vec<Result<Bound<'program>, Failure>>,
-    meter: Meter,
-}
-
-struct Bound<'program> {
-    value: CowVal<'program, 'program>,
-    /// What each use costs.
-    steps: usize,
-}
-
-impl<'program> Bound<'program> {
-    fn new(value: CowVal<'program, 'program>) -> Self {
-        let steps = steps_of(value.as_ref());
-        Self { value, steps }
-    }
-}
-
-impl Scope<'_> {
+impl<'a> Scope<'a> {
     /// Gives the variables of the item their values.
     pub(super) fn bind_item(&mut self, item: Option<Item<'_>>) {
         let find = |path: &ItemPath| path.find(item?);
-        for (variable, bound) in self.program.variables.iter().zip(&mut self.bound) {
-            let value = match variable {
-                Variable::ItemValue(path) => match find(path) {
-                    Some(json) => values::from_json(&json, &self.meter).map(CowVal::Owned),
-                    None => Err(Failure::Missing(path.text.clone())),
-                },
-                Variable::ItemPresence(path) => {
-                    Ok(CowVal::owned(CelBool::from(find(path).is_some())))
+        for (variable, binding) in self.program.variables.iter().zip(&mut self.bindings) {
+            *binding = Ok(match variable {
+                Variable::ItemValue(path) => {
+                    find(path).map(|json| Value::Json(json.into_owned().into()))
                 }
-                Variable::Value(_) | Variable::Presence(_) | Variable::Pattern(_) => continue,
-            };
-            *bound = value.map(Bound::new);
+                Variable::ItemPresence(path) => Some(Value::Bool(find(path).is_some())),
+                Variable::Message(..) => continue,
+            });
         }
     }
 
-    /// Evaluates the tree, and gives its result to `read`.
-    pub(super) fn run<T>(
-        &self,
-        read: impl FnOnce(&dyn Val) -> Result<T, Failure>,
-    ) -> Result<T, Failure> {
-        let mut context = root_context().new_inner_scope();
-        context.set_variable_resolver(self);
-        let result = Value::resolve_val(&self.program.tree, &context);
-        // `||` and `&&` can hide the error of an operand.
+    pub(super) fn run(&self) -> Result<Value<'a>, Failure> {
+        let result = Evaluator::new(self).value(&self.program.tree);
+        // An optional step can hide that the steps have run out.
         self.meter.charge(0)?;
-        match result {
-            Ok(value) => read(value.as_ref()),
-            Err(error) => Err(self.failure(&error)),
+        result
+    }
+
+    /// The value of the variable with this index, if the message has it.
+    pub(super) fn value(&self, index: usize) -> Result<Option<&Value<'a>>, Failure> {
+        match self.bindings.get(index) {
+            Some(Ok(value)) => Ok(value.as_ref()),
+            Some(Err(failure)) => Err(failure.clone()),
+            None => Ok(None),
         }
     }
 
-    fn failure(&self, error: &ExecutionError) -> Failure {
-        if let ExecutionError::UndeclaredReference(name) = error
-            && let Some(Err(failure)) = variable_index(name).and_then(|index| self.bound.get(index))
-        {
-            return failure.clone();
-        }
-        error.into()
-    }
-}
-
-impl VariableResolver for Scope<'_> {
-    fn resolve<'b>(&'b self, name: &str) -> Option<CowVal<'b, 'b>> {
-        if self.meter.used() > MAX_STEPS {
-            return None;
-        }
-        if name == METER {
-            return Some(CowVal::Borrowed(&self.meter));
-        }
-        let bound = self.bound.get(variable_index(name)?)?.as_ref().ok()?;
-        self.meter.charge(bound.steps).ok()?;
-        Some(CowVal::Borrowed(bound.value.as_ref()))
+    pub(super) fn missing(&self, index: usize) -> Failure {
+        Failure::Missing(match self.program.variables.get(index) {
+            Some(Variable::Message(path, _)) => path.to_string(),
+            Some(Variable::ItemValue(path) | Variable::ItemPresence(path)) => path.text.clone(),
+            None => String::new(),
+        })
     }
 }

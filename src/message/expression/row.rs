@@ -11,7 +11,7 @@ use super::compile::{Names, compile};
 use super::item::{Item, ItemPath};
 use super::outline::{Operand, Outline};
 use super::program::{Program, Scope};
-use super::{ExpressionError, Failure, find, values};
+use super::{ExpressionError, Failure, find, output, path_to_json};
 use crate::message::record::{FieldPath, JsonBody, Record};
 
 /// A checked expression for one row.
@@ -104,17 +104,19 @@ impl RowExpression {
     pub(crate) fn prepare<'a>(&self, record: &'a Record, body: &JsonBody<'a>) -> Evaluation<'_> {
         Evaluation(match &self.form {
             Form::Path(path) => Prepared::Value(find(path, record, body).map(|found| {
-                found.map(|value| values::path_to_json(value, path.text_type()).into_owned())
+                found.map(|value| path_to_json(value, path.text_type()).into_owned())
             })),
             Form::Item(path) => Prepared::Item(path),
-            Form::Program(program) => Prepared::Program(program.bind(record, body)),
+            Form::Program(program) => {
+                Prepared::Program(program.bind(record, body, |text| text.into_owned().into()))
+            }
         })
     }
 }
 
 impl Evaluation<'_> {
-    /// The result as JSON. A bare path keeps the spelling of its value, and gives `None` if the
-    /// value is missing.
+    /// The result as JSON. `None` for a bare path whose value is missing, and for an empty
+    /// optional.
     pub(crate) fn json<'a>(
         &mut self,
         item: Option<Item<'a>>,
@@ -124,7 +126,7 @@ impl Evaluation<'_> {
             Prepared::Item(path) => Ok(item.and_then(|item| path.find(item))),
             Prepared::Program(scope) => {
                 scope.bind_item(item);
-                scope.run(values::to_json).map(|json| Some(json.into()))
+                Ok(output::result_to_json(scope.run()?)?.map(Cow::from))
             }
         }
     }

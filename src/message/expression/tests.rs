@@ -1,3 +1,6 @@
+mod against_cel;
+mod functions;
+
 use proptest::prelude::{ProptestConfig, proptest};
 
 use super::*;
@@ -81,25 +84,85 @@ fn expressions_give_json() {
 }
 
 #[test]
-fn a_failure_names_its_kind_and_no_value() {
-    let missing = Failure::Missing("payload.totl".into());
+fn a_failure_names_function_and_types_and_no_value() {
     for (text, expected) in [
-        ("payload.totl > 100", missing.clone()),
-        ("payload.items.exists(i, i.count > payload.totl)", missing),
-        ("payload.items.all(i, i.nothing)", Failure::NoSuchMember),
-        ("payload.total * 100", Failure::Types),
-        ("payload.card > 1", Failure::Types),
-        ("payload.id.matches('1')", Failure::Types),
-        ("int(payload.card)", Failure::Argument),
-        ("timestamp_millis(payload.ms * 1000)", Failure::Argument),
-        ("1 / payload.items[1].count", Failure::DivisionByZero),
-        ("payload.huge > 1", Failure::OutOfRange),
-        ("payload.ms * payload.ms", Failure::OutOfRange),
-        ("0.0 / 0.0", Failure::NotRepresentable),
-        ("{1: payload.card}", Failure::NotRepresentable),
+        ("payload.totl > 100", "the message has no payload.totl"),
+        (
+            "payload.items.exists(i, i.count > payload.totl)",
+            "the message has no payload.totl",
+        ),
+        (
+            "payload.items.all(i, i.nothing)",
+            "a map has no key nothing",
+        ),
+        ("payload.customer[payload.card]", "a map lacks the key"),
+        ("payload.card * 100", "* is not defined for (string, int)"),
+        ("payload.card > 1", "> is not defined for (string, int)"),
+        (
+            "payload.id.matches('1')",
+            "matches is not defined for (int, string)",
+        ),
+        ("payload.note.trim()", "trim is not defined for (null_type)"),
+        ("int(payload.card)", "int: the string is not a whole number"),
+        (
+            "timestamp(payload.card, '%Y')",
+            "timestamp: the string does not have",
+        ),
+        (
+            "timestamp.getHours(payload.card)",
+            "getHours: the time zone is neither",
+        ),
+        (
+            "json.decode(payload.card)",
+            "json.decode: the text is not strict JSON",
+        ),
+        (
+            "timestamp_millis(payload.ms * 1000)",
+            "the result of timestamp_millis is out",
+        ),
+        ("1 / payload.items[1].count", "division by zero"),
+        ("payload.huge > 1", "a whole number beyond 64 bits"),
+        ("payload.ms * payload.ms", "the result of * is out of range"),
+        ("0.0 / 0.0", "the result has no form in JSON"),
+        ("{1: payload.card}", "the result has no form in JSON"),
     ] {
-        assert_eq!(evaluate_on(text, ORDER), Err(expected), "{text}");
+        let failure = evaluate_on(text, ORDER).unwrap_err().to_string();
+        assert!(failure.starts_with(expected), "{text}: {failure}");
+        assert!(!failure.contains("CANARY"), "{text}: {failure}");
     }
+}
+
+#[test]
+fn the_outline_has_the_paths_behind_defaults_and_optionals() {
+    for (text, expected) in [
+        (
+            "coalesce(payload.a, payload.b.c, payload.d)",
+            "payload.a payload.b.c (payload.d)",
+        ),
+        (
+            "true ? coalesce(payload.a, 0) : payload.b",
+            "payload.a (payload.b)",
+        ),
+        ("payload.?a.b.orValue(payload.c)", "payload.a.b (payload.c)"),
+        ("headers[?'X-A'].hasValue()", "headers[\"X-A\"]"),
+        ("{?'a': payload.?a[?0]}", "payload.a[0]"),
+        ("json.decode(payload).a.b + 1", "payload.a.b"),
+        ("json.decode(payload.a).b", "payload.a"),
+        ("json.decode(payload).map(json, json.trim())", "payload"),
+        (
+            "math.round(regex.captures(payload.a, '(?<b>.)').b)",
+            "payload.a",
+        ),
+    ] {
+        let outline = Expression::parse(text).unwrap().outline();
+        let reads = outline.reads.iter().map(|read| match read.is_in_branch {
+            true => format!("({})", read.operand),
+            false => read.operand.to_string(),
+        });
+        assert_eq!(reads.collect::<Vec<_>>().join(" "), expected, "{text}");
+    }
+    let whole = Expression::parse("json.decode(payload) == 1").unwrap();
+    assert!(whole.reads_body() && whole.outline().comparisons.is_empty());
 }
 
 #[test]
@@ -134,15 +197,25 @@ fn a_mistake_is_refused_with_its_position_and_a_remedy() {
         ("archive", "at column 1:", "needs quotes"),
         ("size(tokens) > 1", "at column 6:", "tokens[0]"),
         ("subject.startswith('a')", "at column 19:", "startsWith?"),
-        ("now() > timestamp", "at column 4:", "lists the functions"),
+        ("now() > timestamp", "at column 4:", "there is no clock"),
+        ("sha256(subject)", "at column", "function as sha256; docs/"),
+        ("round(payload.a)", "at column", "did you mean math.round?"),
+        ("parse_json(payload)", "at column", "mean json.decode?"),
+        ("math.rund(1)", "at column", "did you mean math.round?"),
+        ("coalesce(payload.a)", "at column", "coalesce(payload.note"),
+        ("payload.a.orValue(1)", "at column", "payload.?note.orValue"),
+        ("regex.extract(subject, '(a)(b)')", "at column", "one group"),
+        ("regex.captures(subject, '(a)')", "at column", "no named"),
+        ("timestamp.strftime('%!')", "at column", "strftime"),
+        ("timestamp(subject, subject)", "at column", "not a literal"),
         (
-            "subject.replace('a', 'b')",
+            "subject.matches('(a{1000}){9000}')",
             "at column",
-            "lists the functions",
+            "too large",
         ),
         ("contains(subject, 'a')", "at column", "subject.contains("),
         ("payload.total = 1", "at column 15:", "syntax"),
-        ("payload.?a", "at column", "syntax"),
+        ("payload?.a ?? 1", "at column", "coalesce(payload.a.b, 0)"),
         ("Order{id: 1}", "at column", "syntax"),
         ("subject.matches(tokens[0])", "at column", "not a literal"),
         (
@@ -175,7 +248,7 @@ fn length_and_depth_are_bounded() {
         format!("{}1", "1+".repeat(2000)),
         format!("subject{}", ".trim()".repeat(500)),
         format!("{}1", "true?1:".repeat(500)),
-        format!("[1]{}", ".map(x, x)".repeat(20)),
+        format!("[1]{}", ".map(x, x)".repeat(30)),
     ] {
         let refusal = refusal(&deep);
         assert!(refusal.contains("more than 24 levels"), "{refusal}");
@@ -191,19 +264,52 @@ fn length_and_depth_are_bounded() {
 #[test]
 fn the_cost_is_bounded_whatever_the_message_has() {
     let numbers: Vec<_> = (0..10_000).collect();
-    let body = serde_json::json!({ "a": numbers, "text": "x".repeat(600_000) }).to_string();
-    let doubling = format!("[payload.text]{}", ".map(x, x + x + x + x)".repeat(8));
+    let fields: serde_json::Map<_, _> = (0..2_000).map(|n| (n.to_string(), n.into())).collect();
+    let body = serde_json::json!({
+        "a": numbers,
+        "nested": { "k".repeat(50_000): fields },
+        "text": "x".repeat(200_000),
+    });
+    let body = body.to_string();
+    let nested = |call: &str, inner: &str, levels| {
+        (0..levels).fold(inner.to_owned(), |inner, _| call.replace('_', &inner))
+    };
     for text in [
         "payload.a.all(x, x in payload.a)",
         "payload.a.map(x, payload.text)",
-        "payload.text.split('')",
         "payload.a.all(x, x in payload.a) || true",
-        &doubling,
+        "payload.a.map(x, payload.?a[?x].orValue(0))",
+        "(payload.text + payload.text + payload.text).split('')",
+        "payload.text.replace('x', payload.text)",
+        "payload.text.split('').join(payload.text)",
+        "regex.replace(payload.text, '', payload.text)",
+        "regex.extractAll(payload.text, 'x')",
+        "json.flatten(payload.nested)",
+        &nested("_.map(x, x + x + x + x)", "[payload.text]", 8),
+        &nested("_.map(x, [x, x, x, x])", "[payload.text]", 8),
+        &nested("_.replace('x', 'xxxxxxxxxxxxxxxxxxxx')", "payload.text", 20),
+        &nested(
+            "regex.replace('a', 'a', _).replace('', payload.text)",
+            "'a'",
+            3,
+        ),
+        &nested("json.encode(_)", "json.decode(payload)", 20),
     ] {
-        assert_eq!(evaluate_on(text, &body), Err(Failure::TooCostly), "{text}");
+        let result = evaluate_on(text, &body).map(|json| json.len());
+        assert!(
+            matches!(result, Err(Failure::TooCostly { .. })),
+            "{text}: {result:?}"
+        );
     }
     let linear = "payload.a.all(x, x >= 0) && !payload.text.contains('y')";
     assert_eq!(evaluate_on(linear, &body).unwrap(), "true");
+}
+
+#[test]
+fn one_pass_over_a_large_body_fits() {
+    let items = vec![r#"{"id":123456,"ok":true}"#; 100_000].join(",");
+    let count = "size(json.decode(payload).filter(i, i.ok))";
+    assert_eq!(evaluate_on(count, &format!("[{items}]")).unwrap(), "100000");
 }
 
 proptest! {
@@ -214,6 +320,7 @@ proptest! {
         "payload", ".id", ".items", ".card", "[0]", "[-1]", "(", ")", " + ", " in ", " ? ", " : ",
         "'ä'", "1", "-", "!", ".map(x, x)", ".substring(9)", "has(", "size(", "timestamp", ".",
         "{", "}", ",", "9223372036854775807", "duration('1h')",
+        ".?note", "coalesce(", "json.decode(", ".lastIndexOf('ä', 1)", ".split('', 1)", " / ",
     ]), 1..8)) {
         let text = parts.concat();
         if Expression::parse(&text).is_ok() {

@@ -26,6 +26,7 @@ pub(super) fn all(case: &Case, envelope: &Envelope, preview: &Preview) -> Vec<Di
     let mut differences = of_metadata(&case.metadata, envelope, &preview.metadata);
     differences.extend(of_payload(case, preview));
     if let Outcome::Stored(stored) = &preview.outcome {
+        differences.extend(of_headers(case, &stored.record));
         differences.extend(rows::compare(
             case,
             &stored.rows.clone().unwrap_or_default(),
@@ -85,6 +86,20 @@ fn of_payload(case: &Case, preview: &Preview) -> Option<Difference> {
         field: STORED_PAYLOAD.to_owned(),
         expected: expected.as_str().into(),
         found: String::from_utf8_lossy(found).into(),
+    })
+}
+
+/// How the headers that the sink gets differ from `stored_headers`.
+fn of_headers(case: &Case, stored: &Envelope) -> impl Iterator<Item = Difference> {
+    case.stored_headers.iter().filter_map(|(name, expected)| {
+        let values = stored.headers.all_ignoring_case(name);
+        let values: Vec<_> = values.map(|value| String::from_utf8_lossy(value)).collect();
+        let found = values.join(", ");
+        (found != *expected).then(|| Difference {
+            field: format!("stored_headers.{name}"),
+            expected: expected.as_str().into(),
+            found: found.into(),
+        })
     })
 }
 

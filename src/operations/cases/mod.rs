@@ -37,6 +37,8 @@ pub(crate) struct Case {
     pub(crate) metadata: BTreeMap<String, Value>,
     /// The body that the sink must get.
     pub(crate) stored_payload: Option<String>,
+    /// Headers that the sink must get. An empty value expects that it does not get the header.
+    pub(crate) stored_headers: BTreeMap<String, String>,
     /// The table that must get the message.
     pub(crate) table: Option<String>,
     /// The rows that the table must get, each with the columns to compare.

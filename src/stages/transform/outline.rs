@@ -85,6 +85,13 @@ fn outline(key: &str, rule: &RuleSettings) -> RuleOutline {
         let key = format!("{key}.set.{}", assignment.key);
         expressions.push((key, assignment.value.outline(), schema.clone()));
     }
+    if let Some(only) = &rule.only {
+        expressions.push((format!("{key}.only"), only.outline(), schema.clone()));
+    }
+    for header in &rule.set_headers {
+        let key = format!("{key}.set_headers.{}", header.name);
+        expressions.push((key, header.value.outline(), schema.clone()));
+    }
     if let Some(schema) = &mut schema {
         let names = rule
             .set

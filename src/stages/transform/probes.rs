@@ -9,6 +9,7 @@ pub(super) struct RuleProbes {
     pub(super) keep_paths: PathProbes,
     pub(super) keep: Option<Probe>,
     pub(super) payload_paths: PathProbes,
+    /// Those of `set`, `only` and `set_headers`, which all read the same body.
     pub(super) set_paths: PathProbes,
     /// In the order of the rule's redactions.
     pub(super) redactions: Vec<Probe>,
@@ -31,6 +32,13 @@ impl RuleProbes {
         for assignment in &rule.set {
             let key = format!("{key}.set.{}", assignment.key);
             set_paths.add(&key, &assignment.value.outline());
+        }
+        if let Some(only) = &rule.only {
+            set_paths.add(&format!("{key}.only"), &only.outline());
+        }
+        for header in &rule.set_headers {
+            let key = format!("{key}.set_headers.{}", header.name);
+            set_paths.add(&key, &header.value.outline());
         }
         let redactions = rule.redactions.iter().map(|redaction| {
             let key = format!("{key}.{}", redaction.method.key());

@@ -12,6 +12,7 @@ use super::changes::{self, Otherwise};
 use super::decode::{DecodeError, Decoder, Event};
 use super::edit::{self, EditError, Edited, Step};
 use super::hash::HashKey;
+use super::headers::{self, KV_OPERATION, NewBody};
 use super::probes::RuleProbes;
 use super::settings::{Assignment, Method, RuleSettings};
 use super::target::Target;
@@ -22,7 +23,7 @@ use crate::base::subject::SubjectPattern;
 use crate::base::text::counted;
 use crate::delivery::{Effect, Rejection};
 use crate::message::envelope::{Envelope, Headers};
-use crate::message::expression::{Expression, Failure};
+use crate::message::expression::{Expression, Failure, Literal};
 use crate::message::record::{Change, Content, PathStep, Record, Spelling, follow};
 use crate::stages::watch::{PathProbes, Weight};
 
@@ -102,16 +103,19 @@ impl Rule {
         if !run.keep(&draft.record)? && !run.turn_into_delete() {
             return Ok(Effect::Skipped);
         }
+        let is_delete = draft.record.is_delete();
         run.payload(&mut draft)?;
 
         let record = &*draft.record;
         let edited = run.set(record)?;
+        let edited = run.only(record, edited)?;
         let edited = run.redact_body(record, edited)?;
         let is_json = edited.is_some() && !run.has_added_nesting;
         let payload = edited
             .map(into_bytes)
             .or_else(|| draft.has_new_body.then(|| record.payload.clone()));
-        let headers = run.redact_headers(&record.headers, payload.is_some());
+        let headers = run.write_headers(record, payload.is_some())?;
+        let headers = run.redact_headers(headers, payload.is_some(), is_delete);
         let headers = headers.or_else(|| has_new_headers.then(|| record.headers.clone()));
         if payload.is_none() && headers.is_none() && run.change.is_none() {
             return Ok(Effect::Unchanged);
@@ -260,7 +264,7 @@ impl Run<'_> {
         self.examine(&self.rule.probes.keep_paths, record);
         let is_kept = match condition.holds(record) {
             // A table may have the row that this message deletes.
-            Err(Failure::NotJson) if record.is_delete() => true,
+            Err(_) if record.is_delete() && condition.reads_body() => true,
             result => result.map_err(|failure| self.failed("keep", &failure, record))?,
         };
         // A delete that passes would hide a condition that is false for every value.
@@ -284,11 +288,17 @@ impl Run<'_> {
         let record = &*draft.record;
         self.examine(&self.rule.probes.payload_paths, record);
         let json = expression.json(record);
-        if json == Err(Failure::NotJson) && record.is_delete() {
+        let is_delete = record.is_delete();
+        if is_delete && !(matches!(json, Ok(Some(_))) && expects_deletes(expression)) {
             self.trace
                 .note("payload", expression, "nothing: a delete has no body");
             return Ok(());
         }
+        // A delete can do without a body if its key is elsewhere. Otherwise the sink refuses it.
+        let json = match json {
+            Ok(None) | Err(_) if self.ends_key() => Ok(Some("{}".into())),
+            json => json,
+        };
         // `null` in place of a missing value would lose the whole body.
         let json = json
             .and_then(|json| json.ok_or_else(|| Failure::Missing(expression.to_string())))
@@ -297,6 +307,13 @@ impl Run<'_> {
             return Err(self.not_edited("payload", EditError::TooLarge));
         }
         self.trace.note("payload", expression, &json);
+        // With a body, nothing else would show that the message is a delete.
+        if is_delete {
+            self.change = Some(Box::new(Change {
+                is_delete: true,
+                spelling: Spelling::Plain,
+            }));
+        }
         let body = into_bytes(json.into_owned());
         draft.replace_body(body);
         Ok(())
@@ -338,6 +355,61 @@ impl Run<'_> {
             );
         }
         Ok(edited)
+    }
+
+    fn only(
+        &mut self,
+        record: &Record,
+        edited: Option<String>,
+    ) -> Result<Option<String>, Box<Rejection>> {
+        let only = self.rule.settings.only.as_ref();
+        let Some(only) = only.filter(|_| !record.is_delete()) else {
+            return Ok(edited);
+        };
+        let json = self.body("only", record, edited.as_deref())?;
+        let kept = only.apply(json);
+        let kept = kept.map_err(|error| self.not_edited("only", error))?;
+        let paths = Listed(&only.paths);
+        self.trace.note("only", paths, &kept);
+        Ok(if kept == json { edited } else { Some(kept) })
+    }
+
+    /// Corrects the headers that describe the old body, and applies `set_headers`.
+    fn write_headers<'record>(
+        &mut self,
+        record: &'record Record,
+        has_new_body: bool,
+    ) -> Result<Cow<'record, Headers>, Box<Rejection>> {
+        let settings = &self.rule.settings;
+        let mut headers = Cow::Borrowed(&record.headers);
+        if has_new_body {
+            let decode = settings.decode.as_ref();
+            let body = NewBody {
+                is_decoded: decode.is_some(),
+                became_json: settings.payload.is_some()
+                    || decode.is_some_and(|decode| decode.gives_json()),
+            };
+            headers::describe(&mut headers, body);
+        }
+        for header in &settings.set_headers {
+            let step = format_args!("set_headers.{}", header.name);
+            let json = match header.value.json(record) {
+                // A delete is not expected to have values.
+                Err(_) if record.is_delete() || self.ends_key() => None,
+                json => json.map_err(|failure| self.failed(step, &failure, record))?,
+            };
+            let json = json.as_deref().unwrap_or("null");
+            let value = headers::value_of(json)
+                .map_err(|error| self.rejection(step, ReasonCode::ExpressionFailed, error))?;
+            // Also without a value, so that a publisher cannot supply one.
+            headers::replace(&mut headers, &header.name, |_| None);
+            if let Some(value) = value {
+                headers.to_mut().append(header.name.as_str(), value);
+            }
+            let asked = format_args!("{} = {}", header.name, header.value);
+            self.trace.note("set_headers", asked, json);
+        }
+        Ok(headers)
     }
 
     /// Whether the rule renames a field to this one, and the producer sends the new name itself.
@@ -405,14 +477,20 @@ impl Run<'_> {
 
     /// Gives the headers if they change. A signature does not fit a new body, and could confirm a
     /// guess at a hidden value, so it goes too.
-    fn redact_headers(&mut self, original: &Headers, has_new_body: bool) -> Option<Headers> {
-        let mut headers = Cow::Borrowed(original);
+    fn redact_headers(
+        &mut self,
+        mut headers: Cow<'_, Headers>,
+        has_new_body: bool,
+        is_delete: bool,
+    ) -> Option<Headers> {
         for (index, redaction) in self.rule.settings.redactions.iter().enumerate() {
             let Target::Header(name) = &redaction.target else {
                 continue;
             };
-            let matches = replace_header(&mut headers, name, |value| {
+            let marks_delete = is_delete && name.eq_ignore_ascii_case(KV_OPERATION);
+            let matches = headers::replace(&mut headers, name, |value| {
                 match (redaction.method, &self.shared.hash_key) {
+                    _ if marks_delete => Some(Bytes::copy_from_slice(value)),
                     (Method::Remove, _) => None,
                     (Method::Hash, Some(key)) => Some(key.of_bytes(value).into()),
                     (Method::Mask, _) | (Method::Hash, None) => Some(MASK.into()),
@@ -422,7 +500,7 @@ impl Run<'_> {
         }
         if has_new_body {
             for name in &self.shared.signature_headers {
-                replace_header(&mut headers, name, |_| None);
+                headers::replace(&mut headers, name, |_| None);
             }
         }
         match headers {
@@ -503,30 +581,33 @@ impl Run<'_> {
     }
 }
 
-/// Replaces or removes each value of a header, whatever its case. Returns how many there were.
-fn replace_header(
-    headers: &mut Cow<'_, Headers>,
-    name: &str,
-    replacement: impl Fn(&[u8]) -> Option<Bytes>,
-) -> usize {
-    let matches = headers.all_ignoring_case(name).count();
-    if matches > 0 {
-        let mut changed = Headers::new();
-        for (other, value) in headers.iter() {
-            if !other.eq_ignore_ascii_case(name) {
-                changed.append(other, value.clone());
-            } else if let Some(value) = replacement(value) {
-                changed.append(other, value);
-            }
-        }
-        *headers = Cow::Owned(changed);
-    }
-    matches
+/// Whether the expression is meant for the deletes of a bucket too, and does not merely take their
+/// empty body for a value.
+fn expects_deletes(expression: &Expression) -> bool {
+    let text = expression.to_string();
+    let comparisons = expression.outline().comparisons;
+    let asks_if_empty = comparisons.iter().any(|comparison| {
+        comparison.path.to_string() == "payload"
+            && comparison.literal == Literal::Text(String::new())
+    });
+    !expression.reads_body()
+        || asks_if_empty
+        || text.contains(KV_OPERATION)
+        || text.contains("Nats-Marker-Reason")
 }
 
 /// Gives spare capacity back, since the byte budgets count only the length.
 fn into_bytes(json: String) -> Bytes {
     json.into_bytes().into_boxed_slice().into()
+}
+
+/// Paths, with commas between them.
+struct Listed<'a>(&'a [String]);
+
+impl Display for Listed<'_> {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.write_str(&self.0.join(", "))
+    }
 }
 
 /// How many values a path has named, in words.

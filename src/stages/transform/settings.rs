@@ -8,6 +8,8 @@ use serde::Deserialize;
 use super::changes::Otherwise;
 use super::decode::{DecodeSettings, Encoding, ProtobufSettings};
 use super::edit::Step;
+use super::headers::HeaderAssignment;
+use super::selection::Selection;
 use super::target::{Target, field_names};
 use crate::base::secret::SecretSource;
 use crate::base::subject::SubjectPattern;
@@ -33,8 +35,8 @@ pub(crate) struct TransformTable {
     #[serde(with = "ByteSize")]
     max_decoded_bytes: usize,
     /// The first rule that matches the subject applies; without one the message stays as it is. The
-    /// steps of a rule run in this order: `decode`, `keep`, `payload`, `set`, `hash`, `mask`,
-    /// `remove`.
+    /// steps of a rule run in this order: `decode`, `keep`, `payload`, `set`, `only`,
+    /// `set_headers`, `hash`, `mask`, `remove`.
     #[schemars(extend("default" = []))]
     rules: Vec<RuleTable>,
 }
@@ -74,6 +76,13 @@ struct RuleTable {
     /// field, or a path that begins with `payload`. Example: `{ region = "tokens[1]" }`.
     #[schemars(extend("default" = {}))]
     set: BTreeMap<String, Expression>,
+    /// Paths of the values that the body keeps, besides the fields of `set`; all others are
+    /// removed. Empty: it keeps all. Example: `["payload.id", "payload.items[*].sku"]`.
+    only: Vec<String>,
+    /// Headers to add or to replace, each with its expression. Example:
+    /// `{ X-Region = "tokens[1]" }`.
+    #[schemars(extend("default" = {}))]
+    set_headers: BTreeMap<String, Expression>,
     /// Paths of values and headers to replace by their HMAC-SHA256. `[*]` is every item of an
     /// array, `..name` that key at any depth, and `.~name` that key in any case.
     hash: Vec<String>,
@@ -93,6 +102,8 @@ impl Default for RuleTable {
             otherwise: None,
             payload: None,
             set: BTreeMap::new(),
+            only: Vec::new(),
+            set_headers: BTreeMap::new(),
             hash: Vec::new(),
             mask: Vec::new(),
             remove: Vec::new(),
@@ -120,6 +131,8 @@ pub(super) struct RuleSettings {
     pub(super) payload: Option<Expression>,
     /// In the order of the file.
     pub(super) set: Vec<Assignment>,
+    pub(super) only: Option<Selection>,
+    pub(super) set_headers: Vec<HeaderAssignment>,
     /// No two of them overlap, so their order does not matter.
     pub(super) redactions: Vec<Redaction>,
 }
@@ -210,6 +223,7 @@ impl RuleTable {
             "has no effect, since the rule has no keep",
             "remove it",
         );
+        let set = self.assignments(rule, checks);
         RuleSettings {
             subject: self.subject.clone(),
             decode: DecodeSettings::read(
@@ -222,7 +236,9 @@ impl RuleTable {
             keep: self.keep.clone(),
             otherwise: self.otherwise,
             payload: self.payload.clone(),
-            set: self.assignments(rule, checks),
+            only: Selection::read(rule, &self.only, &set, checks),
+            set,
+            set_headers: HeaderAssignment::read_all(rule, &self.set_headers, checks),
             redactions: self.redactions(rule, checks),
         }
     }
@@ -236,6 +252,12 @@ impl RuleTable {
         });
         let mut assignments = Vec::new();
         for (key, value) in entries {
+            if key == "subject" && value.to_string().trim() != "subject" {
+                checks.warn(format!(
+                    "transform.{rule}.set.subject adds a field to the body, and the subject of the message stays; write \
+                     \"payload.subject\" if you mean the field. To send messages elsewhere, use a template in the sink"
+                ));
+            }
             match Assignment::new(key, value, &assignments) {
                 Ok(assignment) => assignments.push(assignment),
                 Err(Wrong { what, remedy }) => checks.refuse(&path_of(key), what, remedy),
@@ -307,7 +329,10 @@ impl Redaction {
 impl RuleSettings {
     pub(super) fn expressions(&self) -> impl Iterator<Item = &Expression> {
         let values = self.set.iter().map(|assignment| &assignment.value);
-        self.keep.iter().chain(&self.payload).chain(values)
+        let headers = self.set_headers.iter().map(|header| &header.value);
+        (self.keep.iter().chain(&self.payload))
+            .chain(values)
+            .chain(headers)
     }
 
     /// Whether `hash`, `mask` or `remove` names a value of the body.
@@ -344,6 +369,7 @@ impl RuleSettings {
             let is_comparable =
                 self.payload == wider.payload || matches!(theirs.target, Target::Header(_));
             is_comparable
+                && (self.only.as_ref()).is_none_or(|only| only.can_keep(&theirs.target))
                 && !self
                     .redactions
                     .iter()
@@ -357,6 +383,7 @@ impl RuleSettings {
         self.decode.is_some()
             || self.payload.is_some()
             || !self.set.is_empty()
+            || self.only.is_some()
             || self.redacts_body()
             || self.expressions().any(Expression::reads_body)
     }

@@ -34,11 +34,7 @@ impl Target {
                 "write it like payload.customer.email, payload.cards[*].number or headers[\"Authorization\"]",
             ));
         };
-        let folded = name.to_ascii_lowercase();
-        if RESERVED_HEADERS
-            .iter()
-            .any(|reserved| folded.starts_with(reserved))
-        {
+        if is_reserved_header(name) {
             return Err(Wrong::new(
                 "names a header of NATS or jetsink, from which a record takes its id and metadata",
                 "remove it; a sink that stores only the payload or chosen columns leaves these out",
@@ -50,7 +46,7 @@ impl Target {
                 "list each header",
             ));
         }
-        Ok(Self::Header(folded))
+        Ok(Self::Header(name.to_ascii_lowercase()))
     }
 
     /// Whether both can name the same value, or one a value within the other's.
@@ -78,6 +74,12 @@ impl Target {
             (Self::Header(_), _) | (_, Self::Header(_)) => self == other,
         }
     }
+}
+
+pub(super) fn is_reserved_header(name: &str) -> bool {
+    let folded = name.to_ascii_lowercase();
+    let mut prefixes = RESERVED_HEADERS.iter();
+    prefixes.any(|reserved| folded.starts_with(reserved))
 }
 
 /// Whether `outer` names the value at `inner` or one around it, where `fits` compares two steps.

@@ -1,3 +1,5 @@
+mod reshaping;
+
 use std::path::Path;
 
 use super::*;
@@ -117,7 +119,7 @@ fn a_body_that_cannot_be_changed_is_rejected_and_nothing_is_quoted() {
         (
             "set = { a = 'int(payload.a)' }",
             r#"{"a":"CANARY"}"#,
-            "expression_failed: transform.rules[0].set.a: a function cannot",
+            "expression_failed: transform.rules[0].set.a: int: the string is not a whole number",
         ),
         (
             "payload = 'payload.order'",

@@ -7,6 +7,7 @@ pub(crate) mod nats_command;
 mod pipelines;
 mod table_recipes;
 mod transform;
+mod transform_recipes;
 
 /// The code blocks of one language.
 fn blocks<'a>(page: &'a str, language: &str) -> Vec<&'a str> {

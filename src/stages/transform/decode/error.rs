@@ -7,6 +7,10 @@ use super::debezium::EventError;
 use crate::base::json::{self, MAX_DEPTH};
 use crate::base::position::Position;
 
+/// Such a body begins with a zero byte and the id of its schema, which is far below 2²⁴.
+const SCHEMA_REGISTRY: &str = "one with the header of a schema registry, which jetsink does not \
+    read; publish it with a serializer that uses no registry";
+
 /// Why a body cannot be decoded.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum DecodeError {
@@ -50,6 +54,7 @@ impl DecodeError {
             [0x1f, 0x8b, ..] if encoding != Encoding::Gzip => "gzip",
             [0x28, 0xb5, 0x2f, 0xfd, ..] if encoding != Encoding::Zstd => "zstd",
             [b'{' | b'[', ..] if json::strict(input).is_some() => "JSON",
+            [0, 0, _, _, _, _, ..] => SCHEMA_REGISTRY,
             _ => return Self::Invalid { encoding, failure },
         };
         Self::OtherEncoding {

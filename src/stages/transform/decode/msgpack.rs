@@ -51,7 +51,7 @@ impl Converter<'_> {
             Item::Nil => self.json.raw("null"),
             Item::Boolean(value) => self.json.value(value),
             Item::Integer(number) => self.json.value(number),
-            Item::Float(number) => self.json.float(number),
+            Item::Float(number) => self.json.float_or_name(number),
             Item::Text(text) => self.json.value(text),
             Item::Binary(bytes) => self.json.base64(bytes),
             Item::Extension(TIMESTAMP, data) => {

@@ -18,6 +18,11 @@ pub(crate) struct DecodeSettings {
 }
 
 impl DecodeSettings {
+    /// Whether the last step gives JSON, and does not only decompress.
+    pub(crate) fn gives_json(&self) -> bool {
+        self.encodings.iter().any(|encoding| encoding.gives_json())
+    }
+
     /// Checks the keys of the rule at this path. `None` if it does not decode.
     pub(crate) fn read(
         rule: &str,

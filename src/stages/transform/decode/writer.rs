@@ -53,6 +53,15 @@ impl Writer {
         self.value(number)
     }
 
+    /// Writes NaN and infinity as strings, so that one such field does not cost the whole body.
+    pub(super) fn float_or_name(&mut self, number: f64) -> Result<(), Cause> {
+        if number.is_finite() {
+            self.value(number)
+        } else {
+            self.value(name_of_non_finite(number))
+        }
+    }
+
     pub(super) fn base64(&mut self, bytes: &[u8]) -> Result<(), Cause> {
         let text = Base64Display::new(bytes, &BASE64_STANDARD);
         self.value(format_args!("{text}"))
@@ -93,6 +102,17 @@ impl Writer {
         }
         self.json.extend_from_slice(bytes);
         Ok(())
+    }
+}
+
+/// The spellings of the JSON mapping of Protobuf.
+pub(super) fn name_of_non_finite(number: f64) -> &'static str {
+    if number.is_nan() {
+        "NaN"
+    } else if number > 0.0 {
+        "Infinity"
+    } else {
+        "-Infinity"
     }
 }
 

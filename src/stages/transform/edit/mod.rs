@@ -3,12 +3,15 @@
 //! The input is [strict](crate::base::json::strict) JSON without white space around it. Each edit
 //! is one pass, which copies the text and splices the changes in.
 
+mod only;
+
 #[cfg(test)]
 mod tests;
 
 use std::borrow::Cow;
 use std::ops::Range;
 
+pub(super) use self::only::only;
 use crate::base::json::{self, Member, Members};
 use crate::message::record::PathStep;
 

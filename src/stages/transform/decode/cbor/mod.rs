@@ -36,7 +36,7 @@ impl Converter<'_> {
             Item::Null => self.json.raw("null"),
             Item::Boolean(value) => self.json.value(value),
             Item::Integer(number) => self.json.value(number),
-            Item::Float(number) => self.json.float(number),
+            Item::Float(number) => self.json.float_or_name(number),
             Item::Text(text) => self.json.value(text),
             Item::Bytes(bytes) => self.json.base64(&bytes),
             Item::Tag(tag) => tags::convert(tag, &mut self.input, &mut self.json),

@@ -5,7 +5,7 @@ use prost_reflect::{EnumDescriptor, Kind};
 use super::wire::{WireValue, read_varint};
 use crate::stages::transform::decode::error::Cause;
 use crate::stages::transform::decode::reader::Reader;
-use crate::stages::transform::decode::writer::Writer;
+use crate::stages::transform::decode::writer::{Writer, name_of_non_finite};
 
 /// A value of a type that the keys of a map can have.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -131,17 +131,6 @@ fn write_enum(descriptor: &EnumDescriptor, number: i32, json: &mut Writer) -> Re
     match descriptor.get_value(number) {
         Some(value) => json.value(value.name()),
         None => json.value(number),
-    }
-}
-
-/// The spellings of the JSON mapping of Protobuf.
-fn name_of_non_finite(number: f64) -> &'static str {
-    if number.is_nan() {
-        "NaN"
-    } else if number > 0.0 {
-        "Infinity"
-    } else {
-        "-Infinity"
     }
 }
 

@@ -12,6 +12,22 @@ fn assert_errors(encoding: Encoding, cases: &[(&[u8], &str)]) {
 }
 
 #[test]
+fn nan_and_infinity_become_strings() {
+    let decoded = |encoding, body: &[u8]| outcome(&decoder(encoding, LIMIT), body);
+    let nan = decoded(Encoding::Msgpack, b"\x91\xca\x7f\xc0\0\0");
+    assert_eq!(nan, r#"["NaN"]"#);
+    let infinities = decoded(Encoding::Cbor, b"\x82\xf9\x7c\0\xf9\xfc\0");
+    assert_eq!(infinities, r#"["Infinity","-Infinity"]"#);
+}
+
+#[test]
+fn the_header_of_a_schema_registry_is_named() {
+    let decoder = super::protobuf_decoder("shop.Order");
+    let error = outcome(&decoder, b"\0\0\0\0\x07\0\x08\x01");
+    assert!(error.contains("header of a schema registry"), "{error}");
+}
+
+#[test]
 fn errors_of_msgpack_name_cause_and_position() {
     assert_errors(
         Encoding::Msgpack,
@@ -33,10 +49,6 @@ fn errors_of_msgpack_name_cause_and_position() {
             (
                 b"\x91\xa7secret\xff",
                 "a string that is not UTF-8 at offset 1",
-            ),
-            (
-                b"\x91\xca\x7f\xc0\0\0",
-                "JSON cannot express the NaN or infinity at offset 1",
             ),
             (
                 b"\x91\xd4\x05\0",
@@ -77,10 +89,6 @@ fn errors_of_cbor_name_cause_and_position() {
             (
                 b"\x81\x67secret\xff",
                 "a string that is not UTF-8 at offset 1",
-            ),
-            (
-                b"\x81\xf9\x7c\0",
-                "JSON cannot express the NaN or infinity at offset 1",
             ),
             (
                 b"\x81\xf7",

@@ -1,0 +1,268 @@
+//! Evaluates the tree of an expression.
+
+use cel::common::ast::LiteralValue;
+
+use super::error::Failure;
+use super::functions::Call;
+use super::meter::steps_of;
+use super::operators;
+use super::program::Scope;
+use super::text::Text;
+use super::tree::{Connective, Element, Loop, LoopBody, Node};
+use super::value::Value;
+
+type Outcome<'a> = Result<Value<'a>, Failure>;
+
+#[derive(Clone, Copy)]
+pub(super) struct Evaluator<'scope, 'a> {
+    scope: &'scope Scope<'a>,
+    /// The value of the loop variable, within the body of a loop.
+    loop_item: Option<&'scope Value<'a>>,
+}
+
+impl<'scope, 'a> Evaluator<'scope, 'a> {
+    pub(super) const fn new(scope: &'scope Scope<'a>) -> Self {
+        Self {
+            scope,
+            loop_item: None,
+        }
+    }
+
+    pub(super) fn value(self, node: &'a Node) -> Outcome<'a> {
+        let meter = &self.scope.meter;
+        match node {
+            Node::Literal(value) => Ok(literal(value)),
+            Node::Type(name) => Ok(Value::Type(name)),
+            Node::Variable { index, is_optional } => self.variable(*index, *is_optional),
+            Node::LoopVariable => self.read(self.loop_item.ok_or(Failure::NoSuchMember)?),
+            Node::Member {
+                container,
+                key,
+                is_optional,
+            } => self.member(container, key, *is_optional),
+            Node::Has { container, field } => self.has(container, field),
+            Node::List(elements) => self.list(elements),
+            Node::Map(entries) => self.map(entries),
+            Node::Not(operand) => Ok(Value::Bool(!self.condition("!", operand)?)),
+            Node::Negate(operand) => operators::negate(&self.open(operand)?),
+            Node::Binary(operator, operands) => {
+                let [left, right] = &**operands;
+                operator.apply(self.value(left)?, self.value(right)?, meter)
+            }
+            Node::Logical(connective, operands) => {
+                let name = connective.symbol();
+                let results = operands.iter().map(|node| self.condition(name, node));
+                fold(*connective, results)
+            }
+            Node::Conditional(operands) => {
+                let [condition, then, otherwise] = &**operands;
+                let holds = self.condition("? :", condition)?;
+                self.value(if holds { then } else { otherwise })
+            }
+            Node::Coalesce {
+                candidates,
+                default,
+            } => self.coalesce(candidates, default),
+            Node::Or(operands) => {
+                let [optional, other] = &**operands;
+                let content = self.content("or", optional)?;
+                content.map_or_else(
+                    || self.value(other),
+                    |value| Ok(Value::optional(Some(value))),
+                )
+            }
+            Node::OrValue(operands) => {
+                let [optional, other] = &**operands;
+                let content = self.content("orValue", optional)?;
+                content.map_or_else(|| self.value(other), Ok)
+            }
+            Node::Call {
+                function,
+                arguments,
+                pattern,
+            } => {
+                let arguments = arguments.iter().map(|argument| self.value(argument));
+                (function.run)(&Call {
+                    name: function.name,
+                    arguments: arguments.collect::<Result<_, _>>()?,
+                    pattern: pattern.as_ref(),
+                    meter,
+                })
+            }
+            Node::Loop(each) => self.run_loop(each),
+        }
+    }
+
+    fn open(self, node: &'a Node) -> Outcome<'a> {
+        self.value(node)?.open(&self.scope.meter)
+    }
+
+    /// `user` is the operator or the loop that needs a boolean.
+    fn condition(self, user: &'static str, node: &'a Node) -> Result<bool, Failure> {
+        let value = self.value(node)?;
+        let flag = value.as_bool();
+        flag.ok_or_else(|| Failure::types(user, [&value]))
+    }
+
+    /// What an optional has.
+    fn content(self, user: &'static str, node: &'a Node) -> Result<Option<Value<'a>>, Failure> {
+        let value = self.value(node)?;
+        if matches!(value, Value::Optional(_)) {
+            Ok(value.into_present())
+        } else {
+            Err(Failure::types(user, [&value]))
+        }
+    }
+
+    fn read(self, value: &Value<'a>) -> Outcome<'a> {
+        self.scope.meter.charge(steps_of(value))?;
+        Ok(value.clone())
+    }
+
+    fn variable(self, index: usize, is_optional: bool) -> Outcome<'a> {
+        let value = self.scope.value(index)?;
+        let value = value.map(|value| self.read(value)).transpose()?;
+        if is_optional {
+            return Ok(Value::optional(value));
+        }
+        value.ok_or_else(|| self.scope.missing(index))
+    }
+
+    /// After one optional step, the later steps of a chain are optional too.
+    fn member(self, container: &'a Node, key_node: &'a Node, is_optional: bool) -> Outcome<'a> {
+        let meter = &self.scope.meter;
+        let container = self.value(container)?;
+        let key = self.open(key_node)?;
+        if is_optional || matches!(container, Value::Optional(_)) {
+            let container = container.into_present();
+            let found = container.map(|container| operators::member(container, &key, meter));
+            // As in a field path, a value of another type has no such member. If the steps have
+            // run out, the meter remembers it.
+            return Ok(Value::optional(found.and_then(Result::ok).flatten()));
+        }
+        operators::member(container, &key, meter)?.ok_or_else(|| {
+            // A computed key could be a value of the message.
+            if let Node::Literal(LiteralValue::String(name)) = key_node {
+                Failure::NoSuchField(name.inner().to_owned())
+            } else {
+                Failure::NoSuchMember
+            }
+        })
+    }
+
+    fn has(self, container: &'a Node, field: &'a str) -> Outcome<'a> {
+        let Some(container) = self.value(container)?.into_present() else {
+            return Ok(Value::Bool(false));
+        };
+        let key = Value::String(Text::Borrowed(field));
+        let found = operators::member(container, &key, &self.scope.meter)?;
+        Ok(Value::Bool(found.is_some()))
+    }
+
+    fn element(self, element: &'a Element) -> Result<Option<Value<'a>>, Failure> {
+        let value = self.value(&element.value)?;
+        Ok(if element.is_optional {
+            value.into_present()
+        } else {
+            Some(value)
+        })
+    }
+
+    fn list(self, elements: &'a [Element]) -> Outcome<'a> {
+        let mut items = Vec::with_capacity(elements.len());
+        for element in elements {
+            items.extend(self.element(element)?);
+        }
+        Ok(Value::List(items.into()))
+    }
+
+    fn map(self, entries: &'a [(Node, Element)]) -> Outcome<'a> {
+        let mut present = Vec::with_capacity(entries.len());
+        for (key, element) in entries {
+            let key = self.open(key)?;
+            present.extend(self.element(element)?.map(|value| (key, value)));
+        }
+        Value::map(present)
+    }
+
+    fn coalesce(self, candidates: &'a [Node], default: &'a Node) -> Outcome<'a> {
+        for candidate in candidates {
+            let value = self.value(candidate)?.into_present();
+            if let Some(value) = value.filter(|value| !value.is_null()) {
+                return Ok(value);
+            }
+        }
+        self.value(default)
+    }
+
+    fn run_loop(self, each: &'a Loop) -> Outcome<'a> {
+        let range = self.open(&each.range)?;
+        let items = if let Value::List(items) = range {
+            items
+        } else if let Value::Map(entries) = &range {
+            entries.iter().map(|(key, _)| key.clone()).collect()
+        } else {
+            return Err(Failure::types("a loop", [&range]));
+        };
+        let steps = items.len().saturating_mul(each.steps);
+        self.scope.meter.charge(steps)?;
+        let rounds = items.iter().map(|item| Evaluator {
+            scope: self.scope,
+            loop_item: Some(item),
+        });
+        let user = "the condition of a loop";
+        match &each.body {
+            LoopBody::Fold(connective, condition) => fold(
+                *connective,
+                rounds.map(|round| round.condition(user, condition)),
+            ),
+            LoopBody::ExistsOne(condition) => {
+                let mut matches = 0;
+                for round in rounds {
+                    matches += usize::from(round.condition(user, condition)?);
+                }
+                Ok(Value::Bool(matches == 1))
+            }
+            LoopBody::Collect { condition, item } => {
+                let mut collected = Vec::new();
+                for round in rounds {
+                    let holds = condition.as_ref().map(|node| round.condition(user, node));
+                    if holds.transpose()? != Some(false) {
+                        collected.push(round.value(item)?);
+                    }
+                }
+                Ok(Value::List(collected.into()))
+            }
+        }
+    }
+}
+
+/// Joins conditions. The first deciding one ends the evaluation, and hides the failures of others.
+fn fold<'a>(
+    connective: Connective,
+    conditions: impl Iterator<Item = Result<bool, Failure>>,
+) -> Outcome<'a> {
+    let deciding = connective.deciding();
+    let mut last_failure = None;
+    for condition in conditions {
+        match condition {
+            Ok(holds) if holds == deciding => return Ok(Value::Bool(deciding)),
+            Ok(_) => {}
+            Err(failure @ Failure::TooCostly { .. }) => return Err(failure),
+            Err(failure) => last_failure = Some(failure),
+        }
+    }
+    last_failure.map_or(Ok(Value::Bool(!deciding)), Err)
+}
+
+fn literal(value: &LiteralValue) -> Value<'_> {
+    match value {
+        LiteralValue::Null => Value::Null,
+        LiteralValue::Boolean(flag) => Value::Bool(*flag.inner()),
+        LiteralValue::Int(number) => Value::Int(*number.inner()),
+        LiteralValue::UInt(number) => Value::Uint(*number.inner()),
+        LiteralValue::Double(number) => Value::Double(*number.inner()),
+        LiteralValue::String(text) => Value::String(Text::Borrowed(text.inner())),
+        LiteralValue::Bytes(bytes) => Value::Bytes(bytes.inner().into()),
+    }
+}

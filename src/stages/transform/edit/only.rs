@@ -1,0 +1,48 @@
+//! Keeps the values at some paths, and drops all others.
+
+use super::{EditError, Step};
+use crate::base::json::Members;
+
+/// The document with only the values at these paths, and the objects and arrays around them. No
+/// path has a search at any depth.
+pub(in crate::stages::transform) fn only(
+    json: &str,
+    paths: &[&[Step]],
+) -> Result<String, EditError> {
+    let mut kept = String::new();
+    copy(json, paths, &mut kept)?;
+    Ok(kept)
+}
+
+fn copy(json: &str, paths: &[&[Step]], out: &mut String) -> Result<(), EditError> {
+    let steps: Option<Vec<_>> = paths.iter().map(|path| path.split_first()).collect();
+    // A path that ends here keeps the whole value.
+    let Some(steps) = steps else {
+        out.push_str(json);
+        return Ok(());
+    };
+    let mut has_members = false;
+    for (step, _) in &steps {
+        has_members |= step.leads_into(json)?;
+    }
+    if !has_members {
+        out.push_str(json);
+        return Ok(());
+    }
+
+    let is_object = json.starts_with('{');
+    out.push(if is_object { '{' } else { '[' });
+    let mut separator = "";
+    for (index, member) in Members::of(json).enumerate() {
+        let naming = steps.iter().filter(|(step, _)| step.names(index, &member));
+        let rests: Vec<_> = naming.map(|(_, rest)| *rest).collect();
+        if !rests.is_empty() {
+            let key = json.get(member.span.start..member.value_start());
+            out.extend([separator, key.unwrap_or_default()]);
+            copy(member.value, &rests, out)?;
+            separator = ",";
+        }
+    }
+    out.push(if is_object { '}' } else { ']' });
+    Ok(())
+}

@@ -1,0 +1,82 @@
+//! The step `only` of a rule: the fields that a body keeps.
+
+use super::edit::{self, EditError, Step};
+use super::settings::Assignment;
+use super::target::Target;
+use crate::base::value::{Checks, Wrong};
+use crate::message::expression::Outline;
+use crate::message::record::FieldPath;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Selection {
+    /// As they are written.
+    pub(super) paths: Vec<String>,
+    /// Those of the paths, and of the fields that `set` writes.
+    steps: Vec<Vec<Step>>,
+}
+
+impl Selection {
+    /// Checks the paths of the rule at this key. `None` if it has none.
+    pub(super) fn read(
+        rule: &str,
+        paths: &[String],
+        set: &[Assignment],
+        checks: &mut Checks<'_>,
+    ) -> Option<Self> {
+        let fields = |names: &[String]| names.iter().cloned().map(Step::Field).collect();
+        let mut steps: Vec<Vec<Step>> = set.iter().map(|field| fields(&field.names)).collect();
+        for (index, path) in paths.iter().enumerate() {
+            match steps_of(path) {
+                Ok(path) => steps.push(path),
+                Err(Wrong { what, remedy }) => {
+                    checks.refuse(&format!("{rule}.only[{index}]"), what, remedy);
+                }
+            }
+        }
+        (!paths.is_empty()).then(|| Self {
+            paths: paths.to_vec(),
+            steps,
+        })
+    }
+
+    pub(super) fn apply(&self, json: &str) -> Result<String, EditError> {
+        let paths: Vec<_> = self.steps.iter().map(Vec::as_slice).collect();
+        edit::only(json, &paths)
+    }
+
+    /// Whether the body can still have a value of the target.
+    pub(super) fn can_keep(&self, target: &Target) -> bool {
+        let Target::Body(steps) = target else {
+            return true;
+        };
+        let mut kept = self.steps.iter().cloned().map(Target::Body);
+        steps.iter().any(Step::is_at_any_depth) || kept.any(|kept| kept.overlaps(target))
+    }
+
+    /// For the search for misspelt paths, in which the first item stands for all.
+    pub(super) fn outline(&self) -> Outline {
+        let paths = self.paths.iter().map(|path| path.replace("[*]", "[0]"));
+        let paths: Vec<_> = paths
+            .filter_map(|path| FieldPath::parse(&path).ok())
+            .collect();
+        Outline::of_paths(&paths)
+    }
+}
+
+fn steps_of(path: &str) -> Result<Vec<Step>, Wrong> {
+    let example = "write it like payload.id, payload.customer.name or payload.items[*].sku";
+    let Ok(Target::Body(steps)) = Target::parse(path) else {
+        return Err(Wrong::new(
+            "is not the path of a value in the body",
+            example,
+        ));
+    };
+    let is_unfit = |step: &Step| matches!(step, Step::Item(_)) || step.is_at_any_depth();
+    if steps.iter().any(is_unfit) {
+        return Err(Wrong::new(
+            "has a numbered item or a key at any depth",
+            example,
+        ));
+    }
+    Ok(steps)
+}

@@ -1,0 +1,68 @@
+//! Runs the recipes of docs/guides/transform-recipes.md.
+
+use serde_json::{Value, json};
+
+use super::blocks;
+use super::transform::jetsink;
+
+const PAGE: &str = include_str!("../../../docs/guides/transform-recipes.md");
+const PIPELINE: &str = r#"
+nats.servers = ["nats://127.0.0.1:4222"]
+consumer = { stream = "ORDERS", durable = "archive" }
+sink.type = "stdout"
+"#;
+
+/// The text after the label with which a line of the example begins.
+fn labelled<'a>(example: &'a str, label: &str) -> Option<&'a str> {
+    let mut lines = example.lines();
+    lines.find_map(|line| Some(line.strip_prefix(label)?.trim_start()))
+}
+
+#[tokio::test]
+async fn each_recipe_has_at_most_two_lines_and_gives_what_the_page_shows() {
+    let rules = blocks(PAGE, "toml");
+    let examples = blocks(PAGE, "text");
+    assert_eq!((rules.len(), examples.len()), (12, 12));
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    let write = |name: &str, text: &str| std::fs::write(folder.join(name), text).unwrap();
+
+    let mut configuration = PIPELINE.to_owned();
+    let mut cases = String::new();
+    for (index, (rule, example)) in rules.iter().zip(&examples).enumerate() {
+        assert!(rule.lines().count() <= 2, "{rule}");
+        configuration += &format!("[[transform.rules]]\nsubject = 'r.{index}'\n{rule}\n");
+        let before = labelled(example, "before").unwrap();
+        let after = labelled(example, "after").unwrap();
+        cases += &format!(
+            "[[case]]\nname = '{index}'\nsubject = 'r.{index}'\nexpect = 'pass'\n\
+             payload = '{before}'\nstored_payload = '{after}'\n"
+        );
+        if let Some((name, value)) =
+            labelled(example, "header").and_then(|line| line.split_once(": "))
+        {
+            cases += &format!("stored_headers.{name} = '{value}'\n");
+        }
+    }
+    write("jetsink.toml", &configuration);
+    write("cases.toml", &cases);
+    let (has_passed, report) = jetsink(folder, "test cases.toml").await;
+    assert!(has_passed && report.contains("12 passed"), "{report}");
+
+    write(
+        "cases.toml",
+        &cases.replace("Customer = '17'", "Customer = '18'"),
+    );
+    let (has_passed, report) = jetsink(folder, "test cases.toml").await;
+    assert!(
+        !has_passed && report.contains("stored_headers.X-Customer: expected"),
+        "{report}"
+    );
+
+    write("body.json", labelled(examples[3], "before").unwrap());
+    let explain = "explain --subject r.3 --payload body.json --format json";
+    let explained: Value = serde_json::from_str(&jetsink(folder, explain).await.1).unwrap();
+    let transform = &explained["transform"];
+    assert_eq!(transform["steps"][0]["step"], "set_headers");
+    assert_eq!(transform["record"]["headers"]["X-Customer"], json!(["17"]));
+}
