@@ -23,13 +23,15 @@ async fn publish(rig: &Rig, bodies: impl Iterator<Item = serde_json::Value>) -> 
     rig.client.publish_many("src.a", bodies.collect()).await
 }
 
-async fn committed(daemon: &Daemon, expected: u32) {
-    eventually(SOON, "the healthy messages are stored", async || {
-        let metrics = daemon.metrics().await.unwrap();
-        let stored = metrics.sum("jetsink_messages_committed_total", &[]);
-        (stored == f64::from(expected))
+/// Asks the server, since the daemon's counter includes messages that were delivered again.
+async fn all_settled_but(rig: &Rig, unsettled: u32) {
+    eventually(SOON, "the healthy messages are settled", async || {
+        let info = rig.client.consumer_info("SRC", "w").await;
+        let stream = rig.client.stream_info("SRC").await;
+        let is_delivered = info["delivered"]["stream_seq"] == stream["state"]["last_seq"];
+        (is_delivered && info["num_ack_pending"] == unsettled)
             .then_some(())
-            .ok_or_else(|| format!("{stored}"))
+            .ok_or_else(|| info.to_string())
     })
     .await;
 }
@@ -78,12 +80,9 @@ async fn requests_that_hang_hold_their_slots_and_not_their_batches() {
         }
     };
     publish(&rig, (0..400).map(|number| json!({ "do": word(number) }))).await;
-    let daemon = Daemon::start(&settings, &[]);
-    eventually(SOON, "the daemon listens", async || {
-        daemon.metrics().await.map(drop)
-    })
-    .await;
-    committed(&daemon, 380).await;
+    let _daemon = Daemon::start(&settings, &[]);
+    all_settled_but(&rig, 20).await;
+    assert_eq!(rig.dead_letters().await, [0; 0]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -178,7 +177,7 @@ async fn other_rows_pass(rig: &Rig, settings: &Settings, lock: impl AsyncFnOnce(
         let began = Instant::now();
         let keys = [batch, 0, 100 + batch, 200 + batch];
         publish(rig, keys.into_iter().map(|key| json!({ "k": key }))).await;
-        committed(&daemon, 1 + 3 * batch).await;
+        all_settled_but(rig, batch).await;
         slow_batches += usize::from(began.elapsed() >= Duration::from_secs(2));
     }
     assert!(slow_batches < 20, "{slow_batches}");
