@@ -59,6 +59,9 @@ pub struct Status {
     /// The rates of the last five seconds.
     #[serde(default)]
     pub rates: Rates,
+    /// The lines to add to `columns`, for the fields of messages that no column reads.
+    #[serde(default)]
+    pub missing_columns: Vec<String>,
     /// What the daemon does for this partition, if it is one.
     #[serde(flatten)]
     pub partition: Option<PartitionRole>,
@@ -223,6 +226,7 @@ impl Status {
             now: brief(SystemClock.now()),
             totals: Totals::now(metrics, &now),
             rates: Rates::between(history.moments_ago().as_ref(), &now),
+            missing_columns: health.missing_columns(),
             partition: assignment.map(|assignment| PartitionRole {
                 role: assignment.role,
                 pinned: metrics.pinned.value() > 0,

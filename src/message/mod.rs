@@ -7,5 +7,6 @@
 pub mod envelope;
 pub(crate) mod expression;
 pub mod record;
+pub(crate) mod shape;
 
 pub use record::Record;

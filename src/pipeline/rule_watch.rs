@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::sleep;
-use tracing::warn;
+use tracing::{info, warn};
 
 use super::backfill::Backfill;
 use crate::base::subject::without_partition;
+use crate::base::text::counted;
 use crate::config::Settings;
 use crate::jetstream::api::{ConsumerInfo, StreamInfo};
 use crate::jetstream::preflight::{Code, Finding};
@@ -122,11 +123,24 @@ impl RuleWatch {
         loop {
             sleep(REPORT_INTERVAL).await;
             self.report(&self.gate.mismatches(Horizon::Open));
+            self.report_missing_columns();
+        }
+    }
+
+    /// A table may leave fields out on purpose, so this is no warning.
+    fn report_missing_columns(&self) {
+        let lines = self.gate.missing_columns();
+        let fields = lines.len();
+        if self.health.replace_missing_columns(lines).len() < fields {
+            let text = format!("the table has no column for {}", counted(fields, "field"));
+            info!("{text}; jetsink status and jetsink check --connect show the lines to add");
+            self.health.changed(text);
         }
     }
 
     /// Reports what stands when the pipeline ends. For a backfill, any number of messages is enough.
     pub(super) fn finish(&self, backfill: Option<&Backfill>) {
+        self.report_missing_columns();
         let Some(backfill) = backfill else {
             return self.report(&self.gate.mismatches(Horizon::Open));
         };

@@ -15,6 +15,7 @@ pub mod example_sink;
 pub mod exec;
 pub mod file;
 pub mod files;
+mod fill;
 #[cfg(test)]
 #[path = "../../tests/compatibility/frozen_sinks.rs"]
 mod frozen_sinks;
@@ -42,6 +43,7 @@ pub mod stdout;
 mod version_0_1;
 
 pub(crate) use exec::tester as plugin_tester;
+pub use fill::{ColumnFill, Filled};
 pub use kit::disk::Partition;
 #[cfg(feature = "otlp")]
 pub(crate) use kit::web::plain_client;

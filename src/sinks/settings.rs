@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::read_back::{ReadBack, ReadBackError};
+use super::fill::ColumnFill;
+use super::read_back::{ReadBack, ReadBackError, ReadScope};
 use super::shorthand::Shorthand;
 use crate::base::value::{ByteSize, Checks, Span};
 use crate::delivery::{BoxFuture, Order, Sink};
@@ -131,6 +132,16 @@ pub trait SinkSettings: Send + Sync {
         source: &'a Arc<SourceNames>,
     ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
         self.open(source)
+    }
+
+    /// Prepares to give this column its values in the stored rows of `scope`. It changes nothing yet.
+    fn open_fill<'a>(
+        &'a self,
+        _source: &'a SourceNames,
+        _column: &'a str,
+        _scope: &'a ReadScope,
+    ) -> BoxFuture<'a, Result<Box<dyn ColumnFill>, ReadBackError>> {
+        Box::pin(std::future::ready(Err(ReadBackError::Unsupported)))
     }
 
     /// Opens the sink for the messages of this durable. This can take long, as long as it makes progress.

@@ -113,6 +113,12 @@ impl Gate {
         of_rules.chain(self.sink_watch.readings()).collect()
     }
 
+    /// The lines of `columns` for the fields that no column reads. They have keys of messages, so
+    /// they must not be logged.
+    pub(crate) fn missing_columns(&self) -> Vec<String> {
+        self.sink_watch.missing_columns()
+    }
+
     /// The rules and paths that cannot match, have never matched, or have stopped matching.
     pub(crate) fn mismatches(&self, horizon: Horizon) -> Vec<Mismatch> {
         let present = self.present();

@@ -155,6 +155,8 @@ struct Shared {
     fatal: Mutex<Option<String>>,
     /// Set if this is the health of a partition.
     assignment: Mutex<Option<Assignment>>,
+    /// The lines of `columns` for the fields that no column reads.
+    missing_columns: Mutex<Vec<String>>,
 }
 
 impl Health {
@@ -178,6 +180,7 @@ impl Health {
                 has_ended: AtomicBool::new(false),
                 fatal: Mutex::default(),
                 assignment: Mutex::default(),
+                missing_columns: Mutex::default(),
             }),
         }
     }
@@ -295,6 +298,16 @@ impl Health {
     /// `None` if this is not the health of a partition.
     pub(crate) fn assignment(&self) -> Option<Assignment> {
         *self.shared.assignment.lock()
+    }
+
+    /// Returns the earlier lines.
+    pub(crate) fn replace_missing_columns(&self, lines: Vec<String>) -> Vec<String> {
+        std::mem::replace(&mut self.shared.missing_columns.lock(), lines)
+    }
+
+    /// The lines of `columns` for the fields that no column reads.
+    pub(crate) fn missing_columns(&self) -> Vec<String> {
+        self.shared.missing_columns.lock().clone()
     }
 
     /// Notes that the loop has ended, so that it does not count as standing still.

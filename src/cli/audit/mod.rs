@@ -1,5 +1,6 @@
 //! `jetsink audit`: accounts for every message of a range (docs/guides/audit.md).
 
+mod fill;
 mod print;
 mod repair;
 
@@ -27,6 +28,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("pipeline").args(["config", "to"])))]
+#[command(group(ArgGroup::new("change").args(["repair", "fill"])))]
 #[command(
     mut_arg("since", begins_the_audit),
     mut_arg("durable", names_the_durable)
@@ -65,8 +67,17 @@ pub(super) struct Arguments {
         conflicts_with_all = ["sequence", "since"]
     )]
     repair: Vec<RangeInclusive<u64>>,
-    /// Repair without asking
-    #[arg(long, requires = "repair")]
+    /// Instead of auditing, read the stream again and set these columns where they are NULL, in the
+    /// row of each message. Inserts no row, and asks first
+    #[arg(
+        long,
+        value_name = "COLUMN",
+        value_delimiter = ',',
+        conflicts_with_all = ["strict", "discards", "assume_one_daemon"]
+    )]
+    fill: Vec<String>,
+    /// Repair or fill without asking
+    #[arg(long, requires = "change")]
     yes: bool,
     /// The format of the report
     #[arg(long, value_enum, default_value_t = Format::Text)]
@@ -114,7 +125,7 @@ impl Arguments {
 enum CommandError {
     #[error(transparent)]
     Audit(#[from] AuditError),
-    /// The operator has not confirmed the repair.
+    /// The operator has not confirmed the repair or the fill.
     #[error("{0}")]
     Declined(String),
 }
@@ -129,10 +140,12 @@ impl CommandError {
             AuditError::Nats(_)
             | AuditError::ReadBack(ReadBackError::Unavailable(_))
             | AuditError::StreamRecreated(_)
+            | AuditError::FillStopped { .. }
             | AuditError::BeyondEnd { .. } => EXIT_UNAVAILABLE,
-            AuditError::ReadBack(_) | AuditError::Gate(_) | AuditError::UnsupportedSink(_) => {
-                EXIT_CONFIG
-            }
+            AuditError::ReadBack(_)
+            | AuditError::Gate(_)
+            | AuditError::UnsupportedSink(_)
+            | AuditError::NoColumns(_) => EXIT_CONFIG,
             AuditError::DiscardFile { .. } => EXIT_DATA,
             AuditError::SinkLocked(_) | AuditError::RepairStopped { .. } => 1,
         }
@@ -153,11 +166,15 @@ pub(super) fn run(arguments: &Arguments) -> Done {
     };
     let settings = arguments.partition.narrow(settings);
     let settings = settings.map_err(|error| error.report())?;
-    let repair_command = arguments.repair_command(&settings, has_file);
-    let report = block_on(Box::pin(audit(arguments, &request, settings)))?.map_err(|error| {
+    let failed = |error: CommandError| {
         let text = format!("jetsink audit: {}", chain(&error));
         fail(error.exit_code(), &text)
-    })?;
+    };
+    if !arguments.fill.is_empty() {
+        return block_on(Box::pin(fill::run(arguments, &request, settings)))?.map_err(failed);
+    }
+    let repair_command = arguments.repair_command(&settings, has_file);
+    let report = block_on(Box::pin(audit(arguments, &request, settings)))?.map_err(failed)?;
     let is_clean = report.has_succeeded() && (report.tally.is_complete() || !arguments.strict);
     let printer = Printer {
         report: &report,

@@ -54,6 +54,14 @@ impl ItemPath {
         self.target == Target::Index
     }
 
+    /// The steps into the item; `None` for its index.
+    pub(crate) fn steps(&self) -> Option<&[PathStep]> {
+        match &self.target {
+            Target::Index => None,
+            Target::Within(steps) => Some(steps),
+        }
+    }
+
     /// The JSON at this path, if the item has it.
     pub(crate) fn find<'a>(&self, item: Item<'a>) -> Option<Cow<'a, str>> {
         match &self.target {

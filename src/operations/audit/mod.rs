@@ -13,11 +13,13 @@
 //! | `successors`, `superseded` | find redriven copies, and newer messages of the same key |
 //! | `tally`, `report` | the result |
 //! | `repair` | plans a repair, and writes the missing messages |
+//! | `fill` | gives a new column its values in old rows |
 
 mod auditor;
 mod destinations;
 mod discarded;
 mod expectation;
+mod fill;
 mod in_flight;
 mod letters;
 mod messages;
@@ -35,6 +37,7 @@ use std::path::PathBuf;
 
 pub(crate) use self::auditor::Auditor;
 pub(crate) use self::destinations::{Destinations, OtherDaemons};
+pub(crate) use self::fill::{FillPlan, FillReport};
 pub(crate) use self::repair::RepairPlan;
 pub(crate) use self::report::Report;
 pub(crate) use self::tally::{Doubt, Outcome};
@@ -81,6 +84,10 @@ pub(crate) enum AuditError {
     SinkLocked(String),
     #[error("stopped after {}: {cause}; the command can be repeated", counted(*written, "message"))]
     RepairStopped { written: u64, cause: String },
+    #[error("the {0} sink has no rows to fill; --fill needs PostgreSQL, MySQL or SQLite")]
+    NoColumns(&'static str),
+    #[error("stopped: {cause}; to continue, repeat the command with --sequence {first}..")]
+    FillStopped { first: u64, cause: ReadBackError },
 }
 
 impl From<ApiError> for AuditError {

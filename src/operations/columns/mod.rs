@@ -1,7 +1,6 @@
 //! Proposes `columns` with types, from a sample of the stream.
 
 mod proposal;
-mod shape;
 #[cfg(test)]
 mod tests;
 

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use super::shape::Shape;
 use crate::base::clock::Timestamp;
 use crate::base::json;
 use crate::base::text::counted;
 use crate::message::record::{JsonBody, child_path};
+use crate::message::shape::Shape;
 
 /// Deeper objects become one JSON column.
 const MAX_DEPTH: usize = 3;

@@ -184,6 +184,11 @@ impl Previewer {
         self.gate.readings()
     }
 
+    /// See [`Gate::missing_columns`].
+    pub(crate) fn missing_columns(&self) -> Vec<String> {
+        self.gate.missing_columns()
+    }
+
     fn ask_sink(&self, record: &Record, check: SinkCheck) -> Result<Option<TableRows>, Refusal> {
         let sink = self.sink.chosen();
         match check {

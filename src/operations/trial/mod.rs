@@ -184,6 +184,9 @@ impl Trial {
             let nulls = nulls.collect::<Vec<_>>().join(", ");
             counts.push(format!("NULLs in {}: {nulls}", counted(self.rows, "row")));
         }
+        for line in self.previewer.missing_columns() {
+            counts.push(format!("a field has no column; to store it, add: {line}"));
+        }
         let counts = counts
             .into_iter()
             .map(|text| Finding::info(Code::Sample, text));

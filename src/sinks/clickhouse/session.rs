@@ -190,6 +190,14 @@ impl Session {
                 .await
                 .map_err(cannot_use)?;
         }
+        let table = schema.table.as_ref().filter(|_| creates);
+        for addition in dialect("", "").additions(&qualified(name), table, &settings.table) {
+            let added = server.ask(addition.sql.clone()).await;
+            schema = Schema::read(&server, name, &layout)
+                .await
+                .map_err(cannot_use)?;
+            addition.conclude(added.map(drop).map_err(cannot_use), schema.table.as_ref())?;
+        }
         let layout = layout.for_table(schema.table.as_ref());
         if let Some(missing) = schema.missing(name, &layout) {
             return Err(Fault::sink_down(missing.text()));

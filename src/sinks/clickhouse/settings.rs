@@ -14,11 +14,13 @@ use crate::base::value::{Checks, Password, Span, Url};
 use crate::disposition::Fault;
 use crate::jetstream::preflight::Past;
 use crate::message::envelope::SourceNames;
-use crate::sinks::kit::table::{Database, Dialect, Layout, SqlSettings, TableSettings, qualified};
+use crate::sinks::kit::table::{
+    Database, Dialect, Layout, SqlSettings, TableSettings, Updater, qualified,
+};
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
 use crate::sinks::kit::web;
-use crate::sinks::{BatchDefaults, DestinationCheck, Shorthand};
+use crate::sinks::{BatchDefaults, DestinationCheck, ReadBackError, Shorthand};
 
 /// Writes each message as a row of a ClickHouse table. See docs/guides/clickhouse-sink.md.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -59,9 +61,11 @@ impl ClickhouseSettings {
     async fn inspect(&self, source: &SourceNames) -> Result<DestinationCheck, Fault> {
         let server = Server::new(self).map_err(Fault::sink_down)?;
         let (name, layout) = (&self.table.table, Layout::new(&self.table));
-        let schema = Schema::read(&server, name, &layout)
+        let mut schema = Schema::read(&server, name, &layout)
             .await
             .map_err(super::Failure::into_fault)?;
+        let added =
+            dialect("", "").foresee_additions(&qualified(name), schema.table.as_mut(), &self.table);
         let layout = layout.for_table(schema.table.as_ref());
         let mut check = DestinationCheck {
             findings: dialect("", "").delete_findings(
@@ -74,6 +78,7 @@ impl ClickhouseSettings {
             },
             ..DestinationCheck::default()
         };
+        check.findings.extend(added);
         if schema.table.is_none() && layout.is_creatable() {
             check.to_be_created.push(self.table.in_words());
             return Ok(check);
@@ -181,5 +186,12 @@ impl SqlSettings for ClickhouseSettings {
 
     async fn open_table(self) -> Result<impl Database + 'static, Fault> {
         Clickhouse::open(self).await
+    }
+
+    async fn open_updater(&self, _layout: &Layout) -> Result<Box<dyn Updater>, ReadBackError> {
+        Err(ReadBackError::Refused(
+            "ClickHouse cannot update single rows; read the stream into a new table with a new durable"
+                .into(),
+        ))
     }
 }

@@ -7,6 +7,7 @@
 mod connect;
 mod dialect;
 mod faults;
+mod fill;
 mod insert;
 mod literal;
 mod read_back;

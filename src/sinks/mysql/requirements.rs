@@ -73,6 +73,27 @@ impl<'a> Inspection<'a> {
         }
     }
 
+    /// Adds the columns that `add_columns` permits.
+    pub(super) async fn add_columns(&mut self) -> Result<(), Fault> {
+        let dialect = self.connection.flavor.dialect();
+        let table = self.schema.as_ref().map(|schema| &schema.table);
+        for mut addition in dialect.additions(&self.name, table, &self.settings.table) {
+            addition.sql = with_backticks(&addition.sql);
+            let added = self.connection.query(&addition.sql).await.map(drop);
+            self.read().await?;
+            let added = added.map_err(|error| cannot_use(self.settings, &error));
+            addition.conclude(added, self.schema.as_ref().map(|schema| &schema.table))?;
+        }
+        Ok(())
+    }
+
+    /// See [`Dialect::foresee_additions`](crate::sinks::kit::table::Dialect::foresee_additions).
+    pub(super) fn foresee_additions(&mut self) -> Vec<Finding> {
+        let dialect = self.connection.flavor.dialect();
+        let table = self.schema.as_mut().map(|schema| &mut schema.table);
+        dialect.foresee_additions(&self.name, table, &self.settings.table)
+    }
+
     /// Runs statements that change nothing, but fail if the user may not write or the server is
     /// read-only. Unlike the catalog, they know the privileges of roles.
     pub(super) async fn check_access(&mut self) -> Result<(), Fault> {

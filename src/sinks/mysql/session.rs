@@ -54,6 +54,9 @@ impl Session {
     pub(super) async fn connect(settings: &MysqlSettings, creates: bool) -> Result<Self, Fault> {
         let mut inspection = Inspection::connect(settings).await?;
         let has_created_table = creates && inspection.can_create() && inspection.create().await?;
+        if creates {
+            inspection.add_columns().await?;
+        }
         if let Some(missing) = inspection.missing() {
             return Err(Fault::sink_down(missing.text()));
         }

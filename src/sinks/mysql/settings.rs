@@ -10,16 +10,17 @@ use tokio::time::timeout;
 use super::Mysql;
 use super::connect::cell;
 use super::dialect::Flavor;
+use super::fill::MysqlUpdater;
 use super::requirements::Inspection;
 use super::server::Server;
 use crate::base::value::{Checks, Password, Url};
 use crate::disposition::Fault;
 use crate::jetstream::preflight::Past;
 use crate::message::envelope::SourceNames;
-use crate::sinks::kit::table::{Database, Dialect, SqlSettings, TableSettings};
+use crate::sinks::kit::table::{Database, Dialect, Layout, SqlSettings, TableSettings, Updater};
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
-use crate::sinks::{BatchDefaults, DestinationCheck, Shorthand};
+use crate::sinks::{BatchDefaults, DestinationCheck, ReadBackError, Shorthand};
 
 /// For connecting and for reading or creating one table.
 const INSPECTION_TIMEOUT: Duration = Duration::from_secs(30);
@@ -48,6 +49,7 @@ pub struct MysqlSettings {
 impl MysqlSettings {
     async fn inspect(&self, source: &SourceNames) -> Result<DestinationCheck, Fault> {
         let mut inspection = Inspection::connect(self).await?;
+        let added = inspection.foresee_additions();
         let mut check = DestinationCheck {
             findings: inspection.warnings(),
             past: Past::New {
@@ -62,7 +64,11 @@ impl MysqlSettings {
                 check.findings.push(missing);
             }
         } else {
-            inspection.check_access().await?;
+            // The statements of this check name every column.
+            if added.is_empty() {
+                inspection.check_access().await?;
+            }
+            check.findings.extend(added);
             let sql = inspection.layout.has_rows(&inspection.name, &source.stream);
             let rows = inspection.connection.query(&sql).await;
             let rows = rows.map_err(|error| inspection.fault(&error))?;
@@ -147,5 +153,9 @@ impl SqlSettings for MysqlSettings {
 
     async fn open_table(self) -> Result<impl Database + 'static, Fault> {
         self.in_time(Mysql::open(self.clone())).await
+    }
+
+    async fn open_updater(&self, layout: &Layout) -> Result<Box<dyn Updater>, ReadBackError> {
+        Ok(Box::new(MysqlUpdater::open(self, layout).await?))
     }
 }

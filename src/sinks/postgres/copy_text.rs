@@ -96,7 +96,7 @@ fn write_field(value: &Value<'_>, out: &mut Vec<u8>) {
 }
 
 /// Appends the text from which PostgreSQL reads the value.
-fn write_literal(value: &Value<'_>, out: &mut Vec<u8>) {
+pub(super) fn write_literal(value: &Value<'_>, out: &mut Vec<u8>) {
     match value {
         Value::Number(text) | Value::Text(text) | Value::Unchecked(text) | Value::Json(text) => {
             out.extend_from_slice(text.as_bytes());

@@ -6,6 +6,7 @@
 mod connect;
 mod copy_text;
 mod faults;
+mod fill;
 mod options;
 mod password;
 mod read_back;

@@ -98,6 +98,16 @@ impl Session {
                 created.map_err(|error| cannot_use(settings, &error))?;
             }
         }
+        let additions = DIALECT.additions(&qualified(name), schema.table.as_ref(), &settings.table);
+        for addition in additions.iter().filter(|_| creates) {
+            // While the statement waits for its lock, all readers of the table wait too.
+            let milliseconds = LOCK_TIMEOUT.as_millis();
+            let sql = format!("SET LOCAL lock_timeout = {milliseconds}; {}", addition.sql);
+            let added = client.batch_execute(&sql).await;
+            schema = read().await?;
+            let added = added.map_err(|error| cannot_use(settings, &error));
+            addition.conclude(added, schema.table.as_ref())?;
+        }
         let layout = layout.for_table(schema.table.as_ref());
         if let Some(missing) = schema.missing(name, &layout) {
             return Err(Fault::sink_down(missing.text()));

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::Postgres;
 use super::connect::connect;
 use super::faults::cannot_use;
+use super::fill::PostgresUpdater;
 use super::schema::{DIALECT, Schema, rows};
 use super::server::Server;
 use super::ssl_mode::Variables;
@@ -15,10 +16,12 @@ use crate::base::value::{Checks, Password, Url};
 use crate::disposition::Fault;
 use crate::jetstream::preflight::Past;
 use crate::message::envelope::SourceNames;
-use crate::sinks::kit::table::{Database, Dialect, Layout, SqlSettings, TableSettings, qualified};
+use crate::sinks::kit::table::{
+    Database, Dialect, Layout, SqlSettings, TableSettings, Updater, qualified,
+};
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
-use crate::sinks::{BatchDefaults, DestinationCheck, Shorthand};
+use crate::sinks::{BatchDefaults, DestinationCheck, ReadBackError, Shorthand};
 
 /// Writes each message as a row of a PostgreSQL table. See docs/guides/postgres-sink.md.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -46,11 +49,13 @@ impl PostgresSettings {
         let (client, _connection) = connect(self).await?;
         let (name, layout) = (&self.table.table, Layout::new(&self.table));
         let schema = Schema::read(&client, name, &layout).await;
-        let schema = schema.map_err(|error| cannot_use(self, &error))?;
+        let mut schema = schema.map_err(|error| cannot_use(self, &error))?;
+        let added = DIALECT.foresee_additions(&qualified(name), schema.table.as_mut(), &self.table);
         let layout = layout.for_table(schema.table.as_ref());
         check.findings = schema.warnings(name, &layout);
         let deletes = DIALECT.delete_findings(&qualified(name), schema.table.as_ref(), &layout);
         check.findings.extend(deletes);
+        check.findings.extend(added);
         check.past = Past::New {
             empty_directory: None,
         };
@@ -141,5 +146,9 @@ impl SqlSettings for PostgresSettings {
 
     async fn open_table(self) -> Result<impl Database + 'static, Fault> {
         Postgres::open(self).await
+    }
+
+    async fn open_updater(&self, layout: &Layout) -> Result<Box<dyn Updater>, ReadBackError> {
+        Ok(Box::new(PostgresUpdater::open(self, layout).await?))
     }
 }

@@ -2,6 +2,7 @@
 
 mod connection;
 mod faults;
+mod fill;
 mod insert;
 mod read_back;
 mod settings;
@@ -36,6 +37,7 @@ impl Sqlite {
             settings,
             connection: Arc::default(),
         };
+        database.settings.add_columns()?;
         database.probe().await?;
         Ok(database)
     }

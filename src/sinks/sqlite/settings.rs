@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::Sqlite;
 use super::connection::{check_log, connect, read_table};
 use super::faults::cannot_use;
+use super::fill::SqliteUpdater;
 use super::types::{sql_type, strict_type};
 use crate::base::value::{Checks, is_not_set};
 use crate::disposition::Fault;
@@ -17,9 +18,9 @@ use crate::jetstream::preflight::{Code, Finding, Past};
 use crate::message::envelope::SourceNames;
 use crate::sinks::kit::table::{
     Database, Dialect, Layout, Repertoire, Replacement, SqlSettings, Syntax, Table, TableSettings,
-    TextRules, nullable_warning, quoted,
+    TextRules, Updater, nullable_warning, quoted,
 };
-use crate::sinks::{DestinationCheck, Shorthand};
+use crate::sinks::{DestinationCheck, ReadBackError, Shorthand};
 
 pub(super) const DIALECT: Dialect<'_> = Dialect {
     number: "integer",
@@ -96,6 +97,22 @@ impl SqliteSettings {
         create().map_err(|error| cannot_use(self, &error))
     }
 
+    /// Adds the columns that `add_columns` permits.
+    pub(super) fn add_columns(&self) -> Result<(), Fault> {
+        if !self.table.add_columns {
+            return Ok(());
+        }
+        let unusable = |error| cannot_use(self, &error);
+        let connection = connect(self, OpenFlags::SQLITE_OPEN_READ_WRITE).map_err(unusable)?;
+        let read = || read_table(&connection, &self.table).map_err(unusable);
+        let name = quoted(&self.table.table);
+        for addition in DIALECT.additions(&name, read()?.as_ref(), &self.table) {
+            let added = connection.execute_batch(&addition.sql).map_err(unusable);
+            addition.conclude(added, read()?.as_ref())?;
+        }
+        Ok(())
+    }
+
     /// Looks at the file without changing it.
     fn inspect(&self, source: &SourceNames) -> rusqlite::Result<DestinationCheck> {
         let mut check = DestinationCheck {
@@ -123,7 +140,10 @@ impl SqliteSettings {
             return Ok(check);
         }
         let connection = connect(self, OpenFlags::SQLITE_OPEN_READ_ONLY)?;
-        let table = read_table(&connection, &self.table)?;
+        let mut table = read_table(&connection, &self.table)?;
+        let name = quoted(&self.table.table);
+        let added = DIALECT.foresee_additions(&name, table.as_mut(), &self.table);
+        check.findings.extend(added);
         check.findings.extend(self.delete_findings(table.as_ref()));
         if table.is_none() && layout.is_creatable() {
             check.to_be_created.push(self.table.in_words());
@@ -198,5 +218,9 @@ impl SqlSettings for SqliteSettings {
 
     async fn open_table(self) -> Result<impl Database + 'static, Fault> {
         Sqlite::open(self).await
+    }
+
+    async fn open_updater(&self, _layout: &Layout) -> Result<Box<dyn Updater>, ReadBackError> {
+        Ok(Box::new(SqliteUpdater::open(self)?))
     }
 }

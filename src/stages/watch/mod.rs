@@ -3,13 +3,14 @@
 //!
 //! `subjects` and `flaws` compare the configuration with the stream and with schemas, which proves
 //! a mistake. Each `probe` counts the matches of one rule or path, which only suggests one. No text
-//! of this module has a key or a value of a message.
+//! of these has a key or a value of a message. `unmapped` names the fields that no column reads.
 
 mod flaws;
 mod paths;
 mod probe;
 mod settings;
 mod subjects;
+mod unmapped;
 
 #[cfg(test)]
 mod tests;

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use super::probe::{Probe, Reading, Role, Sampler, Weight};
 use super::settings::RuleContext;
+use super::unmapped::UnmappedFields;
 use crate::base::json::{self, Members};
 use crate::delivery::Effect;
 use crate::message::envelope::{Body, SharedMetadata};
@@ -81,6 +82,7 @@ pub(crate) struct SinkWatch {
     sampler: Sampler,
     paths: PathProbes,
     rows: Option<RowExpression>,
+    unmapped: UnmappedFields,
 }
 
 impl SinkWatch {
@@ -93,6 +95,11 @@ impl SinkWatch {
             sampler: Sampler::default(),
             paths,
             rows: context.rows.clone(),
+            unmapped: if context.has_table {
+                UnmappedFields::new(&context.sink_values)
+            } else {
+                UnmappedFields::default()
+            },
         }
     }
 
@@ -112,9 +119,24 @@ impl SinkWatch {
             record.to_mut().transform(&mut content.clone());
         }
         self.paths.examine(&record, self.rows.as_ref(), weight);
+        if self.unmapped.is_off() {
+            return;
+        }
+        let body = record.json_body().skipping_byte_order_mark();
+        if let Some(json) = body.text() {
+            let rows = self.rows.as_ref();
+            let array = rows.and_then(|rows| array_of(rows, &record, &body));
+            self.unmapped
+                .examine(json, array.as_deref(), record.stored_at);
+        }
     }
 
     pub(crate) fn readings(&self) -> impl Iterator<Item = Reading> {
         self.paths.readings()
+    }
+
+    /// The lines of `columns` for the fields that no column reads.
+    pub(crate) fn missing_columns(&self) -> Vec<String> {
+        self.unmapped.lines()
     }
 }

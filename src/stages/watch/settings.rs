@@ -12,12 +12,15 @@ pub struct RuleContext {
     pub(super) sink_values: Vec<(String, Outline)>,
     /// The array whose items `item` names.
     pub(super) rows: Option<RowExpression>,
+    /// The sink writes into a database.
+    pub(super) has_table: bool,
     inherited_sections: Vec<String>,
 }
 
 impl RuleContext {
     /// Notes a text in the settings of the chosen sink, if it is an expression or a template.
     pub(crate) fn add_sink_text(&mut self, key: &str, text: &str, form: Form) {
+        self.has_table |= key.split('.').skip(2).eq(["table"]);
         let outline = if matches!(form, Form::Template | Form::Url) {
             Template::parse(text)
                 .map(|template| Outline::of_paths(template.paths()))

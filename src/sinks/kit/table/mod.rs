@@ -11,11 +11,13 @@
     allow(dead_code, unused_imports, reason = "each database uses a part")
 )]
 
+mod additions;
 mod column_type;
 mod convert;
 mod deletes;
 mod encoder;
 mod epochs;
+mod fill;
 mod history;
 mod layout;
 #[cfg(any(feature = "mysql", feature = "postgres"))]
@@ -44,6 +46,7 @@ pub(in crate::sinks) use convert::time::{TimeLimits, TimeReader};
 pub(in crate::sinks) use convert::{Converter, Repertoire, TextRules, Value};
 pub(in crate::sinks) use deletes::Replacement;
 pub(in crate::sinks) use epochs::EpochQuery;
+pub(in crate::sinks) use fill::{Update, Updater};
 pub(in crate::sinks) use layout::{ITEM_INDEX, Layout};
 pub(in crate::sinks) use read_back::{IntegerRow, Select, TableReader, next_in_time};
 pub(in crate::sinks) use row_key::TimePrecision;

@@ -35,6 +35,8 @@ pub struct TableSettings {
     pub key: Vec<String>,
     /// How the column of the payload contains a payload that is not JSON.
     pub payload_mode: PayloadMode,
+    /// jetsink adds the configured columns that the table lacks.
+    pub add_columns: bool,
     /// The other columns, and `rows`, `tables` and `delete_when`.
     pub mapping: RowMapping,
 }
@@ -62,6 +64,9 @@ struct TableKeys {
     /// Example: `{ id = { from = "payload.id", type = "integer" }, region = "tokens[1]" }`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     columns: BTreeMap<String, ColumnSetting>,
+    /// At its start, jetsink adds the columns of `columns` that the table lacks. It never drops or
+    /// changes one. See docs/guides/schema-changes.md.
+    add_columns: bool,
     /// Columns that tell rows apart: a newer message replaces the row of an older one. Not set: each
     /// message has its own row. See docs/guides/tables.md#the-newest-message-of-each-key.
     /// Example: `["id"]`.
@@ -82,6 +87,7 @@ impl From<TableKeys> for TableSettings {
         let mut settings = Self {
             table: keys.table,
             key: keys.key,
+            add_columns: keys.add_columns,
             payload_mode: keys.payload_mode,
             mapping: RowMapping {
                 rows: keys.rows,
@@ -124,6 +130,7 @@ impl From<TableSettings> for TableKeys {
             tables: settings.mapping.tables,
             rows: settings.mapping.rows,
             key: settings.key,
+            add_columns: settings.add_columns,
             delete_when: settings.mapping.delete_when,
             payload_mode: settings.payload_mode,
         }

@@ -2,16 +2,17 @@
 
 use std::sync::Arc;
 
+use super::fill::TableFill;
 use super::routing::check_tables;
-use super::{Database, Dialect, Select, TableReader, TableSettings, TableSink};
+use super::{Database, Dialect, Layout, Select, TableReader, TableSettings, TableSink, Updater};
 use crate::base::value::Checks;
 use crate::delivery::{BoxFuture, Sink};
 use crate::disposition::{Fault, PartialOutages, Refusal};
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::Record;
 use crate::sinks::{
-    BatchDefaults, DestinationCheck, OpenError, ReadBack, ReadBackError, RowValue, Shorthand,
-    SinkSettings, TableRows,
+    BatchDefaults, ColumnFill, DestinationCheck, OpenError, ReadBack, ReadBackError, ReadScope,
+    RowValue, Shorthand, SinkSettings, TableRows,
 };
 
 /// What differs between the settings of the SQL sinks.
@@ -44,6 +45,12 @@ pub(in crate::sinks) trait SqlSettings: Select + Clone + 'static {
 
     /// Connects to the database, and prepares the single table of these settings.
     fn open_table(self) -> impl Future<Output = Result<impl Database + 'static, Fault>> + Send;
+
+    /// Connects for updates of these columns in the single table of these settings.
+    fn open_updater(
+        &self,
+        layout: &Layout,
+    ) -> impl Future<Output = Result<Box<dyn Updater>, ReadBackError>> + Send;
 }
 
 /// For each table, the settings of a sink that writes only there.
@@ -117,6 +124,19 @@ impl<S: SqlSettings> SinkSettings for S {
     fn read_back(&self, source: &SourceNames) -> Result<Box<dyn ReadBack>, ReadBackError> {
         let reader = TableReader::new(self.clone(), self.table(), &source.stream)?;
         Ok(Box::new(reader))
+    }
+
+    fn open_fill<'a>(
+        &'a self,
+        source: &'a SourceNames,
+        column: &'a str,
+        scope: &'a ReadScope,
+    ) -> BoxFuture<'a, Result<Box<dyn ColumnFill>, ReadBackError>> {
+        Box::pin(async move {
+            let tables = each_table(self, source);
+            let fill = TableFill::open(self.clone(), tables, column, scope, &source.stream).await?;
+            Ok(Box::new(fill) as _)
+        })
     }
 
     fn open<'a>(

@@ -4,6 +4,7 @@ mod creation_time;
 mod histories;
 mod lost_writes;
 mod missing_parents;
+mod schema_changes;
 
 use std::path::PathBuf;
 use std::sync::Arc;

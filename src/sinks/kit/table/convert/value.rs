@@ -65,7 +65,7 @@ impl Value<'_> {
         json
     }
 
-    pub(super) fn into_owned(self) -> Value<'static> {
+    pub(in crate::sinks) fn into_owned(self) -> Value<'static> {
         match self {
             Self::Null => Value::Null,
             Self::Boolean(value) => Value::Boolean(value),

@@ -24,7 +24,7 @@ const MAX_DECIMAL_PLACES: usize = 4;
 
 /// What the values of a field have in common.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Shape {
+pub(crate) struct Shape {
     /// `None` while all values were null, or empty arrays.
     data_type: Option<DataType>,
     arrays: usize,
@@ -48,7 +48,7 @@ enum Epoch {
 
 impl Shape {
     /// Adds a value that is written as JSON.
-    pub(super) fn add(&mut self, json: &str, stored_at: Timestamp) {
+    pub(crate) fn add(&mut self, json: &str, stored_at: Timestamp) {
         match json {
             "null" => {}
             "\"\"" => self.empty_strings += 1,
@@ -68,7 +68,7 @@ impl Shape {
     }
 
     /// The options of a column for this field. `name` is in snake case.
-    pub(super) fn options(&self, name: &str) -> String {
+    pub(crate) fn options(&self, name: &str) -> String {
         let element = self.data_type.clone().unwrap_or(DataType::Text);
         let data_type = match (self.arrays, self.scalars) {
             (0, _) => element,
@@ -181,4 +181,48 @@ fn type_of_string(text: &str) -> DataType {
         None if is_uuid(text) => DataType::Uuid,
         None => DataType::Text,
     }
+}
+
+/// Gives each proposed column a name that no other column has.
+pub(crate) struct ColumnNames(std::collections::BTreeSet<String>);
+
+impl ColumnNames {
+    pub(crate) fn besides(taken: impl Iterator<Item = String>) -> Self {
+        Self(taken.collect())
+    }
+
+    pub(crate) fn unused(&mut self, name: &str) -> String {
+        let reserved = ["stream", "stream_sequence", "timestamp", "stream_created"];
+        let base = if reserved.contains(&name) {
+            format!("payload_{name}")
+        } else {
+            name.to_owned()
+        };
+        let mut name = base.clone();
+        let mut number = 1;
+        while !self.0.insert(name.clone()) {
+            number += 1;
+            name = format!("{base}_{number}");
+        }
+        name
+    }
+}
+
+/// `placedAt` and `Placed-At` as `placed_at`, in ASCII: a bare key of TOML, and a usual name in SQL.
+pub(crate) fn column_name(name: &str) -> String {
+    let mut words = String::new();
+    let mut previous = '_';
+    for sign in name.chars() {
+        if sign.is_ascii_uppercase() && (previous.is_ascii_lowercase() || previous.is_ascii_digit())
+        {
+            words.push('_');
+        }
+        words.push(sign.to_ascii_lowercase());
+        previous = sign;
+    }
+    let words = words.split(|sign: char| !sign.is_ascii_alphanumeric());
+    words
+        .filter(|word| !word.is_empty())
+        .collect::<Vec<_>>()
+        .join("_")
 }

@@ -1,0 +1,62 @@
+//! `jetsink audit --fill`: asks the operator, fills the columns, and prints the result.
+
+use std::process::ExitCode;
+use std::sync::Arc;
+
+use super::{Arguments, CLOSE_TIMEOUT, CommandError};
+use crate::base::text::counted;
+use crate::cli::connect;
+use crate::cli::output::{self, Format};
+use crate::cli::progress::TerminalProgress;
+use crate::config::Settings;
+use crate::operations::audit::{AuditError, FillPlan, FillReport, Request};
+
+pub(super) async fn run(
+    arguments: &Arguments,
+    request: &Request,
+    mut settings: Settings,
+) -> Result<ExitCode, CommandError> {
+    let connection = connect(&mut settings, "audit", Arc::new(())).await;
+    let connection = connection.map_err(AuditError::Nats)?;
+    let progress = TerminalProgress::default();
+    let report = async {
+        let columns = &arguments.fill;
+        let plan = FillPlan::new(&connection, &settings, request, columns, &progress).await?;
+        let (first, last) = plan.sequences();
+        let question = format!(
+            "Replace the NULLs in {} by the values of messages {first} to {last}, writing {}",
+            columns.join(", "),
+            settings.sink.chosen().destination()
+        );
+        output::confirm(&question, arguments.yes).map_err(CommandError::Declined)?;
+        Ok::<_, CommandError>(plan.run().await?)
+    }
+    .await;
+    connection.close(CLOSE_TIMEOUT).await;
+    let report = report?;
+    let printed = match arguments.format {
+        Format::Text => output::to_stdout(&text(&report)),
+        Format::Json => output::json_to_stdout(&report),
+    };
+    Ok(if report.is_complete() {
+        printed
+    } else {
+        ExitCode::FAILURE
+    })
+}
+
+fn text(report: &FillReport) -> String {
+    let mut text = format!("read {}", counted(report.messages, "message"));
+    if report.rejected > 0 {
+        text += &format!(", of which the pipeline rejects {}", report.rejected);
+    }
+    text.push('\n');
+    for column in &report.columns {
+        text += &format!("{}: filled {}", column.name, counted(column.filled, "row"));
+        if column.refused > 0 {
+            text += &format!("; {} not stored", counted(column.refused, "value"));
+        }
+        text += &format!("; still NULL in {}\n", counted(column.nulls, "row"));
+    }
+    text
+}

@@ -1,0 +1,200 @@
+//! Reads the stream again, and gives columns their values in rows that are stored already.
+
+use std::sync::Arc;
+
+use serde::Serialize;
+
+use super::expectation::Expectations;
+use super::messages::{StoredMessages, sequences_between};
+use super::snapshot::Snapshot;
+use super::{AuditError, Request};
+use crate::base::clock::Timestamp;
+use crate::config::Settings;
+use crate::message::envelope::SourceNames;
+use crate::message::record::Record;
+use crate::nats::{Connection, StreamPages};
+use crate::operations::preview::{Keys, Outcome, Previewer, SinkCheck, Stages};
+use crate::operations::progress::Progress;
+use crate::sinks::{ColumnFill, ReadBackError, ReadScope, RecordShape};
+
+/// A batch ends with this many messages,
+const BATCH_MESSAGES: usize = 1000;
+/// or with this many bytes of bodies.
+const BATCH_BYTES: usize = 8 << 20;
+
+/// A fill whose columns are checked. Nothing is written before [`run`](Self::run).
+pub(crate) struct FillPlan<'a> {
+    snapshot: Arc<Snapshot>,
+    stream: StoredMessages<'a>,
+    expectations: Expectations,
+    previewer: Previewer,
+    progress: &'a dyn Progress,
+    columns: Vec<Box<dyn ColumnFill>>,
+    report: FillReport,
+}
+
+/// What a fill has done.
+#[derive(Debug, Serialize)]
+pub(crate) struct FillReport {
+    pub(crate) first_sequence: u64,
+    pub(crate) last_sequence: u64,
+    /// The messages of that range which the stream has for this pipeline.
+    pub(crate) messages: u64,
+    /// How many of them the pipeline rejects today.
+    pub(crate) rejected: u64,
+    pub(crate) columns: Vec<ColumnReport>,
+}
+
+#[derive(Debug, Default, Serialize)]
+pub(crate) struct ColumnReport {
+    pub(crate) name: String,
+    /// The rows that have got a value.
+    pub(crate) filled: u64,
+    /// The values that the column does not take.
+    pub(crate) refused: u64,
+    /// The rows in which the column is still NULL.
+    pub(crate) nulls: u64,
+}
+
+impl FillReport {
+    /// Whether every message that has a value could offer it to its row.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.rejected == 0 && self.columns.iter().all(|column| column.refused == 0)
+    }
+}
+
+impl<'a> FillPlan<'a> {
+    pub(crate) async fn new(
+        connection: &'a Connection,
+        settings: &Settings,
+        request: &Request,
+        names: &[String],
+        progress: &'a dyn Progress,
+    ) -> Result<Self, AuditError> {
+        let consumer = &settings.consumer;
+        let snapshot = Snapshot::take(connection, &consumer.stream, &settings.pipelines()).await?;
+        let snapshot = Arc::new(snapshot);
+        let state = &snapshot.stream.state;
+        let named = request.sequences.clone().unwrap_or(0..=u64::MAX);
+        let mut first = state.first_seq.max(*named.start());
+        let last = state.last_seq.min(*named.end());
+        if let Some(time) = request.since {
+            let (mut pages, state) = StreamPages::open(connection, &consumer.stream).await?;
+            first = first.max(pages.first_since(time, (state.first, state.last)).await?);
+        }
+        let scope = ReadScope {
+            sequences: first..=last,
+            stream_created: Timestamp(snapshot.stream.created_at()),
+            stream_existed_at: snapshot.existed_at,
+        };
+        let source = SourceNames::shared(&consumer.stream, &consumer.durable);
+        let mut columns = Vec::new();
+        for name in names {
+            let opened = settings.sink.chosen().open_fill(&source, name, &scope);
+            columns.push(opened.await.map_err(|error| match error {
+                ReadBackError::Unsupported => AuditError::NoColumns(settings.sink.name()),
+                ReadBackError::Refused(_) | ReadBackError::Unavailable(_) => error.into(),
+            })?);
+        }
+        let column_report = |name: &String| ColumnReport {
+            name: name.clone(),
+            ..ColumnReport::default()
+        };
+        Ok(Self {
+            stream: StoredMessages::open(connection, &consumer.stream, progress).await?,
+            expectations: Expectations::new(settings, &snapshot, RecordShape::OnePerMessage)?,
+            previewer: Previewer::open(settings, Stages::All, Keys::All)?,
+            snapshot,
+            progress,
+            columns,
+            report: FillReport {
+                first_sequence: first,
+                last_sequence: last,
+                messages: 0,
+                rejected: 0,
+                columns: names.iter().map(column_report).collect(),
+            },
+        })
+    }
+
+    /// The first and the last sequence that the fill reads.
+    pub(crate) const fn sequences(&self) -> (u64, u64) {
+        (self.report.first_sequence, self.report.last_sequence)
+    }
+
+    pub(crate) async fn run(mut self) -> Result<FillReport, AuditError> {
+        let sequences = sequences_between(self.report.first_sequence, self.report.last_sequence);
+        let mut messages = self.stream.read("filling", &sequences);
+        let mut writer = Writer {
+            columns: &mut self.columns,
+            reports: &mut self.report.columns,
+            progress: self.progress,
+            batch: Vec::new(),
+            bytes: 0,
+        };
+        while let Some(message) = messages.next().await? {
+            if self.snapshot.durable_of(&message.subject).is_none() {
+                continue;
+            }
+            self.report.messages += 1;
+            let sequence = message.sequence;
+            let envelope = self.expectations.envelope(message);
+            match self.previewer.preview(envelope, SinkCheck::Nothing).outcome {
+                Outcome::Stored(stored) => writer.add(stored.record).await?,
+                Outcome::Skipped => {}
+                Outcome::Rejected(rejection) | Outcome::Refused(rejection) => {
+                    self.report.rejected += 1;
+                    self.progress.note(&format!(
+                        "message {sequence} is rejected: {}: {}",
+                        rejection.reason, rejection.detail
+                    ));
+                }
+            }
+        }
+        writer.flush().await?;
+        drop(messages);
+        for (column, report) in self.columns.iter_mut().zip(&mut self.report.columns) {
+            report.nulls = column.count_nulls().await?;
+        }
+        Ok(self.report)
+    }
+}
+
+/// Gives batches of messages to each column.
+struct Writer<'a> {
+    columns: &'a mut [Box<dyn ColumnFill>],
+    reports: &'a mut [ColumnReport],
+    progress: &'a dyn Progress,
+    batch: Vec<Record>,
+    bytes: usize,
+}
+
+impl Writer<'_> {
+    async fn add(&mut self, record: Record) -> Result<(), AuditError> {
+        self.bytes += record.payload.len();
+        self.batch.push(record);
+        if self.batch.len() >= BATCH_MESSAGES || self.bytes >= BATCH_BYTES {
+            self.flush().await?;
+        }
+        Ok(())
+    }
+
+    async fn flush(&mut self) -> Result<(), AuditError> {
+        let Some(first) = self.batch.first().map(|record| record.stream_sequence) else {
+            return Ok(());
+        };
+        for (column, report) in self.columns.iter_mut().zip(&mut *self.reports) {
+            let filled = column.fill(&self.batch).await;
+            let filled = filled.map_err(|cause| AuditError::FillStopped { first, cause })?;
+            report.filled += filled.rows;
+            for (sequence, cause) in filled.refused {
+                report.refused += 1;
+                let note = format!("message {sequence} does not fill its row: {cause}");
+                self.progress.note(&note);
+            }
+        }
+        self.batch.clear();
+        self.bytes = 0;
+        Ok(())
+    }
+}

@@ -1,0 +1,364 @@
+//! Gives a column its values in rows that were stored before it existed
+//! (docs/guides/schema-changes.md). Each row gets an `UPDATE` that names its message.
+
+use super::convert::{Converter, Value};
+use super::encoder::RowEncoder;
+use super::epochs::{Epoch, EpochQuery, Epochs, MAX_STEPS, Step};
+use super::layout::{Layout, Source, original_of};
+use super::read_back::{IntegerRow, next_in_time};
+use super::rows::Rows;
+use super::settings::TableSettings;
+use super::sql::quoted;
+use super::sql_settings::SqlSettings;
+use crate::base::clock::Timestamp;
+use crate::delivery::BoxFuture;
+use crate::disposition::{Fault, Refusal};
+use crate::message::record::Record;
+use crate::sinks::{ColumnFill, Filled, ReadBackError, ReadScope};
+
+/// A transaction locks its rows against the daemon, so it has no more statements than this.
+const UPDATES_PER_TRANSACTION: usize = 200;
+
+/// A connection that runs updates in one table.
+pub(in crate::sinks) trait Updater: Send {
+    /// Runs all updates or none. Returns how many rows have changed.
+    fn run<'a>(&'a mut self, updates: &'a [Update]) -> BoxFuture<'a, Result<u64, Fault>>;
+}
+
+/// Sets one column of one row, if it is NULL.
+pub(in crate::sinks) struct Update {
+    /// The stream sequence of the message.
+    sequence: u64,
+    /// The column to set and its value; then the columns that identify the row, and their values.
+    pub(in crate::sinks) values: Vec<(String, Value<'static>)>,
+    /// A further SQL condition, with its `AND`.
+    condition: String,
+}
+
+impl Update {
+    /// The statement. `literals` has the SQL for each of the values.
+    pub(in crate::sinks) fn sql(&self, table: &str, literals: &[String]) -> String {
+        let columns = self.values.iter().map(|(column, _)| quoted(column));
+        let mut sql = String::new();
+        for (column, literal) in columns.zip(literals) {
+            sql += &if sql.is_empty() {
+                format!("UPDATE {table} SET {column} = {literal} WHERE {column} IS NULL")
+            } else {
+                format!(" AND {column} = {literal}")
+            };
+        }
+        sql + &self.condition
+    }
+}
+
+/// Fills one column in the tables of a sink.
+pub(super) struct TableFill<S> {
+    database: S,
+    column: String,
+    /// The stream existed at this time.
+    began: Timestamp,
+    tables: Vec<Target>,
+}
+
+struct Target {
+    settings: TableSettings,
+    /// The column to fill, and those that identify a row. Other columns cannot refuse a message.
+    layout: Layout,
+    converter: Converter,
+    /// Only for a table in which nothing else tells two messages with one sequence apart.
+    history: Option<History>,
+    updater: Box<dyn Updater>,
+}
+
+/// The values of `stream_created` that the rows of the present stream have.
+struct History {
+    /// The SQL for the column, in microseconds.
+    created: String,
+    earliest: Timestamp,
+    latest: Timestamp,
+    steps: Vec<Step>,
+}
+
+impl<S: SqlSettings> TableFill<S> {
+    /// `tables` has the settings for each table of `database`.
+    pub(super) async fn open(
+        database: S,
+        tables: Vec<S>,
+        column: &str,
+        scope: &ReadScope,
+        stream: &str,
+    ) -> Result<Self, ReadBackError> {
+        let mut targets = Vec::new();
+        for table in tables {
+            targets.push(Target::open(&table, column, scope, stream).await?);
+        }
+        Ok(Self {
+            database,
+            column: column.to_owned(),
+            began: scope.stream_existed_at,
+            tables: targets,
+        })
+    }
+}
+
+impl<S: SqlSettings> ColumnFill for TableFill<S> {
+    fn fill<'a>(
+        &'a mut self,
+        records: &'a [Record],
+    ) -> BoxFuture<'a, Result<Filled, ReadBackError>> {
+        Box::pin(async move {
+            let mut filled = Filled::default();
+            let all_tables = self.database.table();
+            for target in &mut self.tables {
+                let mut updates = Vec::new();
+                for record in records {
+                    if all_tables.table_of(record) != Ok(&target.settings.table) {
+                        continue;
+                    }
+                    match target.updates(record, &self.column, self.began) {
+                        Ok(of_message) => updates.extend(of_message),
+                        Err(refusal) => {
+                            let sequence = record.stream_sequence;
+                            filled.refused.push((sequence, refusal.detail));
+                        }
+                    }
+                }
+                for transaction in updates.chunks(UPDATES_PER_TRANSACTION) {
+                    target.run(transaction, &mut filled).await?;
+                }
+            }
+            Ok(filled)
+        })
+    }
+
+    fn count_nulls(&mut self) -> BoxFuture<'_, Result<u64, ReadBackError>> {
+        Box::pin(async move {
+            let column = quoted(&self.column);
+            let mut nulls = 0;
+            let mut visit = |[count, ..]: IntegerRow| nulls += count.map_or(0, i64::unsigned_abs);
+            for name in self.database.table().table_names() {
+                let table = <S as super::Select>::table(name);
+                let sql = format!("SELECT count(*) FROM {table} WHERE {column} IS NULL");
+                self.database.select(name, sql, &mut visit).await?;
+            }
+            Ok(nulls)
+        })
+    }
+}
+
+impl Target {
+    async fn open<S: SqlSettings>(
+        database: &S,
+        column: &str,
+        scope: &ReadScope,
+        stream: &str,
+    ) -> Result<Self, ReadBackError> {
+        let settings = database.table();
+        let name = &settings.table;
+        check_column(settings, column)?;
+        let updater = next_in_time(name, database.open_updater(&Layout::new(settings))).await??;
+        let (table, text) = next_in_time(name, database.describe(settings)).await??;
+        let absent = || ReadBackError::Unavailable(format!("table {name} does not exist"));
+        let table = table.ok_or_else(absent)?;
+        let mut layout = Layout::new(settings).for_table(Some(&table));
+        if let Some(absent) = layout.names().find(|name| table.column(name).is_none()) {
+            return Err(ReadBackError::Unavailable(format!(
+                "table {name} has no column {absent}; start the daemon with this configuration first"
+            )));
+        }
+        let mut history = None;
+        if !layout.key.is_empty() && layout.timestamp().is_none() {
+            history = Some(History::read(database, &layout, scope, stream).await?);
+        }
+        let identity: Vec<_> = identity(&layout).into_iter().map(str::to_owned).collect();
+        layout
+            .columns
+            .retain(|own| own.name == column || identity.contains(&own.name));
+        Ok(Self {
+            updater,
+            converter: Converter::new(&layout, &table, text),
+            settings: settings.clone(),
+            layout,
+            history,
+        })
+    }
+
+    /// One update for each row of the message that has a value for the column.
+    fn updates(
+        &self,
+        record: &Record,
+        column: &str,
+        began: Timestamp,
+    ) -> Result<Vec<Update>, Refusal> {
+        let mut condition = String::new();
+        if let Some(history) = &self.history {
+            let original = original_of(record).unwrap_or_else(|| record.identity());
+            // The row of a redriven copy has the sequence of its original, which may be reused.
+            let is_copy = original != record.identity();
+            if is_copy && (original.stored_at < began || !history.steps.is_empty()) {
+                return Ok(Vec::new());
+            }
+            condition = history.condition(original.sequence);
+        }
+        let mut rows = Rows::new(&self.layout);
+        RowEncoder::new(&self.layout, self.settings.payload_mode, Epochs::default())
+            .write(record, &mut rows)?;
+        let mut updates = Vec::new();
+        let mut converted = Vec::new();
+        for row in 0..rows.len() {
+            self.converter.convert(&rows, row, &mut converted)?;
+            let names = self.layout.names().map(str::to_owned);
+            let values = converted.drain(..).map(Value::into_owned);
+            let mut values: Vec<_> = names.zip(values).collect();
+            values.sort_by_key(|(name, _)| name != column);
+            if values.iter().all(|(_, value)| *value != Value::Null) {
+                updates.push(Update {
+                    sequence: record.stream_sequence,
+                    values,
+                    condition: condition.clone(),
+                });
+            }
+        }
+        Ok(updates)
+    }
+
+    /// If the transaction fails, each update runs alone. That finds the value which the database
+    /// refuses, and cannot deadlock with the daemon.
+    async fn run(&mut self, updates: &[Update], filled: &mut Filled) -> Result<(), ReadBackError> {
+        let table = &self.settings.table;
+        if let Ok(rows) = next_in_time(table, self.updater.run(updates)).await? {
+            filled.rows += rows;
+            return Ok(());
+        }
+        for update in updates {
+            match next_in_time(table, self.updater.run(std::slice::from_ref(update))).await? {
+                Ok(rows) => filled.rows += rows,
+                Err(fault @ (Fault::Refused(_) | Fault::MissingReference { .. })) => {
+                    let cause = fault.detail().to_owned();
+                    filled.refused.push((update.sequence, cause));
+                }
+                Err(fault) => return Err(fault.into()),
+            }
+        }
+        Ok(())
+    }
+}
+
+impl History {
+    async fn read<S: SqlSettings>(
+        database: &S,
+        layout: &Layout,
+        scope: &ReadScope,
+        stream: &str,
+    ) -> Result<Self, ReadBackError> {
+        let name = &database.table().table;
+        let query = EpochQuery::new(layout, stream, S::microseconds);
+        let sql = query.sql(&<S as super::Select>::table(name));
+        let mut in_table = Vec::new();
+        let mut visit = |row: IntegerRow| in_table.extend(Epoch::read(&row));
+        database.select(name, sql, &mut visit).await?;
+        let created = quoted(layout.column_of(&Source::StreamCreated).unwrap_or_default());
+        Ok(Self::new(S::microseconds(&created), &in_table, scope))
+    }
+
+    fn new(created: String, in_table: &[Epoch], scope: &ReadScope) -> Self {
+        let (reported, mut steps) = Epoch::without_steps(in_table, scope.stream_created);
+        let mut earliest = scope.stream_existed_at;
+        if earliest < scope.stream_created {
+            // The server has moved the creation time, and the first rows have the one before.
+            let times = reported.iter().map(|epoch| epoch.newest().created);
+            let before = times.filter(|time| *time <= earliest).max();
+            earliest = before.unwrap_or(earliest);
+        }
+        let latest = Timestamp(scope.stream_created.0 + MAX_STEPS * 1000);
+        steps.retain(|step| (earliest..=latest).contains(&step.created));
+        Self {
+            created,
+            earliest,
+            latest,
+            steps,
+        }
+    }
+
+    /// Leaves out the rows of earlier streams, and of messages that the stream has lost.
+    fn condition(&self, sequence: u64) -> String {
+        let steps = self.steps.iter();
+        let passed = steps.filter(|step| step.first_sequence <= sequence);
+        let earliest = passed.fold(self.earliest, |time, step| time.max(step.created));
+        let [earliest, latest] = [earliest, self.latest].map(|time| time.0.div_euclid(1000));
+        format!(" AND {} BETWEEN {earliest} AND {latest}", self.created)
+    }
+}
+
+/// The columns that together say which message, and which of its items, has written a row.
+fn identity(layout: &Layout) -> Vec<&str> {
+    let sources = [
+        Source::Stream,
+        Source::StreamSequence,
+        Source::Timestamp,
+        Source::ItemIndex,
+    ];
+    let of_message = sources.iter().filter_map(|source| layout.column_of(source));
+    of_message.chain(layout.unique()).collect()
+}
+
+fn check_column(settings: &TableSettings, column: &str) -> Result<(), ReadBackError> {
+    let layout = Layout::new(settings);
+    let identity = identity(&layout);
+    let configured = settings.values().into_keys();
+    let fillable: Vec<_> = configured
+        .filter(|name| !identity.contains(&name.as_str()))
+        .collect();
+    if fillable.iter().any(|name| name == column) {
+        return Ok(());
+    }
+    let problem = if identity.contains(&column) {
+        "identifies the rows, so it cannot be filled"
+    } else {
+        "is not in the setting columns"
+    };
+    let choice = match fillable.as_slice() {
+        [] => String::new(),
+        names => format!("; choose from {}", names.join(", ")),
+    };
+    Err(ReadBackError::Refused(format!(
+        "column {column} {problem}{choice}"
+    )))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// `rows` has the epochs of the table: microseconds, first and last sequence.
+    fn condition(rows: &[[i64; 3]], existed_at: i64, sequence: u64) -> String {
+        let epoch = |row: &[i64; 3]| Epoch::read(&row.map(Some));
+        let in_table: Vec<_> = rows.iter().filter_map(epoch).collect();
+        let scope = ReadScope {
+            sequences: 1..=100,
+            stream_created: Timestamp(9_000_000_123),
+            stream_existed_at: Timestamp(existed_at * 1000 + 123),
+        };
+        History::new("c".into(), &in_table, &scope).condition(sequence)
+    }
+
+    #[test]
+    fn rows_of_earlier_streams_and_of_lost_messages_are_left_out() {
+        let stepped_back = [[5_000_000, 1, 50], [9_000_000, 1, 20], [9_000_001, 11, 15]];
+        let between = |earliest| format!(" AND c BETWEEN {earliest} AND 9000999");
+        assert_eq!(condition(&stepped_back, 9_000_000, 10), between(9_000_000));
+        assert_eq!(condition(&stepped_back, 9_000_000, 11), between(9_000_001));
+        let moved = [[2_000_000, 1, 50], [5_000_000, 1, 20]];
+        assert_eq!(condition(&moved, 6_000_000, 7), between(5_000_000));
+    }
+
+    #[test]
+    fn only_a_configured_value_can_be_filled() {
+        let text = "key = ['id']\ncolumns = { id = 'payload.id', mail = 'payload.mail' }";
+        let settings = toml::from_str(text).unwrap();
+        let problem = |column| check_column(&settings, column).unwrap_err().to_string();
+        assert!(check_column(&settings, "mail").is_ok());
+        assert!(problem("id").contains("identifies the rows"));
+        assert!(problem("mial").ends_with("is not in the setting columns; choose from mail"));
+    }
+}

@@ -1,0 +1,84 @@
+//! Runs the updates of `jetsink audit --fill` on a connection of its own.
+
+use tokio_postgres::{Client, SimpleQueryMessage};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::PostgresSettings;
+use super::connect::connect;
+use super::copy_text::write_literal;
+use super::faults::Judge;
+use super::session::Way;
+use crate::delivery::BoxFuture;
+use crate::disposition::Fault;
+use crate::sinks::kit::table::{Layout, Update, Updater, Value, qualified};
+
+/// While a transaction waits for a row, it keeps its other rows from the daemon.
+const SET_UP: &str = "SET LOCAL lock_timeout = '10s'";
+
+pub(super) struct PostgresUpdater {
+    client: Client,
+    _connection: AbortOnDropHandle<()>,
+    table: String,
+    judge: Judge,
+}
+
+impl PostgresUpdater {
+    pub(super) async fn open(settings: &PostgresSettings, layout: &Layout) -> Result<Self, Fault> {
+        let (client, connection) = connect(settings).await?;
+        let name = &settings.table.table;
+        Ok(Self {
+            client,
+            _connection: connection,
+            table: qualified(name),
+            judge: Judge {
+                table: name.rsplit('.').next().unwrap_or(name).to_owned(),
+                layout: layout.clone(),
+                is_partitioned_by_time: false,
+            },
+        })
+    }
+}
+
+impl Updater for PostgresUpdater {
+    fn run<'a>(&'a mut self, updates: &'a [Update]) -> BoxFuture<'a, Result<u64, Fault>> {
+        Box::pin(async move {
+            // The statements of one query are one transaction.
+            let mut statements = vec![SET_UP.to_owned()];
+            for update in updates {
+                let literals: Vec<_> = update.values.iter().map(|own| literal(&own.1)).collect();
+                statements.push(update.sql(&self.table, &literals));
+            }
+            let responses = self.client.simple_query(&statements.join("; ")).await;
+            let responses =
+                responses.map_err(|error| self.judge.failure(&error, Way::Staged).into_fault())?;
+            let changed = responses.iter().map(|response| {
+                if let SimpleQueryMessage::CommandComplete(rows) = response {
+                    *rows
+                } else {
+                    0
+                }
+            });
+            Ok(changed.sum())
+        })
+    }
+}
+
+/// A string that takes the type of its column, whatever `standard_conforming_strings` is. Poolers
+/// lose prepared statements, so the value is no parameter.
+fn literal(value: &Value<'_>) -> String {
+    let mut text = Vec::new();
+    match value {
+        // As in `COPY`: integer columns take these too.
+        Value::Boolean(value) => text.push(b'0' + u8::from(*value)),
+        Value::Null
+        | Value::Number(_)
+        | Value::Text(_)
+        | Value::Unchecked(_)
+        | Value::Json(_)
+        | Value::Bytes(_)
+        | Value::Array(_)
+        | Value::Map(_) => write_literal(value, &mut text),
+    }
+    let text = String::from_utf8_lossy(&text);
+    format!("E'{}'", text.replace('\\', "\\\\").replace('\'', "''"))
+}

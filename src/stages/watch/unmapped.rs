@@ -1,0 +1,239 @@
+//! Notices the fields of a body that no column of the table reads, and proposes their columns.
+//!
+//! Keys can be data. So only objects from which a column reads a field are searched, only names that
+//! look like those of fields are kept, and no name reaches the log.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use parking_lot::Mutex;
+
+use crate::base::clock::Timestamp;
+use crate::base::json::{self, Members};
+use crate::message::expression::{Operand, Outline};
+use crate::message::record::{PathStep, child_path};
+use crate::message::shape::{ColumnNames, Shape, column_name};
+
+/// Further fields are not noticed.
+const MAX_FIELDS: usize = 500;
+/// Longer keys are data.
+const MAX_NAME_BYTES: usize = 64;
+/// Of an array of rows, so many items are searched.
+const MAX_ITEMS: usize = 8;
+
+/// The fields of one object that settings read.
+#[derive(Debug, Default)]
+struct Mapped {
+    /// A setting reads the object itself, and so all its fields.
+    is_whole: bool,
+    fields: BTreeMap<String, Self>,
+}
+
+/// A field that no column reads.
+#[derive(Debug)]
+struct Unmapped {
+    path: String,
+    /// The keys of its path, joined.
+    name: String,
+    shape: Shape,
+}
+
+/// Collects the fields without a column. It does nothing for a sink without `columns`.
+#[derive(Debug, Default)]
+pub(super) struct UnmappedFields {
+    body: Mapped,
+    item: Mapped,
+    columns: BTreeSet<String>,
+    /// In the order in which they first came.
+    found: Mutex<Vec<Unmapped>>,
+}
+
+impl Mapped {
+    fn add(&mut self, steps: &[PathStep]) {
+        match steps.split_first() {
+            Some((PathStep::Field(name), rest)) => {
+                self.fields.entry(name.clone()).or_default().add(rest);
+            }
+            Some((PathStep::Item(_), _)) | None => self.is_whole = true,
+        }
+    }
+
+    fn can_miss_fields(&self) -> bool {
+        !self.is_whole && !self.fields.is_empty()
+    }
+}
+
+impl UnmappedFields {
+    /// `values` has the key of each setting of the table that reads messages, and what it reads.
+    pub(super) fn new(values: &[(String, Outline)]) -> Self {
+        let mut fields = Self::default();
+        for (key, outline) in values {
+            let mut tokens = key.split('.').skip(2);
+            let column = tokens.next().filter(|token| *token == "columns");
+            let column = column.and_then(|_| tokens.next());
+            fields.columns.extend(column.map(str::to_owned));
+            for read in &outline.reads {
+                match &read.operand {
+                    Operand::Message(path) => match path.payload_steps() {
+                        Some(steps) => fields.body.add(steps),
+                        None => fields.body.is_whole |= path.reads_body() && column.is_some(),
+                    },
+                    Operand::Item(path) => {
+                        if let Some(steps) = path.steps() {
+                            fields.item.add(steps);
+                        }
+                    }
+                }
+            }
+        }
+        if fields.columns.is_empty() || fields.body.is_whole {
+            return Self::default();
+        }
+        fields
+    }
+
+    /// Searches a body, and the first items of the array that `rows` gives.
+    pub(super) fn examine(&self, body: &str, rows: Option<&str>, stored_at: Timestamp) {
+        let mut search = Search {
+            found: &mut self.found.lock(),
+            stored_at,
+        };
+        search.object(body, &self.body, "payload", "");
+        for item in rows.into_iter().flat_map(Members::of).take(MAX_ITEMS) {
+            search.object(item.value, &self.item, "item", "");
+        }
+    }
+
+    pub(super) fn is_off(&self) -> bool {
+        !self.body.can_miss_fields() && !self.item.can_miss_fields()
+    }
+
+    /// A line of `columns` for each field, the newest field last.
+    pub(super) fn lines(&self) -> Vec<String> {
+        let mut names = ColumnNames::besides(self.columns.iter().cloned());
+        let line = |field: &Unmapped| {
+            let name = column_name(&field.name);
+            let from = toml::Value::from(field.path.as_str());
+            let options = field.shape.options(&name);
+            format!("{} = {{ from = {from}, {options} }}", names.unused(&name))
+        };
+        self.found.lock().iter().map(line).collect()
+    }
+}
+
+/// The search of one message.
+struct Search<'a> {
+    found: &'a mut Vec<Unmapped>,
+    stored_at: Timestamp,
+}
+
+impl Search<'_> {
+    fn object(&mut self, object: &str, mapped: &Mapped, path: &str, name: &str) {
+        if !mapped.can_miss_fields() {
+            return;
+        }
+        for (key, value) in json::fields(object).unwrap_or_default() {
+            let child = || (child_path(path, &key), format!("{name}_{key}"));
+            match mapped.fields.get(&*key) {
+                Some(inner) if inner.is_whole => {}
+                Some(inner) => {
+                    let (path, name) = child();
+                    self.object(value, inner, &path, &name);
+                }
+                // A field that has only been null has no type yet, and has lost nothing.
+                None if value == "null" || !is_field_name(&key) => {}
+                None => {
+                    let (path, name) = child();
+                    self.note(path, name, value);
+                }
+            }
+        }
+    }
+
+    fn note(&mut self, path: String, name: String, value: &str) {
+        if let Some(known) = self.found.iter_mut().find(|known| known.path == path) {
+            known.shape.add(value, self.stored_at);
+        } else if self.found.len() < MAX_FIELDS {
+            let mut shape = Shape::default();
+            shape.add(value, self.stored_at);
+            self.found.push(Unmapped { path, name, shape });
+        }
+    }
+}
+
+/// False for keys that are probably data, such as e-mail addresses, numbers and UUIDs.
+fn is_field_name(key: &str) -> bool {
+    let name = key.trim_start_matches(['@', '$', '_']);
+    key.len() <= MAX_NAME_BYTES
+        && name.starts_with(char::is_alphabetic)
+        && name.chars().filter(|sign| sign.is_numeric()).count() <= 4
+        && name
+            .chars()
+            .all(|sign| sign.is_alphanumeric() || matches!(sign, '_' | '-' | ' '))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::message::expression::RowExpression;
+
+    fn lines(settings: &[(&str, &str)], body: &str, rows: Option<&str>) -> Vec<String> {
+        let value = |(key, text): &(&str, &str)| {
+            let outline = RowExpression::parse(text).unwrap().outline();
+            (format!("sink.sqlite.{key}"), outline)
+        };
+        let fields = UnmappedFields::new(&settings.iter().map(value).collect::<Vec<_>>());
+        fields.examine(body, rows, Timestamp(0));
+        fields.lines()
+    }
+
+    #[test]
+    fn each_field_that_no_setting_reads_gets_a_line() {
+        let settings = [
+            ("columns.id.from", "payload.id"),
+            ("columns.buyer", "payload.buyer.name"),
+            ("columns.total", "payload.net * 2"),
+            ("columns.meta", "payload.meta"),
+            ("delete_when", "payload == '' || payload.op == 'd'"),
+        ];
+        let body = r#"{"id":1,"net":2,"op":"c","meta":{"a":1},"buyer":{"name":"n","isVip":true},
+            "total":2.5,"stream":"s","scores":{"alice":1},"gone":null}"#;
+        assert_eq!(
+            lines(&settings, body, None),
+            [
+                r#"buyer_is_vip = { from = "payload.buyer.isVip", type = "boolean" }"#,
+                r#"total_2 = { from = "payload.total", type = "decimal" }"#,
+                r#"payload_stream = { from = "payload.stream", type = "text" }"#,
+                r#"scores = { from = "payload.scores", type = "json" }"#,
+            ]
+        );
+    }
+
+    #[test]
+    fn the_fields_of_items_count_too() {
+        let settings = [("rows", "payload.items"), ("columns.sku", "item.sku")];
+        let items = r#"[{"sku":"a"},{"sku":"b","count":2}]"#;
+        assert_eq!(
+            lines(&settings, &format!(r#"{{"items":{items}}}"#), Some(items)),
+            [r#"count = { from = "item.count", type = "integer" }"#]
+        );
+    }
+
+    #[test]
+    fn a_table_that_keeps_the_body_misses_nothing() {
+        let body = r#"{"id":1,"new":2}"#;
+        let id = ("columns.id", "payload.id");
+        assert_eq!(lines(&[id], body, None).len(), 1);
+        assert!(lines(&[id, ("columns.all", "payload")], body, None).is_empty());
+        assert!(lines(&[("table", "payload.id")], body, None).is_empty());
+    }
+
+    #[test]
+    fn keys_that_look_like_data_are_not_shown() {
+        let body = r#"{"id":1,"ann@example.org":1,"4711":1,"<b>":1,"DE89370400440532013000":1,
+            "c9bf9e57-1685-4c89-bafb-ff5af830be8a":1}"#;
+        assert!(lines(&[("columns.id", "payload.id")], body, None).is_empty());
+        for name in ["@timestamp", "größe", "user-agent", "sha256"] {
+            assert!(is_field_name(name), "{name}");
+        }
+    }
+}
