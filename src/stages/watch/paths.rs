@@ -33,7 +33,7 @@ impl PathProbes {
     /// Tries each path on the message. `rows` gives the items.
     pub(crate) fn examine(&self, record: &Record, rows: Option<&RowExpression>, weight: Weight) {
         // Deletes and lost messages are expected to have no values.
-        if record.is_delete() || record.body == Body::Lost {
+        if record.is_delete() || record.ends_key() || record.body == Body::Lost {
             return;
         }
         let body = record.json_body().skipping_byte_order_mark();
@@ -119,7 +119,7 @@ impl SinkWatch {
             record.to_mut().transform(&mut content.clone());
         }
         self.paths.examine(&record, self.rows.as_ref(), weight);
-        if self.unmapped.is_off() {
+        if self.unmapped.is_off() || record.ends_key() {
             return;
         }
         let body = record.json_body().skipping_byte_order_mark();
