@@ -1,15 +1,26 @@
 //! `jetsink columns`: samples the stream without consuming it, and proposes `columns` with types.
 
+use std::os::fd::AsFd as _;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
 
-use super::{ConfigFile, Done, EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, connect, fail, output};
+use super::{
+    ConfigFile, Done, EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, connect, fail, folder, output,
+    report,
+};
 use crate::base::error::chain;
+use crate::config::Environment;
+use crate::config::draft::Draft;
 use crate::operations::columns::Proposer;
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+const CANNOT_APPEND: &str = "these lines cannot be appended to the configuration, which must be TOML \
+    with a section for the sink, without columns, and not an inline table; add the columns by hand";
 
 #[derive(Debug, Args)]
 pub(super) struct Arguments {
@@ -21,9 +32,17 @@ pub(super) struct Arguments {
 }
 
 pub(super) fn run(arguments: &Arguments) -> Done {
-    let loaded = arguments.file.load()?;
-    let proposer = Proposer::open(&loaded).map_err(|error| fail(EXIT_CONFIG, &chain(&error)))?;
-    let mut settings = loaded.settings;
+    let path = &arguments.file.config;
+    if arguments.file.is_folder() {
+        return Err(folder::refuse(path));
+    }
+    let environment = Environment::of_process();
+    let draft = Draft::load(path, &environment).map_err(|error| {
+        report(&error);
+        ExitCode::from(EXIT_CONFIG)
+    })?;
+    let mut settings = draft.loaded.settings.clone();
+    let proposer = Proposer::open(&settings).map_err(|error| fail(EXIT_CONFIG, &chain(&error)))?;
     let proposal = block_on(async {
         let connection = connect(&mut settings, "columns", Arc::new(())).await?;
         let proposal = proposer
@@ -33,5 +52,23 @@ pub(super) fn run(arguments: &Arguments) -> Done {
         proposal
     })?;
     let proposal = proposal.map_err(|error| fail(EXIT_UNAVAILABLE, &chain(&error)))?;
+    if !draft.can_append(&proposal) {
+        if is_standard_output(path) {
+            let text = format!("{proposal}\nThe file is unchanged: {CANNOT_APPEND}.");
+            return Err(fail(EXIT_CONFIG, &text));
+        }
+        output::to_stderr(&format!("note: {CANNOT_APPEND}\n"));
+    }
     Ok(output::to_stdout(&proposal))
+}
+
+/// Whether the shell has redirected standard output to this file.
+fn is_standard_output(path: &Path) -> bool {
+    let is_same = || {
+        let output = std::fs::File::from(std::io::stdout().as_fd().try_clone_to_owned()?);
+        let output = output.metadata()?;
+        let file = path.metadata()?;
+        std::io::Result::Ok(output.dev() == file.dev() && output.ino() == file.ino())
+    };
+    is_same().unwrap_or(false)
 }

@@ -16,6 +16,7 @@
 
 mod defaults;
 mod document;
+pub(crate) mod draft;
 mod dropped;
 mod effective;
 mod environment;
@@ -104,6 +105,16 @@ pub fn parse(text: &str, path: &Path, environment: &Environment) -> Result<Loade
 
 /// Adds the environment to the values of the files, and checks the result.
 fn check(layers: Layers, path: &Path, environment: &Environment) -> Result<Loaded, ConfigError> {
+    check_except(layers, path, environment, |_| false)
+}
+
+/// `is_tolerated` names the contradictions between valid values that do not count.
+fn check_except(
+    layers: Layers,
+    path: &Path,
+    environment: &Environment,
+    is_tolerated: fn(&Problem) -> bool,
+) -> Result<Loaded, ConfigError> {
     let table = keys::table();
     let (mut written, mut findings) = (layers.written, layers.findings);
     environment.apply(&mut written, table, &mut findings);
@@ -118,7 +129,11 @@ fn check(layers: Layers, path: &Path, environment: &Environment) -> Result<Loade
     let fitted = defaults::give_way(&mut sections, &written.places, &mut findings.warnings);
     let effective = Effective::new(&written, &of_sink, table, &sections).with_fitted(fitted);
     let instance = environment.instance();
+    let wrong_values = findings.problems.len();
     let settings = validate::validate(sections, path, &written, instance.as_deref(), &mut findings);
+    let mut contradictions = findings.problems.split_off(wrong_values);
+    contradictions.retain(|problem| !is_tolerated(problem));
+    findings.problems.append(&mut contradictions);
     if !findings.problems.is_empty() {
         return Err(invalid(findings));
     }

@@ -30,6 +30,7 @@ pub mod mysql;
 pub mod nats;
 #[cfg(feature = "object_store")]
 pub mod object_store;
+mod outline;
 #[cfg(feature = "postgres")]
 pub mod postgres;
 mod read_back;
@@ -45,6 +46,8 @@ pub(crate) use exec::tester as plugin_tester;
 pub use kit::disk::Partition;
 #[cfg(feature = "otlp")]
 pub(crate) use kit::web::plain_client;
+pub(crate) use outline::ColumnLimits;
+pub use outline::TableOutline;
 pub use read_back::{
     ReadBack, ReadBackError, ReadScope, RecordShape, RecordTime, RecordVisitor, RowKey,
     StoredRecord,

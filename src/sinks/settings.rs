@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
+use super::outline::TableOutline;
 use super::read_back::{ReadBack, ReadBackError};
 use super::shorthand::Shorthand;
 use crate::base::value::{ByteSize, Checks, Span};
@@ -29,6 +30,11 @@ pub trait SinkSettings: Send + Sync {
 
     /// How `jetsink run --to` names this sink. `None`: only a configuration can choose it.
     fn shorthand(&self) -> Option<Shorthand> {
+        None
+    }
+
+    /// What `jetsink columns` needs. `None`: the sink has no table.
+    fn table_outline(&self) -> Option<TableOutline> {
         None
     }
 

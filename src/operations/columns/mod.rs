@@ -1,17 +1,22 @@
 //! Proposes `columns` with types, from a sample of the stream.
 
+mod lines;
 mod proposal;
 mod shape;
 #[cfg(test)]
 mod tests;
 
 use self::proposal::Sample;
-use super::preview::{Keys, Previewer, SinkCheck, Stages};
+use super::preview::{Keys, Outcome, Previewer, SinkCheck, Stages};
 use super::sample::{self, Selection};
+use crate::base::json;
 use crate::base::text::counted;
-use crate::config::{Loaded, Settings};
-use crate::message::envelope::SourceNames;
+use crate::config::Settings;
+use crate::message::envelope::{SourceNames, bucket_of};
+use crate::message::expression::RowExpression;
+use crate::message::record::Record;
 use crate::nats::{Connection, NatsError};
+use crate::sinks::TableOutline;
 use crate::stages::GateError;
 
 /// Why a configuration can have no columns from the body.
@@ -44,17 +49,15 @@ pub(crate) enum NoSample {
 pub(crate) struct Proposer {
     /// Columns see a message after the transform. `None` if the configuration has none.
     transform: Option<Previewer>,
+    table: TableOutline,
 }
 
 impl Proposer {
     /// Reads no key: a masked value has the same type as a hashed one.
-    pub(crate) fn open(loaded: &Loaded) -> Result<Self, Unsuitable> {
-        let settings = &loaded.settings;
-        let table = format!("sink.{}.table", settings.sink.name());
-        let entries = loaded.effective.entries();
-        if !entries.iter().any(|entry| entry.path == table) {
+    pub(crate) fn open(settings: &Settings) -> Result<Self, Unsuitable> {
+        let Some(table) = settings.sink.chosen().table_outline() else {
             return Err(Unsuitable::NoTable(settings.sink.name()));
-        }
+        };
         let encryption = &settings.gate.encryption;
         if let Some(index) = encryption.rule_within(&settings.consumer.filter_subjects) {
             return Err(Unsuitable::Encrypted(index));
@@ -63,6 +66,7 @@ impl Proposer {
         let has_transform = !settings.gate.transform.is_off();
         Ok(Self {
             transform: has_transform.then(open).transpose()?,
+            table,
         })
     }
 
@@ -83,16 +87,13 @@ impl Proposer {
             messages,
         };
         sample::read(connection, selection, |message| {
-            let stored_at = message.stored_at;
-            let body = match &self.transform {
-                Some(transform) => {
-                    let envelope = message.into_envelope(&source, 1);
-                    transform.preview(envelope, SinkCheck::Nothing).plain_body
-                }
-                None => Some(message.body),
+            let envelope = message.into_envelope(&source, 1);
+            let Some(transform) = &self.transform else {
+                return self.add(&Record::new(envelope), &mut sample);
             };
-            if let Some(body) = body {
-                sample.add(&body, stored_at);
+            if let Outcome::Stored(stored) = transform.preview(envelope, SinkCheck::Nothing).outcome
+            {
+                self.add(&stored.record, &mut sample);
             }
         })
         .await?;
@@ -106,7 +107,35 @@ impl Proposer {
             "\n# From {} of stream {stream}. Check the types before jetsink creates the table.\n[sink.{}.columns]\n{}",
             counted(sample.messages(), "message"),
             settings.sink.name(),
-            sample.proposal()
+            sample.proposal(&self.table, bucket_of(stream).is_some())
         ))
+    }
+
+    fn add(&self, record: &Record, sample: &mut Sample) {
+        sample.add(&record.payload, record.stored_at);
+        let array = self
+            .table
+            .rows
+            .as_ref()
+            .and_then(|rows| array_of(rows, record));
+        if let Some(array) = array {
+            sample.add_items(&array, record.stored_at);
+        }
+    }
+}
+
+/// The JSON that `rows` gives for a message.
+fn array_of(rows: &RowExpression, record: &Record) -> Option<String> {
+    let body = record.json_body().skipping_byte_order_mark();
+    match rows.as_path() {
+        // In an expression, `payload` alone would be text.
+        Some(path) if path.reads_body() && !path.is_within_payload() => {
+            body.text().map(str::to_owned)
+        }
+        Some(_) | None => {
+            let json = rows.prepare(record, &body).json(None).ok()??.into_owned();
+            // Text, such as a header, can have JSON in it.
+            Some(json::string(&json).map_or_else(|| json.clone(), String::from))
+        }
     }
 }

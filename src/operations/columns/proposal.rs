@@ -1,12 +1,13 @@
 //! The fields of the sampled messages, and the lines of `columns` for them.
 
-use std::collections::BTreeSet;
-
+use super::lines::Lines;
 use super::shape::Shape;
 use crate::base::clock::Timestamp;
 use crate::base::json;
 use crate::base::text::counted;
-use crate::message::record::{JsonBody, child_path};
+use crate::base::value::DataType;
+use crate::message::record::JsonBody;
+use crate::sinks::TableOutline;
 
 /// Deeper objects become one JSON column.
 const MAX_DEPTH: usize = 3;
@@ -14,21 +15,13 @@ const MAX_DEPTH: usize = 3;
 const MAX_INNER_FIELDS: usize = 30;
 /// The same for the body itself.
 const MAX_FIELDS: usize = 300;
-/// PostgreSQL cuts names at 63 bytes. This leaves room for a number.
-const MAX_NAME_BYTES: usize = 56;
-/// The columns that jetsink adds.
-const RESERVED: [&str; 5] = [
-    "stream",
-    "stream_sequence",
-    "timestamp",
-    "stream_created",
-    "jetsink_version",
-];
 
 /// What the messages have contained so far.
 #[derive(Default)]
 pub(super) struct Sample {
     body: Field,
+    /// With `rows`: the items of the array.
+    item: Field,
     /// Bodies that are text, but not JSON.
     texts: usize,
     /// Bodies that are not UTF-8.
@@ -37,12 +30,14 @@ pub(super) struct Sample {
 
 /// A field, or the body.
 #[derive(Default)]
-struct Field {
+pub(super) struct Field {
     /// How many messages have a value other than null.
-    values: usize,
-    shape: Shape,
+    pub(super) values: usize,
+    pub(super) shape: Shape,
+    /// The type that a schema in the messages gives it.
+    pub(super) declared: Option<DataType>,
     /// The fields within it, in the order in which they first came.
-    children: Vec<(String, Self)>,
+    pub(super) children: Vec<(String, Self)>,
     /// Not every value is an object whose fields can be columns.
     is_leaf: bool,
 }
@@ -58,32 +53,47 @@ impl Sample {
         }
     }
 
+    /// Adds the items of an array that is written as JSON.
+    pub(super) fn add_items(&mut self, array: &str, stored_at: Timestamp) {
+        for item in json::items(array).unwrap_or_default() {
+            self.item.add(item, stored_at, 0);
+        }
+    }
+
+    /// Notes the types that a schema gives the fields of the body. The first schema wins.
+    pub(super) fn declare(&mut self, type_of: impl Fn(&str) -> Option<DataType>) {
+        for (name, field) in &mut self.body.children {
+            field.declared = field.declared.take().or_else(|| type_of(name));
+        }
+    }
+
     pub(super) const fn messages(&self) -> usize {
         self.body.values + self.texts + self.binaries
     }
 
-    /// The lines of TOML.
-    pub(super) fn proposal(&self) -> String {
+    /// The lines of TOML. `is_bucket`: the stream is a key-value bucket.
+    pub(super) fn proposal(&self, table: &TableOutline, is_bucket: bool) -> String {
+        let mut lines = Lines::new(table, is_bucket);
         let not_json = self.texts + self.binaries;
         if not_json > self.body.values {
-            let data_type = if self.binaries > 0 { "bytes" } else { "text" };
-            return format!(
-                "subject = \"subject\"\nbody = {{ from = \"payload\", type = \"{data_type}\" }}\n"
-            );
+            lines.add_whole_body(if self.binaries > 0 { "bytes" } else { "text" });
+            return lines.finish();
         }
-        let mut lines = Lines {
-            text: String::new(),
-            taken: RESERVED.map(str::to_owned).into(),
-            messages: self.body.values,
-        };
-        lines.add(&self.body, "payload", "");
+        lines.add_fields(&self.body, "payload");
+        if self.item.values > 0 {
+            lines.add_fields(&self.item, "item");
+        }
+        let mut text = lines.finish();
+        if table.rows.is_some() && self.item.values == 0 {
+            text.push_str("# The setting rows gives no item in these messages.\n");
+        }
         if not_json > 0 {
             let messages = counted(not_json, "message");
-            lines.text.push_str(&format!(
+            text.push_str(&format!(
                 "# Not JSON, and so a dead letter with these columns: {messages}.\n"
             ));
         }
-        lines.text
+        text
     }
 }
 
@@ -120,73 +130,4 @@ impl Field {
         self.is_leaf = true;
         self.children.clear();
     }
-}
-
-/// The proposal while it is written.
-struct Lines {
-    text: String,
-    /// The names of the columns so far.
-    taken: BTreeSet<String>,
-    messages: usize,
-}
-
-impl Lines {
-    fn add(&mut self, field: &Field, path: &str, name: &str) {
-        for (key, child) in &field.children {
-            self.add(
-                child,
-                &child_path(path, key),
-                &snake_case(&format!("{name}_{key}")),
-            );
-        }
-        if !field.children.is_empty() {
-            return;
-        }
-        let column = self.unused_name(name);
-        let from = toml::Value::from(path);
-        let options = field.shape.options(name);
-        let note = match field.values {
-            0 => "  # always null".to_owned(),
-            values if values < self.messages => format!("  # in {values} of {}", self.messages),
-            _ => String::new(),
-        };
-        self.text.push_str(&format!(
-            "{column} = {{ from = {from}, {options} }}{note}\n"
-        ));
-    }
-
-    fn unused_name(&mut self, name: &str) -> String {
-        let mut base = match name {
-            "" => "value".to_owned(),
-            _ if RESERVED.contains(&name) => format!("payload_{name}"),
-            _ => name.to_owned(),
-        };
-        base.truncate(MAX_NAME_BYTES);
-        let mut name = base.clone();
-        let mut number = 1;
-        while !self.taken.insert(name.clone()) {
-            number += 1;
-            name = format!("{base}_{number}");
-        }
-        name
-    }
-}
-
-/// `placedAt` and `Placed-At` as `placed_at`, in ASCII: a bare key of TOML, and a usual name in SQL.
-fn snake_case(name: &str) -> String {
-    let mut words = String::new();
-    let mut previous = '_';
-    for sign in name.chars() {
-        if sign.is_ascii_uppercase() && (previous.is_ascii_lowercase() || previous.is_ascii_digit())
-        {
-            words.push('_');
-        }
-        words.push(sign.to_ascii_lowercase());
-        previous = sign;
-    }
-    let words = words.split(|sign: char| !sign.is_ascii_alphanumeric());
-    words
-        .filter(|word| !word.is_empty())
-        .collect::<Vec<_>>()
-        .join("_")
 }

@@ -20,7 +20,15 @@ const NEAR: i128 = 31 * DAY;
 /// A number with the name of a time is one if it is this close.
 const FAR: i128 = 25 * 365 * DAY;
 /// Prices have no more digits after the point. Longer fractions are measurements.
-const MAX_DECIMAL_PLACES: usize = 4;
+pub(crate) const MAX_DECIMAL_PLACES: u8 = 4;
+/// A name with one of these words is that of a time.
+const TIME_WORDS: [&str; 6] = ["at", "ts", "time", "timestamp", "date", "epoch"];
+/// So is a name that ends with one of these. `created_by` is not.
+const TIME_ENDINGS: [&str; 3] = ["created", "updated", "expires"];
+/// A name that ends with one of these words is that of an identifier, whatever its value.
+const ID_ENDINGS: [&str; 10] = [
+    "id", "uid", "by", "user", "account", "key", "code", "no", "number", "phone",
+];
 
 /// What the values of a field have in common.
 #[derive(Clone, Debug, Default)]
@@ -69,12 +77,21 @@ impl Shape {
 
     /// The options of a column for this field. `name` is in snake case.
     pub(super) fn options(&self, name: &str) -> String {
+        self.options_with(name, &self.data_type())
+    }
+
+    /// The type of the values as they are written. A time since 1970 is a number.
+    pub(crate) fn data_type(&self) -> DataType {
         let element = self.data_type.clone().unwrap_or(DataType::Text);
-        let data_type = match (self.arrays, self.scalars) {
+        match (self.arrays, self.scalars) {
             (0, _) => element,
             (_, 0) if element != DataType::Json => DataType::Array(Box::new(element)),
             _ => DataType::Json,
-        };
+        }
+    }
+
+    /// The options with another type for these values.
+    pub(crate) fn options_with(&self, name: &str, data_type: &DataType) -> String {
         let mut options = match self.epoch.unit(name).filter(|_| self.arrays == 0) {
             Some(unit) => format!("type = \"timestamp\", unit = \"{unit}\""),
             None => format!("type = \"{data_type}\""),
@@ -135,19 +152,13 @@ impl Epoch {
         let Self::Plausible { unit, distance } = self else {
             return None;
         };
-        let has_word = |words: &[&str]| name.split('_').any(|word| words.contains(&word));
-        let is_time = has_word(&[
-            "at",
-            "ts",
-            "time",
-            "timestamp",
-            "date",
-            "epoch",
-            "created",
-            "updated",
-            "expires",
-        ]);
-        (!name.ends_with("_id") && name != "id" && (is_time || distance <= NEAR)).then_some(unit)
+        let is_unit = |word: &&str| UNITS.iter().any(|(unit, _)| unit == word);
+        let last_word = name.rsplit('_').find(|word| !is_unit(word)).unwrap_or(name);
+        let is_named = name.split('_').any(|word| TIME_WORDS.contains(&word))
+            || TIME_ENDINGS.contains(&last_word);
+        // Generated ids of 19 digits can be near too, and a column of times would cut their last three.
+        let is_near = distance <= NEAR && unit != "ns";
+        ((is_named || is_near) && !ID_ENDINGS.contains(&last_word)).then_some(unit)
     }
 }
 
@@ -163,7 +174,9 @@ fn type_of(json: &str) -> DataType {
         "true" | "false" => DataType::Boolean,
         _ if json.starts_with(['{', '[']) => DataType::Json,
         _ if json.parse::<i64>().is_ok() => DataType::Integer,
-        _ if json.contains(['e', 'E']) || places > MAX_DECIMAL_PLACES => DataType::Float,
+        _ if json.contains(['e', 'E']) || places > usize::from(MAX_DECIMAL_PLACES) => {
+            DataType::Float
+        }
         // An integer beyond 64 bits is an identifier, and must keep its digits in every database.
         _ if places == 0 => DataType::Text,
         _ => DataType::Decimal(None),

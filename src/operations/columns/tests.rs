@@ -1,12 +1,30 @@
+use std::collections::BTreeSet;
+
 use super::proposal::Sample;
 use crate::base::clock::Timestamp;
+use crate::base::value::DataType;
+use crate::message::expression::RowExpression;
+use crate::sinks::{ColumnLimits, TableOutline};
 
-fn proposal(bodies: &[&[u8]]) -> String {
+const NOW: Timestamp = Timestamp(1_798_240_615_000_000_000);
+
+fn sample(bodies: &[&[u8]]) -> Sample {
     let mut sample = Sample::default();
     for body in bodies {
-        sample.add(body, Timestamp(1_798_240_615_000_000_000));
+        sample.add(body, NOW);
     }
-    sample.proposal()
+    sample
+}
+
+fn proposal(bodies: &[&[u8]]) -> String {
+    sample(bodies).proposal(&TableOutline::default(), false)
+}
+
+fn with_key(key: &[&str]) -> TableOutline {
+    TableOutline {
+        key: key.iter().map(|name| (*name).to_owned()).collect(),
+        ..TableOutline::default()
+    }
 }
 
 #[test]
@@ -59,4 +77,101 @@ fn a_map_is_one_column_and_names_do_not_collide() {
         ["a_b", "a_b_2", "votes"]
     );
     assert_eq!(columns["votes"]["type"].as_str(), Some("json"));
+}
+
+#[test]
+fn identifiers_are_not_taken_for_times() {
+    let body = br#"{"created_by":1187654321098765432,"updatedBy":1534567890,"tweet":1798240615000000123,
+        "order_number":1798240615,"created":1534567890,"updated_ms":1534567890123,"sent_at":1798240615000000123}"#;
+    let columns: toml::Table = proposal(&[body]).parse().unwrap();
+    let times = columns
+        .iter()
+        .filter(|(_, column)| column.get("unit").is_some());
+    let times: BTreeSet<_> = times.map(|(name, _)| name.as_str()).collect();
+    assert_eq!(times, ["created", "sent_at", "updated_ms"].into());
+}
+
+#[test]
+fn names_keep_the_letters_of_every_script() {
+    let long = "長".repeat(30);
+    let body = format!(r#"{{"Größe":1,"名前":1,"ÜberGewicht (kg)":1,"ชื่อ":1,"😀":1,"{long}":1}}"#);
+    let columns: toml::Table = proposal(&[body.as_bytes()]).parse().unwrap();
+    let names: BTreeSet<_> = columns.keys().map(String::as_str).collect();
+    let cut = "長".repeat(18);
+    let expected = [
+        "größe",
+        "名前",
+        "über_gewicht_kg",
+        "ชื่อ",
+        "value",
+        cut.as_str(),
+    ];
+    assert_eq!(names, expected.into());
+}
+
+#[test]
+fn with_rows_the_items_get_columns_and_the_key_keeps_its_names() {
+    let items = r#"[{"id":7,"sku":"a"},{"id":8}]"#;
+    let mut sample =
+        sample(&[format!(r#"{{"orderId":1,"id":2,"deleted":true,"items":{items}}}"#).as_bytes()]);
+    sample.add_items(items, NOW);
+    let table = TableOutline {
+        rows: Some(RowExpression::parse("payload.items").unwrap()),
+        ..with_key(&["orderId", "item_index", "subject", "shop"])
+    };
+    let expected = r#"subject = { from = "subject", type = "text" }
+orderId = { from = "payload.orderId", type = "integer" }
+id = { from = "payload.id", type = "integer" }
+payload_deleted = { from = "payload.deleted", type = "boolean" }
+item_id = { from = "item.id", type = "integer" }
+sku = { from = "item.sku", type = "text" }  # in 1 of 2
+# No field has the name shop of the setting key: add that column, or rename one.
+"#;
+    assert_eq!(sample.proposal(&table, false), expected);
+}
+
+#[test]
+fn the_key_of_a_bucket_comes_from_the_subject() {
+    let sample = sample(&[br#"{"article":"a"}"#]);
+    let expected = r#"article = { from = "kv_key", type = "text" }
+payload_article = { from = "payload.article", type = "text" }
+"#;
+    assert_eq!(sample.proposal(&with_key(&["article"]), true), expected);
+    let without_key = sample.proposal(&TableOutline::default(), true);
+    assert!(without_key.starts_with("kv_key = { from = \"kv_key\""));
+}
+
+#[test]
+fn a_schema_decides_about_the_type() {
+    let mut sample = sample(&[br#"{"doc":{"a":1},"raw":null,"created":1798240615}"#]);
+    sample.declare(|name| match name {
+        "doc" => Some(DataType::Json),
+        "raw" => Some(DataType::Bytes),
+        _ => Some(DataType::Integer),
+    });
+    let expected = r#"doc = { from = "payload.doc", type = "json" }
+raw = { from = "payload.raw", type = "bytes", format = "base64" }  # always null
+created = { from = "payload.created", type = "integer" }
+"#;
+    assert_eq!(sample.proposal(&TableOutline::default(), false), expected);
+}
+
+#[test]
+fn fields_beyond_the_width_of_a_row_stay_in_the_body() {
+    let table = TableOutline {
+        limits: ColumnLimits {
+            row_width: 3,
+            pads_decimals: true,
+            ..ColumnLimits::USUAL
+        },
+        ..with_key(&["id"])
+    };
+    let expected = r#"price = { from = "payload.price", type = "decimal(38,4)" }
+id = { from = "payload.id", type = "integer" }
+body = { from = "payload", type = "json" }
+# These fields are too many for a row of this database, so the line above keeps the whole body.
+# note = { from = "payload.note", type = "text" }
+"#;
+    let sample = sample(&[br#"{"price":19.99,"note":"a","id":1}"#]);
+    assert_eq!(sample.proposal(&table, false), expected);
 }

@@ -51,6 +51,10 @@ impl From<Fault> for Failure {
 impl Failure {
     /// The failure for an answer that is no success. `code`: the value of its header `X-ClickHouse-Exception-Code`.
     pub(super) fn of(status: StatusCode, code: Option<u32>, text: &str, names: &Names) -> Self {
+        if is_of_old_server(text) {
+            let detail = "the server is too old: jetsink needs ClickHouse 24.3 or newer";
+            return Fault::sink_down(detail).into();
+        }
         let Some(code) = code else {
             return without_code(status).into();
         };
@@ -151,6 +155,14 @@ pub(super) fn code_in_body(text: &str) -> Option<u32> {
     before.rsplit_once("Code: ")?.1.parse().ok()
 }
 
+/// Whether an error begins like `Code: 62, e.displayText() = DB::Exception`, as it did until 2021.
+fn is_of_old_server(text: &str) -> bool {
+    text.strip_prefix("Code: ").is_some_and(|rest| {
+        rest.trim_start_matches(|sign: char| sign.is_ascii_digit())
+            .starts_with(", e.displayText()")
+    })
+}
+
 const VIOLATED_CONSTRAINT: u32 = 469;
 const ACCESS_DENIED: u32 = 497;
 const AUTHENTICATION_FAILED: u32 = 516;
@@ -207,7 +219,7 @@ fn in_words(code: u32) -> &'static str {
     }
 }
 
-/// An answer that ClickHouse itself has not written, or a very old one.
+/// An answer that ClickHouse itself has not written.
 fn without_code(status: StatusCode) -> Fault {
     let detail = format!("the server answers with status {}", status.as_u16());
     if matches!(status.as_u16(), 429 | 503) {
@@ -313,6 +325,18 @@ mod tests {
             failure(27, &text).into_fault().detail(),
             "a value does not have the type of its column (code 27, table t, column u8)"
         );
+    }
+
+    #[test]
+    fn an_old_server_is_named_as_too_old() {
+        let text =
+            "Code: 62, e.displayText() = DB::Exception: Syntax error, e.what() = DB::Exception";
+        for status in [StatusCode::BAD_REQUEST, StatusCode::INTERNAL_SERVER_ERROR] {
+            let fault = Failure::of(status, None, text, &names()).into_fault();
+            let is_down = matches!(fault, Fault::SinkDown { .. });
+            assert!(is_down && fault.detail().contains("too old"), "{fault:?}");
+        }
+        assert!(failure(27, &format!("Code: 27. DB::Exception: '{text}'")).is_refusal());
     }
 
     #[test]

@@ -8,8 +8,8 @@ use super::types::{TimeSupport, column_type, inner_type, sql_type};
 use crate::disposition::Fault;
 use crate::jetstream::preflight::{Code, Finding};
 use crate::sinks::kit::table::{
-    Dialect, ITEM_INDEX, Layout, Missing, Repertoire, Replacement, Syntax, Table, TableColumn,
-    TextRules, list, literal, qualified, quoted,
+    Dialect, ITEM_INDEX, Layout, Missing, NormalForm, Repertoire, Replacement, Syntax, Table,
+    TableColumn, TextRules, list, literal, qualified, quoted,
 };
 
 /// Without these settings ClickHouse confirms an insert before the disk has it.
@@ -50,9 +50,11 @@ impl Schema {
         };
         let sql = format!(
             "SELECT 'server', {database}, {times}, '' \
-             UNION ALL SELECT 'table', engine_full, sorting_key, '' FROM system.tables {of_table} \
+             UNION ALL SELECT 'table', engine_full, sorting_key, create_table_query FROM system.tables {of_table} \
              UNION ALL SELECT 'view', view_database, view_name, '' FROM system.tables \
                ARRAY JOIN dependencies_database AS view_database, dependencies_table AS view_name {of_table} \
+             UNION ALL SELECT 'key', name, '', '' FROM system.columns {of_columns} \
+               AND (is_in_sorting_key OR is_in_partition_key) \
              UNION ALL SELECT 'column', name, type, default_expression FROM system.columns {of_columns}",
             times = TimeSupport::QUERY,
             of_table = filter("name"),
@@ -73,7 +75,10 @@ impl Schema {
                     support = TimeSupport::of(&more);
                 }
                 "view" => drop(schema.views.insert((name, more))),
+                "key" => schema.table.get_or_insert_default().fixed_types.push(name),
                 "table" => {
+                    let forms = NormalForm::marked_in(&default);
+                    schema.table.get_or_insert_default().normal_forms = forms;
                     // jetsink recognizes messages itself, and a table with `key` is sorted by it.
                     let unique = layout.unique().into_iter().map(str::to_owned).collect();
                     schema.table.get_or_insert_default().unique.push(unique);
@@ -135,7 +140,7 @@ impl Schema {
             .trim_start_matches("Replicated")
             .trim_start_matches("Shared");
         let merges_rows = family.ends_with("MergeTree") && family != "MergeTree";
-        let mut sorted_by = self.sorting_key.trim_matches(['(', ')']).split(", ");
+        let mut sorted_by = key_columns(&self.sorting_key).into_iter();
         layout.has_items()
             && layout.key.is_empty()
             && merges_rows
@@ -164,8 +169,7 @@ impl Schema {
     fn can_replace(&self, layout: &Layout) -> bool {
         let is_replacing =
             self.engine.contains("ReplacingMergeTree") && self.engine.contains("jetsink_version");
-        let key = self.sorting_key.trim_matches(['(', ')']);
-        layout.key.is_empty() || (is_replacing && key == layout.unique().join(", "))
+        layout.key.is_empty() || (is_replacing && key_columns(&self.sorting_key) == layout.unique())
     }
 
     /// A warning if the table may lose or double rows. `syncs`: whether the server syncs inserts unless a table says otherwise.
@@ -213,6 +217,25 @@ impl Schema {
         };
         Some(Finding::warning(Code::SinkTable, seen, remedy))
     }
+}
+
+/// The parts of a sorting key. ClickHouse writes an unusual name in backticks, with escapes.
+fn key_columns(sorting_key: &str) -> Vec<String> {
+    let mut columns = Vec::new();
+    let mut column = String::new();
+    let mut is_quoted = false;
+    let mut signs = sorting_key.trim_matches(['(', ')']).chars();
+    while let Some(sign) = signs.next() {
+        match sign {
+            '`' => is_quoted = !is_quoted,
+            '\\' => column.extend(signs.next()),
+            ',' if !is_quoted => columns.push(std::mem::take(&mut column)),
+            ' ' if !is_quoted => {}
+            _ => column.push(sign),
+        }
+    }
+    columns.push(column);
+    columns
 }
 
 /// The first columns of the rows of a query, which must be strings.

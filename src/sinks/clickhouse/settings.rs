@@ -94,6 +94,13 @@ impl ClickhouseSettings {
             .await
             .map_err(super::Failure::into_fault)?;
         check.findings.extend(views.warnings);
+        let table = schema.table.as_ref();
+        for spelling in dialect("", "").spelling_checks(&qualified(name), table, &layout) {
+            let found = server.ask(spelling.query).await;
+            if found.is_ok_and(|count| count.trim() != "0") {
+                check.findings.push(spelling.finding);
+            }
+        }
         let has_rows = server
             .ask(layout.has_rows(&qualified(name), &source.stream))
             .await;

@@ -4,7 +4,9 @@
 use jiff::civil::{DateTime, datetime};
 
 use crate::base::value::{DataType, Digits};
-use crate::sinks::kit::table::{ColumnType, Elements, IntegerRange, TimeLimits, TimeReader};
+use crate::sinks::kit::table::{
+    ColumnType, DurationKind, Elements, IntegerRange, TimeLimits, TimeReader,
+};
 
 const EPOCH: DateTime = datetime(1970, 1, 1, 0, 0, 0, 0);
 const LAST_DATE: DateTime = datetime(2149, 6, 6, 0, 0, 0, 0);
@@ -113,6 +115,7 @@ pub(super) fn column_type(name: &str, support: TimeSupport) -> ColumnType {
             ColumnType::Timestamp(support.limits(YEAR_1900, END_OF_2299))
         }
         "DateTime64" => ColumnType::Timestamp(support.widest()),
+        "Time" | "Time64" => ColumnType::Duration(DurationKind::SignedTime),
         "UUID" => ColumnType::Uuid,
         "String" | "FixedString" => ColumnType::Text,
         "Array" => {

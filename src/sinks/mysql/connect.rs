@@ -14,6 +14,7 @@ use super::server::Server;
 use super::{MysqlSettings, tls};
 use crate::base::error::chain;
 use crate::disposition::Fault;
+use crate::sinks::kit::table::literal;
 use crate::sinks::kit::url::UrlSettings as _;
 
 /// For everything from the name of the host to the settings of the session.
@@ -24,13 +25,15 @@ const KEEPALIVE: Duration = Duration::from_secs(15);
 const OLDEST_MYSQL: [u32; 3] = [8, 0, 19];
 
 /// `ANSI_QUOTES` lets the server read the SQL that all databases share. The other modes make it refuse
-/// values that it would change. Waits for locks are short, since all other messages wait meanwhile.
+/// values that it would change. `NO_ZERO_DATE` is left out: jetsink writes no such date, and a default
+/// can be one. Waits for locks are short, since all other messages wait meanwhile. With snapshot
+/// isolation, MariaDB would refuse to update a row that has changed since `counter.rs` has read it.
 const SET_UP: &str = "SET NAMES utf8mb4; SET SESSION \
-    sql_mode = 'ANSI_QUOTES,STRICT_ALL_TABLES,NO_ZERO_DATE,NO_ZERO_IN_DATE,ERROR_FOR_DIVISION_BY_ZERO,\
+    sql_mode = 'ANSI_QUOTES,STRICT_ALL_TABLES,ERROR_FOR_DIVISION_BY_ZERO,\
     NO_AUTO_VALUE_ON_ZERO,NO_ENGINE_SUBSTITUTION', \
     time_zone = '+00:00', lc_messages = 'en_US', autocommit = 1, unique_checks = 1, \
     sql_quote_show_create = 1, sql_select_limit = 18446744073709551615, \
-    lock_wait_timeout = 2, innodb_lock_wait_timeout = 2; \
+    lock_wait_timeout = 2, innodb_lock_wait_timeout = 2 /*M!110602 , innodb_snapshot_isolation = OFF */; \
     SELECT VERSION(), CURRENT_USER(), @@max_allowed_packet, @@innodb_flush_log_at_trx_commit";
 
 /// A row as text. `None` is NULL.
@@ -59,6 +62,9 @@ impl Connection {
         let connect = async {
             let mut client = Conn::new(options).await?;
             let facts = query(&mut client, SET_UP).await?.pop();
+            if let Some(zone) = &settings.time_zone {
+                query(&mut client, &format!("SET time_zone = {}", literal(zone))).await?;
+            }
             Ok((client, facts.unwrap_or_default()))
         };
         // The library panics if the server asks for MariaDB's ed25519 or PARSEC.

@@ -1,7 +1,7 @@
 //! The SQL of MySQL and MariaDB, where it differs from that of other databases or from each other.
 
 use super::types::{TypeName, column_type, sql_type};
-use crate::sinks::kit::table::{Dialect, Repertoire, Replacement, Syntax, TextRules};
+use crate::sinks::kit::table::{Dialect, KeySyntax, Repertoire, Replacement, Syntax, TextRules};
 
 /// An index has at most 3,072 bytes, and a character takes four. The rest is for short columns.
 const INDEX_CHARACTERS: usize = 750;
@@ -64,6 +64,13 @@ impl Flavor {
                 },
                 names_indexes: true,
                 deletes_need_derived_table: true,
+                new_types_need_cast: false,
+                keys: KeySyntax {
+                    concat: |parts| format!("concat({})", parts.join(", ")),
+                    // In MySQL the name of a constraint must be unique in the whole database.
+                    constraint: |mark| format!("CHECK ('{mark}' <> '')"),
+                    ..KeySyntax::STANDARD
+                },
             },
         }
     }

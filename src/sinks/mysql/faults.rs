@@ -85,7 +85,17 @@ impl Classifier {
     pub(super) fn new(table: &str, layout: &Layout, schema: &Schema) -> Self {
         let identity = schema.table.index_for(layout);
         let indexes = schema.index_names.iter().zip(&schema.table.unique);
-        let others = indexes.filter(|(_, columns)| Some(columns.as_slice()) != identity);
+        let has_inexact_key = layout.key.iter().any(|name| {
+            let column = schema.column(name);
+            column.is_some_and(|column| !column.has_exact_collation())
+        });
+        let others = indexes.filter_map(|(name, columns)| {
+            if Some(columns.as_slice()) != identity {
+                return Some(name.clone());
+            }
+            has_inexact_key
+                .then(|| format!("{name}, whose collation takes different keys for equal"))
+        });
         Self {
             table: table.to_owned(),
             columns: schema
@@ -94,7 +104,7 @@ impl Classifier {
                 .map(|column| column.name.clone())
                 .collect(),
             sequence: layout.version().pop().unwrap_or_default().to_owned(),
-            other_indexes: others.map(|(name, _)| name.clone()).collect(),
+            other_indexes: others.collect(),
             is_partitioned_by_time: layout
                 .timestamp()
                 .is_some_and(|time| schema.is_partitioned_by(time)),
@@ -214,6 +224,7 @@ const fn meaning(code: u16) -> &'static str {
         1216 | 1452 => "a row in another table is missing",
         OUT_OF_RANGE => "a number is out of range",
         1265 | 1292 | 1411 => "a value does not fit the type of its column",
+        1298 => "the server does not know the time zone in sink.mysql.time_zone",
         1317 | 1969 | 3024 => "the server has cancelled the statement",
         1366 => "a value does not fit the type or the character set of its column",
         1406 => "a value is too long",

@@ -1,13 +1,16 @@
 //! The statement that inserts rows, for the table as it is now.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use tracing::warn;
 
 use super::Mysql;
+use super::counter::Counter;
 use super::dialect::Flavor;
-use super::literal::{Precision, Spelling};
+use super::literal::{Precision, Spelling, Unfit};
 use super::schema::Schema;
+use super::types::TypeName;
 use crate::base::reason::ReasonCode;
 use crate::disposition::Refusal;
 use crate::sinks::kit::table::{
@@ -30,6 +33,8 @@ pub(super) struct Insert {
     versions: String,
     converter: Converter,
     columns: Vec<Column>,
+    /// With a counter, `head` names its column first.
+    pub(super) counter: Option<Arc<Counter>>,
 }
 
 struct Column {
@@ -38,10 +43,21 @@ struct Column {
     spelling: Spelling,
     /// The digits after the point, for a decimal.
     scale: Option<u8>,
-    uses_default: bool,
+    if_missing: IfMissing,
     is_key: bool,
+    /// The character set and the collation, if the column cannot hold all of Unicode.
+    narrow_text: Option<(String, String)>,
     /// The log has said that the column loses digits.
     has_warned: bool,
+}
+
+/// What a column gets for a missing value.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum IfMissing {
+    Null,
+    Default,
+    /// A `timestamp NOT NULL`, in which the server can take NULL for the current time.
+    Refusal,
 }
 
 /// The rows of some messages, in SQL.
@@ -53,7 +69,8 @@ pub(super) struct Tuples {
     messages: Vec<(usize, Range<usize>)>,
     /// Where the key's values are in `text`, row by row.
     keys: Vec<Range<usize>>,
-    rows: u64,
+    /// Where each row is in `text`.
+    rows: Vec<Range<usize>>,
 }
 
 impl Tuples {
@@ -66,8 +83,8 @@ impl Tuples {
         self.messages.len()
     }
 
-    pub(super) const fn rows(&self) -> u64 {
-        self.rows
+    pub(super) fn rows(&self) -> u64 {
+        self.rows.len().try_into().unwrap_or(u64::MAX)
     }
 
     /// The position in the batch of the message with this number.
@@ -81,7 +98,37 @@ impl Tuples {
         self.text.clear();
         self.messages.clear();
         self.keys.clear();
-        self.rows = 0;
+        self.rows.clear();
+    }
+
+    /// The messages with these numbers. `first_values` gives a further value for each row of a message.
+    pub(super) fn with_first_values(
+        &self,
+        numbers: &[usize],
+        first_values: impl Fn(usize) -> Vec<String>,
+    ) -> Self {
+        let mut chosen = Self::default();
+        for number in numbers.iter().copied() {
+            let start = chosen.text.len();
+            let rows = self.rows.get(self.rows_of(number)).unwrap_or_default();
+            for (row, value) in rows.iter().zip(first_values(number)) {
+                let others = self.text.get(row.start + 1..row.end).unwrap_or_default();
+                chosen
+                    .text
+                    .extend_from_slice(format!("({value},").as_bytes());
+                chosen.text.extend_from_slice(others);
+            }
+            let range = start..chosen.text.len();
+            chosen.messages.push((self.position(number), range));
+        }
+        chosen
+    }
+
+    /// The numbers of the rows of the message with this number.
+    fn rows_of(&self, number: usize) -> Range<usize> {
+        let row_at = |offset| self.rows.partition_point(|row| row.start < offset);
+        let message = self.messages.get(number);
+        message.map_or(0..0, |(_, text)| row_at(text.start)..row_at(text.end))
     }
 
     /// The rows of the messages with these numbers, without the last comma.
@@ -98,24 +145,61 @@ impl Insert {
         let converter = Converter::new(layout, &schema.table, flavor.dialect().text);
         let column = |(name, holds): (&str, &ColumnType)| {
             let kind = schema.table.type_of(name).unwrap_or_default();
+            let found = schema.column(name);
+            let is_key = layout.key.iter().any(|key| key == name);
+            let narrow = found.filter(|found| !["", "utf8mb4"].contains(&found.character_set()));
             Column {
                 name: name.to_owned(),
                 kind: kind.to_owned(),
-                spelling: Spelling::new(kind, holds),
+                spelling: if is_key {
+                    Spelling::of_key(kind, holds)
+                } else {
+                    Spelling::new(kind, holds)
+                },
                 scale: if let ColumnType::Decimal(Some(digits)) = holds {
                     Some(digits.scale)
                 } else {
                     None
                 },
-                uses_default: layout.uses_default(name),
-                is_key: layout.key.iter().any(|key| key == name),
+                if_missing: match found {
+                    // In jetsink's `sql_mode`, only NULL asks for the next number.
+                    Some(found) if found.is_auto_increment => IfMissing::Null,
+                    _ if layout.uses_default(name) => IfMissing::Default,
+                    Some(found)
+                        if !found.is_nullable && TypeName::parse(kind).family == "timestamp" =>
+                    {
+                        IfMissing::Refusal
+                    }
+                    Some(_) | None => IfMissing::Null,
+                },
+                is_key,
+                narrow_text: narrow
+                    .map(|found| (found.character_set().to_owned(), found.collation.clone())),
                 has_warned: false,
             }
         };
+        let counter = Counter::of(table, layout, schema);
+        let first = counter
+            .as_ref()
+            .map(|counter| format!("{}, ", counter.column));
+        let columns = first.unwrap_or_default() + &layout.columns_in_sql();
+        // A UUID is the same in every spelling.
+        let is_inexact = |(name, holds): &(&str, &ColumnType)| {
+            **holds != ColumnType::Uuid
+                && schema
+                    .column(name)
+                    .is_some_and(|found| !found.has_exact_collation())
+        };
+        let inexact = layout
+            .names()
+            .zip(converter.value_types())
+            .filter(is_inexact);
+        let inexact: Vec<_> = inexact.map(|(name, _)| name).collect();
         Self {
             table: table.to_owned(),
-            head: format!("INSERT INTO {table} ({}) VALUES ", layout.columns_in_sql()),
-            tail: on_duplicate_key(table, layout, flavor),
+            head: format!("INSERT INTO {table} ({columns}) VALUES "),
+            tail: on_duplicate_key(table, layout, &inexact, flavor),
+            counter: counter.map(Arc::new),
             versions: format!(
                 "SELECT {} FROM {table} WHERE ({}) IN ",
                 layout.version_in_sql(Mysql::microseconds),
@@ -143,15 +227,16 @@ impl Insert {
     ) -> Result<(), Refusal> {
         let start = tuples.text.len();
         let keys = tuples.keys.len();
-        let mut written = 0;
+        let earlier_rows = tuples.rows.len();
         for row in rows.of_message(position) {
+            let row_start = tuples.text.len();
             self.write_row(rows, row, values, tuples).inspect_err(|_| {
                 tuples.text.truncate(start);
                 tuples.keys.truncate(keys);
+                tuples.rows.truncate(earlier_rows);
             })?;
-            written += 1;
+            tuples.rows.push(row_start..tuples.text.len());
         }
-        tuples.rows += written;
         if tuples.text.len() > start {
             tuples.messages.push((position, start..tuples.text.len()));
         }
@@ -170,12 +255,8 @@ impl Insert {
         let mut separator = b'(';
         for (column, value) in self.columns.iter_mut().zip(&*values) {
             out.push(std::mem::replace(&mut separator, b','));
-            if column.uses_default && *value == Value::Null {
-                out.extend_from_slice(b"DEFAULT");
-                continue;
-            }
             let start = out.len();
-            let precision = column.spelling.write(value, out).map_err(|unfit| {
+            let precision = column.write(value, out).map_err(|unfit| {
                 let detail = format!("column {} ({}): {unfit}", column.name, column.kind);
                 rows.refusal_of(
                     row,
@@ -203,19 +284,36 @@ impl Insert {
 
     /// The query for the versions of the rows with these keys; `None` for a table without `key`.
     pub(super) fn version_query(&self, tuples: &Tuples) -> Option<String> {
-        let key_columns = self.columns.iter().filter(|column| column.is_key).count();
         if tuples.keys.is_empty() {
             return None;
         }
-        let literal = |range: &Range<usize>| {
-            String::from_utf8_lossy(tuples.text.get(range.clone()).unwrap_or_default())
+        // The query for the numbers has fixed the snapshot before the rows were locked.
+        let current = self.counter.as_ref().map_or("", |_| " LOCK IN SHARE MODE");
+        let keys = self.keys(tuples).concat().join(",");
+        Some(format!("{}({keys}){current}", self.versions))
+    }
+
+    /// For each message the keys of its rows, as a query can compare them.
+    pub(super) fn keys(&self, tuples: &Tuples) -> Vec<Vec<String>> {
+        let columns: Vec<_> = self.columns.iter().filter(|column| column.is_key).collect();
+        let literal = |(column, range): (&&Column, &Range<usize>)| {
+            let text = String::from_utf8_lossy(tuples.text.get(range.clone()).unwrap_or_default());
+            match &column.narrow_text {
+                // A character that the column lacks would fail the whole query.
+                Some((set, collation)) => {
+                    format!("CONVERT({text} USING {set}) COLLATE {collation}")
+                }
+                None => text.into_owned(),
+            }
         };
-        let keys = tuples.keys.chunks(key_columns).map(|key| {
-            let literals: Vec<_> = key.iter().map(literal).collect();
+        let key = |row: usize| {
+            let ranges = tuples.keys.get(row * columns.len()..).unwrap_or_default();
+            let literals: Vec<_> = columns.iter().zip(ranges).map(literal).collect();
             format!("({})", literals.join(","))
-        });
-        let keys: Vec<_> = keys.collect();
-        Some(format!("{}({})", self.versions, keys.join(",")))
+        };
+        (0..tuples.count())
+            .map(|number| tuples.rows_of(number).map(key).collect())
+            .collect()
     }
 
     /// The statement for the messages with these numbers.
@@ -226,6 +324,18 @@ impl Insert {
 }
 
 impl Column {
+    /// Appends the SQL for a value.
+    fn write(&self, value: &Value<'_>, out: &mut Vec<u8>) -> Result<Precision, Unfit> {
+        match (value, self.if_missing) {
+            (Value::Null, IfMissing::Default) => {
+                out.extend_from_slice(b"DEFAULT");
+                Ok(Precision::Kept)
+            }
+            (Value::Null, IfMissing::Refusal) => Err(Unfit::Missing),
+            _ => self.spelling.write(value, out),
+        }
+    }
+
     const fn watches_rounding(&self) -> bool {
         self.scale.is_some() && !self.has_warned
     }
@@ -252,7 +362,9 @@ impl Column {
 ///
 /// The clause also runs for a conflict on any other unique index, where it would drop the message or
 /// overwrite the row of another key. So it fails unless the existing row has the same identity.
-fn on_duplicate_key(table: &str, layout: &Layout, flavor: Flavor) -> String {
+/// The columns in `inexact` have collations that take different texts for equal, so it compares their
+/// bytes.
+fn on_duplicate_key(table: &str, layout: &Layout, inexact: &[&str], flavor: Flavor) -> String {
     let old = |name: &str| format!("{table}.{}", quoted(name));
     let new = |name: &str| match flavor {
         Flavor::Mysql => format!("{NEW_ROW}.{}", quoted(name)),
@@ -264,7 +376,16 @@ fn on_duplicate_key(table: &str, layout: &Layout, flavor: Flavor) -> String {
     };
     let (unique, precedence) = (layout.unique(), layout.precedence());
     let sequence = layout.version().pop().unwrap_or_default();
-    let is_same = format!("{} = {}", tuple(&unique, &old), tuple(&unique, &new));
+    let identity = |row: &dyn Fn(&str) -> String| {
+        tuple(&unique, &|name| {
+            if inexact.contains(&name) {
+                format!("CAST({} AS BINARY)", row(name))
+            } else {
+                row(name)
+            }
+        })
+    };
+    let is_same = format!("{} = {}", identity(&old), identity(&new));
     // A row that was there before jetsink has no version, and every message is newer.
     let is_newer = format!(
         "({} >= {}) IS NOT TRUE",

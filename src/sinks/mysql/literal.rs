@@ -20,6 +20,13 @@ pub(super) enum Spelling {
     Characters(usize),
     /// The same for a limit in bytes.
     Bytes(usize),
+    /// `Characters` in a `char` column of the key. The server would drop spaces at the end, and so
+    /// take two keys for one.
+    KeyCharacters(usize),
+    /// At most this many bytes.
+    Binary(usize),
+    /// Exactly this many, in a `binary` column of the key. The server would add zeros to fewer.
+    KeyBinary(usize),
     /// The list of an `enum` or `set`. The server would take another number for a position in it.
     Members(String),
     /// The server would take 26 for 2026.
@@ -40,6 +47,14 @@ pub(super) enum Precision {
 pub(super) enum Unfit {
     #[error("the text is too long")]
     TooLong,
+    #[error("the value does not have the column's length; for a UUID, set type = \"uuid\"")]
+    WrongLength,
+    #[error("the key ends with a space, which the type drops; to keep it, use a varchar column")]
+    TrailingSpace,
+    #[error(
+        "the value is missing, and the column is NOT NULL; to store its default, set use_default = true"
+    )]
+    Missing,
     #[error("the value is not in the column's list")]
     NoMember,
     #[error("the year does not have four digits")]
@@ -58,6 +73,7 @@ impl Spelling {
             "year" => Self::Year,
             "json" => Self::BinaryJson,
             "enum" | "set" => Self::Members(name.size.to_owned()),
+            "binary" | "varbinary" => Self::Binary(name.length()),
             "char" | "varchar" if name.length() < 36 => Self::Characters(name.length()),
             _ if *holds == ColumnType::Uuid => Self::Uuid,
             "char" | "varchar" => Self::Characters(name.length()),
@@ -65,6 +81,15 @@ impl Spelling {
             "text" => Self::Bytes((1 << 16) - 1),
             "mediumtext" => Self::Bytes((1 << 24) - 1),
             _ => Self::Plain,
+        }
+    }
+
+    /// The same for a column of the key.
+    pub(super) fn of_key(kind: &str, holds: &ColumnType) -> Self {
+        match (TypeName::parse(kind).family, Self::new(kind, holds)) {
+            ("char", Self::Characters(limit)) => Self::KeyCharacters(limit),
+            ("binary", Self::Binary(length)) => Self::KeyBinary(length),
+            (_, spelling) => spelling,
         }
     }
 
@@ -83,6 +108,11 @@ impl Spelling {
                 return self.write_text(text, out);
             }
             Value::Bytes(bytes) => {
+                if matches!(self, Self::Binary(limit) if bytes.len() > *limit)
+                    || matches!(self, Self::KeyBinary(length) if bytes.len() != *length)
+                {
+                    return Err(Unfit::WrongLength);
+                }
                 out.extend_from_slice(b"X'");
                 json::write_hex(bytes, out);
                 out.push(b'\'');
@@ -96,9 +126,12 @@ impl Spelling {
         match self {
             Self::Time(digits) => return Ok(write_time(text, *digits, out)),
             Self::Uuid => write_uuid(text, out),
-            Self::Characters(limit) if text.len() > *limit && text.chars().count() > *limit => {
+            Self::Characters(limit) | Self::KeyCharacters(limit)
+                if text.len() > *limit && text.chars().count() > *limit =>
+            {
                 return Err(Unfit::TooLong);
             }
+            Self::KeyCharacters(_) if text.ends_with(' ') => return Err(Unfit::TrailingSpace),
             // Without a space at its end the server decides, since it knows the character set.
             Self::Bytes(limit) if text.len() > *limit && text.ends_with(char::is_whitespace) => {
                 return Err(Unfit::TooLong);
@@ -111,6 +144,9 @@ impl Spelling {
             Self::Plain
             | Self::Bits
             | Self::Characters(_)
+            | Self::KeyCharacters(_)
+            | Self::Binary(_)
+            | Self::KeyBinary(_)
             | Self::Bytes(_)
             | Self::Members(_)
             | Self::Year

@@ -5,6 +5,7 @@
 //! IGNORE` and `LOAD DATA LOCAL` are no alternatives: both turn errors into changed values.
 
 mod connect;
+mod counter;
 mod dialect;
 mod faults;
 mod insert;
@@ -16,6 +17,7 @@ mod server;
 mod session;
 mod settings;
 mod shorthand;
+mod time_zone;
 mod tls;
 mod types;
 

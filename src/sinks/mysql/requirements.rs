@@ -3,15 +3,16 @@
 use mysql_async::Error;
 
 use super::MysqlSettings;
-use super::connect::Connection;
+use super::connect::{Connection, cell};
 use super::dialect::with_backticks;
 use super::faults::{cannot_use, is_denied};
 use super::schema::{Column, Schema};
+use super::time_zone;
 use super::types::TypeName;
 use crate::disposition::Fault;
-use crate::jetstream::preflight::{Code, Finding};
+use crate::jetstream::preflight::{Code, Finding, Level};
 use crate::sinks::kit::table::{
-    ColumnType, Converter, Layout, Missing, nullable_warning, qualified, quoted,
+    ColumnType, Converter, Layout, Missing, literal, nullable_warning, qualified, quoted,
 };
 
 /// A table of the settings, as the server has it now.
@@ -107,8 +108,10 @@ impl<'a> Inspection<'a> {
     pub(super) fn missing(&self) -> Option<Finding> {
         let table = self.schema.as_ref().map(|schema| &schema.table);
         let particular = self.schema.as_ref().and_then(|schema| {
+            let zone = self.settings.time_zone.as_deref();
             self.unwritable(schema)
-                .or_else(|| self.merging_keys(schema))
+                .or_else(|| time_zone::conflict(zone, &self.name, schema, &self.layout))
+                .or_else(|| self.unusable_index_columns(schema))
         });
         let dialect = self.connection.flavor.dialect();
         let missing = particular.or_else(|| dialect.missing(&self.name, table, &self.layout))?;
@@ -142,9 +145,24 @@ impl<'a> Inspection<'a> {
         Some(Missing { what, sql })
     }
 
-    /// The columns of the unique index in which the server would take different values for equal, or
-    /// that it cannot index whole.
-    fn merging_keys(&self, schema: &Schema) -> Option<Missing> {
+    /// The columns of the unique index that the server cannot index whole. Without `key`, also a
+    /// column in which it would take the names of two streams for equal.
+    fn unusable_index_columns(&self, schema: &Schema) -> Option<Missing> {
+        let mut columns = self.inexact_index_columns(schema);
+        columns.retain(|own| self.layout.key.is_empty() || is_unlimited(own.column));
+        self.change_of(&columns, &[])
+    }
+
+    /// The text columns of `key` in which the server takes different keys for equal. The statement
+    /// refuses such a key, so jetsink can write.
+    fn clashing_keys<'s>(&self, schema: &'s Schema) -> Vec<Retyping<'s>> {
+        let mut columns = self.inexact_index_columns(schema);
+        let can_clash = |column: &Column| !column.has_exact_collation() && !is_unlimited(column);
+        columns.retain(|own| !self.layout.key.is_empty() && can_clash(own.column));
+        columns
+    }
+
+    fn inexact_index_columns<'s>(&self, schema: &'s Schema) -> Vec<Retyping<'s>> {
         let rules = self.connection.flavor.dialect().text;
         let converter = Converter::new(&self.layout, &schema.table, rules);
         let unique = self.layout.unique();
@@ -152,20 +170,67 @@ impl<'a> Inspection<'a> {
         // jetsink writes each UUID in one spelling.
         let keys =
             columns.filter(|(name, holds)| unique.contains(name) && **holds != ColumnType::Uuid);
-        let (mut problems, mut changes) = (Vec::new(), Vec::new());
-        for column in keys.filter_map(|(name, _)| schema.column(name)) {
-            if let Some((problem, kind)) = self.exact_type(column) {
-                problems.push(format!(
-                    "column {} of table {} {problem}",
-                    column.name, self.name
+        let retyping = |(name, _)| {
+            let column = schema.column(name)?;
+            let (problem, kind) = self.exact_type(column)?;
+            Some(Retyping {
+                column,
+                problem,
+                kind,
+            })
+        };
+        keys.filter_map(retyping).collect()
+    }
+
+    /// The problems of these columns, and the SQL that changes them. The server would refuse it for
+    /// a column among `foreign_keys`.
+    fn change_of(&self, columns: &[Retyping<'_>], foreign_keys: &[String]) -> Option<Missing> {
+        let mut problems = Vec::new();
+        let mut changes = Vec::new();
+        for Retyping {
+            column,
+            problem,
+            kind,
+        } in columns
+        {
+            let mut problem = format!("column {} of table {} {problem}", column.name, self.name);
+            if foreign_keys.contains(&column.name.to_lowercase()) {
+                problem.push_str(&format!(
+                    "; it belongs to a foreign key, so it can become {kind} only together with the \
+                     other table's column"
                 ));
-                changes.push(modify(column, &kind));
+            } else {
+                changes.push(modify(column, kind));
             }
+            problems.push(problem);
         }
+        let sql = format!("ALTER TABLE {} {};", self.name, changes.join(", "));
         (!problems.is_empty()).then(|| Missing {
             what: problems.join("; "),
-            sql: format!("ALTER TABLE {} {};", self.name, changes.join(", ")),
+            sql: if changes.is_empty() {
+                String::new()
+            } else {
+                sql
+            },
         })
+    }
+
+    /// The columns on either side of a foreign key, in lower case, as far as the user can see them.
+    async fn foreign_keys(&mut self) -> Vec<String> {
+        let text = |name: &str| literal(&name.replace('\\', "\\\\"));
+        let name = &self.settings.table.table;
+        let (database, table) = match name.split_once('.') {
+            Some((database, table)) => (text(database), text(table)),
+            None => ("DATABASE()".to_owned(), text(name)),
+        };
+        let usage =
+            format!("FROM information_schema.key_column_usage WHERE table_schema = {database}");
+        let sql = format!(
+            "SELECT column_name {usage} AND table_name = {table} AND referenced_table_name IS NOT NULL; \
+             SELECT referenced_column_name {usage} AND referenced_table_name = {table}"
+        );
+        let rows = self.connection.query(&sql).await.unwrap_or_default();
+        rows.iter().map(|row| cell(row, 0).to_lowercase()).collect()
     }
 
     /// What is wrong with a column of the unique index, and the type that it needs.
@@ -183,27 +248,30 @@ impl<'a> Inspection<'a> {
             )
         };
         let padded = || format!("has the type {kind}, whose padding makes different keys equal");
-        let is_exact = collation.is_empty()
-            || collation.ends_with("_nopad_bin")
-            || collation.ends_with("_0900_bin");
         Some(match family {
-            "tinytext" | "text" | "mediumtext" | "longtext" | "json" => limited("longtext"),
-            "tinyblob" | "blob" | "mediumblob" | "longblob" => limited("longblob"),
+            _ if family.ends_with("blob") => limited("longblob"),
+            _ if is_unlimited(column) => limited("longtext"),
             "char" => (padded(), format!("varchar{size} {}", flavor.exact_text())),
             "binary" => (padded(), format!("varbinary{size}")),
-            _ if is_exact => return None,
+            _ if column.has_exact_collation() => return None,
             _ => (
-                format!(
-                    "has the collation {collation}, which takes different keys for equal, so one \
-                     message would replace or hide another"
-                ),
+                format!("has the collation {collation}, which takes different keys for equal"),
                 format!("{kind} {}", flavor.exact_text()),
             ),
         })
     }
 
     /// What can lose, double or refuse rows later, although jetsink can write.
-    pub(super) fn warnings(&self) -> Vec<Finding> {
+    pub(super) async fn warnings(&mut self) -> Vec<Finding> {
+        // The query can be slow in a database with many tables.
+        let changes_types = self.schema.as_ref().is_some_and(|schema| {
+            !self.clashing_keys(schema).is_empty() || !self.narrow_columns(schema).is_empty()
+        });
+        let foreign_keys = if changes_types {
+            self.foreign_keys().await
+        } else {
+            Vec::new()
+        };
         let mut warnings = Vec::new();
         if !self.connection.is_durable {
             warnings.push(Finding::warning(
@@ -214,12 +282,43 @@ impl<'a> Inspection<'a> {
         }
         if let Some(schema) = &self.schema {
             warnings.extend(self.nullable_in_index(schema));
-            warnings.extend(self.narrow_character_sets(schema));
+            let narrow = self.change_of(&self.narrow_columns(schema), &foreign_keys);
+            warnings.extend(narrow.map(|change| change.finding("run")));
+            let clashing = self.change_of(&self.clashing_keys(schema), &foreign_keys);
+            warnings.extend(clashing.map(|change| Finding {
+                level: Level::Info,
+                seen: format!(
+                    "{}; a message whose key clashes with another becomes a dead letter",
+                    change.what
+                ),
+                ..change.finding("run")
+            }));
         }
         let table = self.schema.as_ref().map(|schema| &schema.table);
         let dialect = self.connection.flavor.dialect();
         warnings.extend(dialect.delete_findings(&self.name, table, &self.layout));
-        warnings.into_iter().map(for_operator).collect()
+        let mut warnings: Vec<_> = warnings.into_iter().map(for_operator).collect();
+        if let Some(schema) = &self.schema
+            && self.settings.time_zone.is_none()
+        {
+            let connection = &mut self.connection;
+            warnings.extend(time_zone::warning(connection, &self.name, schema, &self.layout).await);
+        }
+        warnings
+    }
+
+    /// The findings about keys that the table has in other spellings than a new table would.
+    pub(super) async fn other_spellings(&mut self) -> Vec<Finding> {
+        let table = self.schema.as_ref().map(|schema| &schema.table);
+        let dialect = self.connection.flavor.dialect();
+        let mut findings = Vec::new();
+        for spelling in dialect.spelling_checks(&self.name, table, &self.layout) {
+            let found = self.connection.query(&spelling.query).await;
+            if found.is_ok_and(|rows| rows.iter().any(|row| cell(row, 0) != "0")) {
+                findings.push(for_operator(spelling.finding));
+            }
+        }
+        findings
     }
 
     fn nullable_in_index(&self, schema: &Schema) -> Option<Finding> {
@@ -229,39 +328,44 @@ impl<'a> Inspection<'a> {
     }
 
     /// `utf8` and `latin1` are the defaults of old servers. Whoever chose `ascii` knows its limits.
-    fn narrow_character_sets(&self, schema: &Schema) -> Option<Finding> {
+    fn narrow_columns<'s>(&'s self, schema: &'s Schema) -> Vec<Retyping<'s>> {
         let unique = self.layout.unique();
         let is_narrow = |column: &&Column| {
-            let character_set = column.collation.split('_').next().unwrap_or_default();
-            ["utf8", "utf8mb3", "latin1"].contains(&character_set)
+            ["utf8", "utf8mb3", "latin1"].contains(&column.character_set())
                 && !column.kind.starts_with("enum")
                 && !unique
                     .iter()
                     .any(|key| key.eq_ignore_ascii_case(&column.name))
         };
-        let (names, changes): (Vec<_>, Vec<_>) = self
-            .written(schema)
-            .filter(is_narrow)
-            .map(|column| {
-                let kind = format!("{} CHARACTER SET utf8mb4", column.kind);
-                (column.name.as_str(), modify(column, &kind))
-            })
-            .unzip();
-        let missing = Missing {
-            what: format!(
-                "column {} of table {} cannot hold all of Unicode: a message with an emoji there \
-                 becomes a dead letter",
-                names.join(", "),
-                self.name
-            ),
-            sql: format!("ALTER TABLE {} {};", self.name, changes.join(", ")),
+        let retyping = |column: &'s Column| Retyping {
+            column,
+            problem:
+                "cannot hold all of Unicode: a message with an emoji there becomes a dead letter"
+                    .to_owned(),
+            kind: format!("{} CHARACTER SET utf8mb4", column.kind),
         };
-        (!names.is_empty()).then(|| missing.finding("run"))
+        self.written(schema)
+            .filter(is_narrow)
+            .map(retyping)
+            .collect()
     }
 
     fn written<'s>(&'s self, schema: &'s Schema) -> impl Iterator<Item = &'s Column> {
         self.layout.names().filter_map(|name| schema.column(name))
     }
+}
+
+/// A column that needs another type.
+struct Retyping<'a> {
+    column: &'a Column,
+    problem: String,
+    kind: String,
+}
+
+/// Whether the type is too long for a unique index.
+fn is_unlimited(column: &Column) -> bool {
+    let family = TypeName::parse(&column.kind).family;
+    family.ends_with("text") || family.ends_with("blob") || family == "json"
 }
 
 /// `MODIFY` drops the attributes that it does not repeat.

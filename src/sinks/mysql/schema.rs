@@ -6,7 +6,17 @@ use mysql_async::Error;
 use super::connect::{Connection, TextRow, cell};
 use super::faults::{NO_SUCH_TABLE, code_of};
 use super::types::column_type;
-use crate::sinks::kit::table::{ColumnType, Table, TableColumn, quoted};
+use crate::sinks::kit::table::{ColumnType, NormalForm, Table, TableColumn, quoted};
+
+/// The beginnings of the functions that give the current time in the zone of the session.
+const CLOCK_FUNCTIONS: [&str; 6] = [
+    "current_",
+    "curdate(",
+    "curtime(",
+    "localtime",
+    "now(",
+    "sysdate(",
+];
 
 /// An existing table.
 #[derive(Debug)]
@@ -28,8 +38,27 @@ pub(super) struct Column {
     /// Empty for a column that holds no text.
     pub(super) collation: String,
     pub(super) is_generated: bool,
+    pub(super) is_nullable: bool,
+    pub(super) is_auto_increment: bool,
+    /// Its default or its `ON UPDATE` is the current time.
+    pub(super) reads_clock: bool,
     /// The rest of its definition after type and collation: `NOT NULL DEFAULT 'a'`.
     pub(super) attributes: String,
+}
+
+impl Column {
+    /// Whether different values are never equal in a unique index, padding apart.
+    pub(super) fn has_exact_collation(&self) -> bool {
+        let collation = &self.collation;
+        collation.is_empty()
+            || collation.ends_with("_nopad_bin")
+            || collation.ends_with("_0900_bin")
+    }
+
+    /// Empty for a column that holds no text.
+    pub(super) fn character_set(&self) -> &str {
+        self.collation.split('_').next().unwrap_or_default()
+    }
 }
 
 impl Schema {
@@ -58,6 +87,8 @@ impl Schema {
         for row in connection.query(&format!("SHOW INDEX FROM {name}")).await? {
             schema.add_index_column(&row);
         }
+        schema.table.partitioned_by = schema.partition_columns();
+        schema.table.normal_forms = NormalForm::marked_in(&schema.definition);
         Ok(Some(schema))
     }
 
@@ -66,8 +97,18 @@ impl Schema {
         let attributes = self.attributes(name, kind).to_owned();
         // MySQL marks a default that is an expression as DEFAULT_GENERATED.
         let is_generated = extra.contains(" GENERATED");
-        let computed = (is_generated || extra.contains("auto_increment")).then(|| extra.to_owned());
+        let is_auto_increment = extra.contains("auto_increment");
+        let computed = (is_generated || is_auto_increment).then(|| extra.to_owned());
         let default = row.get(5).cloned().flatten().or(computed);
+        let filled_with = format!("{} {extra}", cell(row, 5)).to_lowercase();
+        let privileges = cell(row, 7);
+        // MariaDB also has sequences.
+        if (is_auto_increment || filled_with.starts_with("nextval("))
+            && privileges.contains("select")
+            && privileges.contains("insert")
+        {
+            self.table.counters.push(name.to_owned());
+        }
         // MariaDB's `json` is a text with this constraint.
         let is_json = attributes.contains(&format!("CHECK (json_valid({}))", quoted(name)));
         if nullable == "YES" {
@@ -89,6 +130,11 @@ impl Schema {
             kind: kind.to_owned(),
             collation: collation.to_owned(),
             is_generated,
+            is_nullable: nullable == "YES",
+            is_auto_increment,
+            reads_clock: CLOCK_FUNCTIONS
+                .iter()
+                .any(|name| filled_with.contains(name)),
             attributes,
         });
     }
@@ -142,13 +188,37 @@ impl Schema {
 
     /// Whether this column decides about the partition of a row.
     pub(super) fn is_partitioned_by(&self, column: &str) -> bool {
-        let options = self.definition.split_once("\n) ").unwrap_or_default().1;
-        let clause = options.lines().find(|line| line.contains(" PARTITION BY "));
-        let mut words = clause
-            .unwrap_or_default()
-            .split(['(', ')', ',', ' ', '"', '`']);
-        words.any(|word| word.eq_ignore_ascii_case(column))
+        let mut columns = self.table.partitioned_by.iter();
+        columns.any(|own| own.eq_ignore_ascii_case(column))
     }
+
+    /// The columns that decide about the partition or the subpartition of a row.
+    fn partition_columns(&self) -> Vec<String> {
+        let options = self.definition.split_once("\n) ").unwrap_or_default().1;
+        let clauses = options
+            .lines()
+            .filter(|line| line.contains("PARTITION BY "));
+        let mut columns = Vec::new();
+        for clause in clauses {
+            if clause.contains("KEY ()") {
+                let indexes = self.index_names.iter().zip(&self.table.unique);
+                let primary = indexes.filter(|(name, _)| *name == "PRIMARY");
+                columns.extend(primary.flat_map(|(_, own)| own.iter().cloned()));
+            }
+            let named = self.columns.iter().map(|column| &column.name);
+            columns.extend(named.filter(|name| names_column(clause, name)).cloned());
+        }
+        columns
+    }
+}
+
+/// Whether a clause such as ``RANGE (year(`day`))`` or `LIST COLUMNS(a,b)` reads this column.
+fn names_column(clause: &str, name: &str) -> bool {
+    let clause = clause.replace('`', "\"").to_lowercase();
+    let name = name.to_lowercase();
+    let list = clause.rsplit_once('(').unwrap_or_default().1;
+    let mut bare_names = list.split(')').next().unwrap_or_default().split(',');
+    clause.contains(&quoted(&name)) || bare_names.any(|bare| bare.trim() == name)
 }
 
 /// The result of `SHOW CREATE TABLE` without the next value of `AUTO_INCREMENT`, so that it changes

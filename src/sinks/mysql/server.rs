@@ -55,8 +55,8 @@ impl Server {
                 _ => {
                     return Err(Wrong::new(
                         "has an option other than ssl-mode and socket",
-                        "remove it: jetsink always uses utf8mb4 and UTC, and takes certificates from \
-                         ca_file, certificate_file and key_file",
+                        "remove it: jetsink always uses utf8mb4, writes times in UTC, and takes \
+                         certificates from ca_file, certificate_file and key_file",
                     ));
                 }
             }

@@ -5,7 +5,8 @@ use std::ops::Range;
 use mysql_async::prelude::Queryable as _;
 
 use super::MysqlSettings;
-use super::connect::Connection;
+use super::connect::{Connection, cell};
+use super::counter::{Counter, KEYS_PER_QUERY};
 use super::dialect::Flavor;
 use super::faults::{Classifier, Failure, Verdict};
 use super::insert::{Insert, Tuples};
@@ -132,7 +133,14 @@ impl Session {
                 leave_out(position, Fault::Refused(refusal));
             }
             if tuples.bytes() >= STATEMENT_BYTES || position + 1 == positions.end {
-                let changed = self.send(&tuples, rows.may_overtake(), leave_out).await?;
+                let may_overtake = rows.may_overtake();
+                let changed = match self.insert.counter.clone() {
+                    Some(counter) => {
+                        self.send_numbered(&counter, &tuples, may_overtake, leave_out)
+                            .await?
+                    }
+                    None => self.send(&tuples, may_overtake, leave_out).await?,
+                };
                 inserted.has_changed |= changed > 0;
                 if changed < tuples.rows() {
                     rival_queries.extend(self.insert.version_query(&tuples));
@@ -147,6 +155,33 @@ impl Session {
             inserted.rivals.extend(rivals);
         }
         Ok(inserted)
+    }
+
+    /// As [`send`](Self::send), for a table in which only new keys shall take a number.
+    async fn send_numbered(
+        &mut self,
+        counter: &Counter,
+        tuples: &Tuples,
+        may_overtake: bool,
+        leave_out: LeaveOut<'_>,
+    ) -> Result<u64, Failure> {
+        let mut plan = counter.plan(self.insert.keys(tuples));
+        let mut changed = 0;
+        loop {
+            for keys in plan.take_unread().chunks(KEYS_PER_QUERY) {
+                let rows = self.connection.query(&counter.query(&plan, keys)).await;
+                for row in rows.map_err(|error| self.classifier.failure(&error))? {
+                    if let (Ok(key), Ok(number)) = (cell(&row, 0).parse(), cell(&row, 1).parse()) {
+                        plan.note_number(key, number);
+                    }
+                }
+            }
+            let Some(messages) = plan.next_statement() else {
+                return Ok(changed);
+            };
+            let part = tuples.with_first_values(&messages, |own| counter.values(&plan, own));
+            changed += self.send(&part, may_overtake, leave_out).await?;
+        }
     }
 
     /// If the server refuses a row, InnoDB undoes only that statement. So its messages are sent again

@@ -12,6 +12,7 @@ use super::connect::cell;
 use super::dialect::Flavor;
 use super::requirements::Inspection;
 use super::server::Server;
+use super::time_zone;
 use crate::base::value::{Checks, Password, Url};
 use crate::disposition::Fault;
 use crate::jetstream::preflight::Past;
@@ -19,7 +20,7 @@ use crate::message::envelope::SourceNames;
 use crate::sinks::kit::table::{Database, Dialect, SqlSettings, TableSettings};
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
-use crate::sinks::{BatchDefaults, DestinationCheck, Shorthand};
+use crate::sinks::{BatchDefaults, ColumnLimits, DestinationCheck, Shorthand};
 
 /// For connecting and for reading or creating one table.
 const INSPECTION_TIMEOUT: Duration = Duration::from_secs(30);
@@ -41,6 +42,12 @@ pub struct MysqlSettings {
     pub(super) password: Password,
     #[serde(flatten)]
     pub(super) tls: TlsFiles,
+    /// The time zone in which the server fills defaults such as `CURRENT_TIMESTAMP`, and runs
+    /// triggers. The times that jetsink writes stay in UTC. Not set: UTC. See
+    /// docs/guides/mysql-sink.md#time-zones.
+    /// Example: `"+09:00"`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) time_zone: Option<String>,
     #[serde(flatten)]
     pub(super) table: TableSettings,
 }
@@ -49,7 +56,7 @@ impl MysqlSettings {
     async fn inspect(&self, source: &SourceNames) -> Result<DestinationCheck, Fault> {
         let mut inspection = Inspection::connect(self).await?;
         let mut check = DestinationCheck {
-            findings: inspection.warnings(),
+            findings: inspection.warnings().await,
             past: Past::New {
                 empty_directory: None,
             },
@@ -63,6 +70,7 @@ impl MysqlSettings {
             }
         } else {
             inspection.check_access().await?;
+            check.findings.extend(inspection.other_spellings().await);
             let sql = inspection.layout.has_rows(&inspection.name, &source.stream);
             let rows = inspection.connection.query(&sql).await;
             let rows = rows.map_err(|error| inspection.fault(&error))?;
@@ -110,6 +118,12 @@ impl UrlSettings for MysqlSettings {
 
 impl SqlSettings for MysqlSettings {
     const SHORTHAND: Shorthand = super::shorthand::SHORTHAND;
+    /// A row has 8,126 bytes, and the unique index takes some.
+    const COLUMN_LIMITS: ColumnLimits = ColumnLimits {
+        row_width: 6800,
+        width_of: super::types::bytes_in_row,
+        pads_decimals: true,
+    };
 
     /// MySQL and MariaDB have the same types.
     fn dialect() -> Dialect<'static> {
@@ -135,6 +149,7 @@ impl SqlSettings for MysqlSettings {
     fn check_database_values(&mut self, checks: &mut Checks<'_>) {
         self.check_url_keys(checks);
         self.tls.check(checks);
+        time_zone::check(self.time_zone.as_deref(), checks);
     }
 
     fn shown_table(&self) -> String {

@@ -1,7 +1,7 @@
 //! The names of types in MySQL and MariaDB.
 
 use crate::base::value::{DataType, Digits};
-use crate::sinks::kit::table::{ColumnType, IntegerRange, TimeLimits};
+use crate::sinks::kit::table::{ColumnType, DurationKind, IntegerRange, TimeLimits};
 
 /// A type as `SHOW COLUMNS` names it, such as `decimal(7,2) unsigned`.
 #[derive(Clone, Copy, Debug)]
@@ -72,6 +72,18 @@ pub(super) fn sql_type(data_type: &DataType) -> String {
     }
 }
 
+/// The most bytes that a value of a new column takes within its row. InnoDB moves a text of more
+/// than 40 bytes elsewhere if the row is too large.
+pub(super) const fn bytes_in_row(data_type: &DataType) -> usize {
+    match data_type {
+        DataType::Text | DataType::Json | DataType::Array(_) | DataType::Bytes => 42,
+        DataType::Uuid => 146,
+        DataType::Decimal(_) => 31,
+        DataType::Integer | DataType::Float | DataType::Timestamp => 9,
+        DataType::Boolean | DataType::Date => 4,
+    }
+}
+
 /// What a type holds. `boolean` is only another name for `tinyint(1)`, which holds any small integer.
 pub(super) fn column_type(name: &str) -> ColumnType {
     let name = TypeName::parse(name);
@@ -84,6 +96,7 @@ pub(super) fn column_type(name: &str) -> ColumnType {
         // Neither server reads RFC 3339, so jetsink converts every time.
         ("datetime" | "timestamp", _) => ColumnType::Timestamp(TimeLimits::AS_TEXT),
         ("date", _) => ColumnType::Date(TimeLimits::AS_TEXT),
+        ("time", _) => ColumnType::Duration(DurationKind::SignedTime),
         ("uuid", _) => ColumnType::Uuid,
         ("json", _) => ColumnType::Json,
         ("char" | "varchar" | "tinytext" | "text" | "mediumtext" | "longtext", _) => {

@@ -5,8 +5,8 @@ use tokio_postgres::{Client, Error, SimpleQueryMessage};
 use super::types::{column_type, sql_type};
 use crate::jetstream::preflight::{Code, Finding};
 use crate::sinks::kit::table::{
-    Dialect, Layout, Missing, Repertoire, Replacement, Syntax, Table, TableColumn, TextRules,
-    literal, nullable_warning, qualified, quoted,
+    Dialect, KeySyntax, Layout, Missing, NormalForm, PADDED_NUMBER, Repertoire, Replacement,
+    Syntax, Table, TableColumn, TextRules, literal, nullable_warning, qualified, quoted,
 };
 
 pub(super) const DIALECT: Dialect<'_> = Dialect {
@@ -26,7 +26,14 @@ pub(super) const DIALECT: Dialect<'_> = Dialect {
     can_change_types: true,
     is_case_sensitive: true,
     replacement: Replacement::Immediate,
-    syntax: Syntax::STANDARD,
+    syntax: Syntax {
+        new_types_need_cast: true,
+        keys: KeySyntax {
+            is_padded: |column| format!("{column} ~ {PADDED_NUMBER}"),
+            ..KeySyntax::STANDARD
+        },
+        ..Syntax::STANDARD
+    },
 };
 
 /// The table, and what the user may do with it.
@@ -94,6 +101,11 @@ impl Schema {
                     .get_or_insert_default()
                     .partitioned_by
                     .push(name),
+                "counter" => schema.table.get_or_insert_default().counters.push(name),
+                "constraint" => {
+                    let forms = &mut schema.table.get_or_insert_default().normal_forms;
+                    forms.extend(NormalForm::marked_in(&name));
+                }
                 "identity" => schema.identity_columns.push(name),
                 "generated" => schema.generated_columns.push(name),
                 "no table" => schema.is_no_table = true,
@@ -296,6 +308,11 @@ fn catalog_query(name: &str, namespace: Option<&str>, layout: &Layout) -> String
     let table = format!("to_regclass({})", literal(&qualified(name)));
     let columns =
         format!("FROM pg_attribute a WHERE attrelid = {table} AND attnum > 0 AND NOT attisdropped");
+    // The table and its partitions, which can have partitions themselves.
+    let tree = format!(
+        "WITH RECURSIVE tree (member) AS (SELECT {table}::oid
+            UNION SELECT inhrelid FROM pg_inherits JOIN tree ON inhparent = member)"
+    );
     // A trigger can fill in a value. `to_jsonb` reads fields of the catalog that older servers lack.
     format!(
         "{version};
@@ -311,16 +328,20 @@ fn catalog_query(name: &str, namespace: Option<&str>, layout: &Layout) -> String
          SELECT 'nullable', attname, '' {columns} AND NOT attnotnull AND NOT EXISTS (SELECT FROM pg_index i
             WHERE indrelid = attrelid AND attnum = ANY (indkey) AND to_jsonb(i) ->> 'indnullsnotdistinct' = 'true');
          SELECT 'identity', attname, '' {columns} AND attidentity = 'a';
+         SELECT 'counter', attname, '' {columns} AND (attidentity <> '' OR EXISTS (SELECT FROM pg_attrdef
+                WHERE adrelid = attrelid AND adnum = attnum AND pg_get_expr(adbin, adrelid) LIKE '%nextval(%'))
+            AND has_column_privilege(attrelid, attnum, 'SELECT') AND has_column_privilege(attrelid, attnum, 'INSERT');
+         SELECT 'constraint', conname, '' FROM pg_constraint WHERE conrelid = {table} AND contype = 'c';
          SELECT 'generated', attname, '' {columns} AND to_jsonb(a) ->> 'attgenerated' <> '';
          SELECT 'index', attname, indexrelid FROM pg_index JOIN pg_attribute ON attrelid = indrelid
             AND attnum = ANY ((indkey::int2[])[0:indnkeyatts - 1])
             WHERE indrelid = {table} AND indisunique AND indisvalid AND indimmediate AND indpred IS NULL AND indexprs IS NULL
             ORDER BY indexrelid;
-         SELECT 'partitions', attname, '' FROM pg_partitioned_table CROSS JOIN unnest(partattrs::int2[]) number
-            LEFT JOIN pg_attribute ON attrelid = partrelid AND attnum = number WHERE partrelid = {table};
+         {tree} SELECT 'partitions', attname, '' FROM pg_partitioned_table CROSS JOIN unnest(partattrs::int2[]) number
+            LEFT JOIN pg_attribute ON attrelid = partrelid AND attnum = number WHERE partrelid IN (TABLE tree);
          SELECT 'no table', '', '' FROM pg_class WHERE oid = {table} AND relkind NOT IN ('r', 'p');
-         SELECT 'unlogged', oid::regclass, '' FROM pg_class WHERE relpersistence = 'u' AND relkind = 'r'
-            AND (oid = {table} OR relispartition AND oid IN (SELECT inhrelid FROM pg_inherits WHERE inhparent = {table}));
+         {tree} SELECT 'unlogged', oid::regclass, '' FROM pg_class WHERE relpersistence = 'u' AND relkind = 'r'
+            AND (oid = {table} OR relispartition AND oid IN (TABLE tree));
          SELECT 'grant', format('GRANT %s ON {name} TO %I;', privilege, current_user), ''
             FROM unnest(ARRAY[{privileges}]) privilege WHERE NOT has_any_column_privilege({table}, privilege);
          SELECT 'sequence', format('GRANT USAGE ON SEQUENCE %s TO %I;', s.oid::regclass, current_user), attname

@@ -18,7 +18,7 @@ use crate::message::envelope::SourceNames;
 use crate::sinks::kit::table::{Database, Dialect, Layout, SqlSettings, TableSettings, qualified};
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
-use crate::sinks::{BatchDefaults, DestinationCheck, Shorthand};
+use crate::sinks::{BatchDefaults, ColumnLimits, DestinationCheck, Shorthand};
 
 /// Writes each message as a row of a PostgreSQL table. See docs/guides/postgres-sink.md.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -61,6 +61,12 @@ impl PostgresSettings {
         if let Some(missing) = schema.missing(name, &layout) {
             check.findings.push(missing);
             return Ok(check);
+        }
+        for spelling in DIALECT.spelling_checks(&qualified(name), schema.table.as_ref(), &layout) {
+            let found = rows(&client, &spelling.query).await;
+            if found.is_ok_and(|count| count != [["0"]]) {
+                check.findings.push(spelling.finding);
+            }
         }
         let has_rows = rows(&client, &layout.has_rows(&qualified(name), &source.stream)).await;
         if has_rows.map_err(|error| cannot_use(self, &error))? != [["f"]] {
@@ -105,6 +111,12 @@ impl UrlSettings for PostgresSettings {
 
 impl SqlSettings for PostgresSettings {
     const SHORTHAND: Shorthand = super::shorthand::SHORTHAND;
+    /// A row has 8,160 bytes, and jetsink's own columns take some.
+    const COLUMN_LIMITS: ColumnLimits = ColumnLimits {
+        row_width: 7700,
+        width_of: super::types::bytes_in_row,
+        pads_decimals: false,
+    };
 
     fn dialect() -> Dialect<'static> {
         DIALECT

@@ -14,8 +14,8 @@ const LINE: &str = "jetsink_line";
 pub(super) struct Stage {
     /// Creates the temporary table.
     pub(super) create: String,
-    /// The `INSERT`, before and after the place for a `WHERE`.
-    insert: [String; 2],
+    /// The statement that inserts rows, split at each place for a condition on the lines.
+    insert: Vec<String>,
     /// The key, and the query for the versions of the staged keys. `None` without `key`.
     versions: Option<(String, String)>,
 }
@@ -29,14 +29,17 @@ impl Stage {
             .map(|name| found.value_or_default(layout, name, &quoted(name)));
         let values = values.collect::<Vec<_>>().join(", ");
         let on_conflict = layout.on_conflict(table, found.index_for(layout).unwrap_or_default());
-        let head = format!("INSERT INTO {table} ({columns}) OVERRIDING SYSTEM VALUE SELECT");
+        let head_with = |more: &str| {
+            format!("INSERT INTO {table} ({columns}{more}) OVERRIDING SYSTEM VALUE SELECT")
+        };
+        let head = head_with("");
         let create = format!(
             "CREATE TEMP TABLE {STAGE} ON COMMIT DROP AS SELECT {columns} FROM {table} WITH NO DATA"
         );
         if layout.key.is_empty() {
             return Self {
                 create,
-                insert: [format!("{head} {values} FROM {STAGE}"), on_conflict],
+                insert: vec![format!("{head} {values} FROM {STAGE} WHERE"), on_conflict],
                 versions: None,
             };
         }
@@ -51,18 +54,39 @@ impl Stage {
             "SELECT {} FROM {table} WHERE ({key}) IN (SELECT {key} FROM {STAGE})",
             layout.version_in_sql(Postgres::microseconds)
         );
+        let values = format!("DISTINCT ON ({key}) {values}");
+        let tail = format!("ORDER BY {key}, {newest} {on_conflict}");
+        let counters = found.counters_at_risk(layout);
+        let insert = if counters.is_empty() {
+            vec![format!("{head} {values} FROM {STAGE} WHERE"), tail]
+        } else {
+            // An insert takes the next number before it sees the conflict, so an existing key is
+            // offered with the number that it has. Both inserts share one snapshot, so each key is in
+            // exactly one of them.
+            let same_key = same_key(table, layout);
+            let head_with_numbers = head_with(&format!(", {}", list(counters.iter().copied())));
+            let number = |name: &&str| format!("(SELECT {} {same_key} LIMIT 1)", quoted(name));
+            let numbers = counters.iter().map(number).collect::<Vec<_>>().join(", ");
+            vec![
+                format!(
+                    "WITH jetsink_added AS ({head} {values} FROM {STAGE} WHERE NOT EXISTS (SELECT {same_key}) AND"
+                ),
+                format!(
+                    "{tail} RETURNING 1), jetsink_updated AS ({head_with_numbers} {values}, {numbers} \
+                     FROM {STAGE} WHERE EXISTS (SELECT {same_key}) AND"
+                ),
+                format!("{tail} RETURNING 1) TABLE jetsink_added UNION ALL TABLE jetsink_updated"),
+            ]
+        };
         Self {
             create,
-            insert: [
-                format!("{head} DISTINCT ON ({key}) {values} FROM {STAGE}"),
-                format!("ORDER BY {key}, {newest} {on_conflict}"),
-            ],
+            insert,
             versions: Some((key, versions)),
         }
     }
 
     pub(super) fn insert_all(&self) -> String {
-        self.insert.join(" ")
+        self.insert.join(" true ")
     }
 
     /// Creates the temporary table for [`insert_part`](Self::insert_part). Each part must show its
@@ -77,8 +101,8 @@ impl Stage {
 
     /// Inserts these lines, which count from 0, and moves the savepoint behind them.
     pub(super) fn insert_part(&self, Range { start, end }: Range<usize>) -> String {
-        let [head, tail] = &self.insert;
-        format!("{head} WHERE {LINE} > {start} AND {LINE} <= {end} {tail}; {KEEP}")
+        let condition = format!(" {LINE} > {start} AND {LINE} <= {end} ");
+        format!("{}; {KEEP}", self.insert.join(&condition))
     }
 
     /// The query for the versions of the staged keys. It reads the table only if fewer rows have
@@ -89,6 +113,19 @@ impl Stage {
             "{versions} AND (SELECT count(*) FROM (SELECT DISTINCT {key} FROM {STAGE}) AS keys) > {changed}"
         ))
     }
+}
+
+/// The end of a subquery for the row of the table that has the key of a staged row.
+fn same_key(table: &str, layout: &Layout) -> String {
+    let conditions = layout.unique().into_iter().map(|name| {
+        let name = quoted(name);
+        format!("jetsink_old.{name} = {STAGE}.{name}")
+    });
+    let conditions: Vec<_> = conditions.collect();
+    format!(
+        "FROM {table} AS jetsink_old WHERE {}",
+        conditions.join(" AND ")
+    )
 }
 
 /// Keeps what was written since the savepoint.

@@ -1,7 +1,9 @@
 //! PostgreSQL's names for types.
 
 use crate::base::value::{DataType, Digits};
-use crate::sinks::kit::table::{ColumnType, Elements, IntegerRange, TimeLimits, TimeReader};
+use crate::sinks::kit::table::{
+    ColumnType, DurationKind, Elements, IntegerRange, TimeLimits, TimeReader,
+};
 
 /// The type of a new column, as `format_type` names it.
 pub(super) fn sql_type(data_type: &DataType) -> String {
@@ -20,6 +22,24 @@ pub(super) fn sql_type(data_type: &DataType) -> String {
         DataType::Json => "jsonb".into(),
         DataType::Bytes => "bytea".into(),
         DataType::Array(element) => format!("{}[]", sql_type(element)),
+    }
+}
+
+/// The most bytes that a value of a new column takes within its row. PostgreSQL moves a value of more
+/// than 24 bytes elsewhere if the row is too large.
+pub(super) const fn bytes_in_row(data_type: &DataType) -> usize {
+    match data_type {
+        DataType::Text
+        | DataType::Json
+        | DataType::Array(_)
+        | DataType::Bytes
+        | DataType::Decimal(_) => 24,
+        DataType::Uuid => 16,
+        DataType::Integer
+        | DataType::Float
+        | DataType::Timestamp
+        | DataType::Boolean
+        | DataType::Date => 8,
     }
 }
 
@@ -59,6 +79,13 @@ pub(super) fn column_type(name: &str) -> ColumnType {
             ColumnType::Timestamp(times(TimeReader::StrictWithoutOffset))
         }
         "date" => ColumnType::Date(times(TimeReader::Strict)),
+        "time" | "time without time zone" | "time with time zone" => {
+            ColumnType::Duration(DurationKind::TimeOfDay)
+        }
+        _ if name == "interval" || (name.starts_with("interval ") && name.contains(" to ")) => {
+            ColumnType::Duration(DurationKind::Interval)
+        }
+        _ if name.starts_with("interval ") => ColumnType::Duration(DurationKind::IntervalOfUnit),
         "uuid" => ColumnType::Uuid,
         "json" | "jsonb" => ColumnType::Json,
         "bytea" => ColumnType::Bytes,

@@ -15,7 +15,7 @@ use super::insert::{Insert, execute};
 use super::types::{flexible_type, strict_type};
 use crate::disposition::Fault;
 use crate::sinks::kit::table::{
-    EpochQuery, Layout, Rows, Table, TableColumn, TableSettings, Version, quoted,
+    EpochQuery, Layout, NormalForm, Rows, Table, TableColumn, TableSettings, Version, quoted,
 };
 
 /// How long SQLite waits for another program that writes.
@@ -308,6 +308,17 @@ pub(super) fn read_table(
     }
     if table.columns.is_empty() {
         return Ok(None);
+    }
+    let definition: String = connection.query_row(
+        "SELECT coalesce(group_concat(sql), '') FROM sqlite_schema WHERE tbl_name = ?1 COLLATE NOCASE",
+        [name],
+        |row| row.get(0),
+    )?;
+    table.normal_forms = NormalForm::marked_in(&definition);
+    // Only the primary key can have this keyword. Without it, SQLite skips no number.
+    let mut words = definition.split(|sign: char| sign.is_whitespace() || ",)".contains(sign));
+    if words.any(|word| word.eq_ignore_ascii_case("AUTOINCREMENT")) {
+        table.counters.clone_from(&key);
     }
     // An index on an expression has no name here, so it never fits.
     let mut statement = connection.prepare(

@@ -37,11 +37,22 @@ impl Insert {
         let layout = Layout::new(&settings.table).for_table(table.as_ref());
         let table = table.unwrap_or_default();
         let name = quoted(&settings.table.table);
-        let columns = layout.columns_in_sql();
+        let mut columns = layout.columns_in_sql();
         let values = layout
             .names()
             .map(|column| table.value_or_default(&layout, column, "?"));
-        let values = values.collect::<Vec<_>>().join(", ");
+        let mut values = values.collect::<Vec<_>>().join(", ");
+        // An existing key is offered with the number that it has, so that it takes no other.
+        for counter in table.counters_at_risk(&layout).into_iter().map(quoted) {
+            let same_key = layout
+                .key_positions()
+                .map(|(index, column)| format!("{} = ?{}", quoted(column), index + 1));
+            let same_key = same_key.collect::<Vec<_>>().join(" AND ");
+            columns.push_str(&format!(", {counter}"));
+            values.push_str(&format!(
+                ", (SELECT {counter} FROM {name} WHERE {same_key})"
+            ));
+        }
         let on_conflict = layout.on_conflict(&name, table.index_for(&layout).unwrap_or_default());
         let has_key = layout
             .key_positions()

@@ -16,8 +16,8 @@ use crate::disposition::Fault;
 use crate::jetstream::preflight::{Code, Finding, Past};
 use crate::message::envelope::SourceNames;
 use crate::sinks::kit::table::{
-    Database, Dialect, Layout, Repertoire, Replacement, SqlSettings, Syntax, Table, TableSettings,
-    TextRules, nullable_warning, quoted,
+    Database, Dialect, KeySyntax, Layout, Repertoire, Replacement, SqlSettings, Syntax, Table,
+    TableSettings, TextRules, nullable_warning, quoted,
 };
 use crate::sinks::{DestinationCheck, Shorthand};
 
@@ -44,7 +44,21 @@ pub(super) const DIALECT: Dialect<'_> = Dialect {
     can_change_types: false,
     is_case_sensitive: false,
     replacement: Replacement::Immediate,
-    syntax: Syntax::STANDARD,
+    syntax: Syntax {
+        keys: KeySyntax {
+            // SQLite has no regular expressions.
+            is_padded: |column| {
+                format!(
+                    "{column} GLOB '[-0-9]*0' AND {column} GLOB '*[0-9].*' AND {column} NOT GLOB '?*[^0-9.]*' \
+                     AND {column} NOT GLOB '*.*.*' AND ltrim({column}, '-') NOT GLOB '0[0-9]*'"
+                )
+            },
+            without_padding: |column| format!("rtrim(rtrim({column}, '0'), '.')"),
+            can_add_constraints: false,
+            ..KeySyntax::STANDARD
+        },
+        ..Syntax::STANDARD
+    },
 };
 
 /// Writes each message as a row of a table in one SQLite file. See docs/guides/sqlite-sink.md.
@@ -141,6 +155,12 @@ impl SqliteSettings {
             check
                 .findings
                 .push(nullable_warning(&self.table.table, column, remedy));
+        }
+        let name = quoted(&self.table.table);
+        for spelling in DIALECT.spelling_checks(&name, table.as_ref(), &layout) {
+            if connection.query_row(&spelling.query, [], |row| row.get(0))? {
+                check.findings.push(spelling.finding);
+            }
         }
         let has_rows = layout.has_rows(&quoted(&self.table.table), &source.stream);
         if connection.query_row(&has_rows, [], |row| row.get(0))? {

@@ -130,3 +130,59 @@ async fn the_log_names_a_misspelt_path_and_has_sql_that_can_be_pasted() {
         .await;
     daemon.stop().await;
 }
+
+#[tokio::test]
+async fn columns_are_proposed_for_rows_and_key_and_never_break_the_file() {
+    let rig = Rig::start().await;
+    let body = r#"{"id":1,"Größe":2,"items":[{"sku":"a"},{"sku":"b"}]}"#;
+    rig.client.publish("src.orders", body).await;
+    let config = rig.folder().join("lines.toml");
+    let append = async |sink: &str| {
+        let mut settings = rig.settings_with_usual_limits();
+        let text = format!("{sink}\n{}", settings.unset("sink").text());
+        std::fs::write(&config, &text).unwrap();
+        let file = std::fs::File::options().append(true).open(&config).unwrap();
+        let mut command = Command::new(env!("CARGO_BIN_EXE_jetsink"));
+        command.args(["columns", "-c"]).arg(&config);
+        let command = command.stdout(file).stderr(std::process::Stdio::piped());
+        let output = command.spawn().unwrap().wait_with_output().await.unwrap();
+        let is_unchanged = std::fs::read_to_string(&config).unwrap() == text;
+        (output, is_unchanged)
+    };
+    let path = rig.folder().join("shop.db");
+    let path_key = format!("path = {path:?}");
+    let keys = [
+        &*path_key,
+        "table = 't'",
+        "rows = 'payload.items'",
+        "key = ['id', 'sku']",
+    ];
+
+    let inline = format!(
+        "sink = {{ type = 'sqlite', sqlite = {{ {} }} }}",
+        keys.join(", ")
+    );
+    let (output, is_unchanged) = append(&inline).await;
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        is_unchanged && output.status.code() == Some(78),
+        "{output:?}"
+    );
+    assert!(
+        said.contains("item.sku") && said.contains("inline table"),
+        "{said}"
+    );
+
+    let keys = keys.join("\n");
+    let (output, _) = append(&format!("[sink]\ntype = 'sqlite'\n[sink.sqlite]\n{keys}")).await;
+    assert!(
+        output.status.success() && output.stderr.is_empty(),
+        "{output:?}"
+    );
+    let settings = Settings::parse(&std::fs::read_to_string(&config).unwrap());
+    let daemon = Daemon::start(&settings, &[]);
+    rig.drained(SOON).await;
+    daemon.stop().await;
+    let rows = super::sqlite::lines(&path, "SELECT concat(id, größe, sku) FROM t ORDER BY sku");
+    assert_eq!(rows, ["12a", "12b"]);
+}

@@ -3,7 +3,9 @@
 mod clickhouse;
 mod from_stream;
 mod generated;
+mod keys;
 mod mysql;
+mod mysql_schemas;
 mod postgres;
 mod properties;
 mod sqlite;

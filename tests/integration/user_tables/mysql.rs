@@ -12,10 +12,11 @@ use super::{assert_refused, finding, findings, open, order, write};
 use crate::harness::{Daemon, Mysql, Rig, SOON, Settings, eventually};
 use crate::sinks::mysql::stored;
 
-const IDENTITY: &str = "stream varbinary(255), stream_sequence bigint, timestamp datetime(6)";
-const UNIQUE: &str = "UNIQUE (stream, stream_sequence, timestamp)";
+pub(super) const IDENTITY: &str =
+    "stream varbinary(255), stream_sequence bigint, timestamp datetime(6)";
+pub(super) const UNIQUE: &str = "UNIQUE (stream, stream_sequence, timestamp)";
 
-fn settings(server: &Mysql, lines: &str) -> MysqlSettings {
+pub(super) fn settings(server: &Mysql, lines: &str) -> MysqlSettings {
     crate::sinks::mysql::settings(&server.url(), lines)
 }
 
@@ -55,7 +56,7 @@ async fn tables_of_the_operator_lose_and_change_nothing() {
                  GLOBAL completion_type = 'CHAIN', GLOBAL max_allowed_packet = 1048576",
         )
         .await;
-    Box::pin(keys_that_would_merge_are_refused_with_the_alter(&server)).await;
+    Box::pin(keys_that_would_clash_are_named_with_the_alter(&server)).await;
     Box::pin(a_table_without_identity_gets_its_sql(&server)).await;
     Box::pin(another_unique_index_hides_and_replaces_no_row(&server)).await;
     Box::pin(the_newest_message_wins_in_every_order(&server)).await;
@@ -72,7 +73,7 @@ async fn tables_of_the_operator_lose_and_change_nothing() {
     Box::pin(tables_that_cannot_work_are_named(&server)).await;
 }
 
-async fn keys_that_would_merge_are_refused_with_the_alter(server: &Mysql) {
+async fn keys_that_would_clash_are_named_with_the_alter(server: &Mysql) {
     let keys = ["a", "A", "ä", "a ", "ss", "ß", "😀", "😁", "a\0"];
     let bodies = keys.map(|key| json!({ "id": key }).to_string());
     let cases = [
@@ -91,7 +92,6 @@ async fn keys_that_would_merge_are_refused_with_the_alter(server: &Mysql) {
             "PRIMARY KEY (id)",
             "padding",
         ),
-        ("binary(20)", "PRIMARY KEY (id)", "padding"),
         (
             "text",
             "UNIQUE (stream_sequence)",

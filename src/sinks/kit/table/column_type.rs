@@ -14,6 +14,7 @@ pub(in crate::sinks) enum ColumnType {
     Boolean,
     Timestamp(TimeLimits),
     Date(TimeLimits),
+    Duration(DurationKind),
     Uuid,
     Json,
     Array(Box<Elements>),
@@ -25,6 +26,18 @@ pub(in crate::sinks) enum ColumnType {
     Flexible(Box<Self>),
     /// The database reads the value from its text.
     Other,
+}
+
+/// A type for a length of time, or for a time of day.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::sinks) enum DurationKind {
+    Interval,
+    /// An interval whose type says what a number counts, such as `interval day`.
+    IntervalOfUnit,
+    /// From 0 to 24 hours.
+    TimeOfDay,
+    /// A time of day that can also be negative, or have hundreds of hours.
+    SignedTime,
 }
 
 /// The elements of an array, or the values of a map.

@@ -76,7 +76,10 @@ fn is_deleted_flag(column: &TableColumn) -> bool {
         || matches!(&column.column_type, ColumnType::Flexible(preferred) if holds_flag(preferred));
     let default = column.default.as_deref().unwrap_or_default().to_lowercase();
     let default = default.trim_start_matches("cast(").split(" as ").next();
-    column.name == DELETED && has_type && matches!(default, Some("" | "false" | "0"))
+    // Also `b'0'`, `'0'::smallint` and `(0)`.
+    let default = default.and_then(|default| default.split("::").next());
+    let default = default.map(|default| default.trim_matches(['b', '\'', '(', ')']));
+    column.name == DELETED && has_type && matches!(default, Some("" | "false" | "0" | "null"))
 }
 
 impl Dialect<'_> {

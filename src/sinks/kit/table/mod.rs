@@ -21,6 +21,7 @@ mod layout;
 #[cfg(any(feature = "mysql", feature = "postgres"))]
 pub(in crate::sinks) mod locks;
 mod mapping;
+mod normal_form;
 mod options;
 mod preview;
 mod read_back;
@@ -39,12 +40,13 @@ pub use mapping::RowMapping;
 pub use options::ColumnOptions;
 pub use settings::TableSettings;
 
-pub(in crate::sinks) use column_type::{ColumnType, Elements, IntegerRange};
+pub(in crate::sinks) use column_type::{ColumnType, DurationKind, Elements, IntegerRange};
 pub(in crate::sinks) use convert::time::{TimeLimits, TimeReader};
 pub(in crate::sinks) use convert::{Converter, Repertoire, TextRules, Value};
 pub(in crate::sinks) use deletes::Replacement;
 pub(in crate::sinks) use epochs::EpochQuery;
 pub(in crate::sinks) use layout::{ITEM_INDEX, Layout};
+pub(in crate::sinks) use normal_form::{KeySyntax, NormalForm, PADDED_NUMBER};
 pub(in crate::sinks) use read_back::{IntegerRow, Select, TableReader, next_in_time};
 pub(in crate::sinks) use row_key::TimePrecision;
 pub(in crate::sinks) use rows::{Field, Rows};

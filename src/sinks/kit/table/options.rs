@@ -34,7 +34,8 @@ pub struct ColumnOptions {
     #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<DataTypeName>")]
     pub(super) data_type: Option<DataType>,
-    /// A number is a time since 1970 in this unit.
+    /// A number is a time since 1970 in this unit. In a column for an interval or a time of day, it
+    /// is a length of time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) unit: Option<Unit>,
     /// How a time is written, as a format of strftime such as `%d.%m.%Y %H:%M`. For bytes: `base64`.

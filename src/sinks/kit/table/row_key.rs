@@ -115,9 +115,11 @@ fn fold(value: &[u8], column_type: &ColumnType) -> Vec<u8> {
             text.trim_end_matches(' ').to_lowercase().into()
         }
         // The values of these types have spellings that jetsink does not know.
-        ColumnType::Other | ColumnType::Json | ColumnType::Array(_) | ColumnType::Map(_) => {
-            Vec::new()
-        }
+        ColumnType::Other
+        | ColumnType::Duration(_)
+        | ColumnType::Json
+        | ColumnType::Array(_)
+        | ColumnType::Map(_) => Vec::new(),
         ColumnType::Integer(_)
         | ColumnType::Decimal(_)
         | ColumnType::Float32

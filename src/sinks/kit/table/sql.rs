@@ -4,6 +4,7 @@ use super::column_type::ColumnType;
 use super::convert::{TextRules, target_type};
 use super::deletes::Replacement;
 use super::layout::{Column, ITEM_INDEX, Layout, Source};
+use super::normal_form::{KeySyntax, NormalForm};
 use crate::base::value::DataType;
 use crate::jetstream::preflight::{Code, Finding};
 
@@ -49,6 +50,9 @@ pub(in crate::sinks) struct Syntax {
     pub(in crate::sinks) names_indexes: bool,
     /// A `DELETE` can read its table only through a derived table.
     pub(in crate::sinks) deletes_need_derived_table: bool,
+    /// The change of a column's type must say how to convert its values.
+    pub(in crate::sinks) new_types_need_cast: bool,
+    pub(in crate::sinks) keys: KeySyntax,
 }
 
 impl Syntax {
@@ -57,6 +61,8 @@ impl Syntax {
         key_type: |usual, _| usual,
         names_indexes: false,
         deletes_need_derived_table: false,
+        new_types_need_cast: false,
+        keys: KeySyntax::STANDARD,
     };
 }
 
@@ -70,6 +76,13 @@ pub(in crate::sinks) struct Table {
     pub(in crate::sinks) nullable: Vec<String>,
     /// The columns that each unique index must have, because they decide about the partition. An expression has an empty name.
     pub(in crate::sinks) partitioned_by: Vec<String>,
+    /// Further columns whose types the database cannot change.
+    pub(in crate::sinks) fixed_types: Vec<String>,
+    /// The columns that take the next number of a counter for each row that is offered, also if it
+    /// only updates another one.
+    pub(in crate::sinks) counters: Vec<String>,
+    /// The forms whose marks the table has.
+    pub(in crate::sinks) normal_forms: Vec<NormalForm>,
 }
 
 /// A column of a table.
@@ -131,6 +144,15 @@ impl Table {
             Some(default) => format!("coalesce({value}, ({default}))"),
             None => value.to_owned(),
         }
+    }
+
+    /// The counters whose numbers the updates of a key would use up.
+    pub(in crate::sinks) fn counters_at_risk(&self, layout: &Layout) -> Vec<&str> {
+        let is_written = |name: &str| layout.names().any(|own| own.eq_ignore_ascii_case(name));
+        let counters = self.counters.iter().map(String::as_str);
+        counters
+            .filter(|name| !layout.key.is_empty() && !is_written(name))
+            .collect()
     }
 
     /// The column of exactly this name, or else one whose name differs only in case.
@@ -308,11 +330,22 @@ impl Dialect<'_> {
                  messages apart",
                 column.name
             );
+            let is_fixed = table.partitioned_by.contains(&column.name)
+                || table.fixed_types.contains(&column.name);
             let column = quoted(&column.name);
-            let sql = format!("ALTER TABLE {name} ALTER COLUMN {column} TYPE {needed};");
+            let cast = if self.syntax.new_types_need_cast {
+                format!(" USING CAST({column} AS {needed})")
+            } else {
+                String::new()
+            };
+            let sql = format!("ALTER TABLE {name} ALTER COLUMN {column} TYPE {needed}{cast};");
             Some(Missing {
-                what,
-                sql: if self.can_change_types {
+                what: if is_fixed {
+                    format!("{what}; create the table again with that type")
+                } else {
+                    what
+                },
+                sql: if self.can_change_types && !is_fixed {
                     sql
                 } else {
                     String::new()
@@ -334,18 +367,22 @@ impl Dialect<'_> {
             .into_iter()
             .chain(layout.version())
             .collect();
-        let columns = layout.columns.iter().map(|column| {
+        let definition = |column: &Column| {
             let is_needed = needed.contains(&column.name.as_str());
             let known =
                 old.filter(|_| matches!(column.source, Source::Other(_) | Source::Computed(_)));
-            let (kind, is_required) = match known.and_then(|old| old.type_of(&column.name)) {
+            match known.and_then(|old| old.type_of(&column.name)) {
                 Some(kind) => (kind.to_owned(), is_needed),
                 None => {
                     let is_required =
                         is_needed || (column.options.required && !layout.delete_clears(column));
                     (self.new_type(column, layout, !is_required), is_required)
                 }
-            };
+            }
+        };
+        let marks = self.marks(layout, |column| definition(column).0);
+        let columns = layout.columns.iter().map(|column| {
+            let (kind, is_required) = definition(column);
             let null = if is_required { " NOT NULL" } else { "" };
             format!("{} {kind}{null}", quoted(&column.name))
         });
@@ -356,7 +393,9 @@ impl Dialect<'_> {
             ending,
             ..
         } = self;
-        format!("CREATE TABLE {name} ({columns}{more_columns}, PRIMARY KEY ({key})){ending};")
+        format!(
+            "CREATE TABLE {name} ({columns}{more_columns}{marks}, PRIMARY KEY ({key})){ending};"
+        )
     }
 
     /// The type of a new column, which suits the unique index if it belongs to it.
@@ -420,11 +459,17 @@ fn unfit_option(name: &str, table: &Table, layout: &Layout) -> Option<Missing> {
             target.innermost(),
             ColumnType::Timestamp(_) | ColumnType::Date(_)
         );
+        let is_duration = matches!(target.innermost(), ColumnType::Duration(_));
         let is_indexed = table
             .index_for(layout)
             .unwrap_or_default()
             .contains(&found.name);
-        let problem = if options.describes_time() && !is_time {
+        let problem = if is_duration && options.time_format().is_some() {
+            format!(
+                "has the type {}, which has no date: remove format",
+                found.kind
+            )
+        } else if options.describes_time() && !is_time && !is_duration {
             format!(
                 "has the type {}, which is no time: remove unit and format",
                 found.kind
@@ -459,10 +504,11 @@ fn create_index(
 ) -> Result<String, Missing> {
     let mut columns = layout.unique();
     for column in &table.partitioned_by {
-        if columns.contains(&column.as_str()) {
+        let is_same = |name: &str| name.eq_ignore_ascii_case(column);
+        if columns.iter().copied().any(is_same) {
             continue;
         }
-        if !layout.key.is_empty() || !layout.names().any(|written| written == column) {
+        if !layout.key.is_empty() || !layout.names().any(is_same) {
             let setting = if layout.key.is_empty() {
                 "columns"
             } else {

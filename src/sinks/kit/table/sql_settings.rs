@@ -9,6 +9,7 @@ use crate::delivery::{BoxFuture, Sink};
 use crate::disposition::{Fault, PartialOutages, Refusal};
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::Record;
+use crate::sinks::outline::{ColumnLimits, TableOutline};
 use crate::sinks::{
     BatchDefaults, DestinationCheck, OpenError, ReadBack, ReadBackError, RowValue, Shorthand,
     SinkSettings, TableRows,
@@ -17,6 +18,7 @@ use crate::sinks::{
 /// What differs between the settings of the SQL sinks.
 pub(in crate::sinks) trait SqlSettings: Select + Clone + 'static {
     const SHORTHAND: Shorthand;
+    const COLUMN_LIMITS: ColumnLimits = ColumnLimits::USUAL;
 
     /// The dialect that converts the rows of a preview.
     fn dialect() -> Dialect<'static>;
@@ -70,6 +72,14 @@ impl<S: SqlSettings> SinkSettings for S {
 
     fn shorthand(&self) -> Option<Shorthand> {
         Some(S::SHORTHAND)
+    }
+
+    fn table_outline(&self) -> Option<TableOutline> {
+        Some(TableOutline {
+            rows: self.table().mapping.rows.clone(),
+            key: self.table().key.clone(),
+            limits: S::COLUMN_LIMITS,
+        })
     }
 
     fn destination(&self) -> String {

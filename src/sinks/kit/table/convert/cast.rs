@@ -6,6 +6,7 @@ use base64::Engine as _;
 use base64::alphabet;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 
+use super::duration::duration;
 use super::number::Number;
 use super::{Mismatch, Repertoire, TextRules, Value, time};
 use crate::base::json;
@@ -80,6 +81,9 @@ impl Cast<'_> {
             ColumnType::Date(limits) => {
                 self.checked(time::date(text, is_json, limits, self.options)?)
             }
+            ColumnType::Duration(kind) => {
+                self.checked(duration(text, is_json, *kind, self.options.unit)?)
+            }
             ColumnType::Uuid if is_uuid_spelling(text) => Ok(Value::Text(text.into())),
             ColumnType::Uuid => self.unknown_spelling(text, Mismatch::NotUuid),
             ColumnType::Array(elements) => match as_json().and_then(json::items) {
@@ -133,6 +137,7 @@ impl Cast<'_> {
             | ColumnType::Boolean
             | ColumnType::Timestamp(_)
             | ColumnType::Date(_)
+            | ColumnType::Duration(_)
             | ColumnType::Uuid
             | ColumnType::Array(_)
             | ColumnType::Map(_)

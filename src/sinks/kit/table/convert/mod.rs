@@ -2,7 +2,9 @@
 //! (docs/guides/tables.md#what-a-column-takes). A value arrives as it was meant, or its row is refused.
 
 mod cast;
+mod duration;
 mod number;
+mod respelling;
 pub(super) mod time;
 mod value;
 
@@ -10,7 +12,8 @@ pub(in crate::sinks) use value::Value;
 
 use self::cast::Cast;
 use self::number::Number;
-use super::column_type::ColumnType;
+use self::respelling::Respelling;
+use super::column_type::{ColumnType, DurationKind};
 use super::layout::{Column, Layout};
 use super::options::ColumnOptions;
 use super::refusal;
@@ -59,6 +62,12 @@ enum Mismatch {
     NoUnit,
     #[error("the time is out of range; if it is a number, check the column's unit")]
     TimeOutOfRange,
+    #[error("the value is not a time of day or a length of time")]
+    NotDuration,
+    #[error(
+        "the time is out of range; check the column's unit, or set type = \"timestamp\" if the number counts from 1970"
+    )]
+    DurationOutOfRange,
     #[error("this server misreads a fraction of a second before 1970")]
     EarlyFraction,
     #[error("the value does not have the declared type")]
@@ -85,6 +94,8 @@ enum Mismatch {
 #[derive(Debug)]
 pub(in crate::sinks) struct Converter {
     columns: Vec<ColumnConverter>,
+    /// By the position of the column. They are apart, so that other columns pay nothing for them.
+    respellings: Vec<(usize, Respelling)>,
     rules: TextRules,
 }
 
@@ -106,8 +117,14 @@ impl Converter {
             .columns
             .iter()
             .map(|column| ColumnConverter::new(column, table));
+        let respelling = |(position, column): (usize, &Column)| {
+            let is_key = layout.key.contains(&column.name);
+            Some((position, Respelling::of(column, is_key, table)?))
+        };
+        let respellings = layout.columns.iter().enumerate().filter_map(respelling);
         Self {
             columns: columns.collect(),
+            respellings: respellings.collect(),
             rules,
         }
     }
@@ -129,6 +146,11 @@ impl Converter {
                 rows.refusal_of(row, refusal(detail))
             })?;
             values.push(value);
+        }
+        for (position, respelling) in &self.respellings {
+            if let Some((field, value)) = rows.row(row).zip(values.iter_mut()).nth(*position) {
+                respelling.apply(field, value);
+            }
         }
         Ok(())
     }
@@ -164,6 +186,13 @@ pub(super) fn target_type(storage: &ColumnType, options: &ColumnOptions) -> Colu
     match (preferred, options.declared_type()) {
         (ColumnType::Text | ColumnType::Other, Some(declared)) => ColumnType::declared(&declared),
         (ColumnType::Integer(_), Some(DataType::Boolean)) => ColumnType::Boolean,
+        // The database takes the time of day from a point in time. `unit` alone means a length.
+        (
+            ColumnType::Duration(DurationKind::TimeOfDay | DurationKind::SignedTime),
+            Some(DataType::Timestamp),
+        ) if options.data_type.is_some() || options.time_format().is_some() => {
+            ColumnType::declared(&DataType::Timestamp)
+        }
         // SQLite keeps a decimal as a double.
         (ColumnType::Float64, Some(DataType::Decimal(Some(digits)))) => {
             ColumnType::Decimal(Some(digits))
@@ -180,7 +209,12 @@ impl ColumnConverter {
             .filter(|_| !column.source.identifies_message());
         let storage = found.map_or(ColumnType::Other, |found| found.column_type.clone());
         let options = found.map(|_| column.options.clone()).unwrap_or_default();
-        let target = target_type(&storage, &options);
+        let is_uuid = Respelling::of(column, false, table) == Some(Respelling::UuidAsBytes);
+        let target = if is_uuid {
+            ColumnType::Uuid
+        } else {
+            target_type(&storage, &options)
+        };
         let type_name = match options.declared_type() {
             Some(declared) if target != storage => declared.to_string(),
             Some(_) | None => found.map(|found| found.kind.clone()).unwrap_or_default(),
@@ -222,6 +256,7 @@ impl ColumnConverter {
             | ColumnType::Boolean
             | ColumnType::Timestamp(_)
             | ColumnType::Date(_)
+            | ColumnType::Duration(_)
             | ColumnType::Uuid
             | ColumnType::Json
             | ColumnType::Array(_)

@@ -74,6 +74,21 @@ impl<'a> Number<'a> {
         text.into()
     }
 
+    /// The number without an exponent, and without zeros at the end of its fraction. `None` if
+    /// that takes too many digits.
+    pub(super) fn shortest(&self) -> Option<String> {
+        let places = (length(self.fraction.len()) - self.exponent).max(0);
+        let scale = usize::try_from(places).ok()?;
+        if scale > MAX_DIGITS {
+            return None;
+        }
+        let text = with_point(&self.shifted(places).ok()?.integer, scale);
+        if scale == 0 {
+            return Some(text);
+        }
+        Some(text.trim_end_matches('0').trim_end_matches('.').to_owned())
+    }
+
     /// The number as an integer of this range.
     pub(super) fn integer(&self, range: IntegerRange) -> Result<Cow<'a, str>, Mismatch> {
         let is_plain = self.text.strip_prefix('-').unwrap_or(self.text) == self.whole
@@ -101,13 +116,7 @@ impl<'a> Number<'a> {
         if digits.len() > precision.into() {
             return Err(Mismatch::OutOfRange);
         }
-        let sign = if integer.starts_with('-') { "-" } else { "" };
-        let scale = usize::from(scale);
-        let mut text = format!("{sign}{digits:0>width$}", width = scale + 1);
-        if scale > 0 {
-            text.insert(text.len() - scale, '.');
-        }
-        Ok(text)
+        Ok(with_point(&integer, scale.into()))
     }
 
     /// The number, if a float of 64 bits takes it without turning it into infinity or zero.
@@ -182,6 +191,17 @@ impl<'a> Number<'a> {
             Err(Mismatch::OutOfRange)
         }
     }
+}
+
+/// The integer divided by `10^scale`.
+fn with_point(integer: &str, scale: usize) -> String {
+    let digits = integer.trim_start_matches('-');
+    let sign = if integer.starts_with('-') { "-" } else { "" };
+    let mut text = format!("{sign}{digits:0>width$}", width = scale + 1);
+    if scale > 0 {
+        text.insert(text.len() - scale, '.');
+    }
+    text
 }
 
 /// The digits at the start of the text, and what follows them.

@@ -14,7 +14,7 @@ use crate::sinks::kit::table::options::{ColumnOptions, Unit};
 
 const EPOCH: DateTime = datetime(1970, 1, 1, 0, 0, 0, 0);
 const SECONDS_PER_DAY: i128 = 86_400;
-const NANOSECONDS: i128 = 1_000_000_000;
+pub(super) const NANOSECONDS: i128 = 1_000_000_000;
 
 /// The times that a column holds, in UTC, and who reads them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -171,7 +171,8 @@ const fn unit_by_length(digits: usize) -> Option<Unit> {
     }
 }
 
-fn since_1970(number: &Number<'_>, unit: Unit) -> Result<Parsed, Mismatch> {
+/// `None` if the result is too large.
+pub(super) fn nanoseconds(number: &Number<'_>, unit: Unit) -> Option<i128> {
     let (places, factor) = match unit {
         Unit::Days => (9, SECONDS_PER_DAY),
         Unit::S => (9, 1),
@@ -179,9 +180,13 @@ fn since_1970(number: &Number<'_>, unit: Unit) -> Result<Parsed, Mismatch> {
         Unit::Us => (3, 1),
         Unit::Ns => (0, 1),
     };
+    let shifted = number.shifted(places).ok()?.integer.parse::<i128>().ok()?;
+    shifted.checked_mul(factor)
+}
+
+fn since_1970(number: &Number<'_>, unit: Unit) -> Result<Parsed, Mismatch> {
     let time = || {
-        let nanoseconds = number.shifted(places).ok()?.integer.parse::<i128>().ok()?;
-        let nanoseconds = nanoseconds.checked_mul(factor)?;
+        let nanoseconds = nanoseconds(number, unit)?;
         let seconds = i64::try_from(nanoseconds / NANOSECONDS).ok()?;
         let rest = i32::try_from(nanoseconds % NANOSECONDS).ok()?;
         EPOCH.checked_add(SignedDuration::new(seconds, rest)).ok()

@@ -1,0 +1,50 @@
+//! A configuration whose table has no columns yet, for `jetsink columns`.
+
+use std::path::Path;
+
+use super::extends::Layers;
+use super::{ConfigError, Environment, Loaded, Problem, check_except, document};
+use crate::base::input::Input;
+use crate::base::secret::Secret;
+
+/// The keys of a sink that refer to its columns.
+const NEED_COLUMNS: [&str; 3] = ["key", "parent_key", "rows"];
+
+/// A configuration that is valid, apart from keys that refer to missing columns.
+pub(crate) struct Draft<'a> {
+    pub(crate) loaded: Loaded,
+    text: Secret,
+    name: &'a Path,
+    environment: &'a Environment,
+}
+
+impl<'a> Draft<'a> {
+    /// As [`load`](super::load).
+    pub(crate) fn load(path: &'a Path, environment: &'a Environment) -> Result<Self, ConfigError> {
+        let input = Input::argument(path);
+        let text = document::read(input)?;
+        Ok(Self {
+            loaded: parse(&text, input.name(), environment)?,
+            text: Secret::new(text),
+            name: input.name(),
+            environment,
+        })
+    }
+
+    /// Whether the configuration stays valid, and keeps its sink, with this text at its end.
+    pub(crate) fn can_append(&self, more: &str) -> bool {
+        let text = format!("{}{more}", self.text.expose());
+        parse(&text, self.name, self.environment)
+            .is_ok_and(|longer| longer.settings.sink.name() == self.loaded.settings.sink.name())
+    }
+}
+
+fn parse(text: &str, name: &Path, environment: &Environment) -> Result<Loaded, ConfigError> {
+    check_except(Layers::parse(text, name), name, environment, needs_columns)
+}
+
+fn needs_columns(problem: &Problem) -> bool {
+    let key = problem.key.as_deref().unwrap_or_default();
+    let parts: Vec<_> = key.split('.').collect();
+    matches!(parts.as_slice(), ["sink", _, name] if NEED_COLUMNS.contains(name))
+}

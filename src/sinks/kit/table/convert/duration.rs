@@ -1,0 +1,100 @@
+//! Lengths of time, and times of day. The database reads their texts, but would misread a number:
+//! PostgreSQL takes 3600 for seconds, and MySQL for 00:36:00.
+
+use super::number::Number;
+use super::time::{NANOSECONDS, nanoseconds};
+use super::{Mismatch, Value};
+use crate::sinks::kit::table::column_type::DurationKind;
+use crate::sinks::kit::table::options::Unit;
+
+const HOUR: i128 = 3600 * NANOSECONDS;
+/// 838:59:59, the limit of MySQL.
+const MAX_SIGNED_TIME: i128 = 839 * HOUR - NANOSECONDS;
+/// The length of `093000`, a time of day in the basic format of ISO 8601.
+const BASIC_FORMAT_DIGITS: usize = 6;
+
+/// The value for a column of this kind. `is_json`: the text is JSON other than a string.
+pub(super) fn duration(
+    text: &str,
+    is_json: bool,
+    kind: DurationKind,
+    unit: Option<Unit>,
+) -> Result<Value<'_>, Mismatch> {
+    let as_written = Ok(Value::Text(text.into()));
+    let Some(number) = Number::parse(text) else {
+        // A database would pick the digits out of an array such as `[9, 30]`.
+        return if is_json {
+            Err(Mismatch::NotDuration)
+        } else {
+            as_written
+        };
+    };
+    let Some(unit) = unit else {
+        let is_clear = match kind {
+            DurationKind::Interval => false,
+            DurationKind::IntervalOfUnit => true,
+            DurationKind::TimeOfDay | DurationKind::SignedTime => {
+                !is_json && number.plain_digits() == Some(BASIC_FORMAT_DIGITS)
+            }
+        };
+        return match text {
+            _ if is_clear => as_written,
+            "0" => Ok(Value::Text(clock_text(0).into())),
+            _ => Err(Mismatch::NoUnit),
+        };
+    };
+    let range = match kind {
+        DurationKind::Interval | DurationKind::IntervalOfUnit => i128::MIN..=i128::MAX,
+        DurationKind::TimeOfDay => 0..=24 * HOUR,
+        DurationKind::SignedTime => -MAX_SIGNED_TIME..=MAX_SIGNED_TIME,
+    };
+    let length = nanoseconds(&number, unit).filter(|length| range.contains(length));
+    let length = length.ok_or(Mismatch::DurationOutOfRange)?;
+    Ok(Value::Text(clock_text(length).into()))
+}
+
+/// `-100:30:00.250000`: all databases read this spelling, and none stores more digits.
+fn clock_text(nanoseconds: i128) -> String {
+    let sign = if nanoseconds < 0 { "-" } else { "" };
+    let microseconds = nanoseconds.unsigned_abs() / 1000;
+    let seconds = microseconds / 1_000_000;
+    format!(
+        "{sign}{:02}:{:02}:{:02}.{:06}",
+        seconds / 3600,
+        seconds / 60 % 60,
+        seconds % 60,
+        microseconds % 1_000_000
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::DurationKind::{Interval, IntervalOfUnit, SignedTime, TimeOfDay};
+    use super::*;
+
+    #[test]
+    fn a_number_needs_a_unit_and_must_fit() {
+        let too_long = Err(Mismatch::DurationOutOfRange);
+        for (json, kind, unit, expected) in [
+            ("900000000", Interval, None, Err(Mismatch::NoUnit)),
+            ("\"3600\"", SignedTime, None, Err(Mismatch::NoUnit)),
+            ("120000", TimeOfDay, None, Err(Mismatch::NoUnit)),
+            ("[9,30]", TimeOfDay, None, Err(Mismatch::NotDuration)),
+            ("0", Interval, None, Ok("00:00:00.000000")),
+            ("3", IntervalOfUnit, None, Ok("3")),
+            ("\"093000\"", TimeOfDay, None, Ok("093000")),
+            ("\"1 day\"", Interval, Some(Unit::S), Ok("1 day")),
+            ("900000000", Interval, Some(Unit::Us), Ok("00:15:00.000000")),
+            ("40", Interval, Some(Unit::Days), Ok("960:00:00.000000")),
+            ("-0.25", SignedTime, Some(Unit::S), Ok("-00:00:00.250000")),
+            ("3020399", SignedTime, Some(Unit::S), Ok("838:59:59.000000")),
+            ("3020400", SignedTime, Some(Unit::S), too_long),
+            ("-1", TimeOfDay, Some(Unit::Ms), too_long),
+            ("1e60", Interval, Some(Unit::S), too_long),
+        ] {
+            let text = json.trim_matches('"');
+            let expected = expected.map(|text| Value::Text(text.into()));
+            assert_eq!(duration(text, text == json, kind, unit), expected, "{json}");
+        }
+    }
+}

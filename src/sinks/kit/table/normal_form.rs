@@ -1,0 +1,296 @@
+//! One spelling for the values of a key that is stored as text
+//! (docs/guides/tables.md#spellings-of-a-key).
+//!
+//! In a table whose rows have other spellings, a normal form would give their keys a second row. So
+//! jetsink uses a form only in a table that has its mark. The rows could not tell: reading all of
+//! them can take too long, and one foreign row would switch the form off.
+
+use super::column_type::ColumnType;
+use super::deletes::Replacement;
+use super::layout::{Column, Layout, Source};
+use super::sql::{Dialect, Table, list, quoted};
+use crate::base::value::DataType;
+use crate::jetstream::preflight::{Code, Finding};
+
+/// How many rows a check reads, so that it stays short.
+const SAMPLE_ROWS: usize = 100_000;
+const UUID_CHARACTERS: usize = 36;
+/// A regular expression for a number whose fraction ends in a zero.
+pub(in crate::sinks) const PADDED_NUMBER: &str = "'^-?(0|[1-9][0-9]*)[.][0-9]*0$'";
+
+/// A kind of value that has several spellings.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::sinks) enum NormalForm {
+    /// In lower case, with hyphens.
+    Uuids,
+    /// Without an exponent, and without zeros at the end of a fraction.
+    Numbers,
+}
+
+/// The SQL for normal forms, as one database spells it.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::sinks) struct KeySyntax {
+    /// The condition that a column matches [`PADDED_NUMBER`].
+    pub(in crate::sinks) is_padded: fn(&str) -> String,
+    /// The column without the zeros at its end, and then without a point there.
+    pub(in crate::sinks) without_padding: fn(&str) -> String,
+    pub(in crate::sinks) concat: fn(&[String]) -> String,
+    /// A constraint that always holds, and has the mark in its text.
+    pub(in crate::sinks) constraint: fn(&str) -> String,
+    /// Otherwise an existing table gets an empty index with the mark in its name.
+    pub(in crate::sinks) can_add_constraints: bool,
+}
+
+/// A search for keys in other spellings.
+pub(in crate::sinks) struct SpellingCheck {
+    /// Gives one number, which is 0 if there are none.
+    pub(in crate::sinks) query: String,
+    /// What to report otherwise.
+    pub(in crate::sinks) finding: Finding,
+}
+
+impl KeySyntax {
+    pub(in crate::sinks) const STANDARD: Self = Self {
+        is_padded: |column| format!("{column} REGEXP {PADDED_NUMBER}"),
+        without_padding: |column| {
+            format!("trim(TRAILING '.' FROM trim(TRAILING '0' FROM {column}))")
+        },
+        concat: |parts| parts.join(" || "),
+        constraint: |mark| format!("CONSTRAINT {mark} CHECK (1 = 1)"),
+        can_add_constraints: true,
+    };
+
+    /// The value of a column in the normal form.
+    fn normal(&self, form: NormalForm, column: &str) -> String {
+        let column = quoted(column);
+        let (condition, value) = match form {
+            NormalForm::Numbers => ((self.is_padded)(&column), (self.without_padding)(&column)),
+            NormalForm::Uuids => {
+                let digits = format!("replace(lower({column}), '-', '')");
+                let groups = [(1, 8), (9, 4), (13, 4), (17, 4), (21, 12)];
+                let parts = groups.into_iter().flat_map(|(start, length)| {
+                    [
+                        "'-'".to_owned(),
+                        format!("substr({digits}, {start}, {length})"),
+                    ]
+                });
+                let parts: Vec<_> = parts.skip(1).collect();
+                (format!("length({digits}) = 32"), (self.concat)(&parts))
+            }
+        };
+        format!("CASE WHEN {condition} THEN {value} ELSE {column} END")
+    }
+}
+
+impl NormalForm {
+    const ALL: [Self; 2] = [Self::Uuids, Self::Numbers];
+
+    /// The forms whose marks are in this SQL, which defines a table.
+    pub(in crate::sinks) fn marked_in(definition: &str) -> Vec<Self> {
+        let forms = Self::ALL.into_iter();
+        forms
+            .filter(|form| definition.contains(form.mark()))
+            .collect()
+    }
+
+    const fn mark(self) -> &'static str {
+        match self {
+            Self::Uuids => "jetsink_normal_uuids",
+            Self::Numbers => "jetsink_normal_numbers",
+        }
+    }
+
+    /// The form that a column of the key needs, if it has the type `kind`, which holds `storage`.
+    pub(super) fn of(column: &Column, kind: &str, storage: &ColumnType) -> Option<Self> {
+        if *storage != ColumnType::Text {
+            return None;
+        }
+        let can_be_json_number = matches!(column.source, Source::Computed(_))
+            || (matches!(column.source, Source::Other(_)) && column.source.reads_content());
+        let length = kind
+            .split(['(', ')'])
+            .find_map(|part| part.parse::<usize>().ok());
+        match column.options.declared_type() {
+            Some(DataType::Uuid) if length.is_none_or(|length| length >= UUID_CHARACTERS) => {
+                Some(Self::Uuids)
+            }
+            Some(DataType::Decimal(None) | DataType::Float) => Some(Self::Numbers),
+            None | Some(DataType::Text) if can_be_json_number => Some(Self::Numbers),
+            Some(_) | None => None,
+        }
+    }
+}
+
+impl Dialect<'_> {
+    /// The marks of a new table, each with a comma before it. `kind_of` gives the type of a column.
+    pub(super) fn marks(&self, layout: &Layout, kind_of: impl Fn(&Column) -> String) -> String {
+        let form_of = |column: &Column| {
+            let kind = kind_of(column);
+            let storage = if kind == self.syntax.text {
+                ColumnType::Text
+            } else {
+                (self.column_type)(&kind)
+            };
+            NormalForm::of(column, &kind, &storage)
+        };
+        let needed: Vec<_> = layout.key_columns().filter_map(form_of).collect();
+        let mut marks = String::new();
+        for form in NormalForm::ALL
+            .into_iter()
+            .filter(|own| needed.contains(own))
+        {
+            marks.push_str(", ");
+            marks.push_str(&(self.syntax.keys.constraint)(form.mark()));
+        }
+        marks
+    }
+
+    /// A check for each form that the key needs and the table `name` lacks. `name` is quoted already.
+    pub(in crate::sinks) fn spelling_checks(
+        &self,
+        name: &str,
+        table: Option<&Table>,
+        layout: &Layout,
+    ) -> Vec<SpellingCheck> {
+        let check = |form| {
+            let table = table.filter(|table| !table.normal_forms.contains(&form))?;
+            let needs_form = |column: &&Column| {
+                let found = table.column(&column.name);
+                found.and_then(|found| NormalForm::of(column, &found.kind, &found.column_type))
+                    == Some(form)
+            };
+            let columns = layout.key_columns().filter(needs_form);
+            let change = Change {
+                dialect: self,
+                name,
+                layout,
+                form,
+                columns: columns.map(|column| column.name.as_str()).collect(),
+            };
+            (!change.columns.is_empty()).then(|| SpellingCheck {
+                query: change.query(),
+                finding: change.finding(),
+            })
+        };
+        NormalForm::ALL.into_iter().filter_map(check).collect()
+    }
+}
+
+/// The change of an existing table to one normal form.
+struct Change<'a> {
+    dialect: &'a Dialect<'a>,
+    name: &'a str,
+    layout: &'a Layout,
+    form: NormalForm,
+    /// The columns of the key that need the form.
+    columns: Vec<&'a str>,
+}
+
+impl Change<'_> {
+    fn query(&self) -> String {
+        let key = list(self.layout.unique());
+        let found = match self.form {
+            NormalForm::Uuids => format!("WHERE {}", self.differs()),
+            // `1.0` alone can be a string. Beside `1` it is probably a number.
+            NormalForm::Numbers => format!("GROUP BY {} HAVING count(*) > 1", self.normal_key()),
+        };
+        format!(
+            "SELECT count(*) FROM (SELECT 1 AS one FROM (SELECT DISTINCT {key} FROM \
+             (SELECT {key} FROM {} LIMIT {SAMPLE_ROWS}) AS first_rows) AS first_keys {found}) AS found",
+            self.name
+        )
+    }
+
+    fn finding(&self) -> Finding {
+        let (spellings, caution) = match self.form {
+            NormalForm::Uuids => ("UUIDs in upper case or without hyphens", ""),
+            NormalForm::Numbers => (
+                "numbers in several spellings, such as 1 and 1.0",
+                "unless these keys are strings in the messages, ",
+            ),
+        };
+        Finding::warning(
+            Code::SinkTable,
+            format!(
+                "column {} of table {} has {spellings}, and each spelling of a key gets its own row",
+                self.columns.join(", "),
+                self.name
+            ),
+            format!(
+                "{caution}stop jetsink, and to keep the newest row of each key in one spelling, run: {}",
+                self.sql()
+            ),
+        )
+    }
+
+    fn sql(&self) -> String {
+        let name = self.name;
+        let differs = self.differs();
+        let mark = self.mark();
+        if matches!(self.dialect.replacement, Replacement::OnMerge) {
+            // A column of the sorting key cannot be updated. The engine keeps the newest row.
+            let values = self.each(|column, normal| format!("{normal} AS {column}"));
+            return format!(
+                "INSERT INTO {name} SELECT * REPLACE ({}) FROM (SELECT * FROM {name} WHERE {differs}); \
+                 DELETE FROM {name} WHERE {differs}; {mark};",
+                values.join(", ")
+            );
+        }
+        let key = list(self.layout.unique());
+        let newest_first = self.layout.precedence().into_iter().map(|column| {
+            let column = quoted(column);
+            format!("{column} IS NULL, {column} DESC")
+        });
+        let ranked = format!(
+            "SELECT {key}, row_number() OVER (PARTITION BY {} ORDER BY {}) AS jetsink_rank FROM {name}",
+            self.normal_key(),
+            newest_first.collect::<Vec<_>>().join(", ")
+        );
+        let assignments = self.each(|column, normal| format!("{column} = {normal}"));
+        format!(
+            "BEGIN; DELETE FROM {name} WHERE ({key}) IN (SELECT {key} FROM ({ranked}) AS ranked WHERE jetsink_rank > 1); \
+             UPDATE {name} SET {} WHERE {differs}; {mark}; COMMIT;",
+            assignments.join(", ")
+        )
+    }
+
+    /// The statement that marks the table.
+    fn mark(&self) -> String {
+        let name = self.name;
+        let syntax = &self.dialect.syntax.keys;
+        let mark = self.form.mark();
+        if syntax.can_add_constraints {
+            return format!("ALTER TABLE {name} ADD {}", (syntax.constraint)(mark));
+        }
+        let index = format!("{}_{mark}\"", name.strip_suffix('"').unwrap_or(name));
+        let key = list(self.layout.unique());
+        format!("CREATE INDEX {index} ON {name} ({key}) WHERE 0")
+    }
+
+    /// The condition that a row has another spelling.
+    fn differs(&self) -> String {
+        self.each(|column, normal| format!("{column} <> {normal}"))
+            .join(" OR ")
+    }
+
+    /// The whole key in the normal form.
+    fn normal_key(&self) -> String {
+        let values = self.layout.unique().into_iter().map(|column| {
+            if self.columns.contains(&column) {
+                self.dialect.syntax.keys.normal(self.form, column)
+            } else {
+                quoted(column)
+            }
+        });
+        values.collect::<Vec<_>>().join(", ")
+    }
+
+    /// Calls `write` with each column that needs the form, and with its value in that form.
+    fn each(&self, write: fn(&str, &str) -> String) -> Vec<String> {
+        let syntax = &self.dialect.syntax.keys;
+        let columns = self.columns.iter();
+        columns
+            .map(|column| write(&quoted(column), &syntax.normal(self.form, column)))
+            .collect()
+    }
+}

@@ -1,0 +1,49 @@
+//! What `jetsink columns` must know about the table of a sink.
+
+use crate::base::value::{DataType, Digits};
+use crate::message::expression::RowExpression;
+
+/// The settings of a table apart from its columns, and the limits of its database.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct TableOutline {
+    pub(crate) rows: Option<RowExpression>,
+    pub(crate) key: Vec<String>,
+    pub(crate) limits: ColumnLimits,
+}
+
+/// What a database can store in one row.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ColumnLimits {
+    /// The room for the configured columns, in the unit of `width_of`.
+    pub(crate) row_width: usize,
+    pub(crate) width_of: fn(&DataType) -> usize,
+    /// Whether a decimal is shown with all digits of its type, so that it should have a size.
+    pub(crate) pads_decimals: bool,
+}
+
+impl ColumnLimits {
+    /// SQLite has at most 2,000 columns, of any size.
+    pub(crate) const USUAL: Self = Self {
+        row_width: 1900,
+        width_of: |_| 1,
+        pads_decimals: false,
+    };
+
+    /// The type to propose instead of `data_type`, for numbers with at most `scale` digits after the
+    /// point.
+    pub(crate) fn sized(&self, data_type: &DataType, scale: u8) -> Option<DataType> {
+        let digits = Digits {
+            precision: 38,
+            scale,
+        };
+        (self.pads_decimals && *data_type == DataType::Decimal(None))
+            .then_some(DataType::Decimal(Some(digits)))
+    }
+}
+
+impl Default for ColumnLimits {
+    fn default() -> Self {
+        Self::USUAL
+    }
+}
