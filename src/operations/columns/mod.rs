@@ -112,7 +112,14 @@ impl Proposer {
     }
 
     fn add(&self, record: &Record, sample: &mut Sample) {
+        // A delete has little more than its key.
+        if record.ends_key() {
+            return;
+        }
         sample.add(&record.payload, record.stored_at);
+        if let Some(change) = record.change() {
+            sample.declare(|name| change.field_type(name).cloned());
+        }
         let array = self
             .table
             .rows
