@@ -89,7 +89,7 @@ choose_sink() {
         elasticsearch) servers=(opensearch) filters=(elasticsearch opensearch) ;;
         exec) servers=() filters=(sinks::exec) ;;
         file | files) servers=(strace) filters=(sinks::file) ;;
-        http) servers=(nginx) filters=(sinks::http networked::http blame::{back_pressure,endpoints,waiting}) ;;
+        http) servers=(nginx) filters=(sinks::http:: networked::http blame::{back_pressure,endpoints,waiting}) ;;
         kafka) servers=(kafka) filters=(kafka) ;;
         mqtt) servers=(mosquitto) filters=(sinks::mqtt networked::mqtt) ;;
         mysql) servers=(mariadb) filters=(mysql mariadb) ;;

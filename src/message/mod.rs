@@ -4,6 +4,7 @@
 //! and is what stages and sinks read. Neither can settle a message: only the states in
 //! [`delivery`](crate::delivery) can.
 
+pub(crate) mod column_name;
 pub mod envelope;
 pub(crate) mod expression;
 pub mod record;

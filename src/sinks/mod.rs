@@ -31,6 +31,7 @@ pub mod mysql;
 pub mod nats;
 #[cfg(feature = "object_store")]
 pub mod object_store;
+mod outline;
 #[cfg(feature = "postgres")]
 pub mod postgres;
 mod read_back;
@@ -47,6 +48,8 @@ pub use fill::{ColumnFill, Filled};
 pub use kit::disk::Partition;
 #[cfg(feature = "otlp")]
 pub(crate) use kit::web::plain_client;
+pub(crate) use outline::ColumnLimits;
+pub use outline::TableOutline;
 pub use read_back::{
     ReadBack, ReadBackError, ReadScope, RecordShape, RecordTime, RecordVisitor, RowKey,
     StoredRecord,

@@ -53,6 +53,7 @@ pub(crate) fn plain_client() -> Result<Client, String> {
 ///
 /// # Errors
 /// A file for TLS cannot be used.
+#[allow(dead_code, reason = "the http sink chooses the version itself")]
 pub(in crate::sinks) fn client(
     sink: &str,
     tls: &TlsFiles,

@@ -5,12 +5,12 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::PostgresSettings;
 use super::connect::connect;
-use super::copy_text::write_literal;
+use super::copy_text::sql_literal;
 use super::faults::Judge;
 use super::session::Way;
 use crate::delivery::BoxFuture;
 use crate::disposition::Fault;
-use crate::sinks::kit::table::{Layout, Update, Updater, Value, qualified};
+use crate::sinks::kit::table::{Layout, Update, Updater, qualified};
 
 /// While a transaction waits for a row, it keeps its other rows from the daemon.
 const SET_UP: &str = "SET LOCAL lock_timeout = '10s'";
@@ -45,7 +45,11 @@ impl Updater for PostgresUpdater {
             // The statements of one query are one transaction.
             let mut statements = vec![SET_UP.to_owned()];
             for update in updates {
-                let literals: Vec<_> = update.values.iter().map(|own| literal(&own.1)).collect();
+                let literals: Vec<_> = update
+                    .values
+                    .iter()
+                    .map(|own| sql_literal(&own.1))
+                    .collect();
                 statements.push(update.sql(&self.table, &literals));
             }
             let responses = self.client.simple_query(&statements.join("; ")).await;
@@ -61,24 +65,4 @@ impl Updater for PostgresUpdater {
             Ok(changed.sum())
         })
     }
-}
-
-/// A string that takes the type of its column, whatever `standard_conforming_strings` is. Poolers
-/// lose prepared statements, so the value is no parameter.
-fn literal(value: &Value<'_>) -> String {
-    let mut text = Vec::new();
-    match value {
-        // As in `COPY`: integer columns take these too.
-        Value::Boolean(value) => text.push(b'0' + u8::from(*value)),
-        Value::Null
-        | Value::Number(_)
-        | Value::Text(_)
-        | Value::Unchecked(_)
-        | Value::Json(_)
-        | Value::Bytes(_)
-        | Value::Array(_)
-        | Value::Map(_) => write_literal(value, &mut text),
-    }
-    let text = String::from_utf8_lossy(&text);
-    format!("E'{}'", text.replace('\\', "\\\\").replace('\'', "''"))
 }

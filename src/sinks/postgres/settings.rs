@@ -21,7 +21,7 @@ use crate::sinks::kit::table::{
 };
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
-use crate::sinks::{BatchDefaults, DestinationCheck, ReadBackError, Shorthand};
+use crate::sinks::{BatchDefaults, ColumnLimits, DestinationCheck, ReadBackError, Shorthand};
 
 /// Writes each message as a row of a PostgreSQL table. See docs/guides/postgres-sink.md.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -67,6 +67,12 @@ impl PostgresSettings {
             check.findings.push(missing);
             return Ok(check);
         }
+        for spelling in DIALECT.spelling_checks(&qualified(name), schema.table.as_ref(), &layout) {
+            let found = rows(&client, &spelling.query).await;
+            if found.is_ok_and(|count| count != [["0"]]) {
+                check.findings.push(spelling.finding);
+            }
+        }
         let has_rows = rows(&client, &layout.has_rows(&qualified(name), &source.stream)).await;
         if has_rows.map_err(|error| cannot_use(self, &error))? != [["f"]] {
             check.past = Past::Unknown;
@@ -110,6 +116,12 @@ impl UrlSettings for PostgresSettings {
 
 impl SqlSettings for PostgresSettings {
     const SHORTHAND: Shorthand = super::shorthand::SHORTHAND;
+    /// A row has 8,160 bytes, and jetsink's own columns take some.
+    const COLUMN_LIMITS: ColumnLimits = ColumnLimits {
+        row_width: 7700,
+        width_of: super::types::bytes_in_row,
+        pads_decimals: false,
+    };
 
     fn dialect() -> Dialect<'static> {
         DIALECT

@@ -9,9 +9,10 @@ use parking_lot::Mutex;
 
 use crate::base::clock::Timestamp;
 use crate::base::json::{self, Members};
+use crate::message::column_name::{RESERVED, numbered, snake_case, toml_key};
 use crate::message::expression::{Operand, Outline};
 use crate::message::record::{PathStep, child_path};
-use crate::message::shape::{ColumnNames, Shape, column_name};
+use crate::message::shape::Shape;
 
 /// Further fields are not noticed.
 const MAX_FIELDS: usize = 500;
@@ -109,12 +110,18 @@ impl UnmappedFields {
 
     /// A line of `columns` for each field, the newest field last.
     pub(super) fn lines(&self) -> Vec<String> {
-        let mut names = ColumnNames::besides(self.columns.iter().cloned());
+        let mut taken = self.columns.clone();
         let line = |field: &Unmapped| {
-            let name = column_name(&field.name);
-            let from = toml::Value::from(field.path.as_str());
+            let mut name = snake_case(&field.name);
             let options = field.shape.options(&name);
-            format!("{} = {{ from = {from}, {options} }}", names.unused(&name))
+            if RESERVED.contains(&name.as_str()) || name == "deleted" {
+                name.insert_str(0, "payload_");
+            }
+            let name = numbered(name, |name| taken.contains(name));
+            let from = toml::Value::from(field.path.as_str());
+            let line = format!("{} = {{ from = {from}, {options} }}", toml_key(&name));
+            taken.insert(name);
+            line
         };
         self.found.lock().iter().map(line).collect()
     }

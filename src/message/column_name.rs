@@ -1,0 +1,59 @@
+//! The names of the columns that jetsink proposes for the fields of messages.
+
+/// PostgreSQL cuts names at 63 bytes. This leaves room for a number.
+const MAX_NAME_BYTES: usize = 56;
+/// The columns that jetsink adds.
+pub(crate) const RESERVED: [&str; 5] = [
+    "stream",
+    "stream_sequence",
+    "timestamp",
+    "stream_created",
+    "jetsink_version",
+];
+
+/// `base`, cut to a length that every database takes, and with a number if that name is taken.
+pub(crate) fn numbered(mut base: String, is_taken: impl Fn(&str) -> bool) -> String {
+    while base.len() > MAX_NAME_BYTES {
+        base.pop();
+    }
+    let mut name = base.clone();
+    let mut number = 1;
+    while is_taken(&name) {
+        number += 1;
+        name = format!("{base}_{number}");
+    }
+    name
+}
+
+pub(crate) fn toml_key(name: &str) -> String {
+    let is_bare = |sign: char| sign.is_ascii_alphanumeric() || sign == '_';
+    if name.chars().all(is_bare) {
+        name.to_owned()
+    } else {
+        toml::Value::from(name).to_string()
+    }
+}
+
+/// `placedAt` and `Placed-At` as `placed_at`. The letters of every script stay.
+pub(crate) fn snake_case(name: &str) -> String {
+    let mut words = String::new();
+    let mut previous = '_';
+    for sign in name.chars() {
+        if sign.is_uppercase() && (previous.is_lowercase() || previous.is_ascii_digit()) {
+            words.push('_');
+        }
+        words.extend(sign.to_lowercase());
+        previous = sign;
+    }
+    let words = words.split(|sign: char| !is_part_of_word(sign));
+    words
+        .filter(|word| !word.is_empty())
+        .collect::<Vec<_>>()
+        .join("_")
+}
+
+/// The combining marks of many scripts are not alphanumeric. MySQL allows no character beyond U+FFFF
+/// in a name.
+fn is_part_of_word(sign: char) -> bool {
+    sign <= '\u{ffff}' && (sign.is_alphanumeric() || ('\u{300}'..'\u{2000}').contains(&sign))
+}
