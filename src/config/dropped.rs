@@ -132,7 +132,7 @@ mod tests {
                 .split(';')
                 .next()
                 .unwrap()
-                .to_valuesed()
+                .to_owned()
         };
         warnings.iter().map(loss).collect()
     }
