@@ -12,25 +12,25 @@ use crate::base::subject::SubjectPattern;
 
 const HIDING_STEPS: [&str; 3] = ["hash", "mask", "remove"];
 
-/// The sections of `base` that `own` replaces, and that can protect data.
+/// The sections of `base` that `values` replaces, and that can protect data.
 pub(super) fn replaced_sections(
-    own: &Map<String, Value>,
+    values: &Map<String, Value>,
     base: &Map<String, Value>,
 ) -> Map<String, Value> {
     let names = ["transform", "encryption"].into_iter();
-    let replaced = names.filter(|name| own.contains_key(*name));
+    let replaced = names.filter(|name| values.contains_key(*name));
     replaced
         .filter_map(|name| Some((name.to_owned(), base.get(name)?.clone())))
         .collect()
 }
 
-/// The warnings about the `replaced` sections of the file `base`. `own` has the values in effect.
+/// The warnings about the `replaced` sections of the file `base`. `values` are those in effect.
 pub(super) fn warnings(
-    own: &Map<String, Value>,
+    values: &Map<String, Value>,
     replaced: &Map<String, Value>,
     base: &Path,
 ) -> Vec<String> {
-    let filters = own
+    let filters = values
         .get("consumer")
         .and_then(|consumer| consumer.get("filter_subjects"));
     let filters: Vec<_> = texts(filters)
@@ -39,28 +39,28 @@ pub(super) fn warnings(
     let is_reached = |rule: &&Value| {
         filters.is_empty() || filters.iter().any(|filter| filter.overlaps(&subject(rule)))
     };
-    let covers = |own: &Value, theirs: &Value| {
-        let own = subject(own);
-        own.covers(&subject(theirs))
-            || (!filters.is_empty() && filters.iter().all(|filter| own.covers(filter)))
+    let covers = |rule: &Value, dropped: &Value| {
+        let pattern = subject(rule);
+        pattern.covers(&subject(dropped))
+            || (!filters.is_empty() && filters.iter().all(|filter| pattern.covers(filter)))
     };
 
     let mut paths = Vec::new();
-    for theirs in rules(replaced, "transform").filter(is_reached) {
-        let successor = rules(own, "transform").find(|own| covers(own, theirs));
-        for path in hidden(theirs) {
-            let is_repeated = successor.is_some_and(|own| hidden(own).any(|same| same == path));
+    for dropped in rules(replaced, "transform").filter(is_reached) {
+        let successor = rules(values, "transform").find(|rule| covers(rule, dropped));
+        for path in hidden(dropped) {
+            let is_repeated = successor.is_some_and(|rule| hidden(rule).any(|same| same == path));
             if !is_repeated && !paths.contains(&printable(path)) {
                 paths.push(printable(path));
             }
         }
     }
     let mut subjects = Vec::new();
-    for theirs in rules(replaced, "encryption").filter(is_reached) {
+    for dropped in rules(replaced, "encryption").filter(is_reached) {
         // A rule that exempts these subjects says so on purpose.
-        let is_decided = rules(own, "encryption").any(|own| covers(own, theirs));
-        if !is_decided && theirs.get("enabled") != Some(&Value::Bool(false)) {
-            subjects.push(printable(subject(theirs).as_str()));
+        let is_decided = rules(values, "encryption").any(|rule| covers(rule, dropped));
+        if !is_decided && dropped.get("enabled") != Some(&Value::Bool(false)) {
+            subjects.push(printable(subject(dropped).as_str()));
         }
     }
 
@@ -121,10 +121,10 @@ mod tests {
         encryption.rules = [{ subject = "news.>", enabled = false }, { subject = "patients.>" }]
     "#;
 
-    fn lost(own: &str) -> Vec<String> {
-        let own = toml::from_str(own).unwrap();
-        let replaced = replaced_sections(&own, &toml::from_str(BASE).unwrap());
-        let warnings = warnings(&own, &replaced, Path::new("common.toml"));
+    fn lost(values: &str) -> Vec<String> {
+        let values = toml::from_str(values).unwrap();
+        let replaced = replaced_sections(&values, &toml::from_str(BASE).unwrap());
+        let warnings = warnings(&values, &replaced, Path::new("common.toml"));
         let loss = |text: &String| {
             text.split_once("no longer ")
                 .unwrap()
@@ -155,13 +155,13 @@ mod tests {
 
     #[test]
     fn what_is_repeated_exempted_or_filtered_out_is_not_lost() {
-        for own in [
+        for values in [
             "",
             "transform.rules = [{ keep = 'true', mask = ['payload.card', 'payload.pin'] }]",
             "encryption.rules = [{ subject = 'patients.>', enabled = false }]",
             "transform.allow_skip_loss = true\nconsumer.filter_subjects = ['logs.>']",
         ] {
-            assert_eq!(lost(own), [""; 0], "{own}");
+            assert_eq!(lost(values), [""; 0], "{values}");
         }
     }
 }

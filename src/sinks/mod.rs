@@ -15,6 +15,7 @@ pub mod example_sink;
 pub mod exec;
 pub mod file;
 pub mod files;
+mod fill;
 #[cfg(test)]
 #[path = "../../tests/compatibility/frozen_sinks.rs"]
 mod frozen_sinks;
@@ -30,6 +31,7 @@ pub mod mysql;
 pub mod nats;
 #[cfg(feature = "object_store")]
 pub mod object_store;
+mod outline;
 #[cfg(feature = "postgres")]
 pub mod postgres;
 mod read_back;
@@ -42,9 +44,12 @@ pub mod stdout;
 mod version_0_1;
 
 pub(crate) use exec::tester as plugin_tester;
+pub use fill::{ColumnFill, Filled};
 pub use kit::disk::Partition;
 #[cfg(feature = "otlp")]
 pub(crate) use kit::web::plain_client;
+pub(crate) use outline::ColumnLimits;
+pub use outline::TableOutline;
 pub use read_back::{
     ReadBack, ReadBackError, ReadScope, RecordShape, RecordTime, RecordVisitor, RowKey,
     StoredRecord,

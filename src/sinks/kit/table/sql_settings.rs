@@ -2,21 +2,24 @@
 
 use std::sync::Arc;
 
+use super::fill::TableFill;
 use super::routing::check_tables;
-use super::{Database, Dialect, Select, TableReader, TableSettings, TableSink};
+use super::{Database, Dialect, Layout, Select, TableReader, TableSettings, TableSink, Updater};
 use crate::base::value::Checks;
 use crate::delivery::{BoxFuture, Sink};
 use crate::disposition::{Fault, PartialOutages, Refusal};
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::Record;
+use crate::sinks::outline::{ColumnLimits, TableOutline};
 use crate::sinks::{
-    BatchDefaults, DestinationCheck, OpenError, ReadBack, ReadBackError, RecordKey, RowValue,
-    Shorthand, SinkSettings, TableRows,
+    BatchDefaults, ColumnFill, DestinationCheck, OpenError, ReadBack, ReadBackError, ReadScope,
+    RecordKey, RowValue, Shorthand, SinkSettings, TableRows,
 };
 
 /// What differs between the settings of the SQL sinks.
 pub(in crate::sinks) trait SqlSettings: Select + Clone + 'static {
     const SHORTHAND: Shorthand;
+    const COLUMN_LIMITS: ColumnLimits = ColumnLimits::USUAL;
 
     /// The dialect that converts the rows of a preview.
     fn dialect() -> Dialect<'static>;
@@ -44,6 +47,12 @@ pub(in crate::sinks) trait SqlSettings: Select + Clone + 'static {
 
     /// Connects to the database, and prepares the single table of these settings.
     fn open_table(self) -> impl Future<Output = Result<impl Database + 'static, Fault>> + Send;
+
+    /// Connects for updates of these columns in the single table of these settings.
+    fn open_updater(
+        &self,
+        layout: &Layout,
+    ) -> impl Future<Output = Result<Box<dyn Updater>, ReadBackError>> + Send;
 }
 
 /// For each table, the settings of a sink that writes only there.
@@ -80,6 +89,14 @@ impl<S: SqlSettings> SinkSettings for S {
 
     fn shorthand(&self) -> Option<Shorthand> {
         Some(S::SHORTHAND)
+    }
+
+    fn table_outline(&self) -> Option<TableOutline> {
+        Some(TableOutline {
+            rows: self.table().mapping.rows.clone(),
+            key: self.table().key.clone(),
+            limits: S::COLUMN_LIMITS,
+        })
     }
 
     fn destination(&self) -> String {
@@ -143,6 +160,19 @@ impl<S: SqlSettings> SinkSettings for S {
         let table = parents.as_ref().unwrap_or_else(|| self.table());
         let reader = TableReader::new(self.clone(), table, &source.stream)?;
         Ok(Box::new(reader))
+    }
+
+    fn open_fill<'a>(
+        &'a self,
+        source: &'a SourceNames,
+        column: &'a str,
+        scope: &'a ReadScope,
+    ) -> BoxFuture<'a, Result<Box<dyn ColumnFill>, ReadBackError>> {
+        Box::pin(async move {
+            let tables = each_table(self, source);
+            let fill = TableFill::open(self.clone(), tables, column, scope, &source.stream).await?;
+            Ok(Box::new(fill) as _)
+        })
     }
 
     fn open<'a>(
