@@ -35,3 +35,36 @@ impl Deletes {
         Ok(())
     }
 }
+
+#[cfg(all(test, feature = "sqlite"))]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+    use crate::config::{self, Environment};
+
+    fn settings(rule: &str, key: &str) -> Settings {
+        let text = format!(
+            "nats.servers = ['nats://127.0.0.1:1']
+             consumer = {{ stream = 'S', durable = 'd' }}
+             sink = {{ type = 'sqlite', sqlite = {{ path = '/db', table = 't', key = [{key}] }} }}
+             [[transform.rules]]\nkeep = 'payload.shown'\n{rule}"
+        );
+        let loaded = config::parse(&text, Path::new("t.toml"), &Environment::with([]));
+        loaded.unwrap().settings
+    }
+
+    #[test]
+    fn a_reload_brings_deletes_only_to_a_sink_that_expects_them() {
+        let accepts = |in_use: &Settings, new: &Settings| {
+            let deletes = Deletes::of(in_use);
+            deletes.check_reload(&new.gate.transform).is_ok()
+        };
+        let deleting = settings("otherwise = 'delete'", "'subject'");
+        let skipping = settings("", "'subject'");
+        let without_key = settings("", "");
+        assert!(accepts(&deleting, &deleting) && accepts(&deleting, &skipping));
+        assert!(!accepts(&skipping, &deleting) && !accepts(&without_key, &deleting));
+        assert!(accepts(&without_key, &settings("decode = 'debezium'", "")));
+    }
+}

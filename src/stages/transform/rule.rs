@@ -289,6 +289,11 @@ impl Run<'_> {
                 .note("payload", expression, "nothing: a delete has no body");
             return Ok(());
         }
+        // A delete can do without a body if its key is elsewhere. Otherwise the sink refuses it.
+        let json = match json {
+            Ok(None) | Err(_) if self.ends_key() => Ok(Some("{}".into())),
+            json => json,
+        };
         // `null` in place of a missing value would lose the whole body.
         let json = json
             .and_then(|json| json.ok_or_else(|| Failure::Missing(expression.to_string())))

@@ -60,6 +60,19 @@ async fn check_refuses_settings_that_would_drop_items_or_deletes() {
             "delete_when = 'true'\nkey = ['a']\ncolumns = { a = 'subject', deleted = 'true' }",
             "deleted itself",
         ),
+        (
+            "rows = 'payload.a'\nkey = ['i', 'p']\nparent_key = ['p']\n\
+             columns = { i = 'item', p = { from = 'subject', type = 'text' } }",
+            "must be the beginning of key",
+        ),
+        (
+            "rows = 'payload.a'\nkey = ['i']\nparent_key = ['i']\ncolumns.i = { from = 'item', type = 'text' }",
+            "an empty array has a parent too",
+        ),
+        (
+            "rows = 'payload.a'\nkey = ['p', 'i']\nparent_key = ['p']\ncolumns = { i = 'item', p = 'subject' }",
+            "needs a type",
+        ),
         ("tables = ['t']", "write a template"),
     ] {
         let recipe = format!("{SOURCE}[sink.postgres]\ntable = 't'\n{lines}");

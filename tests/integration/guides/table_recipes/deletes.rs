@@ -1,10 +1,20 @@
 //! `delete_when`, and the SQL for deleted rows.
 
 use super::database::{Database, messages, write};
-use super::recipe;
+
+/// Debezium's events without `decode`.
+const BY_EXPRESSION: &str = r#"
+    [sink.postgres]
+    table = "customers"
+    key = ["id"]
+    delete_when = 'payload.op == "d"'
+    [sink.postgres.columns]
+    id = { from = 'payload.op == "d" ? payload.before.id : payload.after.id', type = "integer" }
+    name = { from = "payload.after.name", type = "text" }
+"#;
 
 pub(super) async fn an_old_change_does_not_undo_a_delete(database: &Database) {
-    let recipe = recipe("table = \"customers\"");
+    let recipe = BY_EXPRESSION;
     let sink = database.open(recipe, "ORDERS").await;
     assert!(
         !sink.takes_markers(),
@@ -21,12 +31,14 @@ pub(super) async fn an_old_change_does_not_undo_a_delete(database: &Database) {
             r#"{"op":"c","before":null,"after":{"id":2,"name":"Cy"}}"#,
             r#"{"op":"t"}"#,
             r#"{"after":{"id":2}}"#,
+            r#"{"op":"u","after":{"id":2,"name":"__debezium_unavailable_value"}}"#,
         ],
     );
     let refused = [
         (4, "cannot tell which row it deletes"),
         (7, "column id: the message has no payload.after.id"),
         (8, "delete_when: the message has no payload.op"),
+        (9, "REPLICA IDENTITY FULL"),
     ];
     write(&*sink, changes.clone(), &refused).await;
     write(&*sink, changes[..2].to_vec(), &[]).await;
@@ -96,4 +108,38 @@ pub(super) async fn an_earlier_table_of_a_bucket_gets_nulls(database: &Database)
     batch[2].stream_sequence = 5;
     write(&*sink, vec![batch[2].clone()], &[]).await;
     assert_eq!(database.sql(&rows("deleted")).await.len(), 2);
+}
+
+pub(super) async fn check_names_the_columns_that_refuse_deletes(database: &Database) {
+    let time = match database {
+        Database::Postgres(_) | Database::Sqlite(_) => "timestamptz",
+        Database::Mysql(_) => "datetime(6)",
+        // Its columns take their defaults.
+        Database::Clickhouse(_) => return,
+    };
+    let create = format!(
+        "CREATE TABLE members (id bigint PRIMARY KEY, name varchar(20) NOT NULL, \
+         tier varchar(20) NOT NULL DEFAULT 'basic', deleted boolean, stream_sequence bigint, \
+         stream_created {time})"
+    );
+    database.sql(&create).await;
+    let recipe = r#"
+        [sink.postgres]
+        table = "members"
+        key = ["id"]
+        delete_when = "!has(payload.name)"
+        columns = { id = "payload.id", name = "payload.name", tier = "payload.tier" }
+    "#;
+    let words = "column name, tier of table \"members\" is NOT NULL";
+    let finding = database.finding(recipe, "ORDERS", words).await;
+    if matches!(database, Database::Sqlite(_)) {
+        assert!(finding.text().contains("create the table again"));
+        return;
+    }
+    database.apply(&finding).await;
+    let sink = database.open(recipe, "ORDERS").await;
+    write(&*sink, messages(1, &[r#"{"id":1}"#]), &[]).await;
+    database.sql("INSERT INTO members (id) VALUES (2)").await;
+    let rows = "SELECT id, tier FROM members ORDER BY id";
+    assert_eq!(database.sql(rows).await, ["1|", "2|basic"]);
 }

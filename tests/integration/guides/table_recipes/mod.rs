@@ -1,11 +1,14 @@
-//! Runs the examples of docs/guides/table-recipes.md on each database.
+//! Runs the examples of docs/guides/table-recipes.md and debezium.md on each database.
 
 mod bucket;
 mod commands;
 mod database;
+mod debezium;
 mod deletes;
 mod items;
 mod kills;
+mod model;
+mod parents;
 mod routing;
 
 use self::database::Database;
@@ -28,6 +31,9 @@ async fn run_recipes(database: &Database) {
     routing::the_subject_picks_the_table(database).await;
     deletes::an_old_change_does_not_undo_a_delete(database).await;
     deletes::an_earlier_table_of_a_bucket_gets_nulls(database).await;
+    deletes::check_names_the_columns_that_refuse_deletes(database).await;
+    parents::the_items_follow_the_newest_message_of_their_parent(database).await;
+    debezium::the_table_has_the_values_of_the_source(database).await;
     bucket::the_table_equals_the_bucket(database).await;
 }
 
