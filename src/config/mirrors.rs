@@ -85,7 +85,8 @@ fn count_subjects(rules: &[&SubjectPattern], filters: &[String]) -> Option<usize
     Some(subjects.len())
 }
 
-#[cfg(all(test, feature = "sqlite"))]
+#[cfg(feature = "sqlite")]
+#[cfg(test)]
 mod tests {
     use std::path::Path;
 

@@ -98,7 +98,8 @@ impl TransformSettings {
     }
 }
 
-#[cfg(all(test, feature = "sqlite"))]
+#[cfg(feature = "sqlite")]
+#[cfg(test)]
 mod tests {
     use std::path::Path;
 
