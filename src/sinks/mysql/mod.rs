@@ -5,8 +5,10 @@
 //! IGNORE` and `LOAD DATA LOCAL` are no alternatives: both turn errors into changed values.
 
 mod connect;
+mod counter;
 mod dialect;
 mod faults;
+mod fill;
 mod insert;
 mod literal;
 mod read_back;
@@ -16,6 +18,7 @@ mod server;
 mod session;
 mod settings;
 mod shorthand;
+mod time_zone;
 mod tls;
 mod types;
 

@@ -10,16 +10,17 @@ use serde::{Deserialize, Serialize};
 use super::Sqlite;
 use super::connection::{check_log, connect, read_table};
 use super::faults::cannot_use;
+use super::fill::SqliteUpdater;
 use super::types::{sql_type, strict_type};
 use crate::base::value::{Checks, is_not_set};
 use crate::disposition::Fault;
 use crate::jetstream::preflight::{Code, Finding, Past};
 use crate::message::envelope::SourceNames;
 use crate::sinks::kit::table::{
-    Database, Dialect, Layout, Repertoire, Replacement, SqlSettings, Syntax, Table, TableSettings,
-    TextRules, nullable_warning, quoted,
+    Database, Dialect, KeySyntax, Layout, Repertoire, Replacement, SqlSettings, Syntax, Table,
+    TableSettings, TextRules, Updater, nullable_warning, quoted,
 };
-use crate::sinks::{DestinationCheck, Shorthand};
+use crate::sinks::{DestinationCheck, ReadBackError, Shorthand};
 
 pub(super) const DIALECT: Dialect<'_> = Dialect {
     number: "integer",
@@ -44,7 +45,21 @@ pub(super) const DIALECT: Dialect<'_> = Dialect {
     can_change_types: false,
     is_case_sensitive: false,
     replacement: Replacement::Immediate,
-    syntax: Syntax::STANDARD,
+    syntax: Syntax {
+        keys: KeySyntax {
+            // SQLite has no regular expressions.
+            is_padded: |column| {
+                format!(
+                    "{column} GLOB '[-0-9]*0' AND {column} GLOB '*[0-9].*' AND {column} NOT GLOB '?*[^0-9.]*' \
+                     AND {column} NOT GLOB '*.*.*' AND ltrim({column}, '-') NOT GLOB '0[0-9]*'"
+                )
+            },
+            without_padding: |column| format!("rtrim(rtrim({column}, '0'), '.')"),
+            can_add_constraints: false,
+            ..KeySyntax::STANDARD
+        },
+        ..Syntax::STANDARD
+    },
 };
 
 /// Writes each message as a row of a table in one SQLite file. See docs/guides/sqlite-sink.md.
@@ -96,6 +111,22 @@ impl SqliteSettings {
         create().map_err(|error| cannot_use(self, &error))
     }
 
+    /// Adds the columns that `add_columns` permits.
+    pub(super) fn add_columns(&self) -> Result<(), Fault> {
+        if !self.table.add_columns {
+            return Ok(());
+        }
+        let unusable = |error| cannot_use(self, &error);
+        let connection = connect(self, OpenFlags::SQLITE_OPEN_READ_WRITE).map_err(unusable)?;
+        let read = || read_table(&connection, &self.table).map_err(unusable);
+        let name = quoted(&self.table.table);
+        for addition in DIALECT.additions(&name, read()?.as_ref(), &self.table) {
+            let added = connection.execute_batch(&addition.sql).map_err(unusable);
+            addition.conclude(added, read()?.as_ref())?;
+        }
+        Ok(())
+    }
+
     /// Looks at the file without changing it.
     fn inspect(&self, source: &SourceNames) -> rusqlite::Result<DestinationCheck> {
         let mut check = DestinationCheck {
@@ -123,7 +154,10 @@ impl SqliteSettings {
             return Ok(check);
         }
         let connection = connect(self, OpenFlags::SQLITE_OPEN_READ_ONLY)?;
-        let table = read_table(&connection, &self.table)?;
+        let mut table = read_table(&connection, &self.table)?;
+        let name = quoted(&self.table.table);
+        let added = DIALECT.foresee_additions(&name, table.as_mut(), &self.table);
+        check.findings.extend(added);
         check.findings.extend(self.delete_findings(table.as_ref()));
         if table.is_none() && layout.is_creatable() {
             check.to_be_created.push(self.table.in_words());
@@ -141,6 +175,12 @@ impl SqliteSettings {
             check
                 .findings
                 .push(nullable_warning(&self.table.table, column, remedy));
+        }
+        let name = quoted(&self.table.table);
+        for spelling in DIALECT.spelling_checks(&name, table.as_ref(), &layout) {
+            if connection.query_row(&spelling.query, [], |row| row.get(0))? {
+                check.findings.push(spelling.finding);
+            }
         }
         let has_rows = layout.has_rows(&quoted(&self.table.table), &source.stream);
         if connection.query_row(&has_rows, [], |row| row.get(0))? {
@@ -198,5 +238,9 @@ impl SqlSettings for SqliteSettings {
 
     async fn open_table(self) -> Result<impl Database + 'static, Fault> {
         Sqlite::open(self).await
+    }
+
+    async fn open_updater(&self, _layout: &Layout) -> Result<Box<dyn Updater>, ReadBackError> {
+        Ok(Box::new(SqliteUpdater::open(self)?))
     }
 }
