@@ -2,8 +2,8 @@
 //! (docs/reference/expressions.md). Only this module uses the crate `cel`.
 //!
 //! `cel` parses ([`syntax`]) and knows the time zones. [`compile`] checks the names, and
-//! [`evaluate`] runs the result on the JSON text of the message, so that a value that is only passed
-//! on keeps its spelling. [`meter`] counts the work, and a [`Failure`] quotes no value.
+//! [`evaluate`] runs the result on the JSON text of the message, so that a value that is only
+//! passed on keeps its spelling. [`meter`] counts the work, and a [`Failure`] quotes no value.
 
 #![cfg_attr(
     not(feature = "_table"),

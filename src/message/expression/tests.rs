@@ -277,6 +277,7 @@ fn the_cost_is_bounded_whatever_the_message_has() {
     for text in [
         "payload.a.all(x, x in payload.a)",
         "payload.a.map(x, payload.text)",
+        "{'k': payload.text} in payload.a.map(x, {'k': x})",
         "payload.a.all(x, x in payload.a) || true",
         "payload.a.map(x, payload.?a[?x].orValue(0))",
         "(payload.text + payload.text + payload.text).split('')",

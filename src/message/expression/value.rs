@@ -6,7 +6,7 @@ use std::rc::Rc;
 use chrono::{DateTime, TimeDelta, Utc};
 
 use super::error::Failure;
-use super::meter::Meter;
+use super::meter::{Meter, steps_of_bytes};
 use super::text::Text;
 use crate::base::json::{self, Members};
 
@@ -225,6 +225,12 @@ fn all_equal<'pair, 'a: 'pair>(
     meter: &Meter,
 ) -> Result<bool, Failure> {
     for (one, other) in pairs {
+        // Each level of JSON reads its members again.
+        for member in [one, other] {
+            if let Value::Json(text) = member {
+                meter.charge(steps_of_bytes(text.len()))?;
+            }
+        }
         if !one.clone().equals(other.clone(), meter)? {
             return Ok(false);
         }

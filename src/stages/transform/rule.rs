@@ -1,5 +1,7 @@
 //! Applies the steps of one rule to one message, always in the same order.
 
+mod reshaping;
+
 use std::borrow::Cow;
 use std::fmt::Display;
 use std::sync::Once;
@@ -7,12 +9,13 @@ use std::sync::Once;
 use bytes::Bytes;
 use tracing::warn;
 
+use self::reshaping::expects_deletes;
 use super::TransformError;
 use super::changes::{self, Otherwise};
 use super::decode::{DecodeError, Decoder, Event};
 use super::edit::{self, EditError, Edited, Step};
 use super::hash::HashKey;
-use super::headers::{self, KV_OPERATION, NewBody};
+use super::headers::{self, KV_OPERATION};
 use super::probes::RuleProbes;
 use super::settings::{Assignment, Method, RuleSettings};
 use super::target::Target;
@@ -23,7 +26,7 @@ use crate::base::subject::SubjectPattern;
 use crate::base::text::counted;
 use crate::delivery::{Effect, Rejection};
 use crate::message::envelope::{Envelope, Headers};
-use crate::message::expression::{Expression, Failure, Literal};
+use crate::message::expression::{Expression, Failure};
 use crate::message::record::{Change, Content, PathStep, Record, Spelling, follow};
 use crate::stages::watch::{PathProbes, Weight};
 
@@ -357,61 +360,6 @@ impl Run<'_> {
         Ok(edited)
     }
 
-    fn only(
-        &mut self,
-        record: &Record,
-        edited: Option<String>,
-    ) -> Result<Option<String>, Box<Rejection>> {
-        let only = self.rule.settings.only.as_ref();
-        let Some(only) = only.filter(|_| !record.is_delete()) else {
-            return Ok(edited);
-        };
-        let json = self.body("only", record, edited.as_deref())?;
-        let kept = only.apply(json);
-        let kept = kept.map_err(|error| self.not_edited("only", error))?;
-        let paths = Listed(&only.paths);
-        self.trace.note("only", paths, &kept);
-        Ok(if kept == json { edited } else { Some(kept) })
-    }
-
-    /// Corrects the headers that describe the old body, and applies `set_headers`.
-    fn write_headers<'record>(
-        &mut self,
-        record: &'record Record,
-        has_new_body: bool,
-    ) -> Result<Cow<'record, Headers>, Box<Rejection>> {
-        let settings = &self.rule.settings;
-        let mut headers = Cow::Borrowed(&record.headers);
-        if has_new_body {
-            let decode = settings.decode.as_ref();
-            let body = NewBody {
-                is_decoded: decode.is_some(),
-                became_json: settings.payload.is_some()
-                    || decode.is_some_and(|decode| decode.gives_json()),
-            };
-            headers::describe(&mut headers, body);
-        }
-        for header in &settings.set_headers {
-            let step = format_args!("set_headers.{}", header.name);
-            let json = match header.value.json(record) {
-                // A delete is not expected to have values.
-                Err(_) if record.is_delete() || self.ends_key() => None,
-                json => json.map_err(|failure| self.failed(step, &failure, record))?,
-            };
-            let json = json.as_deref().unwrap_or("null");
-            let value = headers::value_of(json)
-                .map_err(|error| self.rejection(step, ReasonCode::ExpressionFailed, error))?;
-            // Also without a value, so that a publisher cannot supply one.
-            headers::replace(&mut headers, &header.name, |_| None);
-            if let Some(value) = value {
-                headers.to_mut().append(header.name.as_str(), value);
-            }
-            let asked = format_args!("{} = {}", header.name, header.value);
-            self.trace.note("set_headers", asked, json);
-        }
-        Ok(headers)
-    }
-
     /// Whether the rule renames a field to this one, and the producer sends the new name itself.
     fn is_renamed_already(&self, assignment: &Assignment, record: &Record) -> bool {
         if !self.rule.settings.renames(assignment) {
@@ -581,33 +529,9 @@ impl Run<'_> {
     }
 }
 
-/// Whether the expression is meant for the deletes of a bucket too, and does not merely take their
-/// empty body for a value.
-fn expects_deletes(expression: &Expression) -> bool {
-    let text = expression.to_string();
-    let comparisons = expression.outline().comparisons;
-    let asks_if_empty = comparisons.iter().any(|comparison| {
-        comparison.path.to_string() == "payload"
-            && comparison.literal == Literal::Text(String::new())
-    });
-    !expression.reads_body()
-        || asks_if_empty
-        || text.contains(KV_OPERATION)
-        || text.contains("Nats-Marker-Reason")
-}
-
 /// Gives spare capacity back, since the byte budgets count only the length.
 fn into_bytes(json: String) -> Bytes {
     json.into_bytes().into_boxed_slice().into()
-}
-
-/// Paths, with commas between them.
-struct Listed<'a>(&'a [String]);
-
-impl Display for Listed<'_> {
-    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.write_str(&self.0.join(", "))
-    }
 }
 
 /// How many values a path has named, in words.

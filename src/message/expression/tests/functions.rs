@@ -1,6 +1,6 @@
 //! Where jetsink goes beyond the core of CEL.
 
-use super::{Expression, Record, envelope, evaluate_on};
+use super::{Expression, Item, Record, RowExpression, envelope, evaluate_on};
 
 const BODY: &str = r#"{"whole":21,"half":21.5,"odd":9007199254740993,"note":null,"name":"A\u006en",
     "exact":1234.123456789012345678,"huge":123456789012345678901,"price":119.90,
@@ -242,6 +242,22 @@ fn the_whole_body_is_text_json_or_bytes() {
     let binary = Record::new(envelope(1).payload(&b"\xff\0"[..]).build());
     let encoded = Expression::parse("base64.encode(bytes(payload))").unwrap();
     assert_eq!(encoded.json(&binary).unwrap().unwrap(), r#""/wA=""#);
+}
+
+#[test]
+fn the_expressions_of_a_table_have_the_same_functions_for_each_item() {
+    let text = "coalesce(item.z, payload.price)";
+    let expression = RowExpression::parse(text).unwrap();
+    let record = Record::new(envelope(1).payload(BODY).build());
+    let mut evaluation = expression.prepare(&record, &record.json_body());
+    for (json, expected) in [
+        (r#"{"z":1.50}"#, "1.50"),
+        (r#"{"z":null}"#, "119.90"),
+        ("7", "119.90"),
+    ] {
+        let found = evaluation.json(Some(Item { index: 0, json }));
+        assert_eq!(found.unwrap().as_deref(), Some(expected));
+    }
 }
 
 #[test]

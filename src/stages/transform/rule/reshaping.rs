@@ -1,0 +1,94 @@
+//! The steps `only` and `set_headers`, and which deletes the step `payload` gives a body.
+
+use std::borrow::Cow;
+use std::fmt::Display;
+
+use super::Run;
+use crate::base::reason::ReasonCode;
+use crate::delivery::Rejection;
+use crate::message::envelope::Headers;
+use crate::message::expression::{Expression, Literal};
+use crate::message::record::Record;
+use crate::stages::transform::decode::DecodeSettings;
+use crate::stages::transform::headers::{self, KV_OPERATION, NewBody};
+
+impl Run<'_> {
+    pub(super) fn only(
+        &mut self,
+        record: &Record,
+        edited: Option<String>,
+    ) -> Result<Option<String>, Box<Rejection>> {
+        let only = self.rule.settings.only.as_ref();
+        let Some(only) = only.filter(|_| !record.is_delete()) else {
+            return Ok(edited);
+        };
+        let json = self.body("only", record, edited.as_deref())?;
+        let kept = only.apply(json);
+        let kept = kept.map_err(|error| self.not_edited("only", error))?;
+        let paths = Listed(&only.paths);
+        self.trace.note("only", paths, &kept);
+        Ok(if kept == json { edited } else { Some(kept) })
+    }
+
+    /// Corrects the headers that describe the old body, and applies `set_headers`.
+    pub(super) fn write_headers<'record>(
+        &mut self,
+        record: &'record Record,
+        has_new_body: bool,
+    ) -> Result<Cow<'record, Headers>, Box<Rejection>> {
+        let settings = &self.rule.settings;
+        let mut headers = Cow::Borrowed(&record.headers);
+        if has_new_body {
+            let decode = settings.decode.as_ref();
+            let body = NewBody {
+                is_decoded: decode.is_some(),
+                became_json: settings.payload.is_some()
+                    || decode.is_some_and(DecodeSettings::gives_json),
+            };
+            headers::describe(&mut headers, body);
+        }
+        for header in &settings.set_headers {
+            let step = format_args!("set_headers.{}", header.name);
+            let json = match header.value.json(record) {
+                // A delete is not expected to have values.
+                Err(_) if record.is_delete() || self.ends_key() => None,
+                json => json.map_err(|failure| self.failed(step, &failure, record))?,
+            };
+            let json = json.as_deref().unwrap_or("null");
+            let value = headers::value_of(json)
+                .map_err(|error| self.rejection(step, ReasonCode::ExpressionFailed, error))?;
+            // Also without a value, so that a publisher cannot supply one.
+            headers::replace(&mut headers, &header.name, |_| None);
+            if let Some(value) = value {
+                headers.to_mut().append(header.name.as_str(), value);
+            }
+            let asked = format_args!("{} = {}", header.name, header.value);
+            self.trace.note("set_headers", asked, json);
+        }
+        Ok(headers)
+    }
+}
+
+/// Whether the expression is meant for the deletes of a bucket too, and does not merely take their
+/// empty body for a value.
+pub(super) fn expects_deletes(expression: &Expression) -> bool {
+    let text = expression.to_string();
+    let comparisons = expression.outline().comparisons;
+    let asks_if_empty = comparisons.iter().any(|comparison| {
+        comparison.path.to_string() == "payload"
+            && comparison.literal == Literal::Text(String::new())
+    });
+    !expression.reads_body()
+        || asks_if_empty
+        || text.contains(KV_OPERATION)
+        || text.contains("Nats-Marker-Reason")
+}
+
+/// Paths, with commas between them.
+struct Listed<'a>(&'a [String]);
+
+impl Display for Listed<'_> {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.write_str(&self.0.join(", "))
+    }
+}
