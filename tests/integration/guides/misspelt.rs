@@ -41,6 +41,8 @@ fn recipes() -> Vec<(String, String)> {
     let mut pages: Vec<_> = entries.map(|entry| entry.unwrap().path()).collect();
     pages.push(project.join("README.md"));
     pages.retain(|page| page.extension().is_some_and(|extension| extension == "md"));
+    // Its recipes are parts of a rule, each for a body of its own.
+    pages.retain(|page| !page.ends_with("transform-recipes.md"));
     let mut recipes = Vec::new();
     for page in pages {
         let text = fs::read_to_string(&page).unwrap();

@@ -187,6 +187,7 @@ fn a_file_that_is_no_usable_descriptor_set_is_named() {
     }
     assert_eq!(
         load_set(b"\x0a\x0d\x0a\x01a\x62\x08editions"),
-        "descriptor_file: a uses editions; jetsink reads only proto2 and proto3"
+        "descriptor_file: a uses editions; jetsink reads only proto2 and proto3, so give it a copy of the \
+         file in the syntax proto3, with the same field numbers"
     );
 }
