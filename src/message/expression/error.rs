@@ -32,7 +32,7 @@ pub(super) enum Mistake {
     TooDeep,
     #[error("{0}")]
     Path(PathError),
-    #[error("there is no such function as {name}")]
+    #[error("there is no function {name}")]
     UnknownFunction {
         name: String,
         nearest: Option<&'static str>,
@@ -64,9 +64,11 @@ impl ExpressionError {
     /// What to do about it.
     pub(crate) fn remedy(&self) -> String {
         match &self.mistake {
-            Mistake::Syntax { seeks_default: true } => {
-                "write a default like coalesce(payload.a.b, 0), and an optional field like payload.?a".into()
-            }
+            Mistake::Syntax {
+                seeks_default: true,
+            } => "write a default like coalesce(payload.a.b, 0), and an optional \
+                 field like payload.?a"
+                .into(),
             Mistake::Syntax { .. } => {
                 "write it like payload.total > 100 && payload.status != \"draft\"".into()
             }
@@ -79,10 +81,13 @@ impl ExpressionError {
             ),
             Mistake::Path(error) => error.remedy(),
             Mistake::UnknownFunction {
-                nearest: Some(name), ..
+                nearest: Some(name),
+                ..
             } => format!("did you mean {name}?"),
             Mistake::UnknownFunction { name, .. } if name == "now" => {
-                "there is no clock; timestamp is the time at which the stream stored the message".into()
+                "there is no clock; timestamp is the time at which the stream \
+                 stored the message"
+                    .into()
             }
             Mistake::UnknownFunction { .. } => {
                 "docs/reference/expressions.md lists the functions".into()
@@ -103,7 +108,9 @@ impl ExpressionError {
             Mistake::NoNamedGroup => "name each group, like (?<level>[A-Z]+)".into(),
             Mistake::TimeFormat => "write it like \"%d.%m.%Y %H:%M:%S %z\", without %Z".into(),
             Mistake::BodyAsContainer => {
-                "write json.decode(payload) for the body as JSON, or name a value like payload.items".into()
+                "write json.decode(payload) for the body as JSON, or name a \
+                 value like payload.items"
+                    .into()
             }
         }
     }
@@ -156,7 +163,8 @@ pub(crate) enum Failure {
         why: &'static str,
     },
     #[error(
-        "/ has an integer and a double; write 5.0 for 5, or double(x), so that it keeps the fraction for every message"
+        "/ has an integer and a double; write 5.0 for 5, or double(x), so that it \
+         keeps the fraction for every message"
     )]
     MixedDivision,
     /// With the operator or function.

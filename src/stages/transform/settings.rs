@@ -254,8 +254,9 @@ impl RuleTable {
         for (key, value) in entries {
             if key == "subject" && value.to_string().trim() != "subject" {
                 checks.warn(format!(
-                    "transform.{rule}.set.subject adds a field to the body, and the subject of the message stays; write \
-                     \"payload.subject\" if you mean the field. To send messages elsewhere, use a template in the sink"
+                    "transform.{rule}.set.subject adds a field to the body, and the subject of the \
+                     message stays; write \"payload.subject\" if you mean the field, or use a \
+                     template in the sink to send messages elsewhere"
                 ));
             }
             match Assignment::new(key, value, &assignments) {

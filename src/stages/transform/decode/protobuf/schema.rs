@@ -13,7 +13,8 @@ use crate::stages::transform::decode::ProtobufSettings;
 /// The size limit of a descriptor set or a `.proto` file.
 pub(super) const MAX_FILE_BYTES: u64 = 16 << 20;
 
-pub(super) const NO_EDITIONS: &str = "uses editions; jetsink reads only proto2 and proto3, so give it a copy of the file in the syntax proto3, with the same field numbers";
+pub(super) const NO_EDITIONS: &str = "uses editions; jetsink reads only proto2 and proto3, so \
+    give it a copy of the file in the syntax proto3, with the same field numbers";
 
 /// Why a schema cannot be used. The text begins with the key below `protobuf`.
 #[derive(Debug, thiserror::Error)]
