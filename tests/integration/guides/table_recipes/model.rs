@@ -40,6 +40,7 @@ async fn follows_the_model(
 ) {
     settings
         .set("consumer.durable", "mirror")
+        .set("consumer.mode", "create_if_missing")
         .set("consumer.ack_wait", "2s")
         .set("delivery.batch_size", 10)
         .set("delivery.crash_limit", 1000);
