@@ -26,6 +26,7 @@ async fn the_tables_of_applications_work_as_they_are() {
     Box::pin(defaults_can_have_the_zone_of_the_server(&server)).await;
     Box::pin(a_bit_is_the_flag_for_deletes(&server)).await;
     Box::pin(a_new_index_has_the_columns_of_the_partitions(&server)).await;
+    Box::pin(the_printed_sql_grants_and_changes_the_engine(&server)).await;
 }
 
 async fn keys_and_counters(server: &Mysql) {
@@ -234,4 +235,27 @@ async fn a_new_index_has_the_columns_of_the_partitions(server: &Mysql) {
             .await;
         assert_eq!(findings(&settings).await, [], "{name}");
     }
+}
+
+async fn the_printed_sql_grants_and_changes_the_engine(server: &Mysql) {
+    // MySQL has partitions only in InnoDB.
+    let partitions = if Mysql::is_mariadb() {
+        "PARTITION BY HASH (id) PARTITIONS 2"
+    } else {
+        ""
+    };
+    server
+        .sql(&format!(
+            "CREATE DATABASE legacy; CREATE TABLE legacy.t (id int PRIMARY KEY, {VERSION}) ENGINE = MyISAM {partitions}"
+        ))
+        .await;
+    let lines = "table = 'legacy.t'\nkey = ['id']\ncolumns.id = 'payload.id'";
+    let settings = settings(server, lines);
+    for words in ["lacks a privilege", "has the engine MyISAM"] {
+        let text = finding(&settings, words).await.text();
+        let (_, sql) = text.split_once("run: ").unwrap();
+        let (sql, _) = sql.split_once(';').unwrap();
+        server.sql(sql).await;
+    }
+    assert_eq!(findings(&settings).await, []);
 }

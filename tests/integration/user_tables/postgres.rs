@@ -90,6 +90,16 @@ async fn the_printed_sql_mends_what_would_lose_double_or_stop_rows() {
         &["may not use schema sales", "lacks a privilege"],
     )
     .await;
+
+    server
+        .sql(
+            "DELETE FROM parted; REVOKE TEMPORARY ON DATABASE postgres FROM PUBLIC;
+             REVOKE CREATE ON SCHEMA public FROM PUBLIC",
+        )
+        .await;
+    mend(&server, &as_sink, ("parted", ""), &["lacks a privilege"]).await;
+    let typed = "columns.n = { from = 'payload.id', type = 'integer' }";
+    mend(&server, &as_sink, ("typed", typed), &["may not create it"]).await;
 }
 
 #[tokio::test]
