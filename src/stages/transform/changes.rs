@@ -35,6 +35,12 @@ pub(super) fn with_operation(envelope: &Envelope, operation: &'static str) -> Re
 /// Whether `keep` lets a Debezium delete pass. Its row usually has only the key, and made-up values
 /// in the other fields. So it is skipped only if the condition is false whatever the body is.
 pub(super) fn keeps_delete(condition: &Expression, delete: &Envelope) -> bool {
+    let is_whole_body = |operand: &Operand| matches!(operand, Operand::Message(path) if path.reads_body() && !path.is_within_payload());
+    let mut reads = condition.outline().reads.into_iter();
+    // As text, the body below would give a result.
+    if reads.any(|read| is_whole_body(&read.operand)) {
+        return true;
+    }
     let without_row = Record::new(Envelope {
         payload: Bytes::from_static(b"not JSON"),
         ..delete.clone()
@@ -139,7 +145,8 @@ mod tests {
     fn no_step_skips_a_delete_for_its_values_or_makes_it_a_row() {
         for (steps, expected) in [
             ("keep = 'payload.region == \"eu\"'", "delete d"),
-            ("keep = 'has(payload.tier)'", "delete d"),
+            ("keep = 'coalesce(payload.tier, false)'", "delete d"),
+            ("keep = 'payload.contains(\"eu\")'", "delete d"),
             ("keep = 'payload.price > 1 && subject == \"b\"'", "skipped"),
             ("set.total = 'payload.price * 2'", "delete d {\"id\":1,"),
             ("payload = 'payload.inner'", "delete d {}"),

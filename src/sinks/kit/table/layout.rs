@@ -12,8 +12,8 @@ use crate::base::value::DataType;
 use crate::disposition::Refusal;
 use crate::message::envelope::{Envelope, Identity, Origin};
 use crate::message::expression::{ItemPath, RowExpression};
-use crate::message::record::FieldPath;
 use crate::message::record::time_text::TimeText;
+use crate::message::record::{FieldPath, PathStep};
 
 /// The columns of the table that jetsink creates. Each has the name of its field.
 const BUILTIN: [&str; 7] = [
@@ -277,6 +277,17 @@ impl Layout {
     pub(super) fn key_columns(&self) -> impl Iterator<Item = &Column> {
         let columns = self.columns.iter();
         columns.filter(|column| self.key.contains(&column.name))
+    }
+
+    /// Whether the key reads a field in `before` or `after`, as an event of Debezium has them.
+    pub(super) fn reads_change_event(&self) -> bool {
+        let is_in_event = |path: &FieldPath| {
+            let is_side = |step: &PathStep| matches!(step, PathStep::Field(name) if name == "before" || name == "after");
+            let steps = path.payload_steps().unwrap_or_default();
+            steps.iter().rev().skip(1).any(is_side)
+        };
+        let mut key = self.key_columns();
+        key.any(|column| column.source.reads(is_in_event))
     }
 
     /// Whether the column is NULL in a deleted row.

@@ -37,6 +37,8 @@ pub(in crate::sinks) struct Rows {
 pub(super) enum DebeziumRow {
     Converted,
     Unconverted,
+    /// The columns read an event without `decode`, and its schema has decimals in base64.
+    EncodedDecimals,
 }
 
 /// A value ends here in the buffer, and begins where the one before ends.

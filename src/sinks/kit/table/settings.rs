@@ -15,7 +15,7 @@ use super::rows::Rows;
 use crate::base::value::Checks;
 use crate::disposition::Refusal;
 use crate::message::expression::RowExpression;
-use crate::message::record::{FieldPath, PathStep, PayloadMode, Record, Template};
+use crate::message::record::{FieldPath, PayloadMode, Record, Template};
 use crate::sinks::RecordKey;
 
 /// The table, and what jetsink writes into it. Put this into the settings of a sink with `#[serde(flatten)]`.
@@ -244,18 +244,11 @@ impl TableSettings {
     /// See [`SinkSettings::record_key`](crate::sinks::SinkSettings::record_key).
     pub(in crate::sinks) fn record_key(&self) -> Option<RecordKey> {
         let layout = Layout::new(self);
-        let reads = |test: fn(&FieldPath) -> bool| {
-            layout.key_columns().any(|column| column.source.reads(test))
-        };
-        let reads_event = |path: &FieldPath| {
-            let is_side = |step: &PathStep| matches!(step, PathStep::Field(name) if name == "before" || name == "after");
-            let steps = path.payload_steps().unwrap_or_default();
-            steps.iter().rev().skip(1).any(is_side)
-        };
+        let mut key = layout.key_columns();
+        let reads_subject = key.any(|column| column.source.reads(FieldPath::follows_from_subject));
         (!self.key.is_empty()).then(|| RecordKey {
-            separates_subjects: reads(FieldPath::follows_from_subject)
-                || self.table_names().len() > 1,
-            reads_change_event: reads(reads_event),
+            separates_subjects: reads_subject || self.table_names().len() > 1,
+            reads_change_event: layout.reads_change_event(),
         })
     }
 

@@ -11,6 +11,7 @@ const BY_EXPRESSION: &str = r#"
     [sink.postgres.columns]
     id = { from = 'payload.op == "d" ? payload.before.id : payload.after.id', type = "integer" }
     name = { from = "payload.after.name", type = "text" }
+    credit = { from = "payload.after.credit", type = "decimal(12,2)" }
 "#;
 
 pub(super) async fn an_old_change_does_not_undo_a_delete(database: &Database) {
@@ -32,6 +33,7 @@ pub(super) async fn an_old_change_does_not_undo_a_delete(database: &Database) {
             r#"{"op":"t"}"#,
             r#"{"after":{"id":2}}"#,
             r#"{"op":"u","after":{"id":2,"name":"__debezium_unavailable_value"}}"#,
+            r#"{"op":"u","after":{"id":2,"credit":"1234"},"schema":["org.apache.kafka.connect.data.Decimal"]}"#,
         ],
     );
     let refused = [
@@ -39,6 +41,7 @@ pub(super) async fn an_old_change_does_not_undo_a_delete(database: &Database) {
         (7, "column id: the message has no payload.after.id"),
         (8, "delete_when: the message has no payload.op"),
         (9, "REPLICA IDENTITY FULL"),
+        (10, "decimal.handling.mode"),
     ];
     write(&*sink, changes.clone(), &refused).await;
     write(&*sink, changes[..2].to_vec(), &[]).await;

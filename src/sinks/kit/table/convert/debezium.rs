@@ -19,6 +19,11 @@ enum Doubt {
     )]
     Decimal,
     #[error(
+        "the value is a decimal in base64; use decode = \"debezium\", or set \
+         decimal.handling.mode=string in Debezium"
+    )]
+    NotDecoded,
+    #[error(
         "the number has no unit; {WITH_SCHEMAS}, or set its time.precision.mode=isostring and \
          interval.handling.mode=string"
     )]
@@ -60,7 +65,15 @@ impl ColumnConverter {
             Field::Json(json) => self.doubt_of_json(json),
             Field::Missing | Field::Text(_) | Field::Body { .. } => None,
         };
-        doubt.filter(|doubt| *doubt == Doubt::Bytes || origin == DebeziumRow::Unconverted)
+        match origin {
+            DebeziumRow::Converted => doubt.filter(|doubt| *doubt == Doubt::Bytes),
+            DebeziumRow::Unconverted => doubt,
+            // The digits for an integer column are more likely from a text column of the source.
+            DebeziumRow::EncodedDecimals => {
+                let is_integer = matches!(self.target.innermost(), ColumnType::Integer(_));
+                (doubt == Some(Doubt::Decimal) && !is_integer).then_some(Doubt::NotDecoded)
+            }
+        }
     }
 
     fn doubt_of_string(&self, text: &str) -> Option<Doubt> {

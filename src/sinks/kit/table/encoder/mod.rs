@@ -22,6 +22,9 @@ use crate::message::record::{
 const TOMBSTONE_HINT: &str =
     "; if an empty body deletes its row, set delete_when = 'payload == \"\"'";
 
+/// How the schema of a Debezium event names a decimal in base64.
+const DECIMAL_SCHEMA: &[u8] = b"\"org.apache.kafka.connect.data.Decimal\"";
+
 /// Turns messages into rows.
 pub(super) struct RowEncoder<'a> {
     layout: &'a Layout,
@@ -34,6 +37,8 @@ pub(super) struct RowEncoder<'a> {
     reads_json: bool,
     /// Whether the columns take from the body only fields of an object.
     needs_object: bool,
+    /// Whether the columns read events of Debezium that no transform has decoded.
+    reads_change_event: bool,
 }
 
 /// A message, with what all its columns share.
@@ -62,6 +67,7 @@ impl<'a> RowEncoder<'a> {
             time: TimeText::default(),
             reads_json: layout.columns.iter().any(reads_json),
             needs_object: needs_object(layout),
+            reads_change_event: layout.reads_change_event(),
         }
     }
 
@@ -87,22 +93,30 @@ impl<'a> RowEncoder<'a> {
             stream_created,
             sequence,
         };
-        let Some(change) = record.change() else {
+        let Some(origin) = self.debezium_origin(record) else {
             return self.write_message(&message, rows);
         };
         let first = rows.len();
         let first_parent = rows.parents.as_deref().map_or(0, Rows::len);
         self.write_message(&message, rows)?;
-        let origin = match change.spelling {
-            Spelling::Plain => return Ok(()),
-            Spelling::Converted(_) => DebeziumRow::Converted,
-            Spelling::Unconverted => DebeziumRow::Unconverted,
-        };
         rows.note_debezium(first, origin);
         if let Some(parents) = &mut rows.parents {
             parents.note_debezium(first_parent, origin);
         }
         Ok(())
+    }
+
+    /// `None` if no value of the message can be in an encoding of Debezium.
+    fn debezium_origin(&self, record: &Record) -> Option<DebeziumRow> {
+        match record.change().map(|change| &change.spelling) {
+            Some(Spelling::Converted(_)) => Some(DebeziumRow::Converted),
+            Some(Spelling::Unconverted) => Some(DebeziumRow::Unconverted),
+            Some(Spelling::Plain) | None => {
+                let has_decimals = self.reads_change_event
+                    && memchr::memmem::find(&record.payload, DECIMAL_SCHEMA).is_some();
+                has_decimals.then_some(DebeziumRow::EncodedDecimals)
+            }
+        }
     }
 
     fn write_message(&mut self, message: &Message<'_>, rows: &mut Rows) -> Result<(), Refusal> {
