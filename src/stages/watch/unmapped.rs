@@ -189,7 +189,7 @@ mod tests {
             (format!("sink.sqlite.{key}"), outline)
         };
         let fields = UnmappedFields::new(&settings.iter().map(value).collect::<Vec<_>>());
-        fields.examine(body, rows, Timestamp(0));
+        fields.examine(body, rows, Timestamp(1_798_240_615_000_000_000));
         fields.lines()
     }
 
