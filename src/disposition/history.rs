@@ -122,6 +122,12 @@ impl History {
         self.failures_alone > 0
     }
 
+    /// Whether the record has failed alone, and the sink has stored others since its first failure.
+    pub(crate) fn has_failed_while_others_passed(&self, successes: u64) -> bool {
+        self.has_failed_alone()
+            && (self.failures_among_successes > 0 || self.has_seen_success(successes))
+    }
+
     /// Whether the record keeps being throttled while others pass, as at a locked row. That says
     /// nothing about the rate.
     pub(crate) fn is_throttled_alone(&self) -> bool {

@@ -13,7 +13,7 @@ use super::refusals::{self, Failed};
 use super::track_record::{Failure, TrackRecord};
 use super::verdicts::{Exhaustion, Verdicts};
 use super::writer::Writer;
-use crate::delivery::{Admitted, Committed};
+use crate::delivery::{Admitted, Committed, Origin};
 use crate::disposition::backpressure::Hindrance;
 use crate::disposition::{
     Awaits, Cause, Company, Destination, DestinationState, Exemption, Fault, FirstTries, History,
@@ -252,11 +252,17 @@ impl Blame {
         let now = Instant::now();
         let mut track_record = self.track_record.lock();
         let is_suspect = |history: &History| history.is_isolated || history.is_throttled_alone();
+        let successes = track_record.successes;
         let has_failed_before = |record: &Admitted| {
+            // The lock is on its row or partition, and not on the table.
+            let is_still_locked = record.failure_origin() == Origin::Lock
+                && write
+                    .history(record.identity())
+                    .has_failed_while_others_passed(successes);
             let may_have_waited = record.envelope().delivery_count > 1
                 && record.destination() != Destination::default()
                 && write.is_individual(record);
-            may_have_waited || write.has(record.identity(), is_suspect)
+            may_have_waited || is_still_locked || write.has(record.identity(), is_suspect)
         };
         let weights = failed
             .iter()

@@ -1,7 +1,6 @@
 //! A daemon in front of a destination of which a part fails.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
@@ -9,7 +8,6 @@ use mysql_async::prelude::Queryable as _;
 use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
-use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::http_settings;
@@ -164,29 +162,27 @@ fn keyed_table(rig: &Rig, sink: &str, url: &str) -> Settings {
     settings
 }
 
-/// Thirty batches each meet the locked row with the key 0. A busy machine can make some of
-/// them as slow as the lock timeout, but not most of them.
+/// Twelve batches each meet the locked row with the key 0. The callers ask the database how often
+/// jetsink has waited, since a busy machine makes batches slow without any lock.
 async fn other_rows_pass(rig: &Rig, settings: &Settings, lock: impl AsyncFnOnce()) {
     let mut daemon = Daemon::start(settings, &[]);
     publish(rig, [json!({ "k": 0 })].into_iter()).await;
     rig.drained(SOON).await;
     daemon.ready().await;
     lock().await;
-    let mut slow_batches = 0;
-    for batch in 1..=30 {
-        let began = Instant::now();
+    for batch in 1..=12 {
         let keys = [batch, 0, 100 + batch, 200 + batch];
         publish(rig, keys.into_iter().map(|key| json!({ "k": key }))).await;
         all_settled_but(rig, batch).await;
-        slow_batches += usize::from(began.elapsed() >= Duration::from_secs(2));
     }
-    assert!(slow_batches < 20, "{slow_batches}");
     assert_eq!(rig.dead_letters().await, [0; 0]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn in_postgres_a_locked_row_costs_the_others_one_timeout() {
     let server = Postgres::start().await;
+    server.sql("ALTER SYSTEM SET log_lock_waits = on").await;
+    server.sql("SELECT pg_reload_conf()").await;
     let other = connect(server.port()).await.unwrap();
     let rig = RigPlan::patient().start().await;
     let mut settings = keyed_table(&rig, "postgres", &server.url());
@@ -196,6 +192,9 @@ async fn in_postgres_a_locked_row_costs_the_others_one_timeout() {
         other.batch_execute(sql).await.unwrap()
     })
     .await;
+    // The server logs each wait of more than a second. jetsink waits again after a minute.
+    let waits = server.log().matches("still waiting for").count();
+    assert!((1..=5).contains(&waits), "{waits}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -213,6 +212,11 @@ async fn in_mariadb_a_locked_row_costs_the_others_one_timeout() {
         other.query_drop(sql).await.unwrap()
     })
     .await;
+    let status = server
+        .sql("SHOW GLOBAL STATUS LIKE 'Innodb_row_lock_time'")
+        .await;
+    let milliseconds: u32 = status[0].rsplit('|').next().unwrap().parse().unwrap();
+    assert!((1_000..=12_000).contains(&milliseconds), "{milliseconds}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

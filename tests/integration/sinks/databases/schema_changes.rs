@@ -65,7 +65,8 @@ async fn follows_the_guide(database: &Database) {
     assert!(daemon.page().await.contains("payload.coupon"));
     assert!(!daemon.log_after_stop().await.contains("coupon"));
 
-    let buyer = "buyer = { from = 'coalesce(payload.customer, payload.buyer, null)', type = 'text' }";
+    let buyer =
+        "buyer = { from = 'coalesce(payload.customer, payload.buyer, null)', type = 'text' }";
     let after = format!("add_columns = true\n[columns]\n{ID}\n{buyer}\n{line}");
     let after = settings(&rig, database, &after);
     let check = jetsink(&after, &["check", "--connect"]).await.text();
