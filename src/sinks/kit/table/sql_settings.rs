@@ -10,10 +10,9 @@ use crate::delivery::{BoxFuture, Sink};
 use crate::disposition::{Fault, PartialOutages, Refusal};
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::Record;
-use crate::sinks::outline::{ColumnLimits, TableOutline};
 use crate::sinks::{
-    BatchDefaults, ColumnFill, DestinationCheck, OpenError, ReadBack, ReadBackError, ReadScope,
-    RecordKey, RowValue, Shorthand, SinkSettings, TableRows,
+    BatchDefaults, ColumnFill, ColumnLimits, DestinationCheck, OpenError, ReadBack, ReadBackError,
+    ReadScope, RecordKey, RowValue, Shorthand, SinkSettings, TableOutline, TableRows,
 };
 
 /// What differs between the settings of the SQL sinks.
