@@ -330,7 +330,10 @@ async fn a_lost_privilege_or_table_stops_the_sink_and_names_the_remedy() {
         .await;
     let why = refusal(&url, "table = \"orders\"").await;
     assert!(
-        why.ends_with("ALTER TABLE \"orders\" ALTER COLUMN \"timestamp\" TYPE timestamptz;"),
+        why.ends_with(
+            "ALTER TABLE \"orders\" ALTER COLUMN \"timestamp\" TYPE timestamptz \
+             USING CAST(\"timestamp\" AS timestamptz);"
+        ),
         "{why}"
     );
 }
