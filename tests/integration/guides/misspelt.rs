@@ -113,7 +113,11 @@ impl Site {
             "order": { "id": 1, "total": 200, "customer": { "email": "e", "name": "n" }, "cards": [{ "number": 1 }] },
             "items": [{ "sku": "s", "count": 1, "price": 1 }], "placedAt": 1, "ts": 1, "paid": true,
             "tags": ["t"], "before": { "id": 1 }, "after": { "id": 1, "name": "n" },
+            "consent": true, "cart": "c", "articles": [{ "sku": "s", "pieces": 1 }],
         });
+        let change = json!({ "op": "c", "after": {
+            "id": 1, "name": "n", "credit": 1.5, "born": "1990-05-17", "settings": {}, "photo": "aGk=",
+        } });
         let with_op = |op: &str| {
             let mut order = order.clone();
             order["op"] = op.into();
@@ -127,6 +131,7 @@ impl Site {
             ("KV_stock", vec!["$KV.stock.>"]),
             ("SENSORS", vec!["sensors.>"]),
             ("PROTOBUF", vec!["shop.>"]),
+            ("DebeziumStream", vec!["crm.>"]),
         ] {
             let config = json!({ "name": stream, "subjects": subjects, "storage": "file" });
             site.rig.client.create_stream(&config).await;
@@ -139,6 +144,7 @@ impl Site {
             ("$KV.stock.a", with_op("u")),
             ("sensors.a", celsius),
             ("shop.a", protobuf),
+            ("crm.public.customers", change.to_string().into_bytes()),
         ];
         for ((subject, body), signer) in messages.into_iter().zip(signers.iter().cycle()) {
             let headers = headers(subject, &body, signer);
@@ -189,6 +195,7 @@ impl Site {
             ("KV_stock", "KV_stock"),
             ("sensors.", "SENSORS"),
             ("protobuf", "PROTOBUF"),
+            ("debezium", "DebeziumStream"),
         ];
         let stream = streams.iter().find(|(word, _)| recipe.contains(word));
         settings

@@ -96,8 +96,14 @@ async fn a_filtered_mirror_of_debezium() {
     let rig = Rig::start().await;
     let database = Database::sqlite();
     let mut settings = debezium::settings(&rig, &database);
-    let rule = recipe("otherwise").replace("payload.consent", "payload.name.startsWith('shown')");
-    settings.merge(&Settings::parse(&format!("{rule}\ndecode = 'debezium'")));
+    settings.merge(&Settings::parse(
+        r#"
+        [[transform.rules]]
+        decode = "debezium"
+        keep = 'payload.name.startsWith("shown")'
+        otherwise = "delete"
+        "#,
+    ));
     let alive = "SELECT id, name FROM mirror WHERE NOT deleted";
     follows_the_model(&rig, &database, settings, alive, |id, numbers, model| {
         let operation = if model.remove(&id).is_some() {
