@@ -13,7 +13,7 @@ use super::sql_settings::SqlSettings;
 use crate::base::clock::Timestamp;
 use crate::delivery::BoxFuture;
 use crate::disposition::{Fault, Refusal};
-use crate::message::record::Record;
+use crate::message::record::{PayloadMode, Record};
 use crate::sinks::{ColumnFill, Filled, ReadBackError, ReadScope};
 
 /// A transaction locks its rows against the daemon, so it has no more statements than this.
@@ -30,7 +30,7 @@ pub(in crate::sinks) struct Update {
     /// The stream sequence of the message.
     sequence: u64,
     /// The column to set and its value; then the columns that identify the row, and their values.
-    pub(in crate::sinks) values: Vec<(String, Value<'static>)>,
+    pub(in crate::sinks) values: Row,
     /// A further SQL condition, with its `AND`.
     condition: String,
 }
@@ -63,12 +63,22 @@ pub(super) struct TableFill<S> {
 struct Target {
     settings: TableSettings,
     /// The column to fill, and those that identify a row. Other columns cannot refuse a message.
-    layout: Layout,
-    converter: Converter,
+    with_column: Columns,
+    /// Only those that identify a row.
+    identity: Columns,
     /// Only for a table in which nothing else tells two messages with one sequence apart.
     history: Option<History>,
     updater: Box<dyn Updater>,
 }
+
+/// Some columns of a table.
+struct Columns {
+    layout: Layout,
+    converter: Converter,
+}
+
+/// The values of a row, each with the name of its column.
+type Row = Vec<(String, Value<'static>)>;
 
 /// The values of `stream_created` that the rows of the present stream have.
 struct History {
@@ -160,7 +170,7 @@ impl Target {
         let (table, text) = next_in_time(name, database.describe(settings)).await??;
         let absent = || ReadBackError::Unavailable(format!("table {name} does not exist"));
         let table = table.ok_or_else(absent)?;
-        let mut layout = Layout::new(settings).for_table(Some(&table));
+        let layout = Layout::new(settings).for_table(Some(&table));
         if let Some(absent) = layout.names().find(|name| table.column(name).is_none()) {
             return Err(ReadBackError::Unavailable(format!(
                 "table {name} has no column {absent}; start the daemon with this configuration first"
@@ -170,15 +180,20 @@ impl Target {
         if !layout.key.is_empty() && layout.timestamp().is_none() {
             history = Some(History::read(database, &layout, scope, stream).await?);
         }
-        let identity: Vec<_> = identity(&layout).into_iter().map(str::to_owned).collect();
-        layout
-            .columns
-            .retain(|own| own.name == column || identity.contains(&own.name));
+        let identity = identity(&layout);
+        let only = |names: &[&str]| {
+            let mut layout = layout.clone();
+            layout.columns.retain(|own| names.contains(&&*own.name));
+            Columns {
+                converter: Converter::new(&layout, &table, text),
+                layout,
+            }
+        };
         Ok(Self {
             updater,
-            converter: Converter::new(&layout, &table, text),
+            with_column: only(&[identity.as_slice(), &[column]].concat()),
+            identity: only(&identity),
             settings: settings.clone(),
-            layout,
             history,
         })
     }
@@ -200,16 +215,14 @@ impl Target {
             }
             condition = history.condition(original.sequence);
         }
-        let mut rows = Rows::new(&self.layout);
-        RowEncoder::new(&self.layout, self.settings.payload_mode, Epochs::default())
-            .write(record, &mut rows)?;
+        let mode = self.settings.payload_mode;
+        let rows = match self.with_column.rows(record, mode) {
+            // Such a message cannot have a row, so no value is missing because of it.
+            Err(_) if self.identity.rows(record, mode).is_err() => Vec::new(),
+            rows => rows?,
+        };
         let mut updates = Vec::new();
-        let mut converted = Vec::new();
-        for row in 0..rows.len() {
-            self.converter.convert(&rows, row, &mut converted)?;
-            let names = self.layout.names().map(str::to_owned);
-            let values = converted.drain(..).map(Value::into_owned);
-            let mut values: Vec<_> = names.zip(values).collect();
+        for mut values in rows {
             values.sort_by_key(|(name, _)| name != column);
             if values.iter().all(|(_, value)| *value != Value::Null) {
                 updates.push(Update {
@@ -241,6 +254,22 @@ impl Target {
             }
         }
         Ok(())
+    }
+}
+
+impl Columns {
+    fn rows(&self, record: &Record, mode: PayloadMode) -> Result<Vec<Row>, Refusal> {
+        let mut rows = Rows::new(&self.layout);
+        RowEncoder::new(&self.layout, mode, Epochs::default()).write(record, &mut rows)?;
+        let convert = |row| {
+            let mut values = Vec::new();
+            self.converter.convert(&rows, row, &mut values)?;
+            let names = self.layout.names().map(str::to_owned);
+            Ok(names
+                .zip(values.into_iter().map(Value::into_owned))
+                .collect())
+        };
+        (0..rows.len()).map(convert).collect()
     }
 }
 

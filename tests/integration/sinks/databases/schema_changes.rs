@@ -120,6 +120,7 @@ async fn fills_only_the_rows_of_each_message(database: &Database) {
         json!({ "id": 4, "n": 40 }),
         json!({ "id": 5, "n": 50 }),
         json!({ "id": 6, "n": -60 }),
+        json!({ "n": 70 }),
     ];
     publish(&rig, &bodies).await;
     store(&rig, &settings(&rig, database, &before)).await;
