@@ -4,10 +4,9 @@
 //! and is what stages and sinks read. Neither can settle a message: only the states in
 //! [`delivery`](crate::delivery) can.
 
-pub(crate) mod column_name;
 pub mod envelope;
 pub(crate) mod expression;
+pub(crate) mod proposal;
 pub mod record;
-pub(crate) mod shape;
 
 pub use record::Record;

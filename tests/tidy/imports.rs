@@ -18,6 +18,7 @@ fn may_import(layer: &str) -> Option<&'static [&'static str]> {
         "conformance" => &[],
         "admin" => &["telemetry"],
         "message" => &["message::record"],
+        "message::proposal" => &[],
         "message::record" => &["disposition"],
         "message::expression" => &["message::record"],
         "delivery" => &["disposition", "message::record"],
@@ -26,6 +27,7 @@ fn may_import(layer: &str) -> Option<&'static [&'static str]> {
             "delivery",
             "disposition",
             "message::expression",
+            "message::proposal",
             "message::record",
         ],
         // A sink reports problems of its destination as findings. The nats sink publishes.
@@ -92,6 +94,7 @@ fn may_import(layer: &str) -> Option<&'static [&'static str]> {
             "disposition",
             "jetstream::preflight",
             "message::expression",
+            "message::proposal",
             "message::record",
             "nats",
             "pipeline",

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use super::proposal::Field;
 use crate::base::value::DataType;
-use crate::message::column_name::{RESERVED, numbered, snake_case, toml_key};
+use crate::message::proposal::names::{RESERVED, numbered, snake_case, toml_key};
+use crate::message::proposal::shape::MAX_DECIMAL_PLACES;
 use crate::message::record::{FieldPath, child_path};
-use crate::message::shape::MAX_DECIMAL_PLACES;
 use crate::sinks::TableOutline;
 
 /// Field paths that give a column of the key their own name.

@@ -5,8 +5,8 @@ use crate::base::clock::Timestamp;
 use crate::base::json;
 use crate::base::text::counted;
 use crate::base::value::DataType;
+use crate::message::proposal::shape::Shape;
 use crate::message::record::JsonBody;
-use crate::message::shape::Shape;
 use crate::sinks::TableOutline;
 
 /// Deeper objects become one JSON column.

@@ -9,10 +9,10 @@ use parking_lot::Mutex;
 
 use crate::base::clock::Timestamp;
 use crate::base::json::{self, Members};
-use crate::message::column_name::{RESERVED, numbered, snake_case, toml_key};
 use crate::message::expression::{Operand, Outline};
+use crate::message::proposal::names::{RESERVED, numbered, snake_case, toml_key};
+use crate::message::proposal::shape::Shape;
 use crate::message::record::{PathStep, child_path};
-use crate::message::shape::Shape;
 
 /// Further fields are not noticed.
 const MAX_FIELDS: usize = 500;
