@@ -98,7 +98,7 @@ enum Command {
     /// Propose typed columns for a table from the newest messages, without consuming them
     Columns(columns::Arguments),
     /// Account for every message: compare the stream with the sink and the dead letters; exit code 1 = some are missing, doubled or lost
-    Audit(audit::Arguments),
+    Audit(Box<audit::Arguments>),
     /// Show dead letters, send them again, or discard them
     #[command(subcommand)]
     Dlq(Box<dlq::Command>),

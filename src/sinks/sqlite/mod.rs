@@ -147,4 +147,6 @@ impl Database for Sqlite {
 }
 
 #[cfg(test)]
+mod addition_tests;
+#[cfg(test)]
 mod tests;

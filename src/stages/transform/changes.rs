@@ -137,7 +137,8 @@ mod tests {
         }
         let kind = if record.ends_key() { "delete" } else { "row" };
         let operation = record.headers.get(super::OPERATION_HEADER);
-        let operation = operation.map_or("-".into(), |value| String::from_utf8_lossy(value));
+        let operation =
+            operation.map_or_else(|| "-".into(), |value| String::from_utf8_lossy(value));
         format!("{kind} {operation} {}", record.json().unwrap())
     }
 

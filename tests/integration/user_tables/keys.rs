@@ -33,6 +33,7 @@ async fn warnings(settings: &impl SinkSettings) -> Vec<Finding> {
 
 /// The table `old` exists, with the text columns `id` and `tag` as its key, and the integer `n`.
 /// `newest` follows the name of a table to show one row of each key.
+#[expect(clippy::future_not_send, reason = "each test has a thread of its own")]
 pub(super) async fn each_key_has_one_spelling<S: SinkSettings>(
     settings: impl Fn(&str) -> S,
     sql: impl AsyncFn(&str) -> Vec<String>,

@@ -245,7 +245,7 @@ impl Dialect<'_> {
                 layout
                     .parents
                     .as_ref()
-                    .and(self.not_null(name, table, layout))
+                    .and_then(|_| self.not_null(name, table, layout))
             })
         {
             return Some(unfit);

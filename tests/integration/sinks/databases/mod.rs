@@ -559,11 +559,10 @@ async fn an_outage_of_postgres_dead_letters_nothing_and_ends_by_itself() {
         rig.client.publish_many("src.a", bodies.collect()).await;
         published += 100;
         daemon.not_ready_because("sink_down", SOON).await;
-        let received = async || {
-            daemon
-                .metrics()
-                .await
-                .map(|metrics| metrics.sum("jetsink_messages_received_total", &[]))
+        // On a busy machine the daemon's own count lags behind the deliveries.
+        let delivered = async || {
+            let info = rig.client.consumer_info("SRC", "w").await;
+            info["delivered"]["consumer_seq"].as_u64().unwrap()
         };
         // Within a second the last pull ends.
         stays(Duration::from_secs(1), "no message is blamed", async || {
@@ -575,7 +574,7 @@ async fn an_outage_of_postgres_dead_letters_nothing_and_ends_by_itself() {
             }
         })
         .await;
-        let before = received().await.unwrap();
+        let before = delivered().await;
         rig.client.publish_many("src.a", small(50)).await;
         published += 50;
         // A probe passes on a full disk, so trials find out whether the sink works.
@@ -583,8 +582,8 @@ async fn an_outage_of_postgres_dead_letters_nothing_and_ends_by_itself() {
             Duration::from_secs(1),
             "only single messages for trials are pulled",
             async || {
-                let now = received().await?;
-                if now < before + 10.0 {
+                let now = delivered().await;
+                if now < before + 10 {
                     Ok(())
                 } else {
                     Err(format!("{breaks}: {before} {now}"))
