@@ -1,5 +1,5 @@
-//! Lengths of time, and times of day. The database reads their texts, but would misread a number:
-//! PostgreSQL takes 3600 for seconds, and MySQL for 00:36:00.
+//! Lengths of time, and times of day. The database reads their texts, but can misread a number:
+//! MySQL takes 3600 for 00:36:00, and PostgreSQL takes microseconds for seconds.
 
 use super::number::Number;
 use super::time::{NANOSECONDS, nanoseconds};
@@ -10,6 +10,9 @@ use crate::sinks::kit::table::options::Unit;
 const HOUR: i128 = 3600 * NANOSECONDS;
 /// 838:59:59, the limit of MySQL.
 const MAX_SIGNED_TIME: i128 = 839 * HOUR - NANOSECONDS;
+/// PostgreSQL defines a number as seconds, and tables rely on that. From about three years on, the
+/// number has more likely a smaller unit.
+const MAX_PLAIN_INTERVAL: i128 = 100_000_000 * NANOSECONDS;
 /// The length of `093000`, a time of day in the basic format of ISO 8601.
 const BASIC_FORMAT_DIGITS: usize = 6;
 
@@ -31,7 +34,8 @@ pub(super) fn duration(
     };
     let Some(unit) = unit else {
         let is_clear = match kind {
-            DurationKind::Interval => false,
+            DurationKind::Interval => nanoseconds(&number, Unit::S)
+                .is_some_and(|length| length.saturating_abs() < MAX_PLAIN_INTERVAL),
             DurationKind::IntervalOfUnit => true,
             DurationKind::TimeOfDay | DurationKind::SignedTime => {
                 !is_json && number.plain_digits() == Some(BASIC_FORMAT_DIGITS)
@@ -80,7 +84,8 @@ mod tests {
             ("\"3600\"", SignedTime, None, Err(Mismatch::NoUnit)),
             ("120000", TimeOfDay, None, Err(Mismatch::NoUnit)),
             ("[9,30]", TimeOfDay, None, Err(Mismatch::NotDuration)),
-            ("0", Interval, None, Ok("00:00:00.000000")),
+            ("0", TimeOfDay, None, Ok("00:00:00.000000")),
+            ("2592000", Interval, None, Ok("2592000")),
             ("3", IntervalOfUnit, None, Ok("3")),
             ("\"093000\"", TimeOfDay, None, Ok("093000")),
             ("\"1 day\"", Interval, Some(Unit::S), Ok("1 day")),
