@@ -48,6 +48,7 @@ pub use fill::{ColumnFill, Filled};
 pub use kit::disk::Partition;
 #[cfg(feature = "otlp")]
 pub(crate) use kit::web::plain_client;
+#[cfg(feature = "_table")]
 pub(crate) use outline::ColumnLimits;
 pub use outline::TableOutline;
 pub use read_back::{

@@ -15,7 +15,6 @@ use std::path::Path;
 
 pub use checks::{Checks, Mistake};
 pub(crate) use data_type::DataType;
-#[cfg(feature = "_table")]
 pub(crate) use data_type::Digits;
 pub use defaulted::Defaulted;
 pub use duration::Span;
