@@ -118,7 +118,7 @@ impl PullSource {
         }
         let message = frame.message;
         self.served();
-        let was_pulled_alone = self.pulls.is_of_any_size();
+        let was_pulled_alone = self.pulls.may_bring_any_size();
         self.pulls.arrived(message.length);
         self.throughput
             .arrived(message.length, facts.pending, self.heard);

@@ -79,6 +79,8 @@ pub(crate) struct OpenPulls {
     limits: PullLimits,
     last_number: u64,
     size: PullSize,
+    /// No message has arrived since the last pull for a message of any size.
+    awaits_any_size: bool,
 }
 
 impl OpenPulls {
@@ -87,6 +89,7 @@ impl OpenPulls {
             pulls: VecDeque::new(),
             limits,
             last_number: 0,
+            awaits_any_size: false,
             size: PullSize {
                 messages: limits.messages,
                 bytes: limits.bytes,
@@ -148,6 +151,12 @@ impl OpenPulls {
         self.open().any(|pull| pull.ask.bytes == ANY_SIZE)
     }
 
+    /// Whether the next message can be of any size. A pull that jetsink has given up can still
+    /// deliver.
+    pub(super) const fn may_bring_any_size(&self) -> bool {
+        self.awaits_any_size
+    }
+
     /// The limits of an ordinary pull.
     pub(super) const fn limits(&self) -> PullLimits {
         self.limits
@@ -156,6 +165,7 @@ impl OpenPulls {
     /// The pull was sent.
     pub(crate) fn sent(&mut self, ask: Ask, now: Instant, lasts: Duration) {
         self.last_number = ask.number;
+        self.awaits_any_size |= ask.bytes == ANY_SIZE;
         self.pulls.push_back(Pull {
             ask,
             messages_left: ask.messages,
@@ -171,6 +181,7 @@ impl OpenPulls {
 
     /// A message has arrived.
     pub(crate) fn arrived(&mut self, bytes: usize) {
+        self.awaits_any_size = false;
         if let Some(pull) = self.pulls.iter_mut().find(|pull| pull.messages_left > 0) {
             pull.messages_left -= 1;
             pull.bytes_left = pull.bytes_left.saturating_sub(bytes);
@@ -470,5 +481,25 @@ mod tests {
                 prop_assert!(pulls.count() <= MOST_OPEN);
             }
         }
+    }
+
+    #[test]
+    fn a_pull_of_any_size_counts_until_a_message_arrives() {
+        let mut pulls = OpenPulls::new(PullLimits {
+            messages: 10,
+            bytes: 1024,
+            largest_message: 1024,
+            waiting: 2,
+        });
+        let ask = Ask {
+            number: 1,
+            messages: 1,
+            bytes: ANY_SIZE,
+        };
+        pulls.sent(ask, Instant::now(), GRACE);
+        pulls.forget();
+        assert!(pulls.may_bring_any_size());
+        pulls.arrived(2000);
+        assert!(!pulls.may_bring_any_size());
     }
 }

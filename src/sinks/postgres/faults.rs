@@ -200,6 +200,8 @@ pub(super) fn why_unusable(settings: &PostgresSettings, error: &Error) -> String
                 "28P01" => "the server refuses the password (sink.postgres.password_file, or in the URL)",
                 "28000" => "the server refuses the user",
                 "3D000" => "the database does not exist",
+                "42501" => "the user lacks a privilege, or does not own the table",
+                "55P03" => "another session holds a lock on the table",
                 "53300" => "the server has too many connections",
                 "57P03" => "the server is starting or stopping",
                 _ => "the server refuses",

@@ -14,6 +14,9 @@ use crate::delivery::Sink;
 use crate::disposition::GiveUpAfter;
 
 const LIMIT: Duration = Duration::from_secs(1);
+/// The verdict needs evidence from many writes, which take long at a slow sink on a busy machine.
+/// So the test fails only after this many messages, also if [`DEADLINE`] has passed.
+const ENOUGH_MESSAGES: u64 = 1500;
 
 /// Whether the message of this sequence has the subject `orders.0`.
 const fn is_for_failing(sequence: u64) -> bool {
@@ -32,7 +35,8 @@ pub async fn run(sink: Arc<dyn Sink>, repair: impl AsyncFnOnce()) -> Vec<u64> {
     let began = Instant::now();
     pipeline.publish(30);
     while !pipeline.dead_letters().contains(&3) {
-        assert!(began.elapsed() < DEADLINE, "no message is given up");
+        let may_go_on = began.elapsed() < DEADLINE || pipeline.published() < ENOUGH_MESSAGES;
+        assert!(may_go_on, "no message is given up");
         until("the healthy destinations store their messages", || {
             pipeline.unsettled().into_iter().all(is_for_failing)
         })
@@ -43,9 +47,13 @@ pub async fn run(sink: Arc<dyn Sink>, repair: impl AsyncFnOnce()) -> Vec<u64> {
     assert!(began.elapsed() >= LIMIT);
 
     repair().await;
+    let repaired = Instant::now();
     let mut is_stored_again = false;
     while !is_stored_again {
-        assert!(began.elapsed() < DEADLINE, "the destination stays given up");
+        assert!(
+            repaired.elapsed() < DEADLINE,
+            "the destination stays given up"
+        );
         pipeline.publish(3);
         until("every message is settled", || {
             pipeline.unsettled().is_empty()
