@@ -217,6 +217,6 @@ fn entry<'map, 'a>(container: &'map Value<'a>, key: &Value<'a>) -> Option<Option
     let can_be_key = matches!(key, Value::String(_) | Value::Bool(_)) || key.as_double().is_some();
     let found = entries
         .iter()
-        .find(|(own, _)| own.compare(key) == Some(Ordering::Equal));
+        .find(|(candidate, _)| candidate.compare(key) == Some(Ordering::Equal));
     can_be_key.then_some(found.map(|(_, value)| value))
 }

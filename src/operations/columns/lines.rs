@@ -86,7 +86,7 @@ impl<'a> Lines<'a> {
 
     fn add(&mut self, field: &Field, root: Root<'_>, path: &str, name: &str) {
         let array = self.table.rows.as_ref().and_then(|rows| rows.as_path());
-        if array.is_some_and(|array| FieldPath::parse(path).is_ok_and(|own| own == *array)) {
+        if array.is_some_and(|array| FieldPath::parse(path).is_ok_and(|parsed| parsed == *array)) {
             return;
         }
         if field.declared.is_none() && !field.children.is_empty() {
@@ -188,14 +188,14 @@ impl<'a> Lines<'a> {
             let key = self.table.key.iter().find(|key| snake_case(key) == name);
             key.map_or_else(|| name.to_owned(), Clone::clone)
         };
-        let own = in_key(name);
+        let preferred = in_key(name);
         let base = match name {
             "" if is_item => root.to_owned(),
             "" => "value".to_owned(),
-            _ if self.reserved.contains(&own) || (is_item && self.has_column(&own)) => {
+            _ if self.reserved.contains(&preferred) || (is_item && self.has_column(&preferred)) => {
                 in_key(&format!("{root}_{name}"))
             }
-            _ => own,
+            _ => preferred,
         };
         numbered(base, |name| {
             self.has_column(name) || self.reserved.contains(name)

@@ -170,7 +170,7 @@ impl<'a> Inspection<'a> {
     /// column in which it would take the names of two streams for equal.
     fn unusable_index_columns(&self, schema: &Schema) -> Option<Missing> {
         let mut columns = self.inexact_index_columns(schema);
-        columns.retain(|own| self.layout.key.is_empty() || is_unlimited(own.column));
+        columns.retain(|inexact| self.layout.key.is_empty() || is_unlimited(inexact.column));
         self.change_of(&columns, &[])
     }
 
@@ -179,7 +179,7 @@ impl<'a> Inspection<'a> {
     fn clashing_keys<'s>(&self, schema: &'s Schema) -> Vec<Retyping<'s>> {
         let mut columns = self.inexact_index_columns(schema);
         let can_clash = |column: &Column| !column.has_exact_collation() && !is_unlimited(column);
-        columns.retain(|own| !self.layout.key.is_empty() && can_clash(own.column));
+        columns.retain(|inexact| !self.layout.key.is_empty() && can_clash(inexact.column));
         columns
     }
 

@@ -201,7 +201,7 @@ impl Schema {
     /// Whether this column decides about the partition of a row.
     pub(super) fn is_partitioned_by(&self, column: &str) -> bool {
         let mut columns = self.table.partitioned_by.iter();
-        columns.any(|own| own.eq_ignore_ascii_case(column))
+        columns.any(|name| name.eq_ignore_ascii_case(column))
     }
 
     /// The columns that decide about the partition or the subpartition of a row.
@@ -215,7 +215,7 @@ impl Schema {
             if clause.contains("KEY ()") {
                 let indexes = self.index_names.iter().zip(&self.table.unique);
                 let primary = indexes.filter(|(name, _)| *name == "PRIMARY");
-                columns.extend(primary.flat_map(|(_, own)| own.iter().cloned()));
+                columns.extend(primary.flat_map(|(_, indexed)| indexed.iter().cloned()));
             }
             let named = self.columns.iter().map(|column| &column.name);
             columns.extend(named.filter(|name| names_column(clause, name)).cloned());

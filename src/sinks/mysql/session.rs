@@ -182,7 +182,8 @@ impl Session {
             let Some(messages) = plan.next_statement() else {
                 return Ok(changed);
             };
-            let part = tuples.with_first_values(&messages, |own| counter.values(&plan, own));
+            let part =
+                tuples.with_first_values(&messages, |message| counter.values(&plan, message));
             changed += self.send(&part, may_overtake, leave_out).await?;
         }
     }

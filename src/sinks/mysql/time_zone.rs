@@ -55,8 +55,8 @@ pub(super) async fn warning(
     let is_local_time = |column: &&Column| {
         let is_written = layout
             .names()
-            .find(|own| own.eq_ignore_ascii_case(&column.name))
-            .is_some_and(|own| !layout.uses_default(own));
+            .find(|written| written.eq_ignore_ascii_case(&column.name))
+            .is_some_and(|written| !layout.uses_default(written));
         let family = TypeName::parse(&column.kind).family;
         column.reads_clock && !is_written && ["datetime", "date", "time"].contains(&family)
     };

@@ -48,7 +48,7 @@ impl Updater for PostgresUpdater {
                 let literals: Vec<_> = update
                     .values
                     .iter()
-                    .map(|own| sql_literal(&own.1))
+                    .map(|(_, value)| sql_literal(value))
                     .collect();
                 statements.push(update.sql(&self.table, &literals));
             }

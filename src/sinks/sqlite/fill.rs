@@ -31,7 +31,11 @@ impl SqliteUpdater {
             .transaction_with_behavior(TransactionBehavior::Immediate)?;
         let mut changed = 0;
         for update in updates {
-            let values: Vec<_> = update.values.iter().map(|own| own.1.clone()).collect();
+            let values: Vec<_> = update
+                .values
+                .iter()
+                .map(|(_, value)| value.clone())
+                .collect();
             let sql = update.sql(&self.table, &vec!["?".to_owned(); values.len()]);
             changed += execute(&mut *transaction.prepare_cached(&sql)?, &values)?;
         }

@@ -145,9 +145,10 @@ pub(super) fn sql_literal(value: &Value<'_>) -> String {
         Value::Null => "NULL".to_owned(),
         Value::Boolean(value) => u8::from(*value).to_string(),
         Value::Number(number) if number.parse::<f64>().is_ok() => number.to_string(),
-        Value::Number(own) | Value::Text(own) | Value::Unchecked(own) | Value::Json(own) => {
-            text(own.as_bytes())
-        }
+        Value::Number(content)
+        | Value::Text(content)
+        | Value::Unchecked(content)
+        | Value::Json(content) => text(content.as_bytes()),
         Value::Bytes(bytes) => blob(bytes),
         Value::Array(_) | Value::Map(_) => text(&value.to_json()),
     }

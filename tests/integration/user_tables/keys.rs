@@ -141,7 +141,7 @@ pub(super) async fn the_printed_sql_works_on_partitions<S: SinkSettings>(
     );
     for words in ["no column stream_sequence", "no boolean column deleted"] {
         let found = findings(&settings).await;
-        let finding = found.iter().find(|own| own.seen.contains(words));
+        let finding = found.iter().find(|finding| finding.seen.contains(words));
         sql(sql_of(
             finding.unwrap_or_else(|| panic!("{words}: {found:?}")),
         ))

@@ -183,7 +183,9 @@ impl Target {
         let identity = identity(&layout);
         let only = |names: &[&str]| {
             let mut layout = layout.clone();
-            layout.columns.retain(|own| names.contains(&&*own.name));
+            layout
+                .columns
+                .retain(|candidate| names.contains(&&*candidate.name));
             Columns {
                 converter: Converter::new(&layout, &table, text),
                 layout,

@@ -137,7 +137,7 @@ impl Dialect<'_> {
         let mut marks = String::new();
         for form in NormalForm::ALL
             .into_iter()
-            .filter(|own| needed.contains(own))
+            .filter(|form| needed.contains(form))
         {
             marks.push_str(", ");
             marks.push_str(&(self.syntax.keys.constraint)(form.mark()));

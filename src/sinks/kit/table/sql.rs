@@ -153,7 +153,11 @@ impl Table {
 
     /// The counters whose numbers the updates of a key would use up.
     pub(in crate::sinks) fn counters_at_risk(&self, layout: &Layout) -> Vec<&str> {
-        let is_written = |name: &str| layout.names().any(|own| own.eq_ignore_ascii_case(name));
+        let is_written = |name: &str| {
+            layout
+                .names()
+                .any(|written| written.eq_ignore_ascii_case(name))
+        };
         let counters = self.counters.iter().map(String::as_str);
         counters
             .filter(|name| !layout.key.is_empty() && !is_written(name))

@@ -77,7 +77,10 @@ impl Layout {
     /// The [rank](Version::rank) that this row will have in the table.
     pub(super) fn rank_of(&self, rows: &Rows, row: usize) -> Option<(Timestamp, u64)> {
         let text = |source: Source| {
-            let column = self.columns.iter().position(|own| own.source == source)?;
+            let column = self
+                .columns
+                .iter()
+                .position(|column| column.source == source)?;
             let Field::Text(text) = rows.row(row).nth(column)? else {
                 return None;
             };
