@@ -65,7 +65,7 @@ fn create(path: &Path, text: &str) -> Result<(), ExitCode> {
     let name = path.display();
     let mut file = File::create_new(path).map_err(|error| {
         let text = if error.kind() == ErrorKind::AlreadyExists {
-            format!("{name} exists and is left as it is; name another file by --out")
+            format!("{name} exists and is left as it is; name another file with --out")
         } else {
             format!("cannot create {name}: {error}")
         };

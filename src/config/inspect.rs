@@ -211,8 +211,8 @@ fn no_secret(value: &Value, kind: &Kind) -> Result<(), Wrong> {
     let text = value.as_str().filter(|_| !may_hold_one);
     text.and_then(kind_of).map_or(Ok(()), |kind| {
         Err(Wrong::new(
-            format!("holds {kind}, and this value is shown in the clear"),
-            "write the secret into a file and name the file, by nats.credentials_file for instance",
+            format!("holds {kind}, but jetsink shows this value in plain text"),
+            "put the secret in a file, and name that file in a setting such as nats.credentials_file",
         ))
     })
 }

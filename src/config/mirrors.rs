@@ -22,23 +22,21 @@ pub(super) fn check(
             checks.refuse(
                 &format!("transform.rules[{index}].otherwise"),
                 "a delete needs a table with key, or documents with id",
-                "set one of them in the sink, or remove it",
+                "set key or id in the sink, or remove otherwise from the rule",
             );
         }
         return;
     };
     for index in transform.rules_leaving_old_rows() {
         checks.warn(format!(
-            "transform.rules[{index}].keep can skip the newest message of a key, and the sink then \
-             keeps the older values: add otherwise = \"delete\" to the rule to end that key, or \
-             otherwise = \"skip\" if that is intended"
+            "transform.rules[{index}].keep can skip the newest message of a key, and the sink then keeps the older values: add \
+             otherwise = \"delete\" to the rule to delete that key, or otherwise = \"skip\" if that is intended"
         ));
     }
     if key.reads_change_event {
         checks.warn(
-            "the key of the table reads before or after, as in an event of Debezium, whose decimals, \
-             JSON and times such columns do not convert: use decode = \"debezium\" \
-             (docs/guides/debezium.md)",
+            "the key of the table reads before or after, so the messages look like Debezium events; use decode = \"debezium\", \
+             or their decimals, JSON and times are not converted (docs/guides/debezium.md)",
         );
     }
     if !key.separates_subjects {

@@ -195,7 +195,7 @@ fn invalid_as_a_whole(path: &Path, mut findings: Findings) -> ConfigError {
         },
         key: None,
         what: "the values do not fit the keys".into(),
-        remedy: "compare the file with config/jetsink.toml and report this as a fault of jetsink"
+        remedy: "compare the file with config/jetsink.toml and report this as a bug in jetsink"
             .into(),
     });
     invalid(findings)

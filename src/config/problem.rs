@@ -70,7 +70,7 @@ pub enum ConfigError {
         source: std::io::Error,
     },
     /// The file is not text.
-    #[error("the configuration {} is not UTF-8 or UTF-16 text; save it as UTF-8, or is it the right file?", path.display())]
+    #[error("the configuration {} is not UTF-8 or UTF-16 text; check that it is the right file, and save it as UTF-8", path.display())]
     NotText {
         /// The file.
         path: PathBuf,

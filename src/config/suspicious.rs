@@ -32,7 +32,8 @@ pub(super) fn warning(path: &str, text: &str, form: Form) -> Option<&'static str
         )
     } else if name == "table" && form == Form::Line && has_placeholder(text, "{") {
         Some(
-            "is not a template without tables, so the braces are part of the name; list the tables that it may give",
+            "is not a template without tables, so the braces are part of the name; to use a template, list the possible table \
+             names in tables",
         )
     } else if is_literal(name, text, form) && has_placeholder(text, "{") {
         Some("is not a template, so the braces are part of the value; write the value itself")
@@ -41,7 +42,7 @@ pub(super) fn warning(path: &str, text: &str, form: Form) -> Option<&'static str
             "is a local path, also if it looks like a URL; write a path, or choose another sink.type",
         )
     } else if is_destination && text.contains("%Y") {
-        Some("a time format is text here; for folders by time use partition")
+        Some("a time format is not expanded here; for folders by time, use partition")
     } else if HIDDEN_HEADERS.contains(&name) && text.contains('*') {
         Some(
             "* is not a wildcard here, so the headers that it would match are passed on; list each name",
@@ -50,7 +51,7 @@ pub(super) fn warning(path: &str, text: &str, form: Form) -> Option<&'static str
         && (text.starts_with(['.', '/']) || text.starts_with("$.") || text.contains('['))
     {
         Some(
-            "only dots lead into the response, so this field is probably never found; write it like errors.0.code",
+            "a path into the response uses only dots, so this field is probably never found; write it like errors.0.code",
         )
     } else if form == Form::Subject && text.contains(',') {
         Some("the comma is part of the subject and does not separate subjects")

@@ -221,7 +221,7 @@ fn check_batches(sections: &Sections, checks: &mut Checks<'_>) {
     {
         checks.refuse_together(
             &["delivery.linger", "delivery.batch_size", "consumer.max_ack_pending"],
-            format!("a batch of {size} can never fill while the server hands out {pending} at once"),
+            format!("a batch of {size} can never fill while the server delivers only {pending} messages at once"),
             format!("lower delivery.batch_size to {pending} or less, raise consumer.max_ack_pending, or remove the linger"),
         );
     }
@@ -248,7 +248,7 @@ fn check_deadlines(sections: &Sections, checks: &mut Checks<'_>) {
     checks.require(
         delivery.shutdown_timeout > consumer.expires,
         &["delivery.shutdown_timeout", "consumer.expires"],
-        "an orderly stop waits until every open pull has ended, and that takes up to consumer.expires",
+        "a graceful stop waits until every open pull has ended, and that takes up to consumer.expires",
         "make delivery.shutdown_timeout longer than consumer.expires",
     );
     checks.require(
@@ -266,7 +266,7 @@ fn check_acknowledgements(sections: &Sections, checks: &mut Checks<'_>) {
     checks.require(
         sections.delivery.in_progress || sections.consumer.ack_policy == AckPolicy::Explicit,
         &["consumer.ack_policy", "delivery.in_progress"],
-        "one acknowledgement for many messages can come late, so jetsink must extend the ack wait of the messages",
+        "with ack_policy = \"all\" an acknowledgement can come late, so jetsink must extend the ack wait of the messages",
         "remove delivery.in_progress, or set consumer.ack_policy = \"explicit\"",
     );
 }
@@ -457,7 +457,7 @@ fn check_encryption(
             .any(|rule| rule.enabled)
     {
         checks.warn(format!(
-            "dead letters have the header {signature}, with which a guess of an encrypted body can be confirmed: add it to \
+            "dead letters have the header {signature}, which lets a reader confirm a guess of an encrypted body: add it to \
              dead_letter.redact_headers"
         ));
     }
@@ -521,7 +521,8 @@ fn dead_letter(sections: &Sections, run: &mut Run<'_>) -> Option<PublisherSettin
             checks.missing("subject", "write the subject of the dead letters, or remove the section");
         } else {
             checks.warn(
-                "dead_letter: not configured; rejected messages stay on the stream, unacknowledged, and readiness says so",
+                "dead_letter: not configured; rejected messages stay on the stream, unacknowledged, and jetsink then reports \
+                 that it is not ready",
             );
         }
         if !checks.is_written("redact_headers") {
@@ -552,13 +553,13 @@ fn dead_letter(sections: &Sections, run: &mut Run<'_>) -> Option<PublisherSettin
             !is_source(&letters.stream) || !consumer.filter_subjects.is_empty(),
             &["dead_letter.stream", "consumer.stream"],
             "is the source stream, and without filters dead letters would come back as messages",
-            "use a stream of its own for dead letters, or set consumer.filter_subjects",
+            "use a separate stream for dead letters, or set consumer.filter_subjects",
         );
         checks.require(
             !is_source(&letters.advisories.stream),
             &["dead_letter.advisory_stream"],
             "is the source stream",
-            "use a stream of its own: jetsink dlq init makes one",
+            "use a separate stream: jetsink dlq init creates one",
         );
     });
     Some(letters)

@@ -108,7 +108,7 @@ async fn send(exporter: SpanExporter, mut ended: mpsc::Receiver<EndedSpan>, left
         let count = spans.len();
         let sent = match timeout(DEADLINE, exporter.export(spans)).await {
             Ok(sent) => sent.map_err(|error| error.to_string()),
-            Err(_) => Err(format!("no answer within {DEADLINE:?}")),
+            Err(_) => Err(format!("no response within {DEADLINE:?}")),
         };
         if let Err(error) = &sent {
             left_out.add(count);
@@ -119,7 +119,7 @@ async fn send(exporter: SpanExporter, mut ended: mpsc::Receiver<EndedSpan>, left
                 );
             }
         } else if has_failed {
-            info!("the collector takes traces again");
+            info!("the collector accepts traces again");
         }
         has_failed = sent.is_err();
     }

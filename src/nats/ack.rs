@@ -337,7 +337,9 @@ impl Acker for NatsAcker {
                     .filter(|subject| !subject.is_empty())
                 {
                     if !self.bound.connection.settle(subject, IN_PROGRESS).await {
-                        debug!("jetsink could not send in-progress: the client accepts no data");
+                        debug!(
+                            "jetsink could not send in-progress: the NATS client accepts no data"
+                        );
                         return false;
                     }
                 }

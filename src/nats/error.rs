@@ -24,8 +24,8 @@ pub enum NatsError {
     Missing(String),
     /// The durable differs from the configuration.
     #[error(
-        "durable {durable} of stream {stream} is not what the configuration says, and is left as it is; correct the file, or \
-         change the durable (jetsink consumer plan shows how):\n{}",
+        "durable {durable} of stream {stream} differs from the configuration, and is left as it is; correct the file, or change \
+         the durable (jetsink consumer plan shows how):\n{}",
         .differences.join("\n")
     )]
     Drift {
@@ -101,20 +101,20 @@ pub enum ApiError {
     #[error("the server refuses the request: {0}")]
     Refused(Failure),
     /// JetStream is off on the server, or for the account.
-    #[error("the server answers {0}; {NO_JETSTREAM_REMEDY}")]
+    #[error("the server responds with {0}; {NO_JETSTREAM_REMEDY}")]
     NoJetStream(Failure),
     /// Another error of the server. It may be over soon.
-    #[error("the server answers {0}")]
+    #[error("the server responds with {0}")]
     Server(Failure),
     /// Nothing listens on the subject: JetStream is disabled, or the domain or prefix does not exist.
     #[error(
-        "nobody answers on {0}: is JetStream enabled (nats-server -js), for this account as well, and are nats.domain \
-         and nats.api_prefix right?"
+        "no responders on {0}: check that JetStream is enabled on the server (nats-server -js) and for this account, and that \
+         nats.domain and nats.api_prefix are right"
     )]
     NoResponders(String),
     /// No answer came in time. A denied request can look like this too.
     #[error(
-        "no answer on {0} in time: the server is unreachable or busy, or publishing to it is not permitted"
+        "no response on {0} in time: the server is unreachable or busy, or publishing to this subject is not permitted"
     )]
     TimedOut(String),
     /// The server denies publishing to the subject.
@@ -124,10 +124,10 @@ pub enum ApiError {
     #[error("{0}")]
     LeafLink(String),
     /// The client is dead.
-    #[error("the client is dead")]
+    #[error("the NATS client has stopped")]
     Dead,
     /// The answer cannot be read.
-    #[error("the answer on {subject} cannot be read")]
+    #[error("the response on {subject} cannot be parsed")]
     Malformed {
         /// The subject asked.
         subject: String,

@@ -274,18 +274,19 @@ impl ConsumerSettings {
         checks.require(
             !is_of_the_mqtt_gateway(&self.stream),
             &["stream"],
-            "belongs to the server's MQTT gateway: MQTT clients depend on what it holds, and messages of QoS 0 are never in it",
-            "make a stream of your own on the subjects of the topics (sens.> for sens/#) and write its name",
+            "belongs to the server's MQTT gateway: MQTT clients depend on its contents, and it never has QoS 0 messages",
+            "create a stream of your own for the subjects of the topics (sens.> for sens/#), and name that stream here",
         );
         checks.require(
             !self.apply || self.mode == BindMode::Reconcile,
             &["apply", "mode"],
-            "only mode = \"reconcile\" makes a plan that could be carried out",
+            "only mode = \"reconcile\" makes a plan to apply",
             "set consumer.mode = \"reconcile\", or remove consumer.apply",
         );
         if self.storage == Some(ConsumerStorage::Memory) {
             checks.warn(
-                "consumer.storage = \"memory\": when the durable's last replica stops its position is lost, and the durable with it",
+                "consumer.storage = \"memory\": when the durable's last replica stops, the durable is deleted and its position \
+                 is lost",
             );
         }
         checks.require(
@@ -293,8 +294,8 @@ impl ConsumerSettings {
                 .keys()
                 .all(|name| !name.is_empty() && !name.starts_with("_nats")),
             &["metadata"],
-            "has a key that is empty, or begins with _nats, which is the server's",
-            "give it another name",
+            "has a key that is empty or begins with _nats, which the server reserves",
+            "rename that key",
         );
         self.check_filters(checks);
         self.check_start(checks);
@@ -306,7 +307,7 @@ impl ConsumerSettings {
         checks.require(
             self.ack_policy == AckPolicy::Explicit || is_alone || self.partitions.count.is_some(),
             &["ack_policy", "priority_group", "max_deliver"],
-            "one acknowledgement for many messages needs a durable for one daemon, without a limit of deliveries",
+            "ack_policy = \"all\" works only with a single daemon and without a limit on deliveries",
             "remove consumer.priority_group and consumer.max_deliver, or set consumer.ack_policy = \"explicit\"",
         );
     }
@@ -325,7 +326,7 @@ impl ConsumerSettings {
                     .take(index)
                     .any(|before| before.overlaps(filter)),
                 &[&format!("filter_subjects[{index}]")],
-                "overlaps a filter before it, which the server refuses",
+                "overlaps an earlier filter, which the server refuses",
                 "keep the wider of the two",
             );
         }
@@ -378,7 +379,7 @@ impl ConsumerSettings {
         checks.require(
             self.ack_wait.is_none() || self.backoff.is_empty(),
             &["backoff", "ack_wait"],
-            "the first backoff quietly replaces ack_wait on the server",
+            "the server would replace ack_wait with the first step of the backoff",
             "remove consumer.ack_wait and make the first backoff as long as a slow write may take, or remove the backoff",
         );
         for (key, limit) in [
@@ -415,7 +416,7 @@ impl ConsumerSettings {
                 .as_ref()
                 .is_none_or(|group| group.len() <= 16 && group.chars().all(is_plain)),
             &["priority_group"],
-            "is no name of a group",
+            "is not a valid group name",
             "write 1 to 16 letters, digits, -, _, / or =",
         );
         let Some(timeout) = self.priority_timeout else {
@@ -424,14 +425,14 @@ impl ConsumerSettings {
         checks.require(
             self.priority_group.is_some(),
             &["priority_timeout", "priority_group"],
-            "a time without a group",
+            "a priority timeout needs a priority group",
             "name the durable's group in consumer.priority_group, or remove consumer.priority_timeout",
         );
         // jetsink pulls three times within this timeout.
         checks.require(
             timeout >= Duration::from_secs(1),
             &["priority_timeout"],
-            "a busy network would outlast it, and the pin move although nobody failed",
+            "is so short that a busy network could move the pin although no daemon has failed",
             "make it at least 1s",
         );
     }
@@ -542,13 +543,13 @@ impl PublisherSettings {
         checks.require(
             !self.subject.contains(['*', '>']),
             &["subject"],
-            "holds a wildcard",
+            "contains a wildcard",
             "write one subject: dead letters are published to it",
         );
         checks.require(
             !self.subject.starts_with('$'),
             &["subject"],
-            "begins with $, which the server keeps for itself",
+            "begins with $, which the server reserves",
             "choose another subject, \"dlq.orders\" for instance",
         );
         for (index, token) in self.subject_tokens.iter().enumerate() {
@@ -559,21 +560,21 @@ impl PublisherSettings {
                     .take(index)
                     .any(|before| before == token),
                 &[&format!("subject_tokens[{index}]")],
-                "stands there twice",
+                "is listed twice",
                 "write each token once",
             );
         }
         checks.require(
             !self.stream.as_deref().is_some_and(is_of_the_mqtt_gateway),
             &["stream"],
-            "belongs to the server's MQTT gateway, which writes and cleans it itself",
-            "use a stream of its own for dead letters",
+            "belongs to the server's MQTT gateway, which manages its contents",
+            "use a separate stream for dead letters",
         );
         checks.require(
             self.advisories.stream.is_none() || self.advisories.stream != self.stream,
             &["advisory_stream"],
             "is the dead-letter stream",
-            "use a stream of its own: jetsink dlq init makes one",
+            "use a separate stream: jetsink dlq init creates one",
         );
         checks.at_least("timeout", self.timeout, Duration::from_millis(100));
         self.record.check_values(checks);

@@ -349,13 +349,14 @@ fn report_stop(
     if unfinished == 0 {
         error!(
             unfinished,
-            "delivery.shutdown_timeout is over, and the server has not confirmed all acknowledgements or ended all pulls. jetsink \
-             has no message that it has not stored. The server can deliver stored messages again"
+            "delivery.shutdown_timeout has expired, and the server has not confirmed all acknowledgements or ended all pulls. No \
+             unstored message is left in memory, but the server may redeliver stored messages"
         );
     } else {
         error!(
             unfinished,
-            "jetsink exits before it has finished all messages: delivery.shutdown_timeout is over. The lines above say what happens to them"
+            "jetsink exits before it has finished all messages: delivery.shutdown_timeout has expired. The lines above say what \
+             happens to them"
         );
     }
     Err(PipelineError::ShutdownTimeout { unfinished })

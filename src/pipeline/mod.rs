@@ -256,7 +256,7 @@ impl Pipeline {
         self.gate.replace(settings.gate.clone())?;
         rule_watch::log_flaws(&settings);
         if had_rules && !self.gate.encrypts() {
-            tracing::warn!("no rule of encryption is left: bodies are now stored in plain text");
+            tracing::warn!("no encryption rule is left: bodies are now stored in plain text");
         }
         log_encryption(&encryption);
         self.dead_letter_sequences

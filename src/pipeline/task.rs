@@ -165,7 +165,7 @@ async fn close(sink: &dyn Sink, limit: Duration) -> bool {
         Ok(Ok(())) => return true,
         Ok(Err(fault)) => warn!(
             detail = fault.detail(),
-            "the sink could not finish its last work: the next start does the rest. All acknowledged messages are stored"
+            "the sink could not close cleanly, and finishes its work at the next start. All acknowledged messages are stored"
         ),
         Err(_) => warn!(
             "the sink did not close in time: jetsink exits without waiting for it. All acknowledged messages are stored"

@@ -196,7 +196,7 @@ impl DeliverySettings {
         checks.require(
             self.crash_limit >= 2,
             &["crash_limit"],
-            "a message would be called a crash before it had a second chance",
+            "a message would be suspected of a crash at its first delivery",
             "write 2 or more",
         );
         checks.at_least(
@@ -207,7 +207,7 @@ impl DeliverySettings {
         checks.require(
             self.retry.initial <= self.retry.max,
             &["retry.initial", "retry.max"],
-            "the first delay is longer than the longest",
+            "the first delay is longer than the maximum delay",
             "lower delivery.retry.initial, or raise delivery.retry.max",
         );
         for (key, time) in [
@@ -234,7 +234,7 @@ impl DeliverySettings {
         checks.require(
             holds || self.order == Order::Any,
             &["temporary_failure_action", "order"],
-            "a record that is given back comes later, which breaks the order",
+            "a message that returns to the server is stored later, which breaks the order",
             "set delivery.order = \"any\", or temporary_failure_action = \"hold_batch\"",
         );
         checks.require(
@@ -259,7 +259,7 @@ impl RejectionSettings {
             self.breaker
                 .is_none_or(|breaker| breaker.rejected <= breaker.of),
             &["breaker.rejected", "breaker.of"],
-            "more rejections than messages",
+            "the number of rejections exceeds the number of messages",
             "write a number that is not above dead_letter.breaker.of",
         );
     }

@@ -49,7 +49,7 @@ impl Unfinished {
         if !stored.is_empty() {
             warn!(
                 count = stored.len(),
-                "jetsink stops with this many messages that it has not stored. The stream has them, so the server will deliver them again"
+                "jetsink stops with messages that it has not stored. The stream has them, so the server will deliver them again"
             );
         }
         if !unknown.is_empty() {

@@ -35,7 +35,7 @@ pub fn kind_of(text: &str) -> Option<&'static str> {
     } else if text.split_whitespace().any(is_jwt) {
         Some("a JWT")
     } else if text.split_whitespace().any(has_user_info) {
-        Some("a URL with a sign-in")
+        Some("a URL with credentials")
     } else {
         None
     }

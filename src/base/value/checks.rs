@@ -129,8 +129,8 @@ impl<'a> Checks<'a> {
         if text.starts_with(['~', '$']) {
             self.refuse(
                 key,
-                "begins with a sign that only a shell replaces",
-                "write the whole path, from / on",
+                "begins with a character that only a shell expands",
+                "write the absolute path",
             );
         }
         *path = text.into();

@@ -242,13 +242,13 @@ fn fault_of_header(name: &str) -> Option<(&'static str, &'static str)> {
     if !name.chars().all(is_plain) {
         return Some((
             "is not a header name",
-            "write printable ASCII without blanks and colons",
+            "write printable ASCII without spaces and colons",
         ));
     }
     let name = name.to_ascii_lowercase();
     let of_server = name.starts_with("nats-") && !name.starts_with("nats-sinks-");
     (of_server || name.starts_with("nmqtt-") || name == "message-id").then_some((
-        "names a header that has a meaning of its own for the server",
+        "names a header that the server reserves",
         "choose another name: not message-id, and none that begins with Nmqtt- or Nats- (Nats-Sinks- is allowed)",
     ))
 }

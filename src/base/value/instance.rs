@@ -20,9 +20,9 @@ pub(super) fn expand_with_partition(
     let parts = text.split("{partition}").map(|part| expand(part, instance));
     let parts = parts.collect::<Result<Vec<_>, _>>()?;
     if partition.is_none() && parts.len() > 1 {
-        let remedy = "set consumer.partitions, or take {partition} out";
+        let remedy = "set consumer.partitions, or remove {partition}";
         return Err(Wrong::new(
-            "holds braces for {partition}, yet there are no partitions",
+            "contains braces for {partition}, but there are no partitions",
             remedy,
         ));
     }
@@ -35,15 +35,15 @@ pub(super) fn expand_with_partition(
 /// The name is not known or not plain, or there are other braces.
 fn expand(text: &str, instance: Option<&str>) -> Result<String, Wrong> {
     if text.replace(PLACEHOLDER, "").contains(['{', '}']) {
-        let remedy = "write {instance} in lower case, or take the braces out";
-        return Err(Wrong::new("holds braces that are not {instance}", remedy));
+        let remedy = "write {instance} in lower case, or remove the braces";
+        return Err(Wrong::new("contains braces other than {instance}", remedy));
     }
     if !text.contains(PLACEHOLDER) {
         return Ok(text.to_owned());
     }
-    let remedy = "set JETSINK_INSTANCE to a plain name, or take {instance} out";
+    let remedy = "set JETSINK_INSTANCE to a plain name, or remove {instance}";
     let Some(instance) = instance else {
-        let what = "holds {instance}, yet neither JETSINK_INSTANCE nor the host name is known";
+        let what = "contains {instance}, but neither JETSINK_INSTANCE nor the host name is known";
         return Err(Wrong::new(what, remedy));
     };
     let is_plain = |other: char| other.is_ascii_alphanumeric() || "._-".contains(other);
@@ -51,7 +51,8 @@ fn expand(text: &str, instance: Option<&str>) -> Result<String, Wrong> {
         || instance.starts_with('.')
         || !instance.chars().all(is_plain)
     {
-        let what = "holds {instance}, yet its value is not 1 to 128 of A-Z, a-z, 0-9, `.`, `_`, `-`, or begins with `.`";
+        let what = "contains {instance}, and its value must be 1 to 128 of A-Z, a-z, 0-9, `.`, `_`, `-`, and must not begin with \
+            `.`";
         return Err(Wrong::new(what, remedy));
     }
     Ok(text.replace(PLACEHOLDER, instance))

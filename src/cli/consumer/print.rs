@@ -51,7 +51,7 @@ impl Printer {
                     None => "the durable".to_owned(),
                 };
                 self.text(&format!(
-                    "{durable} was {applied}, and is what the file says\n"
+                    "{durable} was {applied}, and now matches the configuration\n"
                 ));
             }
         }
@@ -182,7 +182,7 @@ fn standing_text(settings: &ConsumerSettings, info: &Value) -> String {
         ));
     }
     text.push_str(&format!(
-        "delivered up to sequence {}, ack floor {}; {} pending, {} not settled, {} redelivered; {} pulls wait{}\n",
+        "delivered up to sequence {}, ack floor {}; {} pending, {} not settled, {} redelivered; {} pulls waiting{}\n",
         get("/delivered/stream_seq"),
         get("/ack_floor/stream_seq"),
         get("/num_pending"),

@@ -81,8 +81,8 @@ pub(super) fn run(file: Option<PathBuf>, loaded: Loaded, until: Until) -> ExitCo
     output::to_stderr(&summary(&report, &durable, began.elapsed()));
     if report.outcome == Outcome::Complete && report.last.is_none() {
         output::to_stderr(&format!(
-            "A durable reads each message once. To read messages again, use jetsink export, or \
-             name a new durable by {durable_source}.\n"
+            "A durable reads each message once. To read messages again, use jetsink export, or name a new durable with \
+             {durable_source}.\n"
         ));
     }
     for warning in backfill.warnings() {
@@ -127,7 +127,7 @@ fn summary(report: &Report, durable: &str, elapsed: Duration) -> String {
         ),
         (Outcome::Incomplete, _) => (
             "incomplete",
-            "It has stopped before its end; the log says why. The same command continues it."
+            "The backfill stopped early; the log says why. Run the same command to continue."
                 .into(),
         ),
         (Outcome::NeedsDeadLetters, _) => (
@@ -138,8 +138,8 @@ fn summary(report: &Report, durable: &str, elapsed: Duration) -> String {
         ),
         (Outcome::SinkNotClosed, _) => (
             "incomplete",
-            "All messages are settled, but the sink has not finished its last work; the log says \
-             why. The same command finishes it."
+            "All messages are settled, but the sink did not close cleanly; the log says why. Run the same command again to \
+             finish."
                 .into(),
         ),
     };

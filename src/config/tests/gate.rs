@@ -530,17 +530,17 @@ fn headers_have_one_meaning() {
         (
             &metadata("labels_header", "nats-msg-ID"),
             "message_metadata.labels_header",
-            "meaning of its own",
+            "the server reserves",
         ),
         (
             &metadata("priority_header", "message-id"),
             "message_metadata.priority_header",
-            "meaning of its own",
+            "the server reserves",
         ),
         (
             "[security_labels]\nheader = \"Nats-TTL\"",
             "security_labels.header",
-            "meaning of its own",
+            "the server reserves",
         ),
         (
             "[message_authenticity]\nkey_id_header = \"nats-sinks-priority\"",
@@ -707,7 +707,7 @@ fn the_breaker_needs_both_numbers() {
         (
             &dead_letter("breaker = { rejected = 6, of = 5 }"),
             "dead_letter.breaker.rejected",
-            "more rejections",
+            "number of rejections",
         ),
         (
             &dead_letter("breaker = { rejected = 0, of = 5 }"),

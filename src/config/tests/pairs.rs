@@ -80,7 +80,7 @@ fn batches_and_retries() {
                 ("delivery.retry.max", "30s"),
             ],
             "delivery.retry.initial",
-            "longer than the longest",
+            "longer than the maximum",
         ),
         (
             &[("delivery.retry.initial", "0s")],
@@ -126,7 +126,7 @@ fn order_and_deadlines() {
         (
             &[("delivery.strict", "true"), ("delivery.order", "any")],
             "delivery.strict",
-            "has none",
+            "does not use TLS",
         ),
         (
             &[
@@ -224,7 +224,7 @@ fn consumer() {
         (
             &[("consumer.ack_wait", "1m"), ("consumer.backoff", "1s,5s")],
             "consumer.backoff",
-            "quietly replaces",
+            "would replace ack_wait",
         ),
         (
             &[("consumer.max_deliver", "1"), ("consumer.backoff", "1s,5s")],
@@ -303,7 +303,7 @@ fn consumer() {
         (
             &[("consumer.metadata", r#"{"_nats.x": "y"}"#)],
             "consumer.metadata",
-            "the server's",
+            "the server reserves",
         ),
         (
             &[("consumer.deliver_policy", "start_sequence")],
@@ -330,7 +330,7 @@ fn dead_letters_checks_sink_and_operations() {
         (&[("dead_letter.timeout", "1s")], subject, "is missing"),
         (&[(subject, "dlq.*")], subject, "wildcard"),
         (&[(subject, "dlq x")], subject, "white space"),
-        (&[(subject, "$JS.x")], subject, "keeps for itself"),
+        (&[(subject, "$JS.x")], subject, "the server reserves"),
         (
             &[(subject, "a.dlq"), ("consumer.filter_subjects", "a.>")],
             subject,
@@ -428,12 +428,12 @@ fn ways_to_sign_in() {
         (
             &[("nats.token_env", "T"), ("nats.nkey_seed_file", "f")],
             "nats.token_env",
-            "more than one way",
+            "more than one authentication",
         ),
         (
             &[("nats.servers", "u:p@h"), ("nats.token_env", "T")],
             "nats.servers",
-            "more than one way",
+            "more than one authentication",
         ),
         (
             &[("nats.servers", "u:p@h,u:q@h")],
@@ -546,13 +546,13 @@ fn what_is_allowed_and_yet_worth_a_word() {
         ),
         (&[("delivery.strict", "true")], "one jetsink"),
         (&[("consumer.storage", "memory")], "position is lost"),
-        (&[("nats.servers", "u:p@h")], "in the clear"),
+        (&[("nats.servers", "u:p@h")], "in plain text"),
         (
             &[
                 ("nats.servers", "tls://a,nats://b"),
                 ("nats.tls.ca_file", "/ca"),
             ],
-            "offers no TLS",
+            "connects without TLS",
         ),
     ] {
         let warnings = with(overrides).unwrap().settings.warnings;

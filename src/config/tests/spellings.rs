@@ -171,7 +171,10 @@ fn hints_name_the_remedy() {
             "sink.file.partition = '${REGION}'",
             "jetsink does not replace variables",
         ),
-        ("sink.file.directory = '~other/x'", "write the whole path"),
+        (
+            "sink.file.directory = '~other/x'",
+            "write the absolute path",
+        ),
         (
             "consumer.metadata = '{\"a\": \"b\",}'",
             "trailing comma at line 1 column 11",

@@ -98,7 +98,7 @@ typ = "file"
         "c.toml:13: delivery.linger: \"5\": it needs a number and a unit (d, h, m, s, ms, us, ns); write it as \"30s\", \"500ms\" or \
          \"1h30m\"",
         "c.toml:14: delivery.strict: takes true or false, found text; write it as true or false",
-        "c.toml:15: delivery.crash_limit: a message would be called a crash before it had a second chance; write 2 or \
+        "c.toml:15: delivery.crash_limit: a message would be suspected of a crash at its first delivery; write 2 or \
          more",
         "c.toml:17: sink.file.directory: is missing; write the directory that the files go to",
         "c.toml:18: sink.typ: unknown key; did you mean sink.type?",

@@ -117,7 +117,7 @@ impl Supervisor {
 
     fn reload(&mut self, read: Result<Result<Folder, ConfigError>, JoinError>) {
         let read = read.unwrap_or_else(|_panic| {
-            let remedy = "report this as a fault of jetsink";
+            let remedy = "report this as a bug in jetsink";
             Err(wrong_file(&self.path, "cannot be loaded", remedy))
         });
         match read {

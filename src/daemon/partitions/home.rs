@@ -97,7 +97,7 @@ async fn rest(partition: &Partition<'_>, length: Duration) {
     let length_text = duration::format(length);
     warn!(
         rest = length_text,
-        "the sink fails here, and another daemon has taken the partition over: this daemon tries again after a rest"
+        "the sink fails here, and another daemon has taken the partition over: this daemon tries again later"
     );
     health.reset(None);
     health.not_ready(

@@ -181,7 +181,8 @@ fn announce(placement: Placement) {
         warn!(
             daemon,
             daemons,
-            "this daemon is a spare: its number is not below consumer.partitions.daemons, so it runs only partitions that no other daemon runs"
+            "this daemon is a spare: its number is consumer.partitions.daemons or higher, so it runs only partitions that no \
+             other daemon runs"
         );
     } else {
         let partitions: Vec<_> = placement.homes().collect();

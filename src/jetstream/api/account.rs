@@ -35,7 +35,10 @@ impl AccountInfo {
     /// if this is one.
     #[must_use]
     pub fn fills(&self, tier: &str) -> [(&'static str, Option<u64>, u64, &'static str); 4] {
-        let (limits, refused) = (&self.limits, "publishes are refused, dead letters included");
+        let (limits, refused) = (
+            &self.limits,
+            "publishes are refused, including dead letters",
+        );
         // In tier R3 each message counts three times as used, and once against the limit.
         let copies = tier
             .strip_prefix('R')

@@ -7,7 +7,7 @@ use crate::jetstream::api::AccountInfo;
 
 /// What to do when JetStream is off.
 pub const NO_JETSTREAM_REMEDY: &str =
-    "enable JetStream on the server and for the account, or sign in to the right account";
+    "enable JetStream on the server and for the account, or use the credentials of another account";
 
 /// Whether JetStream is off or does not answer. Then nothing else is known.
 pub(super) fn is_without_jetstream(
@@ -19,13 +19,13 @@ pub(super) fn is_without_jetstream(
         None => return false,
         Some(NoJetStream::Off(why)) => Finding::refusal(
             Code::JetStreamOff,
-            format!("there is no JetStream for this user at {}: {why}", plan.api),
+            format!("JetStream is not enabled for this user at {}: {why}", plan.api),
             NO_JETSTREAM_REMEDY,
         ),
         Some(NoJetStream::Silent(why)) => Finding::refusal(
             Code::JetStreamSilent,
-            format!("JetStream does not answer at {}: {why}", plan.api),
-            "start its servers, enable JetStream there, or correct nats.domain or nats.api_prefix; the daemon waits for an answer",
+            format!("JetStream does not respond at {}: {why}", plan.api),
+            "start its servers, enable JetStream there, or correct nats.domain or nats.api_prefix; the daemon waits for JetStream",
         ),
     });
     true
@@ -36,8 +36,8 @@ pub(super) fn is_without_jetstream(
 pub fn answered_once() -> Finding {
     Finding::refusal(
         Code::AnsweredOnce,
-        "a pull brings one message and then nothing: the JetStream API that the account imports gives one answer to each request",
-        "give its export in the other account the response type Stream (response: Stream); the default is Singleton",
+        "each pull returns only one message, because the imported JetStream API allows only one response per request",
+        "set response: Stream on the export in the other account; the default is Singleton",
     )
 }
 
@@ -48,7 +48,7 @@ pub(super) fn assess(facts: &Facts, findings: &mut Vec<Finding>) {
     let account = match &facts.account {
         Seen::Found(account) => account,
         Seen::Unseen(why) => {
-            let seen = format!("what the account uses of its limits is not known: {why}");
+            let seen = format!("jetsink cannot read the account's usage and limits: {why}");
             findings.push(Finding::info(Code::AccountState, seen));
             return;
         }
@@ -79,9 +79,10 @@ fn fills(tier: &str, usage: &AccountInfo, used: &mut Vec<String>, findings: &mut
         used.push(format!("{filled} % of {name}{of_tier}"));
         if filled >= NEARLY_FULL {
             let seen = format!(
-                "the account uses {filled} % of {name}{of_tier} ({count} of {limit}): when it is full {when_full}"
+                "the account uses {filled} % of {name}{of_tier} ({count} of {limit}): when it is full, {when_full}"
             );
-            let remedy = "raise the account's limit, or remove what nobody needs; the limits of streams do not help here";
+            let remedy = "raise the account's limit, or delete unused data, streams or consumers; raising a stream's limit does \
+                not help";
             findings.push(Finding::warning(Code::AccountNearlyFull, seen, remedy));
         }
     }

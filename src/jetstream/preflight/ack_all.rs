@@ -29,14 +29,14 @@ pub fn judge_ack_all(
 ) -> Option<Finding> {
     let name = &stream.name;
     let why = if version(server).is_some_and(|version| version < (2, 14, 0)) {
-        format!("nats-server {server} cannot reset a durable, which needs 2.14")
+        format!("nats-server {server} cannot reset a durable; that needs 2.14 or later")
     } else if stream.retention == "workqueue" {
         format!("stream {name} is a work queue, which needs an acknowledgement for each message")
     } else if stream.max_msgs_per_subject > 0 || stream.allow_rollup_hdrs || stream.allow_msg_ttl {
         format!(
-            "stream {name} removes single messages (max_msgs_per_subject, allow_rollup_hdrs or allow_msg_ttl), and the server then \
-             settles those before them, which jetsink may not have stored yet. If the stream was changed while jetsink ran, check the \
-             sink for gaps"
+            "stream {name} removes single messages (max_msgs_per_subject, allow_rollup_hdrs or allow_msg_ttl). The server then \
+             settles all earlier messages too, although jetsink may not have stored them yet. If the stream was changed while \
+             jetsink ran, check the sink for gaps"
         )
     } else if durable.max_ack_pending <= 0 {
         "the durable allows any number of unsettled messages; set its max_ack_pending".into()
@@ -50,7 +50,7 @@ pub fn judge_ack_all(
 #[must_use]
 pub fn ack_all_needs_own_api() -> Finding {
     ack_all_refused(
-        "it needs the JetStream of the account itself, without nats.domain and nats.api_prefix",
+        "this policy needs the account's own JetStream, without nats.domain or nats.api_prefix",
     )
 }
 
@@ -61,6 +61,6 @@ pub fn ack_all_refused(why: &str) -> Finding {
     Finding::refusal(
         Code::AckAllRefused,
         seen,
-        "with ack_policy = \"explicit\" create another durable",
+        "remove that cause, or create another durable with ack_policy = \"explicit\"",
     )
 }

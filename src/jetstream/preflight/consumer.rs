@@ -29,14 +29,14 @@ pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
     // With the default a larger message is pulled alone.
     if *batch_bytes < largest && !plan.defaulted.batch_bytes {
         let seen = format!(
-            "delivery.batch_bytes is {batch_bytes} bytes; the server's max_payload needs at least {largest}, else its largest \
-             messages would never be delivered"
+            "delivery.batch_bytes is {batch_bytes} bytes, but the server's max_payload needs at least {largest}; the largest \
+             messages would not fit in a batch"
         );
         let remedy = format!("set delivery.batch_bytes to {largest} or more, or remove it");
         findings.push(Finding::refusal(Code::BatchBytesTooSmall, seen, remedy));
     }
     for difference in &facts.differences {
-        let seen = format!("durable {name} is not what the configuration says: {difference}");
+        let seen = format!("durable {name} differs from the configuration: {difference}");
         let remedy =
             "change the file or the durable; jetsink consumer plan shows what would change";
         findings.push(Finding::refusal(Code::DurableDiffers, seen, remedy));
@@ -64,8 +64,8 @@ pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
                 "durable {name} does not exist; a new one would deliver every message that stream {stream} holds, and the sink \
                  may already have some of them"
             );
-            let remedy = "correct consumer.durable; or, if a new durable is wanted, write consumer.mode = \
-                          \"create_if_missing\" or a consumer.deliver_policy";
+            let remedy = "correct consumer.durable. If you want a new durable, set consumer.mode = \"create_if_missing\" or a \
+                consumer.deliver_policy";
             findings.push(Finding::refusal(Code::DurableMissing, seen, remedy));
         }
         Seen::Missing if plan.may_create => {
@@ -92,9 +92,9 @@ pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
                 .any(|trial| trial.outcome == Outcome::Denied);
             let seen = format!("durable {name} cannot be read: {why}");
             let remedy = if denied {
-                "grant what is denied"
+                "grant the denied permissions; jetsink permissions prints them"
             } else {
-                "check whether the server is up and has JetStream"
+                "check that the server is running and has JetStream enabled"
             };
             findings.push(Finding::warning(Code::NotSeen, seen, remedy));
         }
@@ -163,7 +163,7 @@ fn standpoint(durable: &ConsumerInfo) -> Finding {
     let seen = format!(
         "durable {name}: ack wait {wait}, max_deliver {max_deliver}, max_ack_pending {max_ack_pending}; {num_pending} pending, \
          {num_ack_pending} not settled, {num_redelivered} of them redelivered, ack floor {floor}, delivered up to {delivered}, \
-         {num_waiting} pulls wait"
+         {num_waiting} pulls waiting"
     );
     Finding::info(Code::DurableState, seen)
 }
@@ -178,9 +178,8 @@ fn waits(plan: &Plan, config: &ConsumerConfig, findings: &mut Vec<Finding>) {
             .collect();
         findings.push(Finding::warning(
             Code::BackoffReplacesAckWait,
-            format!("the durable's back-off list {steps:?} replaces its ack wait"),
-            "remove the back-off list: jetsink has delays of its own, and must send in-progress as often as the shortest step \
-             requires",
+            format!("the durable's backoff {steps:?} replaces its ack wait"),
+            "remove the backoff: jetsink has its own retry delays, and a short step makes it send in-progress more often",
         ));
     }
     let ack_wait = Duration::from_nanos(config.shortest_wait());
@@ -190,11 +189,11 @@ fn waits(plan: &Plan, config: &ConsumerConfig, findings: &mut Vec<Finding>) {
         ..
     } = plan;
     let longest = *write_timeout + plan.linger;
-    let switch_on = "switch delivery.in_progress on, or raise the ack wait";
+    let switch_on = "set delivery.in_progress = true, or raise the ack wait";
     if config.ack_wait == 0 && config.backoff.is_empty() && config.ack_policy == "explicit" {
         let seen =
             "the durable's ack wait is negative: the server delivers every message again at once";
-        let remedy = "give it an ack wait: nats consumer edit --wait 30s";
+        let remedy = "set a positive ack wait: nats consumer edit --wait 30s";
         findings.push(Finding::refusal(Code::AckWaitTooShort, seen, remedy));
     } else if !plan.in_progress && *write_timeout >= ack_wait {
         let seen = format!(
@@ -205,16 +204,15 @@ fn waits(plan: &Plan, config: &ConsumerConfig, findings: &mut Vec<Finding>) {
     } else if !plan.in_progress && longest * u32::try_from(*batches).unwrap_or(u32::MAX) >= ack_wait
     {
         let seen = format!(
-            "{batches} batches may wait for one another for {longest:?} each; the durable's ack wait is {ack_wait:?}, and \
-             delivery.in_progress is off"
+            "{batches} batches can queue behind each other for up to {longest:?} each, but the durable's ack wait is \
+             {ack_wait:?} and delivery.in_progress is off, so the server can redeliver their messages"
         );
         findings.push(Finding::warning(Code::AckWaitTooShort, seen, switch_on));
     } else if ack_wait < SHORT_ACK_WAIT {
         let seen = format!(
-            "the durable's ack wait is {ack_wait:?}: after every short loss of the connection the server delivers all unsettled \
-             messages again"
+            "the durable's ack wait is {ack_wait:?}: even a brief disconnect makes the server redeliver all unsettled messages"
         );
-        let remedy = "raise it to some seconds; jetsink sends in-progress for slow writes";
+        let remedy = "raise the ack wait to several seconds; jetsink extends it during slow writes";
         findings.push(Finding::warning(Code::AckWaitTooShort, seen, remedy));
     }
 }
@@ -235,8 +233,8 @@ fn pending(plan: &Plan, config: &ConsumerConfig, findings: &mut Vec<Finding>) {
     );
     if limit < needed.saturating_add(parked) {
         let seen = format!(
-            "max_ack_pending is {limit}, and {batches} batches of {batch_size} need {needed}, rejections that wait for the \
-             dead-letter stream {parked} beside them: jetsink uses fewer or smaller batches, and limit ÷ hold time bounds the throughput"
+            "max_ack_pending is {limit}, but {batches} batches of {batch_size} need {needed}, plus {parked} for rejected \
+             messages that wait for their dead letters: jetsink uses fewer or smaller batches, which can lower the throughput"
         );
         let enough = needed.saturating_add(count(plan.max_parked));
         let remedy = format!("raise max_ack_pending to {enough} or lower delivery.batch_size");
@@ -274,7 +272,7 @@ fn state(durable: &ConsumerInfo, findings: &mut Vec<Finding>) {
         findings.push(Finding::warning(
             Code::AckPendingAtLimit,
             format!("{num_ack_pending} deliveries are not settled, and max_ack_pending is {limit}: nothing new is delivered"),
-            "find out which client does not settle them; the server delivers them again after the ack wait",
+            "find the client that does not settle them; the server redelivers them after the ack wait",
         ));
     }
     if durable.paused {
@@ -304,8 +302,8 @@ fn deliveries(plan: &Plan, config: &ConsumerConfig, facts: &Facts, findings: &mu
     let ours = max_attempts.max(crash_limit);
     if max_deliver <= *ours {
         let seen = format!(
-            "max_deliver is {max_deliver}, not above delivery.crash_limit {crash_limit} and delivery.max_attempts \
-             {max_attempts}: the server may give up on a message before the daemon dead-letters it"
+            "max_deliver is {max_deliver}, but should exceed both delivery.crash_limit {crash_limit} and delivery.max_attempts \
+             {max_attempts}: the server may give up on a message before jetsink dead-letters it"
         );
         let remedy = format!("set max_deliver to -1, or above {ours}");
         findings.push(Finding::warning(Code::MaxDeliverTooSmall, seen, remedy));
@@ -317,10 +315,12 @@ fn deliveries(plan: &Plan, config: &ConsumerConfig, facts: &Facts, findings: &mu
     };
     if unwatched {
         let seen = format!(
-            "the durable has max_deliver = {max_deliver}: the server does not deliver a message more often, and no stream \
-             captures $JS.EVENT.ADVISORY.CONSUMER.MAX_DELIVERIES.{stream}.{durable}, so jetsink does not learn of it"
+            "the durable has max_deliver = {max_deliver}, and no stream captures \
+             $JS.EVENT.ADVISORY.CONSUMER.MAX_DELIVERIES.{stream}.{durable}: when the server gives up on a message, jetsink does \
+             not notice and publishes no dead letter"
         );
-        let remedy = "set max_deliver to -1, or let a stream capture that subject";
+        let remedy =
+            "set max_deliver to -1, or run jetsink dlq init to create a stream for that subject";
         findings.push(Finding::warning(Code::MaxDeliverUnwatched, seen, remedy));
     }
 }
@@ -342,19 +342,19 @@ fn pulls(plan: &Plan, config: &ConsumerConfig, largest: usize, findings: &mut Ve
     };
     if (1..LEAST_BYTES).contains(max_bytes) {
         let seen = format!(
-            "the durable lets a pull ask for {max_bytes} bytes only, subjects and headers included: almost no message fits, and \
-             all others would be dead-lettered as message_too_large"
+            "the durable limits a pull to {max_bytes} bytes, including subjects and headers: almost every message would be \
+             dead-lettered as message_too_large"
         );
-        let remedy = format!("raise its max_bytes to {largest} or take it away");
+        let remedy = format!("raise its max_bytes to {largest}, or remove that limit");
         findings.push(Finding::refusal(Code::PullLimit, seen, remedy));
     }
     let warning = |seen: String, remedy: &str| Finding::warning(Code::PullLimit, seen, remedy);
     if is_below(max_bytes, largest) {
         let seen = format!(
-            "the durable lets a pull ask for {max_bytes} bytes only, and the stream takes messages of up to {largest} with \
-             subjects and headers: larger ones are not written, but dead-lettered as message_too_large"
+            "the durable limits a pull to {max_bytes} bytes, but the stream accepts messages of up to {largest} bytes, including \
+             subjects and headers: larger messages are dead-lettered as message_too_large"
         );
-        let remedy = "or take it away, or set max_msg_size of the stream below it";
+        let remedy = "or remove that limit, or set the stream's max_msg_size below it";
         findings.push(warning(
             seen,
             &format!("raise its max_bytes to {largest} {remedy}"),
@@ -362,21 +362,23 @@ fn pulls(plan: &Plan, config: &ConsumerConfig, largest: usize, findings: &mut Ve
     }
     if is_below(max_batch, *pull_messages) {
         let seen = format!(
-            "the durable lets a pull ask for {max_batch} messages only, and pulls of {pull_messages} are wanted: pulls are shrunk"
+            "the durable limits a pull to {max_batch} messages, but jetsink would ask for {pull_messages}: jetsink uses smaller \
+             pulls"
         );
         let remedy = "raise its max_batch or lower delivery.batch_size";
         findings.push(lowered(plan.defaulted.batch_size, warning(seen, remedy)));
     }
     if (1..OPEN_PULLS).contains(max_waiting) {
         let seen = format!(
-            "max_waiting of the durable is {max_waiting}: other daemons on it, or a second open pull, are refused"
+            "max_waiting of the durable is {max_waiting}: the server may refuse further open pulls of this daemon or of other \
+             daemons"
         );
         findings.push(warning(seen, "raise max_waiting"));
     }
     if config.max_expires > 0 && Duration::from_nanos(config.max_expires) < *expires {
         let most = time(config.max_expires);
         let seen = format!(
-            "the durable lets a pull stay open for {most}, consumer.expires is {expires:?}: pulls are shortened"
+            "the durable lets a pull stay open for {most}, but consumer.expires is {expires:?}: jetsink uses shorter pulls"
         );
         let remedy = "raise its max_expires or lower consumer.expires";
         findings.push(lowered(plan.defaulted.expires, warning(seen, remedy)));
@@ -388,7 +390,7 @@ fn shape(config: &ConsumerConfig, facts: &Facts, findings: &mut Vec<Finding>) {
         findings.push(Finding::warning(
             Code::ReplayOriginal,
             "the durable has replay_policy original: it delivers stored messages as slowly as they were published",
-            "create another durable with replay_policy instant; it cannot be changed on an existing one",
+            "create another durable with replay_policy instant; the policy of an existing durable cannot be changed",
         ));
     }
     if config.mem_storage
@@ -405,7 +407,8 @@ fn shape(config: &ConsumerConfig, facts: &Facts, findings: &mut Vec<Finding>) {
         ));
     }
     if config.headers_only && facts.differences.is_empty() {
-        let seen = "the durable leaves bodies out (headers_only), as the file expects: records have no body";
+        let seen =
+            "the durable delivers no bodies (headers_only), as configured: records have no body";
         findings.push(Finding::info(Code::HeadersOnly, seen));
     }
     let limits = facts
@@ -415,9 +418,10 @@ fn shape(config: &ConsumerConfig, facts: &Facts, findings: &mut Vec<Finding>) {
     let is_imposed = limits.is_some_and(|limits| limits.inactive_threshold > 0);
     if let Some(threshold) = limit(config.inactive_threshold).map(time) {
         let seen = format!(
-            "the durable has an inactive threshold of {threshold}: the server deletes it when nobody pulls for that long"
+            "the durable has an inactive threshold of {threshold}: the server deletes the durable when no client pulls for that \
+             long"
         );
-        let usual = "take the inactive threshold away (jetsink consumer apply does)";
+        let usual = "run jetsink consumer apply, which removes the inactive threshold";
         let remedy = if is_imposed { IMPOSED_REMEDY } else { usual };
         findings.push(Finding::warning(Code::InactiveThreshold, seen, remedy));
     }

@@ -49,8 +49,8 @@ fn against_the_stream(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
         let policy = &wanted.deliver_policy;
         if retention == "workqueue" && policy != "all" {
             let seen = format!(
-                "stream {name} is a work queue, and durable {durable} would start elsewhere than at its first message \
-                 (deliver_policy {policy}): the server refuses that"
+                "stream {name} is a work queue, so the server refuses a durable that does not start at the first message; \
+                 durable {durable} would have deliver_policy {policy}"
             );
             refuse(seen, "remove consumer.deliver_policy");
         }
@@ -131,21 +131,21 @@ pub(super) fn directory(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>)
     let seen = format!(
         "durable {name} has settled messages up to {floor}, and nothing was ever written to {directory}"
     );
-    let remedy = "if a disk belongs there, stop the daemon, mount the disk and start again; what was written meanwhile is below \
-                  the mount point. If the directory is new on purpose, all is well";
+    let remedy = "if a disk should be mounted there, stop the daemon, mount the disk and restart; the mount then hides the files \
+        that were written meanwhile. If the directory is new on purpose, nothing needs to be done";
     findings.push(Finding::warning(Code::DirectoryUnused, seen, remedy));
 }
 
 /// The remedy for [`imposed_threshold`].
-pub const IMPOSED_REMEDY: &str = "take inactive_threshold out of the stream's consumer_limits; or create the durable by hand, \
-     if that loss is acceptable, and bind it";
+pub const IMPOSED_REMEDY: &str = "remove inactive_threshold from the stream's consumer_limits. If you accept losing the \
+    position, create the durable yourself and set consumer.mode = \"bind\"";
 
 /// The text for a stream that gives its inactive threshold to every consumer. No request can prevent that (measured with 2.15.1).
 #[must_use]
 pub fn imposed_threshold(stream: &str, threshold: u64) -> String {
     format!(
-        "stream {stream} gives every consumer an inactive threshold of {} (consumer_limits): the server would delete the durable, \
-         and the position with it, when nobody pulls for that long",
+        "stream {stream} gives every consumer an inactive threshold of {} (consumer_limits): the server would delete the durable \
+         and its position when no client pulls for that long",
         time(threshold)
     )
 }
@@ -155,9 +155,9 @@ pub fn imposed_threshold(stream: &str, threshold: u64) -> String {
 pub fn vanished_durable(stream: &str, durable: &str) -> Finding {
     let seen =
         format!("durable {durable} of stream {stream} was deleted, and its position is lost");
-    let remedy = "run jetsink consumer apply. It repeats old messages, unless you first set consumer.deliver_policy = \"start_sequence\" \
-                  and consumer.start_sequence to the message after the last settled one (the log names it, if jetsink ran at that \
-                  time). Do not set them if the stream was created again too: a new stream counts from 1";
+    let remedy = "run jetsink consumer apply to create it again. To avoid repeating old messages, first set \
+        consumer.deliver_policy = \"start_sequence\" and consumer.start_sequence to the message after the last settled one (the \
+        log names it, if jetsink ran at that time). If the stream was recreated too, set neither: a new stream counts from 1";
     Finding::refusal(Code::DurableMissing, seen, remedy)
 }
 
@@ -170,7 +170,7 @@ pub(crate) fn waiting_work_queue(stream: &StreamInfo, durable: &str) -> Option<F
             "durable {durable} does not exist, and work queue {name} holds {messages}: a new durable would take them off the \
              stream, although they may be meant for another consumer"
         );
-        let remedy = "correct consumer.durable; or, if a new durable is wanted, write consumer.mode = \"create_if_missing\"";
+        let remedy = "correct consumer.durable. If you want a new durable, set consumer.mode = \"create_if_missing\"";
         Finding::refusal(Code::DurableMissing, seen, remedy)
     })
 }
@@ -179,12 +179,12 @@ pub(crate) fn waiting_work_queue(stream: &StreamInfo, durable: &str) -> Option<F
 #[must_use]
 pub fn namesake(stream: &str, durable: &str) -> Finding {
     let seen = format!(
-        "the server that jetsink is connected to has a durable {durable} of a stream {stream} too, outside nats.domain \
-         or nats.api_prefix: acknowledgements do not say which one they mean, and would settle its messages as well"
+        "the connected server also has a durable {durable} of a stream {stream}, outside nats.domain or nats.api_prefix: an \
+         acknowledgement names no domain or account, so it would settle the messages of both durables"
     );
     Finding::refusal(
         Code::DurableNamesake,
         seen,
-        "give one of the two another name",
+        "give one of the two durables another name",
     )
 }

@@ -72,7 +72,7 @@ pub fn loses_messages(config: &StreamConfig) -> Option<(String, String)> {
     };
     Some((
         format!("stream {} {fault}", config.name),
-        "use a stream with limits retention that confirms".into(),
+        "use a writable stream with limits retention and without no_ack".into(),
     ))
 }
 
@@ -91,7 +91,7 @@ fn is_not_captured(letters: &LettersStream<'_>, config: &StreamConfig) -> Option
             "stream {} does not capture {lost}, to which dead letters may go",
             config.name
         ),
-        format!("let it capture {}", letters.pattern),
+        format!("add {} to the stream's subjects", letters.pattern),
     ))
 }
 
@@ -154,7 +154,7 @@ fn discards(config: &StreamConfig, findings: &mut Vec<Finding>) {
     }
     if config.retention == "workqueue" {
         let seen = format!(
-            "dead-letter stream {name} is a work queue: reading a dead letter with acks removes it"
+            "dead-letter stream {name} is a work queue: a consumer that acknowledges a dead letter deletes it"
         );
         findings.push(Finding::warning(
             Code::DeadLetterWorkQueue,
@@ -185,7 +185,7 @@ fn forgets(config: &StreamConfig) -> Option<Finding> {
     Some(Finding::warning(
         Code::DeadLetterVolatile,
         seen,
-        "use file storage, with the usual persist_mode",
+        "use file storage, with the default persist_mode",
     ))
 }
 
@@ -215,8 +215,8 @@ fn sizes_and_times(
     let max_payload = letters.max_payload;
     if usize::try_from(*most).is_ok_and(|limit| limit > 0 && limit < max_payload) {
         let seen = format!(
-            "max_msg_size of dead-letter stream {name} is {most} bytes, the server's max_payload {max_payload}: a larger \
-             dead letter takes several messages or lacks its body"
+            "max_msg_size of dead-letter stream {name} is {most} bytes, below the server's max_payload {max_payload}: a larger \
+             dead letter is split into several messages or loses its body"
         );
         let remedy = "raise its max_msg_size to max_payload";
         findings.push(Finding::warning(Code::DeadLetterTooLarge, seen, remedy));
@@ -225,8 +225,8 @@ fn sizes_and_times(
     let wanted = 2 * letters.ack_wait + RESTART;
     if window < wanted {
         let seen = format!(
-            "the duplicate window of dead-letter stream {name} is {window:?}; below {wanted:?} (twice the ack wait and a restart) \
-             a crash can store a dead letter twice"
+            "the duplicate window of dead-letter stream {name} is {window:?}; with less than {wanted:?} (twice the ack wait, \
+             plus time for a restart), a crash can store a dead letter twice"
         );
         let remedy = format!("raise its duplicate window to {wanted:?} or more");
         findings.push(Finding::warning(
@@ -275,7 +275,7 @@ pub(super) fn advisories(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>
             "stream {stream} does not exist, or does not capture the advisories of durable {own}"
         )
     } else if facts.advisory_durable == Seen::Missing && !plan.may_create {
-        format!("stream {stream} captures them, and its durable {durable} does not exist")
+        format!("stream {stream} captures the advisories, but its durable {durable} does not exist")
     } else {
         return;
     };
@@ -291,7 +291,8 @@ pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
     let Some(letters) = &plan.dead_letters else {
         findings.push(Finding::info(
             Code::DeadLetterNotConfigured,
-            "dead_letter.subject is not set: a rejected message stays on the stream and stops the daemon's readiness",
+            "dead_letter.subject is not set: a rejected message stays on the stream, and the daemon then reports that it is not \
+             ready",
         ));
         return;
     };
@@ -345,7 +346,7 @@ pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
         Seen::Missing => findings.push(missing(letters.stream.as_deref(), &letters.pattern)),
         Seen::Unseen(why) => {
             let seen = format!("the dead-letter stream cannot be read: {why}");
-            let remedy = "grant what jetsink permissions prints, and name it in dead_letter.stream";
+            let remedy = "grant what jetsink permissions prints, and set dead_letter.stream to the stream's name";
             findings.push(Finding::warning(Code::NotSeen, seen, remedy));
         }
         Seen::NotAsked => {}
@@ -377,11 +378,11 @@ pub fn captured_elsewhere(
     let expected = expected.filter(|expected| !capturing.iter().any(|name| name == expected))?;
     let streams = capturing.join(", ");
     let seen =
-        format!("dead_letter.stream is {expected}, yet subject {pattern} is captured by {streams}");
+        format!("dead_letter.stream is {expected}, but subject {pattern} is captured by {streams}");
     Some(Finding::refusal(
         Code::DeadLetterStreamRefused,
         seen,
-        "name the stream that captures it",
+        "set dead_letter.stream to the stream that captures the subject",
     ))
 }
 
@@ -390,7 +391,7 @@ pub fn captured_elsewhere(
 pub fn missing(expected: Option<&str>, pattern: &str) -> Finding {
     let seen = match expected {
         Some(stream) => format!(
-            "no stream captures dead_letter.subject {pattern}, not even {stream}, which dead_letter.stream names"
+            "no stream captures dead_letter.subject {pattern}, although dead_letter.stream names {stream}"
         ),
         None => format!("no stream captures dead_letter.subject {pattern}"),
     };

@@ -42,10 +42,10 @@ pub fn assess(stream: &str, keeps: Option<bool>, left_out: LeftOut) -> Vec<Findi
         findings.push(Finding::warning(Code::DeadLetterOnlyCopy, seen, remedy));
     } else if left_out.signature {
         let seen = format!(
-            "{seen}, and dead_letter.redact_headers takes the signature out of dead letters: no signed message that was rejected \
-             can be sent again as it was"
+            "{seen}, and dead_letter.redact_headers removes the signature from dead letters: a rejected signed message cannot be \
+             redriven with its signature"
         );
-        let remedy = "list dead_letter.redact_headers without the header of the signature";
+        let remedy = "set dead_letter.redact_headers to a list without the signature header";
         findings.push(Finding::warning(Code::DeadLetterOnlyCopy, seen, remedy));
     }
     findings
@@ -56,7 +56,7 @@ pub(crate) fn assess_skips(stream: &str, keeps: Option<bool>) -> Option<Finding>
     let (seen, permit) = deletion(stream, keeps)?;
     Some(Finding::refusal(
         Code::SkipOnlyCopy,
-        format!("{seen}, and a rule of transform has keep: a skipped message would be gone"),
+        format!("{seen}, and a transform rule has keep: a skipped message would be lost"),
         format!("{permit}remove keep, or set transform.allow_skip_loss = true if that is intended"),
     ))
 }

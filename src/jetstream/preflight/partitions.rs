@@ -102,7 +102,7 @@ fn changed_signed_subject(plan: &Plan, config: &StreamConfig) -> Option<Finding>
     let remedy = if transform.only_adds_partition() {
         "set consumer.partitions, with which jetsink removes the partition from the subject"
     } else {
-        "remove the transform, or let it only put a partition first and set consumer.partitions"
+        "remove the transform, or change it to only prepend a partition number and set consumer.partitions"
     };
     Some(Finding::warning(Code::SignedSubjectChanged, seen, remedy))
 }
@@ -204,7 +204,8 @@ fn uncovered_subjects(
         "stream {} captures {subject}, and its transform covers only {}: other messages get no partition, and no daemon stores them",
         config.name, transform.source
     );
-    let remedy = "make the transform's source and the stream's subjects the same, or name the wanted subjects in consumer.filter_subjects";
+    let remedy = "make the transform's source match all of the stream's subjects, or list the subjects that you need in \
+        consumer.filter_subjects";
     Some(Finding::warning(Code::OutsidePartitions, seen, remedy))
 }
 
@@ -222,7 +223,7 @@ fn stored_outside(stream: &str, outside: &Seen<Outside>) -> Option<Finding> {
             format!("stream {stream} has no message outside the partitions")
         } else {
             format!(
-                "stream {stream} has too many subjects to read them all; those that were read are within the partitions"
+                "stream {stream} has too many subjects to check them all; every checked subject belongs to a partition"
             )
         };
         return Some(Finding::info(Code::OutsidePartitions, seen));
@@ -232,7 +233,7 @@ fn stored_outside(stream: &str, outside: &Seen<Outside>) -> Option<Finding> {
         if outside.is_complete { "" } else { "at least " },
         counted(outside.messages, "message"),
     );
-    let remedy = "they are older than the transform, or it does not match them; store them with a durable without partitions \
-                  (docs/guides/partitions.md#messages-outside-the-partitions)";
+    let remedy = "these messages are older than the transform, or do not match it; store them with a durable without partitions \
+        (docs/guides/partitions.md#messages-outside-the-partitions)";
     Some(Finding::warning(Code::OutsidePartitions, seen, remedy))
 }

@@ -62,66 +62,66 @@ const DAEMON: &[Row] = &[
     (
         Required,
         "{api}.CONSUMER.INFO.{durable}",
-        "the durable is verified at start and at every reconnect",
+        "to verify the durable at startup and after each reconnect",
     ),
     (
         Required,
         "{api}.CONSUMER.MSG.NEXT.{durable}",
-        "messages are pulled",
+        "to pull messages",
     ),
-    (Required, "$JS.ACK.{durable}.>", "settlements are sent"),
+    (Required, "$JS.ACK.{durable}.>", "to acknowledge messages"),
     (
         Required,
         "$JS.ACK.*.*.{durable}.>",
-        "settlements are sent to servers that use the longer form",
+        "to acknowledge messages on servers that use the longer subject",
     ),
     (
         Required,
         "{api}.CONSUMER.CREATE.{created}",
-        "the durable is created or changed",
+        "to create or change the durable",
     ),
     (
         Required,
         "{api}.CONSUMER.RESET.{reset}",
-        "ack_policy all resets the durable at each bind",
+        "to reset the durable, as ack_policy all requires",
     ),
     (
         TellsMore,
         "{api}.CONSUMER.UNPIN.{pinned}",
-        "a graceful stop gives up the pin, so that a standby takes over at once",
+        "to release the pin at shutdown, so that a standby takes over at once",
     ),
     (
         TellsMore,
         "{api}.STREAM.INFO.{stream}",
-        "the stream is read, at the start and later",
+        "to read the stream's configuration and state",
     ),
     (
         TellsMore,
         "{api}.STREAM.MSG.GET.{stream}",
-        "malformed messages are found and dead-lettered",
+        "to find and dead-letter malformed messages",
     ),
     (TellsMore, "{domain}.DIRECT.GET.{stream}", OVER_A_LEAF),
     (
         TellsMore,
         "{api}.CONSUMER.LIST.{stream}",
-        "other consumers of the stream are read",
+        "to check the stream's other consumers",
     ),
-    (Informs, "{api}.INFO", "the limits of the account are read"),
-    (Required, "{letters}", "dead letters are published"),
+    (Informs, "{api}.INFO", "to read the account's limits"),
+    (Required, "{letters}", "to publish dead letters"),
     (
         TellsMore,
         "{api}.STREAM.NAMES",
-        "the streams that capture dead letters and advisories are found",
+        "to find the streams that capture dead letters and advisories",
     ),
     (
         TellsMore,
         "{api}.STREAM.INFO.{dead}",
-        "whether the dead-letter stream can lose letters",
+        "to check that the dead-letter stream keeps dead letters",
     ),
     (
         TellsMore,
         "{api}.STREAM.MSG.GET.{dead}",
-        "a dead letter is stored once, also when jetsink publishes it again",
+        "to recognize a dead letter that is already stored",
     ),
     (TellsMore, "{domain}.DIRECT.GET.{dead}", OVER_A_LEAF),
     (TellsMore, "{api}.CONSUMER.INFO.{advisories}", ADVISORIES),
@@ -141,37 +141,37 @@ const DAEMON: &[Row] = &[
 ];
 
 /// jetsink pulls and settles on the advisory stream too.
-const ADVISORIES: &str = "advisories name the messages that exceeded max_deliver";
+const ADVISORIES: &str = "to learn which messages exceeded max_deliver";
 
-const OVER_A_LEAF: &str = "stored messages are read over a leaf link";
+const OVER_A_LEAF: &str = "to read stored messages over a leaf link";
 
-const DISCARDS: &str = "discard leaves a record for audits; leave it out for those who only read";
+const DISCARDS: &str = "to record discards for audits; omit for read-only users";
 
 const CONSUMER: &[Row] = &[
     (
         Required,
         "{api}.CONSUMER.INFO.{durable}",
-        "show, plan, apply",
+        "for show, plan and apply",
     ),
     (
         Required,
         "{api}.CONSUMER.CREATE.{durable}",
-        "apply; leave it out for those who only plan",
+        "for apply; omit for users who only plan",
     ),
     (
         TellsMore,
         "{api}.STREAM.MSG.GET.{stream}",
-        "whether other filters would pass messages over",
+        "to check whether new filters would skip messages",
     ),
     (
         TellsMore,
         "{api}.STREAM.INFO.{stream}",
-        "whether the server deletes the durable when no client pulls",
+        "to check whether the server deletes an idle durable",
     ),
     (
         TellsMore,
         "{api}.CONSUMER.LIST.{stream}",
-        "whether a consumer of a work queue is in the way",
+        "to find overlapping consumers of a work queue",
     ),
 ];
 
@@ -179,49 +179,49 @@ const DEAD_LETTERS: &[Row] = &[
     (
         Required,
         "{api}.STREAM.NAMES",
-        "the dead-letter stream is found",
+        "to find the dead-letter stream",
     ),
     (
         Required,
         "{api}.STREAM.INFO.{dead}",
-        "ls, show, stats, tail",
+        "for ls, show, stats and tail",
     ),
     (
         Required,
         "{api}.STREAM.MSG.GET.{dead}",
-        "ls, show, stats, tail",
+        "for ls, show, stats and tail",
     ),
     (
         Required,
         "{api}.STREAM.MSG.DELETE.{dead}",
-        "redrive and discard; leave it out for those who only read",
+        "for redrive and discard; omit for read-only users",
     ),
     (
         TellsMore,
         "{letters}",
-        "import sends there; leave it out for those who do not import",
+        "for import; omit for users who do not import",
     ),
     (
         TellsMore,
         "{api}.STREAM.INFO.{stream}",
-        "redrive sees whether the stream keeps what it confirms",
+        "for redrive, to check that the stream keeps what it confirms",
     ),
     (
         TellsMore,
         "{api}.CONSUMER.LIST.{stream}",
-        "the same, of a stream with interest retention",
+        "for redrive, to check that an interest stream has a consumer",
     ),
     (
         TellsMore,
         "{api}.STREAM.MSG.GET.{stream}",
-        "redrive reads there what a letter lacks: signatures, bodies",
+        "for redrive, to read signatures and bodies that a dead letter lacks",
     ),
     (TellsMore, "{domain}.DIRECT.GET.{dead}", OVER_A_LEAF),
     (TellsMore, "{domain}.DIRECT.GET.{stream}", OVER_A_LEAF),
     (
         TellsMore,
         "{api}.CONSUMER.INFO.{durable}",
-        "redrive --wait sees there what is settled",
+        "for redrive --wait, to see which messages are settled",
     ),
     (TellsMore, "{api}.STREAM.INFO.JETSINK_DISCARDS", DISCARDS),
     (TellsMore, "{api}.STREAM.CREATE.JETSINK_DISCARDS", DISCARDS),
@@ -232,38 +232,34 @@ const AUDIT: &[Row] = &[
     (
         Required,
         "{api}.CONSUMER.INFO.{durable}",
-        "the ack floor and the filters are read",
+        "to read the ack floor and the filters",
     ),
-    (Required, "{api}.STREAM.INFO.{stream}", "the stream is read"),
+    (Required, "{api}.STREAM.INFO.{stream}", "to read the stream"),
     (
         Required,
         "{api}.STREAM.MSG.GET.{stream}",
-        "the stream is read",
+        "to read the stream",
     ),
     (
         Required,
         "{search}.STREAM.NAMES",
-        "the dead-letter stream is found",
+        "to find the dead-letter stream",
     ),
-    (
-        Required,
-        "{api}.STREAM.INFO.{dead}",
-        "dead letters are read",
-    ),
+    (Required, "{api}.STREAM.INFO.{dead}", "to read dead letters"),
     (
         Required,
         "{api}.STREAM.MSG.GET.{dead}",
-        "dead letters are read",
+        "to read dead letters",
     ),
     (
         TellsMore,
         "{api}.STREAM.INFO.JETSINK_DISCARDS",
-        "discards are read",
+        "to read discards",
     ),
     (
         TellsMore,
         "{api}.STREAM.MSG.GET.JETSINK_DISCARDS",
-        "discards are read",
+        "to read discards",
     ),
     (TellsMore, "{domain}.DIRECT.GET.{stream}", OVER_A_LEAF),
     (TellsMore, "{domain}.DIRECT.GET.{dead}", OVER_A_LEAF),
@@ -274,13 +270,17 @@ const AUDIT: &[Row] = &[
 pub fn needed(plan: &Plan, whom: For) -> Vec<Permission> {
     let (rows, subjects, purpose): (_, &[String], _) = match whom {
         // The daemon reads the same at its start as the check.
-        For::Daemon | For::Check => (DAEMON, &plan.sink_subjects, "the sink publishes there"),
+        For::Daemon | For::Check => (
+            DAEMON,
+            &plan.sink_subjects,
+            "to publish the sink's messages",
+        ),
         For::DeadLetters if plan.dead_letters.is_none() => (&[] as &[Row], &[], ""),
         // Without filters the subjects are not known, and ">" would permit everything.
         For::DeadLetters => (
             DEAD_LETTERS,
             &plan.filters,
-            "redrive sends there; leave it out for those who only read",
+            "for redrive; omit for read-only users",
         ),
         For::Consumer => (CONSUMER, &[], ""),
     };
@@ -321,7 +321,7 @@ fn permissions(
         direction: Direction::Subscribe,
         subject: format!("{}.>", plan.inbox),
         need: Required,
-        purpose: "answers and deliveries come there",
+        purpose: "to receive responses and deliveries",
     });
     found
 }
@@ -415,9 +415,15 @@ pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
         let seen = match trial.outcome {
             Outcome::Granted => continue,
             Outcome::NoAnswer if is_silent(subject) => continue,
-            Outcome::Denied => format!("the user may not {verb} {subject}: {}", permission.purpose),
+            Outcome::Denied => format!(
+                "the user may not {verb} {subject}, which is needed {}",
+                permission.purpose
+            ),
             Outcome::NoAnswer => {
-                format!("no answer to a {verb} on {subject}: {}", permission.purpose)
+                format!(
+                    "no response to a {verb} on {subject}, which is needed {}",
+                    permission.purpose
+                )
             }
         };
         let remedy =

@@ -30,8 +30,8 @@ pub(crate) fn is_ahead(durable: &ConsumerInfo, stream: &StreamInfo) -> bool {
 pub(crate) fn durable_ahead(stream: &StreamInfo, durable: &ConsumerInfo) -> Finding {
     let position = durable.delivered.stream_seq;
     let seen = format!(
-        "durable {} stood at sequence {position} when stream {} ended at {}: the stream has lost \
-         messages, and the server does not deliver new ones with sequences up to {position}",
+        "durable {} was at sequence {position} when stream {} ended at {}: the stream has lost messages, and the server skips \
+         new messages with sequences up to {position}",
         durable.name, stream.config.name, stream.state.last_seq
     );
     let remedy = "create the durable again with a start time before the loss \

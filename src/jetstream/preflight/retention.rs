@@ -54,7 +54,7 @@ pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
             stalled(durable, stream, facts, findings);
         }
         Seen::Missing if plan.may_create && last > 0 => {
-            let what = "no durable yet: what is published before it is gone";
+            let what = "no durable yet: messages published before it exists will not reach it";
             let since = format!("durable {durable} is still to be created");
             findings.push(earlier_is_gone(stream, what, &since));
         }
@@ -63,7 +63,7 @@ pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
     exhausted(Code::InterestExhausted, facts, findings);
     unwanted(
         Code::InterestSubjectUnwanted,
-        "messages on it are confirmed and not stored",
+        "these messages are confirmed and not stored",
         plan,
         facts,
         findings,
@@ -83,7 +83,7 @@ fn state(stream: &StreamInfo) -> Finding {
     let full = if fills.is_empty() {
         String::new()
     } else {
-        format!(", full to {}", fills.join(" and "))
+        format!(", using {}", fills.join(" and "))
     };
     let (name, retention, limits, replicas) = (
         &config.name,
@@ -120,20 +120,22 @@ fn new_durable(
         && (seen < stream.state.last_seq || !durable.config.filters().is_empty());
     if is_new && has_missed {
         let what = if facts.created_now {
-            "new durable: earlier data is gone"
+            "new durable: earlier messages will not reach it"
         } else {
-            "young durable: what was published before it is gone"
+            "recently created durable: earlier messages did not reach it"
         };
-        let since = format!("durable {} exists since {}", durable.name, durable.created);
+        let since = format!(
+            "durable {} was created at {}",
+            durable.name, durable.created
+        );
         findings.push(earlier_is_gone(stream, what, &since));
     }
 }
 
 fn earlier_is_gone(stream: &StreamInfo, what: &str, since: &str) -> Finding {
     let (name, last) = (&stream.config.name, stream.state.last_seq);
-    let seen =
-        format!("interest retention, {what} (stream {name} stands at sequence {last}, {since})");
-    let remedy = "nothing can bring earlier messages back; tell those who expect them";
+    let seen = format!("interest retention, {what} (stream {name} is at sequence {last}, {since})");
+    let remedy = "if the destination needs the earlier messages, publish them again";
     Finding::warning(Code::InterestNewDurable, seen, remedy)
 }
 
@@ -148,7 +150,7 @@ pub(super) fn work_queue(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>
     }
     unwanted(
         Code::WorkQueueSubjectUnwanted,
-        "its messages are never deleted and fill the limits",
+        "these messages are never deleted and count against the stream's limits",
         plan,
         facts,
         findings,
@@ -165,8 +167,7 @@ pub(super) fn work_queue(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>
             "stream {stream} is a work queue and durable {durable} has max_deliver = {most}: a message that exceeds it stays on \
              the stream, and no consumer gets it"
         );
-        let remedy =
-            "set max_deliver to -1: jetsink has limits of its own, and dead-letters such messages";
+        let remedy = "set max_deliver to -1: jetsink limits the attempts itself, and dead-letters such messages";
         findings.push(Finding::warning(Code::WorkQueueMaxDeliver, seen, remedy));
     }
     exhausted(Code::WorkQueueExhausted, facts, findings);
@@ -191,7 +192,7 @@ fn exhausted(code: Code, facts: &Facts, findings: &mut Vec<Finding>) {
     let named: Vec<_> = sequences.iter().map(u64::to_string).collect();
     let (name, named) = (&stream.config.name, named.join(", "));
     let others = if *in_hand > 0 {
-        format!(" ({in_hand} of those stored are only unsettled)")
+        format!(" ({in_hand} of those sequences are only in flight)")
     } else {
         String::new()
     };
@@ -265,10 +266,11 @@ fn unwanted(code: Code, what: &str, plan: &Plan, facts: &Facts, findings: &mut V
     }
     let filters: Vec<_> = configs.iter().flat_map(|config| config.filters()).collect();
     let (name, named) = (&plan.stream, filters.join(", "));
-    let remedy = "add a consumer or a filter for it, or remove the subject from the stream";
+    let remedy =
+        "add a consumer or a filter for the subject, or remove the subject from the stream";
     if let Some((sequence, subject)) = left_over(facts, &filters) {
         let seen = format!(
-            "no consumer of stream {name} filters {subject}, the subject of its oldest message {sequence}: {what}"
+            "no consumer of stream {name} has a filter for {subject}, the subject of its oldest message {sequence}: {what}"
         );
         findings.push(Finding::warning(code, seen, remedy));
         return;
@@ -280,7 +282,7 @@ fn unwanted(code: Code, what: &str, plan: &Plan, facts: &Facts, findings: &mut V
         .filter(|subject| !covered(subject, &filters))
     {
         let seen = format!(
-            "no consumer of stream {name} filters all of {subject} (filters: {named}): {what}"
+            "the consumers of stream {name} do not cover all of {subject} (filters: {named}): {what}"
         );
         let keeps_schedules =
             stream.config.allow_msg_schedules && stream.config.retention == "workqueue";
@@ -289,7 +291,7 @@ fn unwanted(code: Code, what: &str, plan: &Plan, facts: &Facts, findings: &mut V
             // durables.
             Finding::info(
                 code,
-                format!("{seen}, if anything is published that none of them matches"),
+                format!("{seen}; this matters only if a message matches none of the filters"),
             )
         } else {
             Finding::warning(code, seen, remedy)
@@ -336,14 +338,14 @@ pub(super) fn schedules(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>)
     let which = match &facts.schedule {
         Some((sequence, subject)) => {
             format!(
-                "durable {} filters {subject}, and message {sequence} there is a schedule",
+                "durable {} receives {subject}, and message {sequence} on that subject is a schedule",
                 plan.durable
             )
         }
         // The subjects of future schedules are not known. If the filters leave a subject out, schedules are assumed to go there.
         None if covers_all(stream, &filters) => {
             format!(
-                "durable {} filters every subject, and on some there may be schedules",
+                "durable {} receives every subject, including those that may carry schedules",
                 plan.durable
             )
         }

@@ -16,7 +16,7 @@ pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
     let wanted = ack_wait + plan.write_timeout + plan.longest_retry;
     if memory < wanted {
         let seen = format!(
-            "the destination recognizes a repeated message for {memory:?}, and a message can come again after {wanted:?} (ack wait \
+            "the destination recognizes a duplicate for {memory:?}, but a message can be redelivered after {wanted:?} (ack wait \
              {ack_wait:?}, delivery.write_timeout {:?}, delivery.retry.max {:?}): it would be stored twice",
             plan.write_timeout, plan.longest_retry
         );
@@ -38,11 +38,11 @@ pub(super) fn unmarked_expiry(plan: &Plan, facts: &Facts) -> Option<Finding> {
     let expires = config.max_age > 0 || config.allow_msg_ttl;
     (plan.takes_markers && expires && config.subject_delete_marker_ttl == 0).then(|| {
         let seen = format!(
-            "keys of bucket {bucket} can expire, and the bucket makes no markers: the sink keeps \
-             the last value of an expired key"
+            "keys of bucket {bucket} can expire, but the bucket stores no markers for them: the sink keeps the last value of an \
+             expired key"
         );
         let remedy = format!(
-            "set subject_delete_marker_ttl of stream {} (NATS 2.11) to more than jetsink can be down",
+            "set subject_delete_marker_ttl of stream {} (NATS 2.11) to longer than jetsink can be down",
             plan.stream
         );
         Finding::warning(Code::SinkTable, seen, remedy)

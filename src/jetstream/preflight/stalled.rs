@@ -43,12 +43,13 @@ pub(super) fn stalled(
         other.open(),
     );
     let seen = format!(
-        "consumer {name} keeps stream {stream_name} from freeing anything, and {why}: its ack floor is {floor}, {num_pending} \
-         pending, {num_ack_pending} not settled; this durable's ack floor is {own_floor}, first sequence {first}, {stored} stored"
+        "consumer {name} keeps stream {stream_name} from deleting messages, because {why}. Its ack floor is {floor}, with \
+         {num_pending} pending and {num_ack_pending} not settled. The ack floor of jetsink's durable is {own_floor}; the stream \
+         has first sequence {first}, {stored} stored"
     );
     let remedy = format!(
-        "find out who should read {name}; deleting that consumer frees the stream, but its position and the {open} messages that \
-         it has not settled are lost"
+        "check the client of consumer {name}. Deleting that consumer frees the stream, but loses its position and the {open} \
+         messages that it has not settled"
     );
     findings.push(Finding::warning(Code::StalledConsumer, seen, remedy));
 }
@@ -83,7 +84,7 @@ fn why(other: &ConsumerInfo, now: i64) -> Option<String> {
     let at_limit =
         limit(other.config.max_ack_pending).is_some_and(|limit| other.num_ack_pending >= limit);
     let full = if at_limit {
-        ", and its acks pending are at their limit"
+        ", and it has reached its max_ack_pending"
     } else {
         ""
     };

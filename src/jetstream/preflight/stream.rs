@@ -55,16 +55,16 @@ pub(super) fn origin(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
         .find(|feed| feed.name.starts_with(MQTT_STREAMS))
     {
         let seen = format!(
-            "stream {name} takes its messages from {feed}, which belongs to the MQTT gateway: QoS 0 never appears there, and the \
-             gateway keeps or drops messages for its own subscribers"
+            "stream {name} takes its messages from {feed}, which belongs to the MQTT gateway: QoS 0 messages never appear there, \
+             and the gateway keeps or drops messages as its own subscribers need"
         );
         let remedy = "capture the same subjects in a stream of your own";
         findings.push(Finding::refusal(Code::MqttStream, seen, remedy));
     }
     if let Some(StreamSource { name: origin, .. }) = &config.mirror {
         let seen = format!(
-            "stream {name} is a mirror of {origin}: sequences and times are those of the origin, the idempotency key names the \
-             mirror, so a pipeline on the origin has other keys for the same messages"
+            "stream {name} is a mirror of {origin}: messages keep the origin's sequences and times, but their idempotency key \
+             names the mirror, so a pipeline on the origin gives the same messages other keys"
         );
         findings.push(Finding::info(Code::StreamIsMirror, seen));
     }
@@ -76,8 +76,8 @@ pub(super) fn origin(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
             .collect();
         let sources = sources.join(", ");
         let seen = format!(
-            "stream {name} takes messages from {sources}: sequences are its own, so a message that is taken twice (a source that \
-             was recreated) has two idempotency keys, and the original's sequence stands in Nats-Stream-Source only"
+            "stream {name} takes messages from {sources} and gives them new sequences: a message that is copied twice, as after \
+             a source was recreated, has two idempotency keys. The original sequence is only in the header Nats-Stream-Source"
         );
         findings.push(Finding::info(Code::StreamHasSources, seen));
     }
@@ -98,7 +98,7 @@ pub(super) fn limits(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
     if stream.config.sealed {
         let seen =
             format!("stream {name} is sealed: it accepts no new message, and none can be deleted");
-        let remedy = "read it to its end, then point consumer.stream elsewhere";
+        let remedy = "store its remaining messages, then set consumer.stream to another stream";
         findings.push(Finding::warning(Code::StreamSealed, seen, remedy));
     }
     if stream.config.discard == "new" {
@@ -109,12 +109,12 @@ pub(super) fn limits(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
     expires(stream, facts, findings);
     if stream.config.storage == "memory" {
         let seen = format!(
-            "stream {name} keeps its messages in memory: when its servers restart, unread ones are gone"
+            "stream {name} keeps its messages in memory: a restart of its servers loses the unread messages"
         );
         findings.push(Finding::warning(
             Code::StreamVolatile,
             seen,
-            "file storage, if every message counts",
+            "use a stream with file storage if you cannot afford that loss",
         ));
     }
     // A table that mirrors its stream keeps only the newest message of a subject anyway.
@@ -136,8 +136,8 @@ fn gaps(StreamInfo { config, state, .. }: &StreamInfo) -> Option<Finding> {
     let deleted = span.saturating_sub(stored);
     (config.retention == "limits" && last > 0 && deleted > 0).then(|| {
         let seen = format!(
-            "stream {name} stores {stored} of the {span} messages from {first} to {last}: {deleted} were deleted one by one (by a \
-             person, a limit per subject, or a message TTL)"
+            "stream {name} stores {stored} of the {span} messages from {first} to {last}: {deleted} were deleted individually \
+             (by a client, a limit per subject, or a message TTL)"
         );
         Finding::info(Code::DeletedGaps, seen)
     })
@@ -167,8 +167,8 @@ fn discards_old(stream: &StreamInfo, facts: &Facts, findings: &mut Vec<Finding>)
         let at_risk = percent(stored, limit).saturating_mul(share.min(100)) / 100 >= UNREAD_SHARE;
         if retention != "limits" || at_risk {
             let seen = format!(
-                "stream {name} ({retention} retention) discards its oldest messages at {what} {limit}, read or not: {stored} are \
-                 there, {unread} messages are not read and settled"
+                "stream {name} ({retention} retention) discards its oldest messages at {what} {limit}, even unread ones: it is \
+                 now at {stored}, and {unread} messages are not settled yet"
             );
             let remedy = "set its discard policy to new, or raise the limit";
             findings.push(Finding::warning(Code::UnreadAtRisk, seen, remedy));
@@ -193,12 +193,12 @@ fn expires(stream: &StreamInfo, facts: &Facts, findings: &mut Vec<Finding>) {
     let oldest = if state.messages > 0 {
         format!("the oldest is {age:?} old")
     } else {
-        "it is empty".into()
+        "the stream is empty".into()
     };
     let most = time(config.max_age);
     let seen = format!(
-        "stream {name} ({retention} retention) removes messages after {most} (max_age), read or not: {oldest}, {unread} messages \
-         are not read and settled"
+        "stream {name} ({retention} retention) removes messages after {most} (max_age), even unread ones: {oldest}, and {unread} \
+         messages are not settled yet"
     );
     let remedy = "remove max_age, or raise it above the longest time that the daemon may be down";
     findings.push(Finding::warning(Code::UnreadAtRisk, seen, remedy));
@@ -210,10 +210,10 @@ fn per_subject(stream: &StreamInfo, findings: &mut Vec<Finding>) {
     if let Some(limit) = limit(config.max_msgs_per_subject).filter(|_| discards) {
         let name = &config.name;
         let seen = format!(
-            "stream {name} keeps {limit} messages of a subject (max_msgs_per_subject): a newer one removes an older one, read or \
-             not"
+            "stream {name} keeps {limit} messages of a subject (max_msgs_per_subject): a newer message removes an older one, \
+             even if that one is unread"
         );
-        let remedy = "remove max_msgs_per_subject if every message counts";
+        let remedy = "remove max_msgs_per_subject if the sink needs every message";
         findings.push(Finding::warning(Code::UnreadAtRisk, seen, remedy));
     }
 }

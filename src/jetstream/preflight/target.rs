@@ -70,7 +70,7 @@ pub fn forgets(
     let why = if is_rewritten {
         "it rewrites subjects, and each of its consumers has a filter: it may confirm messages and store none"
     } else {
-        "no consumer of it filters this subject: it confirms messages and stores none"
+        "none of its consumers has a filter for this subject: it confirms messages and stores none"
     };
     Some(format!("stream {name} has interest retention, and {why}"))
 }

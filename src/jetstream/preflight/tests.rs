@@ -179,7 +179,7 @@ fn interest_streams() {
         &new,
         Code::InterestNewDurable,
         Level::Warning,
-        &["earlier data is gone", "sequence 10"],
+        &["will not reach it", "sequence 10"],
     );
     let filtered = after(|_, stream, durable, _| {
         stream.config.retention = "interest".into();
@@ -594,7 +594,7 @@ fn shape_of_the_durable() {
     );
     says(&findings, Code::DurablePaused, Level::Warning, &["paused"]);
     let different = after(|_, _, _, facts| {
-        facts.differences = vec!["headers_only: the server leaves bodies out".into()]
+        facts.differences = vec!["headers_only: the server delivers no bodies".into()]
     });
     says(
         &different,
@@ -805,7 +805,7 @@ fn parked_rejections_count_against_max_ack_pending() {
         &with(45),
         Code::MaxAckPendingTooSmall,
         Level::Warning,
-        &["is 45", "need 40", "10 beside them", "to 50"],
+        &["is 45", "need 40", "plus 10", "to 50"],
     );
     assert!(
         with(50)

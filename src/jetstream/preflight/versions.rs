@@ -27,7 +27,7 @@ struct Shape {
 
 const MISTAKES: &[Mistake] = &[
     Mistake {
-        what: "looking at an interest stream deletes messages that exceeded max_deliver (nats-server #6575)",
+        what: "inspecting an interest stream deletes messages that exceeded max_deliver (nats-server #6575)",
         fixed: "2.10.26 and 2.11.0",
         has: |version| version < (2, 10, 26),
         exposed: |shape| shape.is_interest && shape.has_limit,
@@ -94,7 +94,7 @@ pub(super) fn assess(facts: &Facts, findings: &mut Vec<Finding>) {
                 "{server} leads stream {} ({} retention): {}",
                 stream.config.name, stream.config.retention, mistake.what
             ),
-            format!("upgrade: fixed in {}", mistake.fixed),
+            format!("upgrade the servers: fixed in {}", mistake.fixed),
         ));
     }
 }

@@ -80,7 +80,7 @@ pub(super) fn limits(look: &Look, reported: &mut [u64; 3], report: &mut Report) 
             *reported = step.max(*reported);
         } else if *reported > 0 {
             *reported = 0;
-            let text = format!("{owner} is {percent} % full again: {used} of {name} {limit}");
+            let text = format!("{owner} is down to {percent} % full: {used} of {name} {limit}");
             report
                 .notices
                 .push(Notice::fact(Warning::LimitFill.as_str(), text));
@@ -121,9 +121,9 @@ pub(super) fn clogged(look: &Look, stands: Duration, reported: &mut bool, report
         && stands >= CLOGGED;
     if is_clogged {
         let text = format!(
-            "first sequence {} of stream {} has not advanced for {stands:?}, although the durable has settled everything up \
-             to {floor}: {} stored, {} pending, {} not settled; another consumer has not settled it, or the server no longer \
-             delivers it",
+            "first sequence {} of stream {} has not advanced for {stands:?}, although the durable has settled everything up to \
+             {floor}: {} stored, {} pending, {} not settled. Another consumer has not settled that message, or the server no \
+             longer delivers it; jetsink check --connect looks for the cause",
             state.first_seq,
             config.name,
             state.messages,
@@ -142,7 +142,7 @@ pub(super) fn compare(before: &Look, look: &Look, report: &mut Report) {
     );
     if old != new {
         let text = format!(
-            "stream {} has {}, before {old}",
+            "stream {} now has {}, previously {old}",
             look.stream.config.name,
             counted(new, "consumer")
         );
@@ -158,7 +158,7 @@ pub(super) fn compare(before: &Look, look: &Look, report: &mut Report) {
         {
             report.leader_changes += 1;
             let text = format!(
-                "the {what} has a new leader: {:?}, before {:?}",
+                "the {what} has a new leader: {:?}, previously {:?}",
                 new.leader, old.leader
             );
             report.notices.push(Notice::fact("leader_change", text));
@@ -192,7 +192,8 @@ pub(super) fn paused(look: &Look, before: bool, report: &mut Report) {
             .as_secs()
             .div_ceil(60);
         let text = format!(
-            "durable {} is paused for another {minutes} min: nothing is delivered, {} messages pending; nats consumer resume {} {} ends it",
+            "durable {} is paused for another {minutes} min: nothing is delivered, {} messages pending; to end the pause, run \
+             nats consumer resume {} {}",
             durable.name, durable.num_pending, look.stream.config.name, durable.name
         );
         report.warn(Warning::DurablePaused, text, !before);
@@ -224,12 +225,12 @@ pub(super) fn reset(before: &Look, look: &Look, reported: &mut bool, report: &mu
             look.reset_to
         };
         let start = if start > 0 {
-            format!("it went on at {start}, ")
+            format!("it continued at {start}, ")
         } else {
             String::new()
         };
         let text = format!(
-            "durable {} was reset (nats consumer reset), or its store was set back: it had delivered up to sequence {}, {} \
+            "durable {} was reset (nats consumer reset), or restored to an earlier state: it had delivered up to sequence {}, {} \
              pending; {start}now it has delivered up to {}, {} pending",
             new.name,
             old.delivered.stream_seq,
@@ -253,7 +254,7 @@ pub(super) fn reset_while_away(look: &Look, report: &mut Report) {
         && durable.config.filters().is_empty()
     {
         let text = format!(
-            "durable {} was reset (nats consumer reset): it goes on at sequence {}, {} pending",
+            "durable {} was reset (nats consumer reset): it continues at sequence {}, {} pending",
             durable.name,
             position.stream_seq + 1,
             durable.num_pending

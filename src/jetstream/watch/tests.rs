@@ -382,7 +382,7 @@ fn a_durable_that_was_reset_is_told_once_with_its_positions_and_not_as_loss() {
     assert_eq!(at(10, 10, 20, 0), "");
     let text = at(28, 0, 2, 0);
     assert!(
-        text.contains("up to sequence 10, 20 pending; it went on at 29, now"),
+        text.contains("up to sequence 10, 20 pending; it continued at 29, now"),
         "{text}"
     );
     assert_eq!(
@@ -393,7 +393,7 @@ fn a_durable_that_was_reset_is_told_once_with_its_positions_and_not_as_loss() {
     // The durable was reset between two looks, and has delivered as many messages as before.
     let text = at(30, 30, 0, 1);
     assert!(
-        text.contains("it went on at 1, now it has delivered up to 30, 0 pending"),
+        text.contains("it continued at 1, now it has delivered up to 30, 0 pending"),
         "{text}"
     );
 }

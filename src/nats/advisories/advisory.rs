@@ -97,7 +97,7 @@ impl Advisory {
             return Err(NoAdvisory::Malformed("it is larger than any advisory"));
         }
         let wire: Wire = serde_json::from_slice(body)
-            .map_err(|_| NoAdvisory::Malformed("it is no JSON of an advisory"))?;
+            .map_err(|_| NoAdvisory::Malformed("it is not the JSON of an advisory"))?;
         if wire.kind != expected {
             return Err(NoAdvisory::Malformed("its type does not fit its subject"));
         }

@@ -92,7 +92,7 @@ impl Advisory {
             Kind::Terminated { reason } => format!("it was terminated by somebody else at {at}: {reason}"),
             Kind::TerminatedByUs => format!("it was terminated at {at}"),
             Kind::Stuck => {
-                "the work queue keeps it, and its durable has delivered it and waits for no settlement"
+                "it is still on the work queue, but the durable has delivered it and will not deliver it again"
                     .to_owned()
             }
             Kind::Deleted => format!("it was removed from the stream at {at}, delivered and not settled"),

@@ -83,7 +83,8 @@ impl AdvisoryReader {
                             let advisory_sequence = captured.identity().sequence;
                             warn!(
                                 advisory_sequence,
-                                why, "ignored an advisory; who may publish to $JS.EVENT.>?"
+                                why,
+                                "ignored an advisory that may be forged; check who may publish to $JS.EVENT.>"
                             );
                         }
                         (outcome, Some(ACK))
@@ -145,8 +146,8 @@ impl AdvisoryReader {
                     warn!(
                         stream_sequence = sequence,
                         %error,
-                        "jetsink cannot read a message that exceeded max_deliver, so its dead letter waits; does jetsink's user \
-                         have the permission to publish to {}?",
+                        "jetsink cannot read a message that exceeded max_deliver, so its dead letter waits; check that jetsink's \
+                         user may publish to {}",
                         self.stored.subject()
                     );
                     return Validated::Later(MUCH_LATER);
@@ -184,7 +185,7 @@ impl AdvisoryReader {
             (Belief::Superseded, _) => Validated::Done(AdvisoryOutcome::Superseded),
             (Belief::NotBelieved, _) => Validated::Forged(
                 AdvisoryOutcome::NotBelieved,
-                "it contradicts the facts of the server".into(),
+                "it contradicts the state of the stream or the durable".into(),
             ),
             (Belief::Read { .. }, None) => Validated::Later(LATER),
         }

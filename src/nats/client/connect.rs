@@ -406,7 +406,7 @@ impl Events {
             }
             Event::SlowConsumer(_) => {
                 warn!(
-                    "the client dropped messages of a full subscription; the server delivers them again after the ack wait"
+                    "the NATS client dropped messages because its buffer was full; the server redelivers them after the ack wait"
                 );
             }
             Event::ServerError(ServerError::Other(text))

@@ -91,7 +91,7 @@ fn apply_from(
     settings: &mut ConnectionSettings,
 ) -> Result<(), NatsError> {
     if name.is_empty() || name.contains("..") || name.contains(['/', '\\']) {
-        return Err(wrong(name, "the name of a context has no path in it"));
+        return Err(wrong(name, "the name of a context must not contain a path"));
     }
     let path = directory.join(format!("{name}.json"));
     let text = Input::File(&path)
@@ -145,7 +145,7 @@ impl Context {
             (
                 "nsc",
                 &self.nsc,
-                "for it an external program would be run; name a credentials file by creds",
+                "it would run an external program; set creds to a credentials file instead",
             ),
             (
                 "socks_proxy",
@@ -155,7 +155,7 @@ impl Context {
             (
                 "windows_cert_store",
                 &self.windows_cert_store,
-                "name files by cert and key",
+                "set cert and key to files instead",
             ),
         ];
         match unsupported
@@ -175,7 +175,7 @@ impl Context {
             (Some(certificate), Some(key)) => tls.client_certificate = Some((certificate, key)),
             (None, None) => {}
             (Some(_), None) | (None, Some(_)) => {
-                return Err("of cert and key it has only one".into());
+                return Err("only one of cert and key is set; set both".into());
             }
         }
         Ok(())
@@ -472,7 +472,7 @@ mod tests {
                 &mut ConnectionSettings::default(),
             )
             .unwrap_err();
-            assert!(error.to_string().contains("no path"), "{name}: {error}");
+            assert!(error.to_string().contains("a path"), "{name}: {error}");
         }
     }
 

@@ -55,7 +55,7 @@ pub struct Stored {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refused {
     /// Nothing listens on the subject.
-    #[error("no stream captures the subject, or nobody answers")]
+    #[error("no stream captures the subject, or nothing responds on it")]
     NobodyAnswers,
     /// An error of the server.
     #[error("{description} (error {code})")]
@@ -66,10 +66,10 @@ pub enum Refused {
         description: String,
     },
     /// The user has no permission for the subject.
-    #[error("publishing is denied; grant it")]
+    #[error("publishing is denied; grant the user that permission")]
     Denied,
     /// The answer cannot be read.
-    #[error("the answer cannot be read")]
+    #[error("the response cannot be parsed")]
     Malformed,
 }
 
@@ -80,7 +80,7 @@ pub enum SendError {
     #[error("headers and body together are above the server's max_payload")]
     TooLarge,
     /// The client cannot write a header.
-    #[error("header {0:?} cannot be sent: its name or its value is no text")]
+    #[error("header {0:?} cannot be sent: its name or its value is not valid text")]
     Header(String),
     /// The connection is dead.
     #[error("there is no connection")]
@@ -229,7 +229,7 @@ impl Requests {
                 biased;
                 message = timeout_at(end, self.answers.next()) => message,
                 _lost = self.losses.changed() => {
-                    return Err(NatsError::Connect("the connection was lost before all answers arrived".into()));
+                    return Err(NatsError::Connect("the connection was lost before all responses arrived".into()));
                 }
                 () = self.connection.denied.since(self.denials, &[""]) => match self.denied() {
                     Some(denied) => return Ok(Some(denied)),
@@ -280,7 +280,8 @@ impl Requests {
 
 fn unanswered(deadline: Duration) -> String {
     format!(
-        "no answer within {deadline:?} on a connection that is there: is publishing permitted, and does the stream confirm?"
+        "no response within {deadline:?}, although the connection is up; check that publishing is permitted and that the stream \
+         confirms messages"
     )
 }
 

@@ -90,14 +90,14 @@ impl ConnectionSettings {
             checks.require(
                 prefix.is_none_or(|prefix| !prefix.contains(['*', '>'])),
                 &[key],
-                "holds a wildcard",
+                "contains a wildcard",
                 "write a subject without a dot at the end, \"_INBOX_jetsink\" for instance",
             );
         }
         checks.require(
             !(checks.is_written("domain") && checks.is_written("api_prefix")),
             &["api_prefix", "domain"],
-            "a domain is a prefix of the JetStream API as well",
+            "both settings choose the JetStream API",
             "keep one of nats.domain and nats.api_prefix",
         );
         self.check_tls(checks);
@@ -120,7 +120,7 @@ impl ConnectionSettings {
         }
         let needs_tls = self.tls.required || self.tls.first;
         (needs_tls && websockets.iter().any(|server| !server_url::has_tls(server))).then_some((
-            "TLS is required, and a ws:// address has none",
+            "TLS is required, but ws:// does not use TLS",
             "write it as wss://",
         ))
     }
@@ -157,7 +157,7 @@ impl ConnectionSettings {
         if !both.is_empty() {
             checks.refuse(
                 "context",
-                format!("the context gives this already: {both}"),
+                format!("the context already sets these: {both}"),
                 "remove these keys, or remove nats.context",
             );
         }
@@ -173,8 +173,8 @@ impl ConnectionSettings {
             if server.user_info.is_some() && in_url.is_some() && server.user_info != in_url {
                 checks.refuse(
                     &format!("servers[{index}]"),
-                    "its user and password differ from those of a server before it",
-                    "use one sign-in for all servers: nats.user and nats.password_file",
+                    "its user and password differ from those of an earlier server",
+                    "use the same credentials for all servers: nats.user and nats.password_file",
                 );
             }
             in_url = in_url.or(server.user_info);
@@ -227,14 +227,14 @@ impl ConnectionSettings {
                 .join(", ");
             checks.refuse_together(
                 &ways,
-                format!("more than one way to sign in: {named}"),
+                format!("more than one authentication method: {named}"),
                 "keep one of user and password, token, nkey seed, credentials; a token may accompany a user or credentials",
             );
         }
         if let Some(in_url) = in_url {
             self.sign_in = in_url.into();
             checks.warn(
-                "nats.servers holds a secret in the clear; nats.password_file or nats.token_file keeps it apart",
+                "nats.servers contains a secret in plain text; move it to nats.password_file or nats.token_file",
             );
         }
     }
@@ -257,8 +257,8 @@ impl ConnectionSettings {
         let means_tls = tls.ca_file.is_some() || tls.client_certificate.is_some();
         let is_plain = |server: &String| !server_url::has_tls(server);
         (means_tls && !tls.required && !tls.first && self.servers.iter().any(is_plain)).then_some(
-            "the NATS connection has certificates, yet a server that offers no TLS, or does not demand it, is used without \
-             TLS; set nats.tls.required = true, or write every server as tls:// or wss://",
+            "TLS files are configured, but jetsink connects without TLS if the server does not require it; set nats.tls.required \
+             = true, or write every server as tls:// or wss://",
         )
     }
 }

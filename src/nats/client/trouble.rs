@@ -38,7 +38,7 @@ fn remedy(text: &str, settings: &ConnectionSettings) -> Option<String> {
     let remedy = if says(&["autherror"]) {
         let key = authentication_key(settings);
         return Some(format!(
-            "write it there ({key}); it is read again at each attempt"
+            "correct the secret ({key}); it is read again at each attempt"
         ));
     } else if says(&[
         "authorization violation",
@@ -49,28 +49,28 @@ fn remedy(text: &str, settings: &ConnectionSettings) -> Option<String> {
     } else if says(&["unknownissuer", "badsignature"]) {
         if let Some(file) = &tls.ca_file {
             return Some(format!(
-                "no CA of nats.tls.ca_file ({}) has signed the server's certificate; write the CA that has into it",
+                "no CA of nats.tls.ca_file ({}) has signed the server's certificate; add the server's CA to that file",
                 file.display()
             ));
         }
-        "no CA of this machine's store has signed the server's certificate; name the one that has by nats.tls.ca_file"
+        "no CA of this machine's store has signed the server's certificate; set nats.tls.ca_file to the server's CA"
     } else if says(&["certificate expired"]) {
-        "the server's certificate is over; give the server a new one"
+        "the server's certificate has expired; renew it"
     } else if says(&["is not valid for"]) {
-        "write a name or address in nats.servers that the server's certificate holds, or give the server a certificate that \
-         holds this one"
+        "in nats.servers, use a name or address that the server's certificate covers, or give the server a certificate for this \
+         name"
     } else if says(&["no name to verify"]) {
-        "a server without TLS has named this one; write it into nats.servers as tls://"
+        "this server was discovered over a connection without TLS; add it to nats.servers as tls://"
     } else if says(&["received fatal alert", "connection reset", "broken pipe"]) {
         if let Some((certificate, key)) = &tls.client_certificate {
             return Some(format!(
-                "the server ends the connection; if it asks for client certificates, does it accept \
-                 nats.tls.certificate_file ({}, key {})?",
+                "the server closes the connection; if it asks for client certificates, check that it accepts \
+                 nats.tls.certificate_file ({}, key {})",
                 certificate.display(),
                 key.display()
             ));
         }
-        "the server ends the connection; if it asks for client certificates, set nats.tls.certificate_file and \
+        "the server closes the connection; if it asks for client certificates, set nats.tls.certificate_file and \
          nats.tls.key_file"
     } else if says(&["switching protocols"]) {
         "the server or a proxy refuses the WebSocket upgrade; check scheme, port and path in nats.servers"
@@ -80,21 +80,22 @@ fn remedy(text: &str, settings: &ConnectionSettings) -> Option<String> {
             .iter()
             .any(|server| server_url::is_websocket(server))
     {
-        "the WebSocket port has no TLS: set it up there, or write ws:// for wss:// in nats.servers"
+        "the WebSocket port has no TLS: enable TLS there, or write ws:// instead of wss:// in nats.servers"
     } else if says(&["corrupt message"]) {
         "the server does not start with TLS: unset nats.tls.first, or set handshake_first at the server"
     } else if says(&["does not offer it"]) {
-        "the server speaks no TLS: set it up there, or unset nats.tls.required and write nats:// for tls:// in nats.servers"
+        "the server does not offer TLS: enable TLS there, or unset nats.tls.required and write nats:// instead of tls:// in \
+         nats.servers"
     } else if says(&["got nothing", "timed out"]) && tls.first {
-        "the server says nothing"
+        "the server does not respond"
     } else if says(&["got nothing", "timed out"]) {
-        "the server says nothing; if it waits for TLS (handshake_first), set nats.tls.first = true"
+        "the server does not respond; if it waits for TLS (handshake_first), set nats.tls.first = true"
     } else if says(&["dns error", "failed to lookup address"]) {
         UNRESOLVED
     } else if says(&["connection refused"]) {
-        "no server listens there; look at nats.servers"
+        "no server listens there; start the server, or correct nats.servers"
     } else if says(&["platform certs"]) {
-        "this machine's store of CA certificates cannot be read; name the server's CA by nats.tls.ca_file"
+        "this machine's store of CA certificates cannot be read; set nats.tls.ca_file to the server's CA"
     } else if says(&["too many open files"]) {
         "raise the limit on open files of this process (ulimit -n, or LimitNOFILE= of a systemd unit)"
     } else {
@@ -107,8 +108,8 @@ fn remedy(text: &str, settings: &ConnectionSettings) -> Option<String> {
 fn refused(settings: &ConnectionSettings) -> String {
     let (what, source) = match &settings.sign_in {
         SignIn::Anonymous if settings.tls.client_certificate.is_some() => {
-            return "the server does not take the certificate of nats.tls.certificate_file for a user of its own, or asks \
-                    for a sign-in beside it (nats.user, nats.token_file, nats.nkey_seed_file, nats.credentials_file)"
+            return "the server does not map the certificate of nats.tls.certificate_file to a user, or also requires other \
+                credentials (nats.user, nats.token_file, nats.nkey_seed_file, nats.credentials_file)"
                 .into();
         }
         SignIn::Anonymous => {
@@ -186,9 +187,11 @@ const fn renewal(source: &SecretSource) -> &'static str {
     match source {
         SecretSource::File(_) => "it is read again at each attempt",
         SecretSource::Credential(_) => {
-            "systemd copies it when the service starts: then restart the service"
+            "after changing the secret, restart the service, because systemd copies it at startup"
         }
-        SecretSource::Environment(_) | SecretSource::Inline(_) => "then start jetsink anew",
+        SecretSource::Environment(_) | SecretSource::Inline(_) => {
+            "after changing the secret, restart jetsink"
+        }
     }
 }
 
@@ -257,8 +260,8 @@ impl Rounds {
         let prefix = self.settings.inbox_prefix.as_deref().unwrap_or("_INBOX");
         if text.contains(&format!("Subscription to \"{prefix}.")) {
             return format!(
-                "{text}: replies come to {prefix}.>; let the user subscribe to it, or set nats.inbox_prefix to what it may \
-                 subscribe to"
+                "{text}: replies come to {prefix}.>; let the user subscribe to it, or set nats.inbox_prefix to a prefix that the \
+                 user may subscribe to"
             );
         }
         text.to_owned()
@@ -327,7 +330,7 @@ mod tests {
             (
                 SignIn::Nkey(SecretSource::Environment("NATS_SEED".into())),
                 None,
-                ["nats.nkey_seed_env", "NATS_SEED", "anew"],
+                ["nats.nkey_seed_env", "NATS_SEED", "restart jetsink"],
             ),
             (
                 SignIn::Credentials(SecretSource::Credential("c".into())),
@@ -341,12 +344,12 @@ mod tests {
             (
                 SignIn::Token(inline()),
                 None,
-                ["nats.servers", "the token", "anew"],
+                ["nats.servers", "the token", "restart jetsink"],
             ),
             (
                 SignIn::Token(inline()),
                 Some("p"),
-                ["nats.context \"p\"", "in the context", "anew"],
+                ["nats.context \"p\"", "in the context", "restart jetsink"],
             ),
             (
                 SignIn::Nkey(file()),

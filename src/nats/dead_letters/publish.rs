@@ -249,7 +249,7 @@ impl NatsPublisher {
                 }
             })?;
         let ack: PubAck = serde_json::from_slice(&answer.payload)
-            .map_err(|_| DeadLetterError::Refused("the answer is not a PubAck".into()))?;
+            .map_err(|_| DeadLetterError::Refused("the response is not a PubAck".into()))?;
         receipt(ack, stream)
     }
 }
@@ -305,8 +305,8 @@ fn ring(envelope: &Envelope) -> String {
     };
     let source = &envelope.source;
     format!(
-        "dead letters of {author} come to durable {} of stream {}, whose dead letters lead back there; give one of them a \
-         dead_letter.subject that no pipeline reads. Until then each such letter waits a minute",
+        "dead letters of {author} come to durable {} of stream {}, whose dead letters lead back there; give one of the pipelines \
+         a dead_letter.subject that no pipeline reads. Until then each such dead letter waits a minute",
         source.consumer, source.stream
     )
 }
@@ -326,7 +326,8 @@ fn receipt(ack: PubAck, expected: &DeadLetterStream) -> Result<PublishReceipt, D
         && expected != domain
     {
         return Err(DeadLetterError::Refused(format!(
-            "stream {} of domain {domain} confirmed, where one of domain {expected} should: both capture the subject",
+            "stream {} of domain {domain} confirmed the dead letter instead of a stream of domain {expected}: both capture the \
+             subject",
             ack.stream
         )));
     }
@@ -336,7 +337,7 @@ fn receipt(ack: PubAck, expected: &DeadLetterStream) -> Result<PublishReceipt, D
         .filter(|expected| **expected != ack.stream)
     {
         return Err(DeadLetterError::Refused(format!(
-            "stream {} confirmed, where {expected} should",
+            "stream {} confirmed the dead letter instead of stream {expected}",
             ack.stream
         )));
     }

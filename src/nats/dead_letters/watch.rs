@@ -51,7 +51,7 @@ impl NatsPublisher {
                 Some(Ok(stream)) => stream.intake,
                 Some(Err(error)) => Intake::Closed(error.to_string()),
                 None => Intake::Silent(format!(
-                    "the dead-letter stream does not answer within {CHECK_TIMEOUT:?}"
+                    "the dead-letter stream does not respond within {CHECK_TIMEOUT:?}"
                 )),
             };
             let detail = match intake {

@@ -230,7 +230,7 @@ async fn begin_anew(
     let (name, durable) = (&settings.stream, &settings.durable);
     let refusal = match stream {
         None => Some(ack_all_refused(&format!(
-            "stream {name} cannot be read, and must not remove single messages"
+            "jetsink cannot read stream {name} to verify that it removes no single messages"
         ))),
         Some(_) if connection.api.of_this_server().is_some() => Some(ack_all_needs_own_api()),
         Some(stream) => judge_ack_all(&connection.server_version(), &stream.config, &info.config),
@@ -312,7 +312,7 @@ async fn find_or_create(
             let remedy = if settings.mode == BindMode::Bind {
                 "create it, or set consumer.mode = \"create_if_missing\""
             } else {
-                "create it by jetsink consumer apply, or set consumer.apply = true"
+                "create it with jetsink consumer apply, or set consumer.apply = true"
             };
             format!("durable {durable} of stream {name} does not exist; {remedy}")
         }
@@ -345,19 +345,19 @@ pub(in crate::nats) fn refuse_what_old_server_ignores(
             settings.priority_group.is_some(),
             (2, 11, 0),
             "priority_group",
-            "knows no priority groups, which need 2.11",
+            "does not support priority groups, which need 2.11",
         ),
         (
             settings.filter_subjects.len() > 1,
             (2, 10, 0),
             "filter_subjects",
-            "knows one filter subject only, several need 2.10",
+            "supports only one filter subject; several need 2.10",
         ),
         (
             !settings.metadata.is_empty(),
             (2, 10, 0),
             "metadata",
-            "keeps none for consumers, which needs 2.10",
+            "does not support consumer metadata, which needs 2.10",
         ),
     ];
     let is_below = |needed| version(&server).is_some_and(|version| version < needed);

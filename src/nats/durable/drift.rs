@@ -35,17 +35,21 @@ pub(super) fn unusable(settings: &ConsumerSettings, config: &ConsumerConfig) -> 
         .as_deref()
         .is_some_and(|subject| !subject.is_empty())
     {
-        found.push("deliver_subject: it is a push consumer; only pull consumers are used".into());
+        found.push(
+            "deliver_subject: the durable is a push consumer, and jetsink needs a pull consumer"
+                .into(),
+        );
     }
     if config.ack_policy != settings.ack_policy.as_str() {
         let (server, file) = (&config.ack_policy, settings.ack_policy.as_str());
         found.push(format!(
-            "ack_policy: the server has {server}, the file says {file}, and nobody can change it: create another durable"
+            "ack_policy: the server has {server}, the file says {file}, and it cannot be changed: create another durable"
         ));
     }
     match (config.headers_only, settings.headers_only == HeadersOnly::Expected) {
         (true, false) => found.push(
-            "headers_only: the server leaves bodies out; set consumer.headers_only = \"expected\" to record that".into(),
+            "headers_only: the server delivers no bodies; set consumer.headers_only = \"expected\" to store records without \
+             bodies".into(),
         ),
         (false, true) => found.push("headers_only: the server delivers bodies, the file expects none".into()),
         (true, true) | (false, false) => {}
@@ -59,8 +63,8 @@ pub(super) fn unusable(settings: &ConsumerSettings, config: &ConsumerConfig) -> 
             "priority_groups: pulls must name a group; set consumer.priority_group = {group:?}"
         )),
         (None, Some(_)) => found.push(
-            "priority_groups: the durable has none, and gets none when it exists; servers below 2.11 know none: create \
-             another durable with consumer.priority_group, or remove the key"
+            "priority_groups: the durable has none, and a group cannot be added later: create another durable with \
+             consumer.priority_group (nats-server 2.11 or later), or remove the key"
                 .into(),
         ),
         (Some(_), Some(_)) | (None, None) => {}

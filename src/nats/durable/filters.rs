@@ -111,9 +111,9 @@ impl<'a> FilterChange<'a> {
         let fault = if !is_old(&version) {
             return None;
         } else if wanted.len() > 1 {
-            "knows one filter subject only, several need 2.10"
+            "supports only one filter subject; several need 2.10"
         } else if !self.before.is_empty() && !has_wildcard(&self.before) && has_wildcard(wanted) {
-            "delivers nothing until its restart when a wildcard replaces a plain subject; that needs 2.10"
+            "delivers nothing until its restart when a wildcard replaces a plain subject; this change needs 2.10"
         } else {
             return None;
         };

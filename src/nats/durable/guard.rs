@@ -291,7 +291,7 @@ impl Guard {
         }
         Err(self.lose(
             Lost::SetBack,
-            "it is behind what it has delivered: its store was restored to an earlier state",
+            "its position has moved back: its store was restored to an earlier state",
         ))
     }
 

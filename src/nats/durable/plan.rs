@@ -278,7 +278,7 @@ impl Situation<'_> {
         let (verdict, why) = match field {
             Field::Metadata if is_old => {
                 let why = format!(
-                    "nats-server {} keeps no metadata, which needs 2.10",
+                    "nats-server {} does not support consumer metadata, which needs 2.10",
                     self.server_version
                 );
                 return (Verdict::CannotChange, Some(why));
@@ -289,8 +289,8 @@ impl Situation<'_> {
             },
             Field::AckWait if !own.backoff.is_empty() => (
                 Verdict::DropsUnnamed,
-                "the durable has a backoff, which replaces ack_wait and which the file does not name; name it, or remove it by \
-                 hand",
+                "the durable has a backoff, which overrides ack_wait; set consumer.backoff instead of consumer.ack_wait, or \
+                 remove the durable's backoff yourself",
             ),
             Field::MaxDeliver if self.gives_up_more() => (
                 Verdict::LosesPosition,
@@ -299,7 +299,7 @@ impl Situation<'_> {
             ),
             Field::DeliverPolicy => (
                 Verdict::LosesPosition,
-                "where a durable starts is fixed when it is created; make another durable to start elsewhere",
+                "the start of a durable is fixed when it is created; create another durable to start elsewhere",
             ),
             Field::Storage if self.settings.storage == Some(ConsumerStorage::Memory) => (
                 Verdict::LosesPosition,
@@ -307,24 +307,24 @@ impl Situation<'_> {
             ),
             Field::Storage | Field::MaxWaiting => (
                 Verdict::CannotChange,
-                "the server does not change it on a durable that exists",
+                "the server cannot change this setting of an existing durable",
             ),
             Field::PriorityGroup => (
                 Verdict::CannotChange,
-                "the server would refuse the pulls of daemons that name another group, or none; make another durable",
+                "the server would refuse the pulls of daemons that name another group, or none; create another durable",
             ),
             Field::InactiveThreshold if self.stream.imposes_threshold => (
                 Verdict::Kept,
-                "the stream gives it to every consumer (consumer_limits): the server deletes the durable, and its position, when \
-                 nobody pulls for that long; remove it from the stream",
+                "the stream sets this threshold for every consumer (consumer_limits): the server deletes the durable, and its \
+                 position, when no client pulls for that long; remove the threshold from the stream",
             ),
             Field::InactiveThreshold => (
                 Verdict::Change,
-                "the server would delete the durable, and its position, when nobody pulls for that long",
+                "the server would delete the durable, and its position, when no client pulls for that long",
             ),
             Field::Replicas if is_old && own.num_replicas == 0 => (
                 Verdict::Kept,
-                "it has as many as its stream, and servers below 2.10 forget the position when they change",
+                "the durable has as many replicas as its stream, and servers below 2.10 forget the position when replicas change",
             ),
             Field::Replicas if is_old => (
                 Verdict::LosesPosition,

@@ -59,17 +59,18 @@ impl BoundConsumer {
                 _ if connects != self.connection.connects() || !self.connection.is_connected() => {
                     continue;
                 }
-                None => format!("no answer for {} s", ANSWER.as_secs()),
+                None => format!("no response for {} s", ANSWER.as_secs()),
                 Some(Err(error)) => error.to_string(),
             };
             alarm.raise(&if is_clustered {
                 format!(
-                    "no leader of the durable answers ({silence}); are enough of the servers with its replicas running?"
+                    "no leader of the durable responds ({silence}); check that a majority of the servers with its replicas is \
+                     running"
                 )
             } else {
                 format!(
-                    "the JetStream API does not answer about the durable: {silence}; see whether the server is well and has \
-                     JetStream"
+                    "the JetStream API does not respond about the durable: {silence}; check that the server is healthy and has \
+                     JetStream enabled"
                 )
             });
         }
@@ -90,8 +91,8 @@ fn without_quorum(cluster: &ClusterInfo) -> Option<String> {
     let there = size - away.len();
     (there <= size / 2).then(|| {
         format!(
-            "{there} of the {size} servers that hold the durable are there, which is no quorum: its leader {} does not see {}; \
-             start them",
+            "only {there} of the {size} servers that hold the durable are reachable, so there is no quorum: its leader {} does \
+             not see {}; start them",
             cluster.leader,
             away.join(", ")
         )

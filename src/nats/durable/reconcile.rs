@@ -205,8 +205,8 @@ impl Reconciler {
         let now = self.verify().await?;
         if now.created != before.created {
             return Err(self.changed(
-                "was deleted right before the change, and this server (below 2.10) has created a new one, which starts as a new one \
-                 does: check it before anything pulls",
+                "was deleted right before the change, and this server (below 2.10) has created a new durable without the old \
+                 position: check it before any client pulls",
             ));
         }
         if now.delivered.consumer_seq < before.delivered.consumer_seq

@@ -40,7 +40,7 @@ pub(super) async fn refuse_other_client(
         info = connection.api.consumer(stream, durable).await?;
     }
     Err(NatsError::Changed(format!(
-        "another client pulls from durable {durable} of stream {stream}: with ack_policy = \"all\" one acknowledgement would also \
-         settle the messages of the other one. jetsink waits until the other one has ended"
+        "another client pulls from durable {durable} of stream {stream}: with ack_policy = \"all\" an acknowledgement would also \
+         settle that client's messages. jetsink waits until the other client has stopped"
     )))
 }

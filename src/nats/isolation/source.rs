@@ -333,7 +333,7 @@ impl IsolatingSource {
             .count(&|metrics| metrics.undeliverable_held.set(held.len()));
         self.alarm.raise(&match held.first() {
             None => format!(
-                "the connection was lost, perhaps through a malformed message, and {subject} gets no answer"
+                "the connection was lost, perhaps because of a malformed message, and {subject} gets no response"
             ),
             Some(first) => format!(
                 "messages that end the connection are held back and cannot be dead-lettered without the permission to publish to \

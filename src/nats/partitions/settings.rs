@@ -84,7 +84,7 @@ impl ConsumerSettings {
         checks.require(
             self.ack_policy == AckPolicy::Explicit,
             &["ack_policy", "partitions.count"],
-            "one acknowledgement for many messages needs a durable for one daemon, and partitions move between daemons",
+            "ack_policy = \"all\" works only with a single daemon, but partitions move between daemons",
             "remove consumer.ack_policy",
         );
     }

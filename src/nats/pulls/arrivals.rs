@@ -179,7 +179,7 @@ impl PullSource {
                 .api
                 .subject(&format!("STREAM.INFO.{stream}"));
             format!(
-                "{which}, and whether stream {stream} deletes acknowledged messages cannot be seen; permit {look}"
+                "{which}, and jetsink cannot see whether stream {stream} deletes acknowledged messages; permit {look}"
             )
         };
         SourceError::Changed { detail }

@@ -156,7 +156,7 @@ async fn subscribe(connection: &Connection) -> Result<(Arc<str>, Subscriber), Na
     let prefix = format!("{}.", connection.client.new_inbox());
     let subscribed = timeout(SEND, connection.client.subscribe(format!("{prefix}*"))).await;
     let subscribed =
-        subscribed.map_err(|_| NatsError::Connect("the client takes no request".into()))?;
+        subscribed.map_err(|_| NatsError::Connect("the NATS client accepts no request".into()))?;
     let subscription = subscribed.map_err(|error| NatsError::Connect(error.to_string()))?;
     Ok((prefix.into(), subscription))
 }

@@ -48,7 +48,7 @@ impl PullSource {
             reason: ReasonCode::MessageTooLarge,
             error_type: ErrorType::SizePolicyViolation,
             detail: format!(
-                "the message has {length} bytes with its subjects and headers, and a pull may bring {limit} ({whose})"
+                "the message has {length} bytes with its subjects and headers, but a pull is limited to {limit} ({whose})"
             ),
             quote: None,
             position: None,

@@ -164,7 +164,7 @@ impl PullSource {
                 let limit = self.pulls.limits().bytes;
                 info!(
                     description,
-                    limit, "the next message is larger than a pull may be: it is pulled alone"
+                    limit, "the next message exceeds the size of a pull, so jetsink pulls it alone"
                 );
                 self.is_next_large = true;
                 Heard::Ended

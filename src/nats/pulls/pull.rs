@@ -279,8 +279,8 @@ impl PullSource {
                 if lost == Lost::Unknown {
                     self.pace.refused();
                     self.unverified.raise(
-                        "the server does not say whether the durable is still the same (CONSUMER.INFO), and nothing is pulled \
-                         until it does",
+                        "jetsink cannot verify that the durable is still the same, and pulls nothing until the server responds \
+                         (CONSUMER.INFO)",
                     );
                 }
                 return Err(lost.into());
@@ -309,7 +309,7 @@ impl PullSource {
         self.pulls.forget();
         self.pace.refused();
         SourceError::Again {
-            detail: "the server denies the pulls or their answers".into(),
+            detail: "the server denies the pulls or their responses".into(),
         }
     }
 
@@ -373,7 +373,7 @@ impl PullSource {
         match timeout(SEND, request).await {
             Ok(sent) => sent.map_err(|error| dead(&error.to_string())),
             Err(_) => Err(SourceError::Again {
-                detail: "the client takes no request".into(),
+                detail: "the NATS client accepts no request".into(),
             }),
         }
     }

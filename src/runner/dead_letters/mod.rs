@@ -128,9 +128,9 @@ impl DeadLetters {
         }
         let counts = self.parking.breaker.counts();
         let detail = format!(
-            "{} of the last {} messages were rejected (dead_letter.breaker): jetsink stops pulling and withholds \
-             further dead letters. Mend the producer, then jetsink resumes by itself; or mend the policy and restart. To \
-             dead-letter all of them, remove dead_letter.breaker and restart",
+            "{} of the last {} messages were rejected (dead_letter.breaker): jetsink stops pulling and withholds further dead \
+             letters. Fix the producer, and jetsink resumes by itself; or fix the policy and restart. To dead-letter all of \
+             them, remove dead_letter.breaker and restart",
             counts.rejected, counts.checked
         );
         error!(
@@ -177,7 +177,8 @@ impl DeadLetters {
             open.next_room = now + self.delays.draw(|rng| self.parking.breaker.delay(rng));
             info!(
                 most = TRIAL,
-                "the rejected messages that the open breaker holds back fill max_ack_pending: jetsink dead-letters the oldest, at most `most`, so that it can try a few new messages"
+                "the rejected messages that the open breaker holds back fill max_ack_pending: jetsink dead-letters the oldest of \
+                 them, so that it can try a few new messages"
             );
             self.parking.release_withheld(TRIAL);
         }

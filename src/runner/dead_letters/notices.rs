@@ -112,7 +112,7 @@ impl Notices {
                     stage,
                     reason,
                     count,
-                    "jetsink rejected `count` more messages for this reason, without a log line for each"
+                    "jetsink rejected more messages for this reason, without a log line for each"
                 ),
                 Event::Warned => {
                     warn!(

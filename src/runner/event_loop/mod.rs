@@ -270,7 +270,7 @@ impl Runner {
             event = self.intake.next_event(budget) => match event? {
                 IntakeEvent::Pulled(deliveries) => self.accept_deliveries(deliveries),
                 IntakeEvent::SinkUnresponsive => {
-                    let why = "the sink does not answer whether it has a message";
+                    let why = "the sink does not respond when asked whether it has a message";
                     self.output.begin_hold(why);
                 }
                 IntakeEvent::Counted(response) => {

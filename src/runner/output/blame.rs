@@ -479,7 +479,7 @@ impl Blame {
     ) {
         let destination = record.destination();
         let (symptom, detail) = match hindrance {
-            Hindrance::Share(_) => (None, "its destination takes no more requests now"),
+            Hindrance::Share(_) => (None, "its destination accepts no more requests now"),
             Hindrance::Paused(_) => (Some(Symptom::Busy), "its destination has asked for a pause"),
             Hindrance::Unresponsive(requests) => (
                 Some(Symptom::Unresponsive(requests)),

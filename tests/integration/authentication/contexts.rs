@@ -196,7 +196,7 @@ async fn a_ca_that_a_server_without_tls_leaves_unused_is_named() {
     let context = json!({ "url": rig.server.url(), "ca": ca.to_str().unwrap() });
     way(rig.folder(), &context)
         .start(&rig)
-        .logs("is used without TLS")
+        .logs("connects without TLS")
         .await;
     let listed = dlq(
         &rig.server,
@@ -204,7 +204,11 @@ async fn a_ca_that_a_server_without_tls_leaves_unused_is_named() {
     )
     .await
     .fine();
-    assert!(listed.err.contains("is used without TLS"), "{}", listed.err);
+    assert!(
+        listed.err.contains("connects without TLS"),
+        "{}",
+        listed.err
+    );
 }
 
 #[tokio::test]

@@ -65,7 +65,7 @@ async fn a_password_is_read_from_a_file_a_variable_or_a_credential() {
         let way = way.set("nats.user", "sink");
         let renewal = match key.rsplit('_').next() {
             Some("file") => "read again",
-            Some("env") => "start jetsink anew",
+            Some("env") => "restart jetsink",
             _ => "restart the service",
         };
         way.is_refused(
@@ -90,7 +90,12 @@ async fn a_password_in_the_url_is_taken_out_of_it() {
     let way = Way::default().secret("CANARY-OF-ANOTHER");
     way.is_refused(
         &url("CANARY-OF-ANOTHER"),
-        &["\"sink\"", "nats.servers", "does not know", "anew"],
+        &[
+            "\"sink\"",
+            "nats.servers",
+            "does not know",
+            "restart jetsink",
+        ],
     )
     .await;
 }

@@ -62,7 +62,10 @@ async fn new_certificates_of_both_sides_count_from_the_next_connection_on() {
     fs::copy(&new_ca, &site.ca).unwrap();
     way.says(
         &mut daemon,
-        &["does it accept nats.tls.certificate_file", "client.pem"],
+        &[
+            "check that it accepts nats.tls.certificate_file",
+            "client.pem",
+        ],
     )
     .await;
     fs::copy(&new_client.certificate, &site.client.certificate).unwrap();

@@ -189,7 +189,7 @@ async fn what_a_cluster_tells_of_does_not_undo_tls() {
         &mut daemon,
         &[
             &plain.url(),
-            "the server speaks no TLS",
+            "the server does not offer TLS",
             "nats.tls.required",
         ],
     )

@@ -149,7 +149,7 @@ async fn tls_may_come_before_the_servers_first_line() {
     site.way()
         .is_refused(
             &rig.server.url(),
-            &["says nothing", "nats.tls.first = true"],
+            &["does not respond", "nats.tls.first = true"],
         )
         .await;
 }

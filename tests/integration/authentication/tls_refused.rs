@@ -37,7 +37,7 @@ async fn a_server_whose_certificate_is_over() {
     site.way()
         .is_refused(
             &server.url(),
-            &["certificate expired", "give the server a new one"],
+            &["certificate expired", "has expired; renew it"],
         )
         .await;
 }
@@ -77,7 +77,7 @@ async fn a_server_that_wants_another_client_certificate_or_one_at_all() {
         .secret(&stranger.secret());
     way.is_refused(
         &server.url(),
-        &[&keys[..], &["does it accept", "stranger.pem"]].concat(),
+        &[&keys[..], &["check that it accepts", "stranger.pem"]].concat(),
     )
     .await;
 }
@@ -86,7 +86,7 @@ async fn a_server_that_wants_another_client_certificate_or_one_at_all() {
 async fn a_server_without_tls_where_it_is_required() {
     let site = Site::new();
     let server = Server::start(&ServerPlan::default()).await;
-    let words = ["speaks no TLS", "nats.tls.required", "tls://"];
+    let words = ["does not offer TLS", "nats.tls.required", "tls://"];
     site.way()
         .set("nats.tls.required", true)
         .is_refused(&server.url(), &words)

@@ -75,6 +75,6 @@ async fn ws_is_refused_where_tls_is_required() {
     let url = format!("ws://127.0.0.1:{}", free_port());
     Way::default()
         .set("nats.tls.required", true)
-        .does_not_start(&url, &["ws:// address has none"])
+        .does_not_start(&url, &["ws:// does not use TLS"])
         .await;
 }

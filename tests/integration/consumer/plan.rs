@@ -27,7 +27,7 @@ async fn a_plan_says_field_by_field_what_would_change_and_changes_nothing() {
         let text = command(&bench, &settings, &["plan"]).await.text();
         for line in [
             "durable w of stream A",
-            "  refused  deliver_policy: the server has all, the file says new: where a durable starts",
+            "  refused  deliver_policy: the server has all, the file says new: the start of a durable",
             "  change   ack_wait: 60s -> 90s",
             "  kept     description: theirs",
             "1 change, 1 refused: nothing will be changed",

@@ -98,7 +98,7 @@ async fn forged_advisories_stop_nothing_and_take_no_good_message_along() {
         }
     })
     .await;
-    assert!(daemon.log().contains("who may publish to $JS.EVENT.>?"));
+    assert!(daemon.log().contains("who may publish to $JS.EVENT.>"));
     good.extend(
         rig.client
             .publish_many("src.a", vec![b"{}".to_vec(); 5])

@@ -73,7 +73,7 @@ async fn leases_follow(kind: ServerKind) {
     let log = daemon.log();
     assert!(
         log.contains("WARN")
-            && log.contains("the durable's back-off list [1s, 5s] replaces its ack wait"),
+            && log.contains("the durable's backoff [1s, 5s] replaces its ack wait"),
         "{log}"
     );
     let info = rig.client.consumer_info("SRC", "w").await;

@@ -24,7 +24,7 @@ async fn what_came_before_is_gone(kind: ServerKind) {
     assert!(
         daemon
             .log()
-            .contains("interest retention, new durable: earlier data is gone"),
+            .contains("interest retention, new durable: earlier messages"),
         "{}",
         daemon.log()
     );
@@ -45,7 +45,7 @@ async fn what_came_before_is_gone(kind: ServerKind) {
     let daemon = Daemon::start(&settings, &[]);
     rig.sink_holds(&[4, 5, 6, 7], SOON).await;
     assert!(
-        !daemon.log().contains("earlier data is gone"),
+        !daemon.log().contains("new durable: earlier messages"),
         "it was there already: {}",
         daemon.log()
     );

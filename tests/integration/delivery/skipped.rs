@@ -24,7 +24,7 @@ async fn a_skip_deletes_the_only_copy_only_if_its_own_key_allows_it() {
     daemon.ready().await;
     daemon.configure(&skipping);
     daemon.signal(Signal::HUP);
-    daemon.logs("a skipped message would be gone").await;
+    daemon.logs("a skipped message would be lost").await;
     let first = rig.client.publish("src.a", r#"{"n":1}"#).await;
     rig.sink_holds(&[first], SOON).await;
 

@@ -151,7 +151,7 @@ async fn a_subject_that_no_consumer_filters_on(kind: ServerKind) {
         let ran = dlq(&rig.server, &words).await;
         let said = format!("{}{}", ran.text(), ran.err);
         assert!(
-            said.contains("no consumer of it filters this subject"),
+            said.contains("none of its consumers has a filter for this subject"),
             "{said}"
         );
         assert_eq!(

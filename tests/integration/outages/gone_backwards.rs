@@ -38,7 +38,7 @@ async fn a_durable_ahead_of_its_stream_is_reported_and_the_remedy_stores_the_ski
     checked.says("durable_ahead", "warning", &figures);
     let backfill = bench.run(&settings, &["run", "--until-end"]).await.fine();
     assert!(
-        backfill.err.contains("Warning: durable w stood at"),
+        backfill.err.contains("Warning: durable w was at"),
         "{backfill:?}"
     );
 

@@ -121,7 +121,7 @@ async fn a_home_whose_writes_fail_leaves_its_partition_to_the_guest() {
     for _ in 0..10 {
         expected.extend(publish(&rig, "{}").await);
     }
-    failing.logs("tries again after a rest").await;
+    failing.logs("this daemon tries again later").await;
     let stepped_in = steps_in(&working);
     stays(
         Duration::from_secs(6),

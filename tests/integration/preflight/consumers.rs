@@ -50,7 +50,7 @@ async fn limits_that_do_not_fit_the_configuration() {
         checked.says("max_ack_pending_too_small", "warning", &["is 20", "need 40"]);
         checked.says("max_deliver_too_small", "warning", &["max_deliver is 3", "crash_limit 10"]);
         for word in
-            ["ask for 1000 bytes", "ask for 5 messages", "max_waiting of the durable is 1", "open for 2s"]
+            ["pull to 1000 bytes", "pull to 5 messages", "max_waiting of the durable is 1", "open for 2s"]
         {
             checked.says("pull_limit", "warning", &[word]);
         }

@@ -32,7 +32,7 @@ async fn limits_that_refuse_or_remove_and_what_is_missing() {
         old.says(
             "unread_at_risk",
             "warning",
-            &["max_msgs 10", "9 messages are not read"],
+            &["max_msgs 10", "9 messages are not settled"],
         );
         bench.pull("O", "w", Some("+ACK")).await;
         bench.check(&bench.settings("O")).await.is_healthy();
@@ -113,7 +113,7 @@ async fn what_expires_unread_and_what_lives_in_memory() {
         checked.says(
             "unread_at_risk",
             "warning",
-            &["3600s (max_age)", "7 messages are not read"],
+            &["3600s (max_age)", "7 messages are not settled"],
         );
         bench.stream("L", json!({ "max_age": hour })).await;
         bench.durable("L", "w", json!({})).await;

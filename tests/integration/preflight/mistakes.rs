@@ -47,7 +47,7 @@ async fn every_mistake_is_told_with_its_place_and_its_remedy() {
             "dead_letter.stream",
             "DQL".into(),
             78,
-            &["dead_letter.stream is DQL", "captured by DLQ", "name the"],
+            &["dead_letter.stream is DQL", "captured by DLQ", "captures"],
         ),
         (
             "nats.tls.ca_file",

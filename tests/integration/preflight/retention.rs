@@ -81,7 +81,7 @@ async fn interest_that_nobody_else_has_and_a_durable_of_today() {
         checked.says(
             "interest_new_durable",
             "warning",
-            &["before it is gone", "sequence 3"],
+            &["not reach it", "sequence 3"],
         );
         checked.says("interest_subject_unwanted", "warning", &["i.>", "i.a"]);
     })

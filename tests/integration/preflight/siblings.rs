@@ -156,7 +156,7 @@ async fn a_slow_delivery_does_not_hide_what_is_exhausted() {
     checked.says(
         "work_queue_exhausted",
         "warning",
-        &["3 messages of stream Q", "1 of those stored"],
+        &["3 messages of stream Q", "1 of those sequences"],
     );
 }
 

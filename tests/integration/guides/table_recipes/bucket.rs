@@ -159,5 +159,5 @@ async fn the_start_warns_of_keys_that_expire_without_a_marker() {
     let bucket = json!({ "name": STREAM, "subjects": ["$KV.stock.>"], "max_age": 3600 * SECOND });
     rig.client.create_stream(&bucket).await;
     let daemon = Daemon::start(&settings(&rig, &database, "table"), &[]);
-    daemon.logs("the bucket makes no markers").await;
+    daemon.logs("the bucket stores no markers").await;
 }
