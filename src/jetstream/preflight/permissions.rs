@@ -383,6 +383,12 @@ pub fn block(permissions: &[Permission]) -> String {
             .iter()
             .filter(|own| own.direction == direction)
             .collect();
+        if own.is_empty() {
+            // To the server an empty list allows everything.
+            let verb = direction.as_str();
+            text.push_str(&format!("  {verb} {{\n    deny: [\">\"]\n  }}\n"));
+            continue;
+        }
         let width = own.iter().map(|own| own.subject.len()).max().unwrap_or(0) + 2;
         text.push_str(&format!("  {} {{\n    allow: [\n", direction.as_str()));
         for permission in own {

@@ -768,6 +768,14 @@ fn denied_permissions_are_named() {
 }
 
 #[test]
+fn a_user_that_needs_no_subject_may_publish_to_none() {
+    let mut without_letters = plan();
+    without_letters.dead_letters = None;
+    let text = block(&needed(&without_letters, For::DeadLetters));
+    assert!(text.contains("publish {\n    deny: [\">\"]"), "{text}");
+}
+
+#[test]
 fn the_page_explains_every_code_and_no_other() {
     let page = include_str!("../../../docs/reference/findings.md");
     let shown: Vec<_> = page
