@@ -175,10 +175,14 @@ async fn show_status(State(shown): State<Shown>) -> Response {
 }
 
 impl Shown {
-    /// Begins to sample the history, until the last clone is dropped.
+    /// Begins to sample the history and to update its warnings, until the last clone is dropped.
     pub(super) fn new(metrics: Arc<Metrics>, health: Health, pipeline: Pipeline) -> Self {
         let history = Arc::new(History::default());
-        let sampler = tokio::spawn(Arc::clone(&history).keep(Arc::clone(&metrics)));
+        let sampling = Arc::clone(&history).keep(Arc::clone(&metrics));
+        let watching = trends::watch(Arc::clone(&metrics), Arc::clone(&history), health.clone());
+        let sampler = tokio::spawn(async move {
+            tokio::join!(sampling, watching);
+        });
         Self {
             metrics,
             health,
@@ -426,6 +430,18 @@ mod tests {
             &format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n"),
         )
         .await
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_warning_begins_and_lasts_without_requests() {
+        let metrics = Arc::new(Metrics::new().unwrap());
+        let health = Health::new();
+        let _shown = Shown::new(Arc::clone(&metrics), health.clone(), Pipeline::default());
+        metrics.exhausted_messages.set(1_u64);
+        for seconds in [15, 120] {
+            tokio::time::sleep(Duration::from_secs(seconds)).await;
+            assert!(health.warnings().contains_key(&Warning::MessagesExhausted));
+        }
     }
 
     #[tokio::test]

@@ -1,8 +1,9 @@
 //! Warnings that follow from the metrics of the last hour.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use super::history::{EVERY, Sample, since};
+use super::history::{EVERY, History, Sample, since};
 use crate::base::text::counted;
 use crate::telemetry::{Health, Metrics, NEWS, StreamLimit, Warning};
 
@@ -12,6 +13,15 @@ const LATELY: Duration = Duration::from_secs(600);
 const NEARLY_FULL: f64 = 0.8;
 /// Fewer rejections are no storm.
 const FEW_REJECTED: u64 = 10;
+
+/// Updates the warnings between requests, so that the age of a warning does not depend on when
+/// somebody asked for the status. Never ends.
+pub(super) async fn watch(metrics: Arc<Metrics>, history: Arc<History>, health: Health) {
+    loop {
+        tokio::time::sleep(EVERY).await;
+        update_warnings(&metrics, &history.samples(), &health);
+    }
+}
 
 /// Finds what the metrics of the last hour show. Others find the rest and tell [`Health`].
 pub(super) fn update_warnings(metrics: &Metrics, samples: &[Sample], health: &Health) {
@@ -90,7 +100,7 @@ fn falls_behind(now: &Sample, samples: &[Sample]) -> Option<String> {
     let is_much = now.waiting.saturating_mul(seconds) > stored.saturating_mul(10);
     (grows && is_much && stored > 0).then(|| {
         format!(
-            "{} wait, {} more than {seconds} s ago; the sink stored {stored} meanwhile",
+            "{} messages wait, {} more than {seconds} s ago; the sink stored {stored} meanwhile",
             now.waiting,
             now.waiting - first.waiting
         )
