@@ -37,7 +37,7 @@ const fn of_reason(reason: NotReady) -> (&'static str, Option<Part>) {
         NotReady::Starting => return ("Starting", None),
         NotReady::Draining => return ("Stopping", None),
         NotReady::Stopped => return ("The pipeline has stopped", None),
-        NotReady::NoProgress => return ("Messages do not move", None),
+        NotReady::NoProgress => return ("No progress", None),
         NotReady::Disconnected => ("No connection to NATS", Part::Stream),
         NotReady::ConsumerUnbound => ("The durable cannot be used", Part::Consumer),
         NotReady::ConsumerGone => ("The stream or the durable is gone", Part::Consumer),

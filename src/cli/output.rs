@@ -14,7 +14,7 @@ pub(super) enum Format {
     /// For people
     #[value(alias = "table")]
     Text,
-    /// For programs; of several dead letters one object a line
+    /// For programs; a list has one object per line
     Json,
 }
 

@@ -67,7 +67,7 @@ impl Transcript {
         if self.notes <= MAX_NOTES {
             self.push(line);
         } else if self.notes == MAX_NOTES + 1 {
-            self.push("further ones are only counted".into());
+            self.push("further dead letters are counted, but not listed".into());
         }
     }
 }

@@ -153,7 +153,7 @@ pub enum ParseError {
     #[error("{0} is missing or malformed")]
     Malformed(&'static str),
     /// The parts are not those of one dead letter, or one of them is forged or damaged.
-    #[error("these are not the parts of one letter")]
+    #[error("these parts do not belong to the same dead letter")]
     NotOneLetter,
     /// The dead letter has a later version of the format.
     #[error("it was made by a newer jetsink; use that version to read it")]

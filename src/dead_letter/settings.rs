@@ -70,7 +70,7 @@ impl RecordSettings {
             names.iter().map(|name| name.len() + 2).sum::<usize>() <= MOST_REDACTED_BYTES,
             &["redact_headers"],
             "is too long: each dead letter lists the names of its redacted headers",
-            "write names of 4096 bytes together at the most",
+            "shorten the list to at most 4096 bytes",
         );
     }
 

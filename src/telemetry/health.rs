@@ -86,14 +86,18 @@ impl NotReady {
             Self::Disconnected => {
                 "Check that the NATS servers are running and reachable, and that the addresses and credentials in [nats] are right."
             }
-            Self::PermissionDenied => "Grant the subject in the line.",
+            Self::PermissionDenied => {
+                "Grant the denied subject to the NATS user. jetsink permissions -c FILE prints all subjects that the user needs."
+            }
             Self::ConsumerUnbound => {
-                "Change the durable or the file if they differ. If the server does not answer, look at the server."
+                "Run jetsink consumer plan to compare the durable with the configuration. If the server does not respond, check its log."
             }
             Self::ConsumerGone => {
                 "Find out who deleted or replaced the stream or the durable. Then create what is missing."
             }
-            Self::NoQuorum => "Start the servers that the line names.",
+            Self::NoQuorum => {
+                "Start the NATS servers that are down, so that a majority of the replicas is running."
+            }
             Self::SinkDown | Self::SinkPlaceDown => {
                 "Correct the error that the sink reports. jetsink keeps retrying."
             }
@@ -104,23 +108,29 @@ impl NotReady {
             Self::DeadLetterUnavailable => {
                 "Check that the dead-letter stream exists, has room, is not sealed and captures the subject."
             }
-            Self::DeadLetterNotConfigured => "Set dead_letter.subject.",
+            Self::DeadLetterNotConfigured => {
+                "Set dead_letter.subject, run jetsink dlq init, and restart jetsink."
+            }
             Self::TooManyRejections => "Fix the producer, or fix the policy and restart.",
             Self::AcksUnconfirmed => {
                 "Check the leader of the durable, and the permission for $JS.ACK."
             }
-            Self::PullRefused => "Change the limit of the durable that the line names.",
+            Self::PullRefused => {
+                "Check the durable's limits for pulls with nats consumer info, and raise the limit that is exceeded."
+            }
             Self::UndeliverableMessage => {
                 "Wait. If this takes long, grant publishing to $JS.API.STREAM.MSG.GET.<stream>."
             }
             Self::NoProgress => {
-                "Look at the figures in the line: another client has the messages, or the sink hangs."
+                "If no write completes, look for locks or overload at the destination. If nothing is delivered, look for another client of the durable."
             }
-            Self::CatchingUp => "Wait. It ends soon after the ack wait.",
+            Self::CatchingUp => {
+                "Wait. The server redelivers the older messages after the ack wait."
+            }
             Self::DurableAhead => {
                 "Create the durable again, with a start time before the stream lost its messages."
             }
-            Self::Draining => "Wait until it has stopped.",
+            Self::Draining => "Wait until jetsink has stopped.",
             Self::Stopped => "Correct the error that stopped the pipeline, then send SIGHUP.",
         }
     }

@@ -59,7 +59,7 @@ impl LoggingSettings {
         checks.require(
             super::logs::check_filter(&self.filter).is_ok(),
             &["filter"],
-            "is no filter: a word in it is no level (off, error, warn, info, debug, trace) and no target=level",
+            "is not a valid filter: each part must be a level (off, error, warn, info, debug, trace) or target=level",
             "write a level such as \"info\", or \"info,jetsink::nats=debug\"",
         );
         let covers_jetsink =

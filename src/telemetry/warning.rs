@@ -66,9 +66,11 @@ impl Warning {
             Self::PublishesVanish => {
                 "Create the missing consumer, or change the filter of the durable."
             }
-            Self::MessagesLost => "Find them with jetsink dlq ls, and set max_deliver = -1.",
+            Self::MessagesLost => {
+                "List the lost messages with jetsink dlq ls --reason message_lost, and set max_deliver = -1 on the durable."
+            }
             Self::RemovedUnread | Self::DeletedInFlight => {
-                "Look for them in the sink. If they are missing, raise the limits of the stream."
+                "Look for the removed messages in the sink. If they are missing, raise the limits of the stream."
             }
             Self::NewMessagesSkipped => {
                 "Create the durable again, with a start time before the stream lost its messages."
@@ -94,9 +96,11 @@ impl Warning {
             Self::DeadLettersFill => {
                 "Discard the dead letters that nobody needs, or raise the limit."
             }
-            Self::MessagesExhausted => "Set dead_letter.remove_exhausted, or delete them.",
+            Self::MessagesExhausted => {
+                "Set dead_letter.remove_exhausted, or delete these messages from the stream."
+            }
             Self::FirstSequenceStands => {
-                "Find the consumer that has not settled it: nats consumer report STREAM."
+                "Find the consumer that has not settled the first message: nats consumer report STREAM."
             }
             Self::ManyRejected => "Run jetsink dlq stats, then correct the producer or the checks.",
             Self::FallsBehind => "Find out what is slow: the sink, the checks or max_ack_pending.",
@@ -104,9 +108,11 @@ impl Warning {
                 "Run nats consumer resume STREAM DURABLE when the pause has served its purpose."
             }
             Self::DurableReset => {
-                "Nothing, if it was on purpose. A sink that deduplicates recognizes repeated messages."
+                "Do nothing if the reset was intended. A sink that deduplicates recognizes repeated messages."
             }
-            Self::StreamUnseen => "Grant the permission that the line names.",
+            Self::StreamUnseen => {
+                "Check that the server responds, and that the NATS user has the permissions that jetsink permissions -c FILE prints."
+            }
             Self::ReloadFailed => {
                 "Correct the file and send SIGHUP. Until then the pipeline runs as before, but would not start again."
             }

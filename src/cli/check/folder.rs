@@ -51,7 +51,7 @@ pub(super) fn check(path: &Path, connect: bool, format: Format) -> Done {
 /// What a pipeline does, and its warnings.
 fn describe(settings: &Settings, faults: &Faults, connect: bool) -> Vec<String> {
     let mut lines = vec![format!(
-        "durable {} of stream {} {}; up to {}",
+        "durable {} of stream {}, writing {}; up to {} of messages in memory",
         settings.consumer.durable,
         settings.consumer.stream,
         settings.sink.chosen().destination(),

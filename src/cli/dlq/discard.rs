@@ -15,10 +15,10 @@ use crate::operations::dead_letters::durables::Durables;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Arguments {
-    /// The reason; each audit line has it
+    /// Why you discard them; recorded in each audit line
     #[arg(long = "because", value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
     because: String,
-    /// Append the audit lines to this file, synced before a letter is deleted; without it they go to standard error
+    /// Append the audit lines to this file, which is synced before each deletion; by default they go to standard error
     #[arg(long, value_name = "FILE")]
     audit_file: Option<PathBuf>,
     #[command(flatten)]
@@ -32,7 +32,7 @@ pub(in crate::cli) struct Arguments {
 pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     if !arguments.change.chosen.is_said() {
         return Err(Failure::refused(
-            "name sequences, select by flags, or use --all",
+            "which dead letters? Name their sequences, pass a filter such as --reason, or use --all",
         ));
     }
     let terminal = Terminal::shared();

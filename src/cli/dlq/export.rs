@@ -13,7 +13,7 @@ use crate::operations::dead_letters::export::{export, export_to_file};
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Arguments {
-    /// Write to this file, which must not exist; it is synced at the end. Without it to standard output
+    /// Write to this new file instead of standard output; the file is synced at the end
     #[arg(short = 'o', long, value_name = "FILE")]
     output: Option<PathBuf>,
     #[command(flatten)]

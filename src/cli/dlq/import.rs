@@ -14,13 +14,13 @@ use crate::operations::dead_letters::import::{MAX_LINE_BYTES, Report, Request, u
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Arguments {
-    /// File with exported lines; without it, or for `-`, standard input
+    /// A file that `dlq export` wrote; by default, or with `-`, standard input
     #[arg(value_name = "FILE")]
     file: Option<PathBuf>,
     /// Publish to this subject instead of the one under which each was stored
     #[arg(long, value_name = "SUBJECT", value_parser = parse_publish_subject)]
     to: Option<String>,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
@@ -34,7 +34,7 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
         .map_or(Input::Stdin, Input::argument);
     if input == Input::Stdin && !arguments.yes {
         return Err(Failure::refused(
-            "lines from standard input need --yes: there is nobody to ask",
+            "lines from standard input need --yes, because jetsink cannot ask for confirmation",
         ));
     }
     let terminal = Terminal::shared();

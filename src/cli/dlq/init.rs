@@ -16,20 +16,20 @@ use crate::operations::dead_letters::provision::{Event, Request};
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Arguments {
-    /// A subject to capture; without it dead_letter.subject of the configuration
+    /// A subject to capture; by default dead_letter.subject of the configuration
     #[arg(long, value_name = "SUBJECT", value_parser = SubjectPattern::parse)]
     subject: Vec<SubjectPattern>,
-    /// Replicas in a cluster; without it as many as the source stream of the configuration has, or 1
+    /// Replicas in a cluster; by default as many as the source stream of the configuration has, or 1
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=5))]
     replicas: Option<u32>,
-    /// Delete dead letters that are older than this, such as 90d; without it they are kept
+    /// Delete dead letters that are older than this, such as 90d; by default they never expire
     #[arg(long, value_name = "AGE", value_parser = parse_duration)]
     max_age: Option<Duration>,
     /// Largest size, such as 10 GiB; a full stream refuses new dead letters, and the rejected messages wait on their own stream.
-    /// Without it no limit, unless the account requires one
+    /// By default there is no limit, unless the account requires one
     #[arg(long, value_name = "SIZE", value_parser = parse_size)]
     max_bytes: Option<u64>,
-    /// How long a repeated dead letter is recognised; without it twice the ack wait and a restart, at least five minutes,
+    /// How long the stream recognizes a repeated dead letter; by default twice the ack wait plus time for a restart, at least five minutes,
     /// as far as the server and --max-age allow
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     duplicate_window: Option<Duration>,
@@ -95,7 +95,7 @@ async fn init(
 fn print_folder(request: &Request, pipelines: &[Pipeline]) -> Result<(), Failure> {
     if request.replicas.is_none() {
         output::to_stderr(
-            "one replica is printed; give --replicas if the source streams have more\n",
+            "these commands create one replica; pass --replicas if the source streams have more\n",
         );
     }
     let pipelines = pipelines.iter().filter(|pipeline| needs_streams(pipeline));
@@ -107,7 +107,7 @@ fn print(request: &Request, settings: Option<&Settings>) -> Result<(), Failure> 
     if let (Some(settings), None) = (settings, request.replicas) {
         let stream = &settings.consumer.stream;
         output::to_stderr(&format!(
-            "one replica is printed; give --replicas if stream {stream} has more\n"
+            "these commands create one replica; pass --replicas if stream {stream} has more\n"
         ));
     }
     let commands = request.commands(settings)?;

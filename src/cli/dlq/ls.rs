@@ -19,7 +19,7 @@ const TERMINAL_LIMIT: u64 = 100;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Arguments {
-    /// How to write it
+    /// The output format
     #[arg(long, value_enum, default_value_t = Format::Text)]
     format: Format,
     /// List only this many of the newest dead letters; by default all, or 100 on a terminal
@@ -64,7 +64,7 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     if is_cut && listed == limit {
         session
             .reporter
-            .say("these are the newest ones; --limit N shows more of them");
+            .say("these are the newest dead letters; --limit N shows more");
     }
     if listed == 0 && limit > 0 && layout != Layout::Json {
         session.reporter.say("no dead letter matches");

@@ -27,13 +27,13 @@ pub(in crate::cli) struct Arguments {
     /// Publish to this subject instead of the original's
     #[arg(long, value_name = "SUBJECT", value_parser = parse_publish_subject)]
     to: Option<String>,
-    /// Send them to this stream; without it each goes to the stream of its original, or to the one that captures --to
+    /// Publish to this stream; by default each message goes to the stream of its original, or to the one that captures --to
     #[arg(long, value_name = "NAME")]
     to_stream: Option<String>,
     /// Send a message even if it replaces a newer one of its subject, as in a key-value bucket
     #[arg(long)]
     overwrite: bool,
-    /// Leave messages alone that were redriven this often
+    /// Keep the dead letters of messages that were already redriven this many times
     #[arg(long, value_name = "N", default_value_t = DEFAULT_MAX_REDRIVES)]
     max_redrives: u64,
     /// Repeat the original's Nats-Msg-Id, for signatures that cover it; a stream drops the message if the id is still in its
@@ -49,14 +49,14 @@ pub(in crate::cli) struct Arguments {
     /// Only report what would be done
     #[arg(long)]
     dry_run: bool,
-    /// Send at most this number per second
+    /// Send at most this many messages per second
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     rate: Option<u32>,
     /// Wait until the pipeline of the configuration (-c) has accepted or rejected each message, for at most this time
     #[arg(long, value_name = "TIME", num_args = 0..=1, require_equals = true, default_missing_value = "60s",
           value_parser = parse_duration, conflicts_with = "through_pipeline")]
     wait: Option<Duration>,
-    /// How to write the result
+    /// The output format
     #[arg(long, value_enum, default_value_t = Format::Text)]
     format: Format,
     #[command(flatten)]

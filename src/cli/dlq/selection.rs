@@ -27,10 +27,10 @@ pub(super) struct SelectionFlags {
     /// Reason code, or error type of dead letters without a reason
     #[arg(long, value_delimiter = ',', value_parser = parse_reason)]
     reason: Vec<String>,
-    /// Text in the error; upper and lower case are the same
+    /// Text in the error; case is ignored
     #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
     error: Vec<String>,
-    /// One cause, exactly as `dlq stats` shows it
+    /// One cause, exactly as `dlq stats` shows it; for a part of the text, use --error
     #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
     cause: Vec<String>,
     /// Text in the body of the original
@@ -60,7 +60,7 @@ pub(super) struct SelectionFlags {
     /// Rejected before this time
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     until: Option<Timestamp>,
-    /// A header of the original; upper and lower case of the name are the same
+    /// A header of the original; the case of the name is ignored
     #[arg(long, value_name = "NAME=VALUE", value_parser = parse_header)]
     header: Vec<(String, String)>,
     /// Idempotency key
@@ -93,10 +93,10 @@ impl SelectionFlags {
 /// The dead letters that a command changes or exports: named by their sequences, or selected by flags.
 #[derive(Clone, Debug, Args)]
 pub(super) struct ChosenFlags {
-    /// Sequences of dead letters, instead of flags that select
+    /// Sequences of dead letters, instead of filters
     #[arg(value_name = "SEQ")]
     sequences: Vec<u64>,
-    /// All dead letters. Only `discard` asks for it where nothing is selected, since nothing brings back what it deletes
+    /// Select all dead letters. This is the default, except for `discard`
     #[arg(long, conflicts_with = "sequences")]
     all: bool,
     #[command(flatten)]
@@ -117,7 +117,7 @@ impl ChosenFlags {
             Ok(Chosen::Sequences(self.sequences.iter().copied().collect()))
         } else {
             Err(Failure::refused(
-                "give either sequences or flags that select, not both",
+                "pass either sequences or filters, not both",
             ))
         }
     }
@@ -128,10 +128,10 @@ impl ChosenFlags {
 pub(super) struct Change {
     #[command(flatten)]
     pub(super) chosen: ChosenFlags,
-    /// Stop after this number
+    /// Stop after this many dead letters
     #[arg(long, value_name = "N")]
     limit: Option<u64>,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(long)]
     pub(super) yes: bool,
 }

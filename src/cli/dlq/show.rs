@@ -39,7 +39,7 @@ const FACT_ORDER: [&str; 12] = [
 #[derive(Debug, Args)]
 #[command(mut_arg("keys", Keys::with_short_name))]
 pub(in crate::cli) struct Arguments {
-    /// Sequence of the dead letter in its stream; of a letter in parts any of them
+    /// Sequence of the dead letter in its stream; for a multipart dead letter, that of any part
     #[arg(value_name = "SEQ")]
     sequence: u64,
     /// Write only the body of the original, byte for byte
@@ -111,14 +111,14 @@ fn pretty(letter: &Letter, original: &Result<Recovered, Kept>) -> String {
         }
         Ok(original) => {
             text.push_str(&match &original.headers {
-                None => "\nthe original's headers are not in the letter\n".to_owned(),
+                None => "\nthe original's headers are not in the dead letter\n".to_owned(),
                 Some(headers) => headers_text(headers),
             });
             match &original.body {
                 None if original.sealed.is_some() => {
                     text.push_str("\nthe body is encrypted; --key-file FILE opens it\n")
                 }
-                None => text.push_str("\nthe body is not in the letter\n"),
+                None => text.push_str("\nthe body is not in the dead letter\n"),
                 Some(body) => text.push_str(&body_text(body)),
             }
         }
@@ -132,7 +132,9 @@ fn headers_text(headers: &Headers) -> String {
         let lines = lines
             .map(|line| format!("  {}\n", line.escape_ascii()))
             .collect::<String>();
-        return format!("\nheaders of the original, which no client reads, byte for byte\n{lines}");
+        return format!(
+            "\nheaders of the original, byte for byte, since no client can parse them\n{lines}"
+        );
     }
     let lines = headers
         .iter()

@@ -17,7 +17,7 @@ use crate::operations::dead_letters::stats::Stats;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Arguments {
-    /// How to write it
+    /// The output format
     #[arg(long, value_enum, default_value_t = Format::Text)]
     format: Format,
     /// How many of the most frequent values each table shows

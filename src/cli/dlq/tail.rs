@@ -23,10 +23,10 @@ pub(in crate::cli) struct Arguments {
     /// Show only new ones, as -n 0 does
     #[arg(long, conflicts_with = "last")]
     new: bool,
-    /// End after the existing ones
+    /// Exit after showing the existing dead letters
     #[arg(long, conflicts_with = "new")]
     no_follow: bool,
-    /// How to write it
+    /// The output format
     #[arg(long, value_enum, default_value_t = Format::Text)]
     format: Format,
     #[command(flatten)]

@@ -32,10 +32,10 @@ const MAX_REPORTED_DENIALS: usize = 8;
     reason = "clap takes one `mut_arg` for each flag"
 )]
 pub(super) struct Target {
-    /// The daemon's configuration, or its folder of pipelines. Without any of these flags ./jetsink.toml
+    /// The daemon's configuration, or its folder of pipelines; by default ./jetsink.toml, unless a flag names a server or stream
     #[arg(short = 'c', long = "config", value_name = "FILE|FOLDER", conflicts_with_all = ConnectionFlags::IDS)]
     config: Option<PathBuf>,
-    /// The dead-letter stream; without it the one that captures dead_letter.subject of the configuration
+    /// The dead-letter stream; by default the stream that captures dead_letter.subject of the configuration
     #[arg(long, value_name = "NAME")]
     pub(super) stream: Option<String>,
     #[command(flatten)]
@@ -56,7 +56,7 @@ impl Target {
         let mut settings = pipelines.server()?;
         if settings.is_none() && self.stream.is_none() {
             return Err(Failure::refused(
-                "which stream? Name it by --stream, or give the daemon's file by -c",
+                "which stream? Name it with --stream, or pass the daemon's file with -c",
             ));
         }
         let (connection, request_timeout) = self.connect(settings.as_mut()).await?;
@@ -108,7 +108,7 @@ impl Target {
         match Connection::open(&by_flags, observer).await {
             // The advice of the error names keys of the configuration.
             Err(NatsError::Connect(why)) => {
-                let why = format!("{why} (without -c: by the flags of the same meaning)");
+                let why = format!("{why} (without -c, use the corresponding flags)");
                 Err(NatsError::Connect(why).into())
             }
             opened => Ok((opened?, by_flags.request_timeout)),

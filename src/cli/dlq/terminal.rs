@@ -156,7 +156,7 @@ impl Progress for Terminal {
         if screen.notes <= MAX_NOTES {
             screen.write_stderr(&format!("{}\n", on_one_line(text)));
         } else if screen.notes == MAX_NOTES + 1 {
-            screen.write_stderr("further ones are only counted\n");
+            screen.write_stderr("further dead letters are counted, but not listed\n");
         }
     }
 

@@ -26,7 +26,7 @@ pub(in crate::cli) struct Arguments {
     /// A loopback address; port 0 takes a free port
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:0", value_parser = loopback)]
     listen: SocketAddr,
-    /// Append the audit lines of discards to this file; without it they go to standard error
+    /// Append the audit lines of discards to this file; by default they go to standard error
     #[arg(long, value_name = "FILE")]
     audit_file: Option<PathBuf>,
     #[command(flatten)]

@@ -160,7 +160,7 @@ impl Client {
         let found = &running.destination;
         (running.is_configured() && wanted != found).then(|| {
             format!(
-                "the daemon at {} writes {found}, and this configuration {wanted}; is it another pipeline?",
+                "the daemon at {} writes {found}, but this configuration writes {wanted}; is it another pipeline?",
                 self.address
             )
         })

@@ -401,12 +401,12 @@ fn dead_letters_checks_sink_and_operations() {
         (
             &[("logging.filter", "info,=[")],
             "logging.filter",
-            "is no filter",
+            "is not a valid filter",
         ),
         (
             &[("logging.filter", "loud")],
             "logging.filter",
-            "is no level",
+            "must be a level",
         ),
     ]);
 }

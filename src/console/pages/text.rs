@@ -120,8 +120,8 @@ impl Outlook {
                 let name = settings.sink.name();
                 let destination = settings.sink.chosen().destination();
                 let detail = format!(
-                    "The {name} sink would write it {destination}. The destination is not asked, \
-                     and can still refuse it."
+                    "The {name} sink would write it {destination}. This check does not contact \
+                     the destination, which can still refuse the message."
                 );
                 ("good", "Passes the checks", detail)
             }
@@ -152,7 +152,7 @@ impl Outlook {
             Prediction::Passes => Self {
                 state: "good",
                 verdict: "Passes the checks",
-                detail: "The destination is not asked, and can still refuse it.".to_owned(),
+                detail: "This check does not contact the destination, which can still refuse the message.".to_owned(),
             },
             Prediction::Rejected(rejection) => Self {
                 state: "bad",

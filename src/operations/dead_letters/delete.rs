@@ -63,7 +63,7 @@ pub(super) async fn delete<'a>(
                 }
                 Ok(Some(Answer::Deleted(Err(refused)))) => Deletion::Failed(refused.to_string()),
                 Ok(Some(Answer::Published(_)) | None) => Deletion::Failed(
-                    "the server did not answer, so it may be gone all the same".into(),
+                    "the server did not respond, so the deletion may have succeeded".into(),
                 ),
                 Err(error) => Deletion::Failed(error.to_string()),
             };

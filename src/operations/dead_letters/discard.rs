@@ -126,7 +126,7 @@ impl Request {
             let group = tokio::select! {
                 biased;
                 () = &mut interrupted => {
-                    return Err(DlqError::refused("interrupted: the other dead letters are as they were"));
+                    return Err(DlqError::refused("interrupted: the other dead letters are unchanged"));
                 }
                 group = next_group(&mut letters, session, left) => group?,
             };

@@ -24,7 +24,7 @@ pub(crate) enum DlqError {
         remedy: String,
     },
     /// The caller cannot take a result.
-    #[error("cannot write the answer: {0}")]
+    #[error("cannot write the output: {0}")]
     Output(#[from] io::Error),
     #[error(transparent)]
     Kept(#[from] Kept),

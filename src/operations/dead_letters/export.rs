@@ -131,7 +131,7 @@ fn create(path: &Path) -> Result<File, DlqError> {
         if error.kind() == ErrorKind::AlreadyExists {
             let path = path.display();
             return DlqError::refused(format!(
-                "{path} exists and is left as it is: name another file by -o"
+                "{path} exists and is not overwritten: name another file with -o"
             ));
         }
         DlqError::file(path, &error)

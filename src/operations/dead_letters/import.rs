@@ -177,7 +177,7 @@ impl Import<'_> {
             }
             Some(Answer::Published(Ok(_))) => return Ok(false),
             Some(Answer::Published(Err(refused))) => refused.to_string(),
-            Some(Answer::Deleted(_)) | None => "the server did not answer".into(),
+            Some(Answer::Deleted(_)) | None => "the server did not respond".into(),
         };
         Err(DlqError::kept(why))
     }
@@ -196,7 +196,9 @@ impl Import<'_> {
 
     fn not_captured(&self) -> String {
         let stream = self.session.pages.stream();
-        format!("stream {stream} does not capture its subject; name one that it does by --to")
+        format!(
+            "stream {stream} does not capture its subject; name one of the stream's subjects with --to"
+        )
     }
 
     /// Whether the stream still has the very message that was exported.

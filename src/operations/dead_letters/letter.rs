@@ -106,7 +106,7 @@ impl Letter {
         }
         if self.is_incomplete() {
             return Err(DlqError::kept(
-                "not all of its parts are near it in the stream",
+                "some of its parts are missing, or are too far apart in the stream",
             ));
         }
         let mut messages = Vec::new();

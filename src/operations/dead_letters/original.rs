@@ -102,7 +102,7 @@ impl Originals {
         let summary = &letter.summary;
         let (Some(stream), Some(sequence)) = (&summary.stream, summary.stream_sequence) else {
             return Err(Absence::Unproven(
-                "it does not say which message of which stream it is about".into(),
+                "the dead letter does not name the stream and sequence of its original".into(),
             ));
         };
         let Some(stored_at) = summary.stored_at else {
@@ -161,8 +161,9 @@ impl Originals {
 }
 
 /// Advice for a dead letter with redacted headers whose original the source stream does not give.
-const REDACTED_ADVICE: &str = " (later letters keep the values of headers that dead_letter.redact_headers does not list; `jetsink dlq show \
-                        SEQ --raw` writes the body of this one, and `jetsink sign` makes a new signature for it)";
+const REDACTED_ADVICE: &str = " (to keep these values in future dead letters, remove the headers from \
+    dead_letter.redact_headers; to publish this message again, get its body with \
+    `jetsink dlq show SEQ --raw` and sign it with `jetsink sign`)";
 
 /// Why a dead letter with an encrypted body gives no original.
 pub(crate) const NEEDS_KEY: &str =
@@ -187,7 +188,7 @@ pub(crate) fn carried(letter: &Recovered, body_only: bool) -> Result<Message, Ke
         headers if body_only => headers.clone().unwrap_or_default(),
         Some(_) if !letter.redacted.is_empty() => {
             return Err(Kept(format!(
-                "it has marks instead of the values of {} (dead_letter.redact_headers)",
+                "the values of {} are redacted (dead_letter.redact_headers)",
                 letter.redacted.join(", ")
             )));
         }

@@ -236,7 +236,7 @@ impl Pipelines {
         let stream = letter.stream.as_deref().unwrap_or("-");
         let Some(durable) = &letter.consumer else {
             return Err(Kept(
-                "it does not name its durable; give the file of its pipeline by -c FILE".into(),
+                "it does not name its durable; pass the file of its pipeline with -c FILE".into(),
             ));
         };
         let mut pipelines = self.list.iter().enumerate();

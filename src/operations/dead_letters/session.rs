@@ -83,7 +83,7 @@ pub(crate) async fn find_stream(
     }
     if streams.len() > 1 {
         return Err(DlqError::refused(format!(
-            "the pipelines have several dead-letter streams: {}; choose one by --stream",
+            "the pipelines have several dead-letter streams: {}; choose one with --stream",
             Vec::from_iter(streams).join(", ")
         )));
     }
@@ -94,7 +94,7 @@ pub(crate) async fn find_stream(
             NatsError::Missing(why).into()
         }
         None => DlqError::refused(
-            "the configuration has no [dead_letter] section: name the stream by --stream",
+            "the configuration has no [dead_letter] section: name the stream with --stream",
         ),
     })
 }

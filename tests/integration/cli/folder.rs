@@ -109,7 +109,7 @@ fn check_adds_up_the_memory_and_other_commands_ask_for_one_file() {
     let (code, out, err) = jetsink(root.path(), "check -c p");
     assert_eq!(code, Some(0), "{err}");
     assert!(
-        out.contains("a: durable a of stream S below data/a; up to 40 MiB\n"),
+        out.contains("a: durable a of stream S, writing below data/a; up to 40 MiB of messages"),
         "{out}"
     );
     assert!(out.contains("c.yaml\" is not run"), "{out}");

@@ -322,7 +322,7 @@ async fn misleading_subjects_on(kind: ServerKind) {
     }
     let ran = dlq(&rig.server, &["redrive", "--stream", "DLQ", "--yes"]).await;
     assert!(
-        ran.code == Some(1) && ran.err.contains("name another one by --to"),
+        ran.code == Some(1) && ran.err.contains("name another subject with --to"),
         "{}",
         ran.err
     );

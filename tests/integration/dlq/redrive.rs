@@ -177,7 +177,7 @@ async fn a_letter_stays_when_another_message_has_the_id_of_its_redrive() {
         .await;
     let ran = dlq(&rig.server, &["redrive", "--stream", "DLQ", "--yes"]).await;
     assert!(
-        ran.code == Some(1) && ran.err.contains("that one is another message"),
+        ran.code == Some(1) && ran.err.contains("that is a different message"),
         "{ran:?}"
     );
     assert_eq!(left(&rig).await, 1);

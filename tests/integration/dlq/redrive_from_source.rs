@@ -139,7 +139,7 @@ async fn a_signed_message_of_a_work_queue_comes_back_when_its_letter_kept_the_si
     let ran = redrive(&rig, &[]).await;
     let told = [
         "Nats-Sinks-Authenticity-Signature",
-        "dead_letter.redact_headers does not list",
+        "remove the headers from dead_letter.redact_headers",
         "jetsink sign",
     ];
     assert!(

@@ -182,14 +182,14 @@ async fn a_renamed_message_does_not_go_to_the_neighbour_who_has_that_name() {
         .start()
         .await;
     rejected(&rig, "src.new", &[], "{}").await;
-    stays(&rig, &[], &["renames subjects", "by --to"]).await;
+    stays(&rig, &[], &["renames subjects", "with --to"]).await;
     let neighbour = json!({ "name": "BILLING", "subjects": ["orders.>"], "storage": "file" });
     rig.client.create_stream(&neighbour).await;
-    stays(&rig, &[], &["renames subjects", "by --to"]).await;
+    stays(&rig, &[], &["renames subjects", "with --to"]).await;
     stays(
         &rig,
         &["--to", "orders.new"],
-        &["renames subjects", "by --to"],
+        &["renames subjects", "with --to"],
     )
     .await;
     assert!(rig.client.messages("BILLING").await.is_empty());

@@ -89,7 +89,7 @@ async fn a_terminal_gets_what_fits_on_it() {
     letters(&rig, 1..=101).await;
     let mut terminal = Terminal::dlq(&rig.server, &["ls", "--stream", "DLQ"]);
     terminal
-        .shows("these are the newest ones; --limit N shows more")
+        .shows("these are the newest dead letters; --limit N shows more")
         .await;
     assert_eq!(terminal.ends().await, Some(0));
     let text = terminal.text();

@@ -93,7 +93,7 @@ fn give_way(plan: &mut StreamPlan, error: u64, largest: u64) -> bool {
 /// The flag that helps against an error.
 fn remedy(plan: &StreamPlan, error: u64) -> Option<&'static str> {
     Some(match error {
-        NOT_CLUSTERED | NO_SUCH_TIER => "give another number by --replicas",
+        NOT_CLUSTERED | NO_SUCH_TIER => "choose another number with --replicas",
         NO_SUITABLE_PEERS if plan.has_chosen_size => {
             "give a smaller --max-bytes, or fewer --replicas"
         }
@@ -101,7 +101,7 @@ fn remedy(plan: &StreamPlan, error: u64) -> Option<&'static str> {
         MAX_BYTES_TOO_LARGE | INSUFFICIENT_STORAGE if plan.has_chosen_size => {
             "give a smaller --max-bytes"
         }
-        MAX_BYTES_REQUIRED => "give a size above 0 by --max-bytes",
+        MAX_BYTES_REQUIRED => "set a size above 0 with --max-bytes",
         INVALID_CONFIGURATION if plan.has_chosen_window => {
             "if the window is too long, give a shorter --duplicate-window, or none"
         }

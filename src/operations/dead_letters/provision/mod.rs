@@ -189,7 +189,7 @@ impl Provision<'_> {
             return Ok(());
         }
         Err(DlqError::refused(format!(
-            "stream {name} exists and is left as it is; it differs:\n  {}\nchange it, or name another one by {named_by}",
+            "stream {name} exists and is left as it is; it differs:\n  {}\nchange it, or name another stream with {named_by}",
             differences.join("\n  ")
         )))
     }

@@ -154,7 +154,7 @@ impl Request {
             .or_else(usual)
             .ok_or_else(|| {
                 DlqError::refused(
-                    "which stream? Name it by --stream, or give the configuration by -c",
+                    "which stream? Name it with --stream, or pass the configuration with -c",
                 )
             })?;
         let mut subjects: Vec<_> = self.subjects.iter().map(ToString::to_string).collect();
@@ -167,7 +167,7 @@ impl Request {
         }
         if subjects.is_empty() {
             return Err(DlqError::refused(
-                "which subject? Name it by --subject, or give the configuration by -c",
+                "which subject? Name it with --subject, or pass the configuration with -c",
             ));
         }
         let ack_wait = settings
@@ -201,7 +201,7 @@ impl Request {
             has_chosen_window: self.duplicate_window.is_some(),
             allow_direct: true,
             needed: &DEAD_LETTERS_NEED,
-            instead: "make room for it, or name an existing stream by --stream",
+            instead: "make room for it, or name an existing stream with --stream",
         })
     }
 }

@@ -153,7 +153,7 @@ impl Audience {
         let can_skip =
             pipeline.is_some_and(|(_, pipeline)| pipeline.settings().gate.transform.can_skip());
         (can_skip && !is_only_consumer)
-            .then_some("the keep of its pipeline may have skipped that copy")
+            .then_some("the keep condition of its pipeline may have skipped that copy")
     }
 
     fn warn(&mut self, session: &Session, warning: &str) {

@@ -24,7 +24,7 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 /// at most 64.
 const MAX_VALUES_PER_KEY: i64 = 64;
 /// The advice where a message must not become the newest one of its subject.
-const INSTEAD: &str = "--through-pipeline writes it into the sink and publishes nothing, --overwrite publishes it all the same";
+const INSTEAD: &str = "--through-pipeline writes it into the sink and publishes nothing, --overwrite publishes it anyway";
 const EXPECTED_NEWEST: &str = "Nats-Expected-Last-Subject-Sequence";
 
 /// What is known about the streams.
@@ -154,7 +154,7 @@ impl Destinations {
             let name = on_one_line(&stream);
             let shown = on_one_line(&message.subject);
             return Err(Kept(format!(
-                "stream {name} does not capture {shown}; give one of its subjects by --to"
+                "stream {name} does not capture {shown}; name one of its subjects with --to"
             )));
         }
         if let Some(found) = facts.stream.found()
@@ -220,7 +220,7 @@ impl Destinations {
             (None, Some(source)) => source,
             (None, None) => {
                 return Err(Kept(
-                    "it does not say which stream it is from; name the stream by --to-stream"
+                    "it does not say which stream it is from; name the stream with --to-stream"
                         .into(),
                 ));
             }
@@ -246,7 +246,7 @@ impl Destinations {
             let is_renamed = SubjectPattern::parse(from).is_ok_and(|from| from.matches(subject));
             if is_renamed || other.is_some() || *captured == Captured::ByNone {
                 return Err(Kept(format!(
-                    "stream {name} renames subjects ({from} to {to}), and {shown} is the new name; give the published subject by \
+                    "stream {name} renames subjects ({from} to {to}), and {shown} is the new name; pass the published subject with \
                      --to"
                 )));
             }
@@ -265,8 +265,7 @@ impl Destinations {
             return Ok(Some(other.clone()));
         }
         Err(Kept(format!(
-            "stream {other} captures {shown}, and the dead letter is from stream {name}; --to-stream {other} sends it there all the \
-             same"
+            "stream {other} captures {shown}, and the dead letter is from stream {name}; --to-stream {other} sends it there anyway"
         )))
     }
 
@@ -401,7 +400,7 @@ impl StreamFacts {
             }
             Ok(last) => Ok(Some(last.sequence)),
             Err(ApiError::MessageNotFound) if must_be_there => Err(Kept(format!(
-                "{keeps}, and this one was deleted there or has expired: it would come back; {INSTEAD}"
+                "{keeps}, and this message was deleted there or has expired: a redrive would bring it back; {INSTEAD}"
             ))),
             Err(ApiError::MessageNotFound) => Ok(Some(0)),
             Err(error) => Err(Kept(format!(

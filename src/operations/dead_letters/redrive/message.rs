@@ -31,7 +31,7 @@ const SCHEDULE: &str = "Nats-Schedule";
 const TTL: &str = "Nats-TTL";
 /// The advice where a message has another meaning without its command.
 const INSTEAD: &str = "--through-pipeline writes it into the sink and publishes nothing";
-const BODY_ONLY: &str = "--without-headers sends its body as a message without that meaning";
+const BODY_ONLY: &str = "--without-headers sends its body as an ordinary message";
 
 /// Headers that give a message another meaning, and why jetsink does not send it again: without the header it would do harm. The
 /// other commands can be left out.
@@ -114,7 +114,8 @@ pub(super) fn rebuild(
     } = original;
     if options.to.is_none() && is_service(&subject) {
         return Err(Kept(
-            "messages on its subject are commands to the server; name another one by --to".into(),
+            "messages on its subject are commands to the server; name another subject with --to"
+                .into(),
         ));
     }
     if options.to.is_none() && subject.starts_with("$O.") {
@@ -129,12 +130,12 @@ pub(super) fn rebuild(
     };
     if subject.is_empty() || subject.contains(is_spoilt) {
         return Err(Kept(
-            "its subject cannot be published to; name another one by --to".into(),
+            "its subject cannot be published to; name another subject with --to".into(),
         ));
     }
     if subject.len() > LONGEST_SUBJECT {
         return Err(Kept(
-            "its subject is too long for the server's control line; name another one by --to"
+            "its subject is too long for the server's control line; name another subject with --to"
                 .into(),
         ));
     }
@@ -145,7 +146,7 @@ pub(super) fn rebuild(
     let redriven = redriven.map_or(0, |count: u32| u64::from(count));
     if redriven >= options.max_redrives {
         return Err(Kept(format!(
-            "its header {COUNT} says that it was sent again {redriven} times already; --max-redrives {} sends it all the same",
+            "its header {COUNT} says that it was sent again {redriven} times already; --max-redrives {} sends it anyway",
             redriven + 1
         )));
     }
@@ -197,7 +198,7 @@ pub(super) fn rebuild(
         .map(with)
         .chain(received.is_empty().then(bare));
     candidates.find(|message| message.wire_bytes() <= letter.max_payload).ok_or_else(|| {
-        Kept("with the id and the count of a redrive it is above the server's max_payload; --through-pipeline needs neither".into())
+        Kept("the headers that a redrive adds would take it above the server's max_payload; use --through-pipeline".into())
     })
 }
 
@@ -303,7 +304,7 @@ fn time_left(
     let seconds = text.parse().map(Duration::from_secs).ok();
     let (Some(ttl), Some(stored_at)) = (seconds.or_else(|| parse_duration(text).ok()), stored_at)
     else {
-        return refused("it has a Nats-TTL, and the rest of that time is not known");
+        return refused("it has a Nats-TTL, and its remaining lifetime is not known");
     };
     let ends = stored_at.plus(ttl);
     let left = ends.0.saturating_sub(now.0) / 1_000_000_000;

@@ -105,7 +105,7 @@ impl Pass<'_> {
             match deletion {
                 Deletion::Deleted => {}
                 Deletion::GoneAlready => {
-                    let text = "sent again, and gone already: it was deleted meanwhile, by a limit of the stream or by somebody";
+                    let text = "sent again; the dead letter was gone already, deleted by a limit of the stream or by another client";
                     self.session.note(sequence, text.to_owned());
                 }
                 Deletion::Failed(why) => {

@@ -444,7 +444,7 @@ impl Publisher {
         // Only the confirmation says for certain which stream has it.
         if let Some(expected) = expected.filter(|expected| *expected != stored.stream) {
             return Err(Trouble::Other(format!(
-                "stream {} has stored it as message {}, and not the expected stream {}; discard the letter if that is right",
+                "stream {} has stored it as message {}, and not the expected stream {}; discard the dead letter if that is intended",
                 stored.stream,
                 stored.sequence,
                 on_one_line(expected)
@@ -482,14 +482,14 @@ impl Publisher {
                     return Ok(stored);
                 };
                 format!(
-                    "an earlier redrive has sent it, and {doubt}; see whether the destination has \
-                     it, then discard the letter, or use --through-pipeline"
+                    "an earlier redrive has sent it, and {doubt}; if the destination has the message, \
+                     discard the dead letter, otherwise use --through-pipeline"
                 )
             }
-            Ok(Some(_)) => "that one is another message; redrive the letter after the window".to_owned(),
+            Ok(Some(_)) => "that is a different message; redrive again after the window".to_owned(),
             Ok(None) | Err(_) => {
-                "that message cannot be read: it was consumed since, or another one had the id; see whether its receiver has it, \
-                 then discard the letter, or redrive it after the window".to_owned()
+                "that message cannot be read, so jetsink cannot tell whether it was an earlier copy; if the destination has the message, \
+                 discard the dead letter, otherwise redrive it after the window".to_owned()
             }
         };
         let Stored {

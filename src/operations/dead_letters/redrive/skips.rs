@@ -65,6 +65,6 @@ impl Skips {
 
 pub(super) fn kept() -> DlqError {
     DlqError::kept(
-        "the keep of a transform now skips its message; jetsink dlq discard deletes the letter",
+        "a keep condition now skips its message; if that is intended, run jetsink dlq discard",
     )
 }

@@ -102,7 +102,10 @@ impl Verdicts {
             Err(why) => why,
         };
         self.unfollowed += 1;
-        session.note(letter.sequence, format!("sent, and not followed: {why}"));
+        session.note(
+            letter.sequence,
+            format!("sent, but the outcome is not known: {why}"),
+        );
     }
 
     pub(super) fn is_full(&self) -> bool {
@@ -157,7 +160,7 @@ impl Awaited {
         };
         if settings.partitioned.is_some() {
             return Err(DlqError::refused(format!(
-                "--wait follows one durable, and each partition has its own; name one, such as by --partition 0 --consumer {}",
+                "--wait follows one durable, and each partition has its own; name one, for example with --partition 0 --consumer {}",
                 settings.consumer.durable_of(0)
             )));
         }
