@@ -19,8 +19,8 @@ use crate::config::draft::Draft;
 use crate::operations::columns::Proposer;
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
-const CANNOT_APPEND: &str = "these lines cannot be appended to the configuration, which must be TOML \
-    with a section for the sink, without columns, and not an inline table; add the columns by hand";
+const CANNOT_APPEND: &str = "these lines cannot be appended to the configuration, because it already has \
+    columns, is not TOML, or has the sink in an inline table or not at all; add the columns by hand";
 
 #[derive(Debug, Args)]
 pub(super) struct Arguments {

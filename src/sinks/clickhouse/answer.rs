@@ -230,7 +230,7 @@ fn without_code(status: StatusCode) -> Fault {
         return Fault::transient(detail);
     }
     Fault::sink_down(format!(
-        "{detail}, and not like ClickHouse: its port for HTTP is 8123, or 8443 with TLS"
+        "{detail}, which is not a response of ClickHouse; check the URL: its port for HTTP is 8123, or 8443 with TLS"
     ))
 }
 

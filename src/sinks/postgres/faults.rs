@@ -198,7 +198,7 @@ pub(super) fn why_unusable(settings: &PostgresSettings, error: &Error) -> String
         Some(error) => {
             let what = match error.code().code() {
                 "28P01" => "the server refuses the password (sink.postgres.password_file, or in the URL)",
-                "28000" => "the server refuses the user",
+                "28000" => "the server refuses the user; check that the role exists and that pg_hba.conf allows this connection",
                 "3D000" => "the database does not exist",
                 "42501" => "the user lacks a privilege, or does not own the table",
                 "55P03" => "another session holds a lock on the table",

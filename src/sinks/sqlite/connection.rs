@@ -166,7 +166,7 @@ impl Connection {
                 "{place} was replaced while jetsink had it open"
             ))),
             None => Err(Fault::sink_down(format!(
-                "{place} was removed: put it back; or put {place}-wal beside the file, then restart jetsink to begin a new one"
+                "{place} was removed: put it back; or, to begin a new database, move {place}-wal to where the old file is now and restart jetsink"
             ))),
         }
     }
@@ -240,7 +240,7 @@ pub(super) fn check_log(path: &Path) -> Result<(), Fault> {
     }
     let (place, log) = (path.display(), Path::new(&log).display());
     Err(Fault::sink_down(format!(
-        "{place} is not there, and {log} has rows of it: put the file back; or rename {log} like the file, so that it stands beside it"
+        "{place} is not there, and {log} has rows of it: put the file back; or, to begin a new database, move {log} to where the old file is now, and give it that file's name plus -wal"
     )))
 }
 

@@ -7,6 +7,10 @@ use super::SqliteSettings;
 use crate::base::reason::ReasonCode;
 use crate::disposition::{Fault, Refusal};
 
+/// SQLite's own text for this error is only "disk I/O error".
+const NO_TEMPORARY_FOLDER: &str = "disk I/O error: SQLite has no writable folder for temporary files; \
+    set the variable SQLITE_TMPDIR to a writable folder, and restart jetsink";
+
 /// The fault of an error while a row is written.
 #[expect(clippy::needless_pass_by_value, reason = "for map_err")]
 pub(super) fn fault_of(error: Error) -> Fault {
@@ -42,7 +46,7 @@ pub(super) fn fault_of(error: Error) -> Fault {
         }
         (_, ffi::SQLITE_TOOBIG) => refused("the row is larger than SQLite allows".into()),
         (_, ffi::SQLITE_MISMATCH) => {
-            refused("the value for an INTEGER PRIMARY KEY is no integer".into())
+            refused("the value for an INTEGER PRIMARY KEY is not an integer".into())
         }
         (_, ffi::SQLITE_BUSY | ffi::SQLITE_LOCKED) => {
             Fault::throttled("another program writes to the database for longer than 5 seconds")
@@ -91,7 +95,21 @@ pub(super) fn cannot_use(settings: &SqliteSettings, error: &Error) -> Fault {
 
 /// What the error means, without the text of the statement.
 fn in_words(error: &Error) -> String {
+    if is_code(error, ffi::SQLITE_IOERR_GETTEMPPATH) {
+        return NO_TEMPORARY_FOLDER.to_owned();
+    }
     let code = error.sqlite_extended_error_code();
     code.map_or("an error of the driver", ffi::code_to_str)
         .to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_missing_temporary_folder_names_the_variable() {
+        let error = Error::SqliteFailure(ffi::Error::new(ffi::SQLITE_IOERR_GETTEMPPATH), None);
+        assert!(in_words(&error).contains("SQLITE_TMPDIR"));
+    }
 }

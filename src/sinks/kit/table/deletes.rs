@@ -224,7 +224,7 @@ fn bucket_key(layout: &Layout) -> Option<Finding> {
         return Some(Finding::warning(Code::SinkTable, seen, remedy));
     }
     let seen = "the key of the table is made of single tokens, so keys of the bucket that have \
-                further dots share a row, and the delete of one ends it";
+                further dots share a row, and deleting one of them deletes that row";
     let is_whole = (layout.parents.as_deref().unwrap_or(layout))
         .key_columns()
         .any(|column| column.source.reads(FieldPath::identifies_subject));

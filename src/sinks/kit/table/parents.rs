@@ -84,7 +84,7 @@ impl TableSettings {
             checks.require(
                 !column.source.differs_by_item(),
                 &["parent_key"],
-                &format!("column {name} reads the item, and an empty array has a parent too"),
+                &format!("column {name} reads the item, so it has no value for an empty array"),
                 "take its value from the subject, or from the body outside the array",
             );
             // A database can round other types, and would then not find the value again.
@@ -104,7 +104,7 @@ impl TableSettings {
         checks.require(
             self.table_names().iter().all(fits),
             &["parent_key"],
-            &format!("the name of the table leaves no room for {SUFFIX}"),
+            &format!("the table name is too long to append {SUFFIX}"),
             &format!("use a name of at most {max_bytes} bytes"),
         );
     }

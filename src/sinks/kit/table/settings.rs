@@ -208,7 +208,7 @@ impl TableSettings {
                 checks.refuse(
                     "key",
                     format!("{name} is not a column that jetsink writes"),
-                    "add the column to columns, or name one that is there",
+                    "add it to columns, or use the name of a column there",
                 );
             }
         }

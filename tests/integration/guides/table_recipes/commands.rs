@@ -67,7 +67,7 @@ async fn check_refuses_settings_that_would_drop_items_or_deletes() {
         ),
         (
             "rows = 'payload.a'\nkey = ['i']\nparent_key = ['i']\ncolumns.i = { from = 'item', type = 'text' }",
-            "an empty array has a parent too",
+            "has no value for an empty array",
         ),
         (
             "rows = 'payload.a'\nkey = ['p', 'i']\nparent_key = ['p']\ncolumns = { i = 'item', p = 'subject' }",

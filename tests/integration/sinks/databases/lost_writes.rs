@@ -142,7 +142,7 @@ async fn the_printed_statement_ends_the_rows_of_an_earlier_bucket(database: &Dat
     assert_eq!(database.states("mirror").await, ["new", "old"]);
 
     let log = daemon.log();
-    let (_, rest) = log.split_once("end them with: ").unwrap();
+    let (_, rest) = log.split_once("delete those rows with: ").unwrap();
     let (statement, _) = rest.lines().next().unwrap().rsplit_once(';').unwrap();
     database.sql(statement).await;
     assert_eq!(database.states("mirror").await, ["new"]);

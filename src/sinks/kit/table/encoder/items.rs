@@ -67,7 +67,7 @@ impl RowEncoder<'_> {
             return Ok(());
         } else if is_bare_delete {
             return Err(refusal(
-                "the delete has no items, so jetsink cannot tell which rows it ends; set parent_key"
+                "the delete has no items, so jetsink cannot tell which rows to delete; set parent_key"
                     .into(),
             ));
         }

@@ -186,8 +186,8 @@ impl<D: Database> TableSink<D> {
         warn!(
             table = database.table(),
             cause,
-            "jetsink cannot scan the versions of the rows, and goes on without; it will notice lost \
-             writes of the server only when a row keeps a message out"
+            "jetsink cannot scan the versions of the rows, and continues without the scan; it will notice lost \
+             writes of the server only when a message looks older than its row"
         );
         Ok(Vec::new())
     }
@@ -209,7 +209,7 @@ impl<D: Database> TableSink<D> {
         let detail = format!(
             "table {table} has rows of an earlier bucket: stream {stream} was created again, and \
              keys that the new bucket lacks keep their rows. If no other stream writes to the \
-             table, end them with: {sql}"
+             table, delete those rows with: {sql}"
         );
         self.notices.add(SinkNotice::NeedsAttention { detail });
     }
