@@ -26,7 +26,7 @@ pub(crate) struct SignWith {
 /// Why a message cannot be signed. These texts never show a key.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SignError {
-    #[error("where is the key? Give --key-file, --key-env or --key-credential")]
+    #[error("no key is given; add --key-file, --key-env or --key-credential")]
     NoKey,
     #[error("no rule for signatures applies to the subject, so there is nothing to sign for")]
     NoRule,

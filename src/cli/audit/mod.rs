@@ -50,8 +50,8 @@ pub(super) struct Arguments {
     /// Exit with 1 also if some messages could not be checked
     #[arg(long)]
     strict: bool,
-    /// No other daemon has stored these messages, although {instance} or consumer.partitions allows
-    /// it: what this destination lacks is missing
+    /// Count a message as missing if this destination lacks it, even if {instance} or
+    /// consumer.partitions means that another daemon could have stored it
     #[arg(long)]
     assume_one_daemon: bool,
     /// The --audit-file of discards that the server has no record of; can be repeated

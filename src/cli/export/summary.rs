@@ -140,7 +140,7 @@ impl Summary<'_> {
         if written.violations > 0 {
             let messages = counted(written.violations, "exported message");
             lines.push(format!(
-                "Warning: a policy in mode warn objects to {messages}."
+                "Warning: a policy in mode warn found violations in {messages}."
             ));
         }
         if written.exported > 0 {

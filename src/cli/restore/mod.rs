@@ -35,14 +35,15 @@ use crate::sinks::ReadBackError;
 #[command(group(ArgGroup::new("destination").args(["to", "through_pipeline"]).required(true)))]
 pub(super) struct Arguments {
     /// The archive: a folder, a file, s3://…, gs://…, az://…, or the configuration (.toml, .yaml) of
-    /// the pipeline that writes it. Without it the sink of -c
+    /// the pipeline that writes it. The default is the sink of -c
     #[arg(long, value_name = "ARCHIVE")]
     from: Option<Url>,
     /// A configuration, which names the servers. Without --from its sink is the archive; with
     /// --through-pipeline its sink gets the messages
     #[arg(short = 'c', long = "config", value_name = "FILE")]
     config: Option<PathBuf>,
-    /// The stream whose messages are archived; without it that of the configuration, or of the records
+    /// The stream that the archived messages came from; by default the stream that the
+    /// configuration or the records name
     #[arg(long, value_name = "NAME", value_parser = parse_stream)]
     stream: Option<String>,
     /// Only messages stored at this time or later, such as 2026-11-30, 'yesterday 18:00' or 2h
@@ -69,8 +70,8 @@ pub(super) struct Arguments {
         conflicts_with = "through_pipeline"
     )]
     to_subject: Template,
-    /// Do not look for restored messages in the target up to this sequence: none of those that it
-    /// has or had there is among the selected ones
+    /// Look for already restored messages only after this sequence of the target stream. Use it
+    /// only if no selected message was ever restored up to that sequence
     #[arg(long, value_name = "SEQUENCE", conflicts_with = "through_pipeline")]
     ignore_up_to: Option<u64>,
     /// Publish one message at a time, so that no failure of a server can change their order
@@ -91,7 +92,7 @@ pub(super) struct Arguments {
     transformed: Option<bool>,
     #[command(flatten)]
     keys: Keys,
-    /// Restore encrypted bodies as the archive has them
+    /// Restore encrypted bodies without decrypting them
     #[arg(long, conflicts_with = "keys")]
     keep_encrypted: bool,
     /// Leave out what is damaged or cannot be restored, and exit with 1 if there is any
@@ -103,7 +104,7 @@ pub(super) struct Arguments {
     /// Only show what would be restored
     #[arg(long, conflicts_with = "yes")]
     dry_run: bool,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(long)]
     yes: bool,
     #[command(flatten, next_help_heading = "Server, instead of that of -c")]

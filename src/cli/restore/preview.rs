@@ -25,7 +25,7 @@ pub(super) fn of_stream(plan: &StreamPlan, target: &str) -> Vec<String> {
     }
     lines.push(match plan.consumers.as_deref() {
         None => format!("warning: the consumers of stream {target} cannot be listed"),
-        Some([]) => format!("no consumer of stream {target} will see the messages now"),
+        Some([]) => format!("stream {target} has no consumer for these messages"),
         Some(names) => {
             let (named, more) = names.split_at(names.len().min(MAX_NAMED_CONSUMERS));
             let mut list = named.join(", ");
@@ -74,7 +74,7 @@ fn of_archive(summary: &Summary) -> Vec<String> {
         (
             summary.absent_sequences(),
             "sequence",
-            "in between not selected or not archived",
+            "in between: not selected, or not in the archive",
         ),
         (summary.duplicates, "duplicate record", "left out"),
         (summary.encrypted, "message", "to decrypt"),

@@ -148,8 +148,9 @@ impl Durable {
             Err(ApiError::StreamNotFound) => return Err(NatsError::no_stream(stream)),
             Err(ApiError::ConsumerNotFound) => {
                 return Err(NatsError::Missing(format!(
-                    "stream {stream} has no durable {name}; without its ack floor an audit cannot \
-                     tell which messages must be stored"
+                    "stream {stream} has no durable {name}; an audit needs the durable to tell \
+                     which messages must be stored. Correct the name of the durable, or run the \
+                     pipeline first"
                 )));
             }
             info => info?,

@@ -92,7 +92,7 @@ const NO_WEBSOCKET_HEADERS: &str =
     "jetsink sends no headers with the WebSocket upgrade: authenticate with the keys of [nats]";
 const NO_PROFILES: &str =
     "jetsink checks no profiles; allowed_mission_metadata_keys of a rule limits the keys";
-const FULL_RECORD: &str = "the endpoint would get what this key withholds, since a full record has it; set sink.http.record = \"payload\"";
+const FULL_RECORD: &str = "a full record includes the field that this key hides from the endpoint; set sink.http.record = \"payload\"";
 const DATABASES: &str = "add a [sink]: jetsink writes to PostgreSQL, MySQL, SQLite and ClickHouse";
 const NEWEST_WINS: &str = "with key, the newest message replaces all columns of its row";
 const OVER_HTTP: &str = "add a [sink]: its http sink can send to a service that passes messages on";
@@ -344,7 +344,7 @@ pub(super) const KEYS: &[(&str, Here)] = &[
     ("sink.gotham", Never(OVER_HTTP)),
     (
         "sink.spool",
-        Never("add the [sink] behind the spool: messages wait on the stream while it is away"),
+        Never("add a [sink] for the destination: messages wait on the stream while it is down"),
     ),
     ("sink.file.type", Named("sink.type", &[("file", "files")])),
     ("sink.file.directory", Is("sink.files.directory")),
@@ -478,7 +478,7 @@ pub(super) const KEYS: &[(&str, Here)] = &[
         "sink.mysql.ssl_verify_identity",
         Always(
             "true",
-            "jetsink checks the CA and the host name, or with ssl-mode=REQUIRED in the URL neither",
+            "jetsink verifies both the CA and the host name; ssl-mode=REQUIRED in the URL turns both checks off",
         ),
     ),
     ("sink.mysql.table", Is("sink.mysql.table")),
@@ -519,7 +519,7 @@ pub(super) const KEYS: &[(&str, Here)] = &[
     (
         "sink.s3.object_format",
         Never(
-            "an object has many messages, as full records with their headers, and another name: see docs/guides/object-storage.md",
+            "objects are named differently, and each holds many full records with their headers: see docs/guides/object-storage.md",
         ),
     ),
     (
@@ -545,7 +545,7 @@ pub(super) const KEYS: &[(&str, Here)] = &[
         "sink.s3.server_side_encryption",
         Always(
             "none",
-            "jetsink asks for it only with the variable AWS_SERVER_SIDE_ENCRYPTION=AES256: set it",
+            "to request server-side encryption, set the variable AWS_SERVER_SIDE_ENCRYPTION=AES256",
         ),
     ),
     (

@@ -41,9 +41,9 @@ pub(super) fn settle_required_encryption(
         match rule.as_object_mut().filter(|_| is_met) {
             Some(rule) => drop(rule.remove(KEY)),
             None => lines.push(format!(
-                "pre_sink_policy.rules[{index}].{KEY}: no rule of encryption covers all its subjects, and jetsink checks it \
-                 before it encrypts, so it rejects every plain body: encrypt all these subjects and remove it, or let the \
-                 producers encrypt"
+                "pre_sink_policy.rules[{index}].{KEY}: jetsink checks this requirement before it encrypts, so it rejects every \
+                 plain body: add an encryption rule for all subjects of this policy rule and remove the requirement, or let \
+                 the producers encrypt"
             )),
         }
     }

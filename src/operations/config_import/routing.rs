@@ -172,8 +172,8 @@ impl Routing {
         }
         if self.targets().any(Target::is_optional) {
             lines.push(
-                "routing: no sink is optional: one that is down holds no other up, and its \
-                 messages wait on the stream until it has stored them"
+                "routing: no sink is optional in jetsink: if a sink is down, its messages wait on \
+                 the stream, and the other sinks continue"
                     .to_owned(),
             );
         }

@@ -61,7 +61,7 @@ pub(crate) enum ExportError {
     Nats(#[from] NatsError),
     #[error(transparent)]
     Gate(#[from] GateError),
-    #[error("stream {0} was deleted, created anew or set back while it was being read")]
+    #[error("stream {0} was deleted, recreated or rolled back during the export; export it again")]
     StreamReplaced(String),
     #[error("{} exists and is left as it is; name another file, or add --force", .0.display())]
     Exists(PathBuf),

@@ -139,8 +139,8 @@ pub(super) async fn check_table(
     let not_later = read(summary.last.stored_at, Timestamp(0)).await;
     if earlier.count > 0 || not_later.map_err(unknown)?.count < all.count {
         return Err(Obstacle::HistoryUnknown(
-            "the stream is gone, the rows have no timestamp, and no restore of these messages has \
-             begun the table"
+            "the stream is gone, the table has no column for timestamp, and its first rows are not \
+             from a restore of these messages"
                 .to_owned(),
         ));
     }

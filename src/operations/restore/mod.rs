@@ -166,9 +166,9 @@ pub(crate) enum Obstacle {
     #[error("stream {target} would refuse a part of the messages ({limit}); raise the limit")]
     TargetTooSmall { target: String, limit: String },
     #[error(
-        "stream {target} has removed its message {removed}, which may have been a restored one, so \
-         jetsink cannot tell what is restored already. Use a new stream. Or, if you know that none \
-         of its present or removed messages is from this selection, add --ignore-up-to {last}"
+        "stream {target} has removed its message {removed}, so jetsink cannot tell which messages \
+         an earlier restore has published. Use a new stream. Or, if no message of this selection \
+         was ever restored into stream {target}, add --ignore-up-to {last}"
     )]
     TargetHasRemoved {
         target: String,
@@ -177,7 +177,10 @@ pub(crate) enum Obstacle {
     },
     #[error("--ignore-up-to is beyond the end of stream {target}, whose last sequence is {last}")]
     BeyondTarget { target: String, last: u64 },
-    #[error("the archive is from stream {archive}, and the pipeline reads stream {pipeline}")]
+    #[error(
+        "the archive is from stream {archive}, but the pipeline reads stream {pipeline}; use a \
+         configuration whose consumer.stream is {archive}"
+    )]
     OtherStream { archive: String, pipeline: String },
     #[error(
         "each partition has a sink of its own, and a record does not name its partition; restore \
@@ -189,6 +192,12 @@ pub(crate) enum Obstacle {
          yes if the archiving pipeline had a transform, or --transformed no"
     )]
     TransformUnknown,
+    #[error(
+        "message {0} is already encrypted, and the pipeline would encrypt it a second time; use \
+         --key-file instead of --keep-encrypted, or a configuration without an encryption rule for \
+         its subject"
+    )]
+    EncryptedTwice(u64),
     #[error(
         "the table has a key, and rows from another history of stream {0}, so jetsink cannot tell \
          which message of a key is newer; restore into a new table"

@@ -33,11 +33,11 @@ pub(super) enum PublishError {
     Send(u64, SendError),
     #[error("message {0} was not stored: {1}")]
     Refused(u64, Refused),
-    #[error("stream {1} has confirmed message {0}, instead of the target")]
+    #[error("message {0} was stored in stream {1} instead of the target stream")]
     OtherStream(u64, String),
     #[error(
-        "message {0} was confirmed with a sequence that the target had before; it was created \
-         again, or remembers a message that it has removed"
+        "the target stream confirmed message {0} with an old sequence: either the stream was \
+         recreated, or its duplicate window still has the id of a removed message"
     )]
     OldSequence(u64),
     #[error("another restore is publishing the same messages")]

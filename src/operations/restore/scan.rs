@@ -17,7 +17,7 @@ use crate::message::record::Record;
 use crate::operations::progress::{PhaseGuard, Progress};
 use crate::sinks::RestoreTarget;
 use crate::sinks::archive::{ArchiveScope, ArchiveVisitor, ArchivedBody, ArchivedRecord};
-use crate::stages::encryption::DecryptError;
+use crate::stages::encryption::{DecryptError, EncryptionSettings};
 
 /// More messages than this are ordered on disk.
 const MEMORY_BYTES: usize = 16 << 20;
@@ -38,12 +38,14 @@ pub(super) struct Demands<'a> {
     pub(super) target: Option<&'a RestoreTarget>,
     /// The subject in that stream depends only on the subject in the archive.
     pub(super) maps_subjects: bool,
+    /// The rules by which the destination encrypts bodies.
+    pub(super) encryption: Option<&'a EncryptionSettings>,
 }
 
 /// Why a record cannot be restored.
 #[derive(Debug, thiserror::Error)]
 enum Flaw {
-    #[error("the archive has only its headers")]
+    #[error("the archive has only its headers, and no body")]
     NoBody,
     #[error("its body is damaged")]
     DamagedBody,
@@ -171,6 +173,20 @@ impl Scan<'_> {
         Ok(None)
     }
 
+    /// Whether the destination would put a kept envelope into a second envelope.
+    fn would_encrypt_twice(&self, record: &ArchivedRecord<'_>) -> bool {
+        let (ArchivedBody::Exact(body) | ArchivedBody::Json(body)) = record.body else {
+            return false;
+        };
+        let encrypts = |settings: &EncryptionSettings| {
+            let rule = settings.rule_for(record.subject);
+            rule.is_some_and(|(_, _, key_ids)| !key_ids.is_empty())
+        };
+        self.source.keeps_encrypted
+            && self.demands.encryption.is_some_and(encrypts)
+            && spooled::is_encrypted(body)
+    }
+
     fn add(&mut self, record: &ArchivedRecord<'_>) -> Result<(), RestoreError> {
         if !self.is_in_range(record) {
             return Ok(());
@@ -178,6 +194,9 @@ impl Scan<'_> {
         let Some(names) = self.names_for(record.stream)? else {
             return Ok(());
         };
+        if self.would_encrypt_twice(record) {
+            return Err(Obstacle::EncryptedTwice(record.identity.sequence).into());
+        }
         match self.examine(record, &names) {
             Ok((flags, body)) => {
                 let parts = [self.prefix.as_slice(), body];
@@ -286,7 +305,11 @@ impl Scan<'_> {
                 names.stream,
                 streams.join(", ")
             ),
-            _ => format!("; {} read", counted(self.records, "record")),
+            _ => format!(
+                "; {} read. Check the location of the archive, the subjects, the sequences and \
+                 the times, which are in UTC by default",
+                counted(self.records, "record")
+            ),
         }
     }
 }

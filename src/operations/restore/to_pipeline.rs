@@ -90,6 +90,7 @@ impl PipelinePlan {
             filters: &filters,
             target: None,
             maps_subjects: false,
+            encryption: Some(&settings.gate.encryption),
         };
         let contents = scan(source, &demands, progress).await?;
         let summary = &contents.summary;
@@ -125,8 +126,8 @@ impl PipelinePlan {
         if sink.record_key().is_some() {
             table = keyed::check_table(sink, &contents.names, summary, lineage).await?;
             warnings.push(
-                "keys that have expired return, and so do keys whose delete is not among the \
-                 restored messages"
+                "the table gets rows for expired keys, and for deleted keys whose delete is not \
+                 among the restored messages"
                     .to_owned(),
             );
         }

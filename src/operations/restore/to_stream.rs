@@ -69,6 +69,7 @@ impl StreamPlan {
                 .to_string()
                 .replace("{subject}", "")
                 .contains('{'),
+            encryption: None,
         };
         let is_namesake = source.selection.stream.as_ref() == Some(name);
         if is_namesake && target.state.first_seq > 1 {

@@ -73,6 +73,6 @@ async fn an_interrupted_export_leaves_nothing_and_a_new_stream_is_not_mixed_in()
     shell.client.create_stream(&stream).await;
     shell.publish("orders.other", 1).await;
     let ran = release(&shell, job).await;
-    assert_ended(&ran, 69, "created anew");
+    assert_ended(&ran, 69, "recreated or rolled back");
     assert!(!ran.text().contains("orders.other"));
 }

@@ -87,7 +87,7 @@ async fn keeps_the_newest_message_of_each_key(columns: &str, ranges: [&str; 3], 
     write_archive(&shell, "a.ndjson", records);
     for range in ranges {
         let ran = shell.run(&format!("{REBUILD} --sequence {range}")).await;
-        assert_ended(&ran, 0, "keys that have expired return");
+        assert_ended(&ran, 0, "rows for expired keys");
     }
     assert_eq!(rows(&shell), [(5, 1, 3), (4, 2, 2)]);
 
@@ -138,6 +138,44 @@ async fn a_table_with_a_key_is_completed_after_the_stream_has_forgotten() {
         .fine();
     shell.run(REBUILD).await.fine();
     assert_eq!(rows(&shell), [(3, 1, 2), (2, 2, 1)]);
+}
+
+#[tokio::test]
+async fn no_body_is_encrypted_twice() {
+    let shell = Shell::new(ServerKind::New).await;
+    let keygen = "jetsink keygen --algorithm x25519 --key-id a --out a.key --public a.pub";
+    shell.run(keygen).await.fine();
+    for subject in ["orders.plain", "orders.secret"] {
+        shell.client.publish(subject, "\"hello\"").await;
+    }
+    for (name, subject) in [
+        ("archive", "orders.secret"),
+        ("same", "orders.secret"),
+        ("other", "orders.plain"),
+    ] {
+        let config = format!(
+            "sink.file.directory = '{name}'\n[[encryption.rules]]\nsubject = '{subject}'\n\
+             recipients = [{{ key_id = 'a', public_key_file = 'a.pub' }}]\n"
+        );
+        write_config(&shell, name, &config);
+    }
+    let archive = "jetsink run -c archive.toml --until-end";
+    shell.run(archive).await.fine();
+
+    let restore = "jetsink restore --from archive --through-pipeline --yes";
+    let twice = format!("{restore} -c same.toml --keep-encrypted");
+    let refusal = "message 2 is already encrypted";
+    assert_ended(&shell.run(&twice).await, 1, refusal);
+    assert!(!shell.path("same").exists());
+
+    for (name, flags) in [("same", "--key-file a.key"), ("other", "--keep-encrypted")] {
+        let line = format!("{restore} -c {name}.toml {flags}");
+        shell.run(&line).await.fine();
+        let decrypt = format!("jetsink decrypt --key a.key {name}/*.ndjson");
+        let records = shell.run(&decrypt).await.fine().text();
+        let plain = records.matches(r#""payload":"hello""#);
+        assert_eq!(plain.count(), 2, "{records}");
+    }
 }
 
 #[tokio::test]
