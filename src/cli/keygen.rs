@@ -41,7 +41,7 @@ pub(super) struct Arguments {
     /// For signatures hmac-sha256 or ed25519; for encryption x25519, or aes-256-gcm for the envelope of nats-sinks
     #[arg(long, value_name = "ALGORITHM", value_parser = one_of(Kind::ALL, Kind::as_str))]
     algorithm: Kind,
-    /// The id of the key in the rule, and in signatures or envelopes; without it producer-1, or key-1 for encryption
+    /// The id of the key in the rule, and in signatures or envelopes; the default is producer-1, or key-1 for encryption
     #[arg(long, value_name = "ID")]
     key_id: Option<String>,
     /// New file for the private or shared key; an existing file is not changed

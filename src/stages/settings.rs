@@ -76,7 +76,7 @@ impl SizeLimits {
                 checks.refuse_together(
                     &[whole, part],
                     format!(
-                        "the limit of the whole ({}) is below {part} ({}), the limit of a part of it",
+                        "the total limit ({}) is below {part} ({}), which limits only a part of that total",
                         ByteSize::of(whole_limit),
                         ByteSize::of(part_limit)
                     ),

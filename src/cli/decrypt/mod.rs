@@ -69,7 +69,12 @@ pub(super) fn run(arguments: &Arguments) -> Done {
             }
             // The reader has all that it wants, as `head` has.
             Err(Stop::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => break,
-            Err(Stop::Output(error)) => return Err(fail(1, &format!("cannot write: {error}"))),
+            Err(Stop::Output(error)) => {
+                return Err(fail(
+                    1,
+                    &format!("cannot write to standard output: {error}"),
+                ));
+            }
         }
     }
     if tally.plain > 0 {
@@ -78,7 +83,7 @@ pub(super) fn run(arguments: &Arguments) -> Done {
     }
     if tally.failed > 0 {
         let lines = counted(tally.failed, "line");
-        return Err(fail(1, &format!("{lines} did not open")));
+        return Err(fail(1, &format!("{lines} could not be decrypted")));
     }
     Ok(ExitCode::SUCCESS)
 }

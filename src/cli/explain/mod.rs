@@ -29,7 +29,7 @@ pub(super) struct Arguments {
     file: ConfigFile,
     #[command(flatten)]
     message: MessageArguments,
-    /// How to write it
+    /// The output format
     #[arg(long, value_enum, default_value_t = Format::Text)]
     format: Format,
 }
@@ -204,7 +204,7 @@ fn text(
     for (name, check) in checks {
         text.push_str(&format!("\n{name:<16}{}\n", check.finding.on_one_line()));
         if let Some(asked) = &check.asked {
-            text.push_str(&format!("  asked         {}\n", on_one_line(asked)));
+            text.push_str(&format!("  checks        {}\n", on_one_line(asked)));
         }
         for Rule {
             rule,
@@ -215,10 +215,10 @@ fn text(
         {
             let (subject, asked) = (on_one_line(subject), on_one_line(asked));
             text.push_str(&format!(
-                "  {rule} \"{subject}\"\n    asked       {asked}\n"
+                "  {rule} \"{subject}\"\n    checks      {asked}\n"
             ));
             if let Some(alone) = finding {
-                text.push_str(&format!("    alone       {}\n", alone.on_one_line()));
+                text.push_str(&format!("    result      {}\n", alone.on_one_line()));
             }
         }
     }
@@ -336,7 +336,7 @@ fn then(settings: &Settings, result: Outcome) -> String {
         }
         (Outcome::Skipped, _) => "it is acknowledged and counted, and not stored".into(),
         (Outcome::Fails, None) => {
-            "it stays on the stream and readiness says so: dead_letter.subject is not set".into()
+            "it stays on the stream and jetsink is not ready, because dead_letter.subject is not set".into()
         }
         (Outcome::Fails, Some(letters)) => {
             let format = match letters.record.format {
@@ -358,7 +358,7 @@ fn then(settings: &Settings, result: Outcome) -> String {
             )
         }
         (Outcome::NotReached | Outcome::CannotJudge, _) => {
-            "unknown here: the daemon does not start without what cannot be read".into()
+            "the daemon would not start on this machine until the error above is corrected".into()
         }
     }
 }

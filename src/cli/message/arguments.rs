@@ -25,7 +25,7 @@ pub(in crate::cli) struct MessageArguments {
     /// File with the whole message as JSON: `subject`, `headers`, `payload` or `payload_base64`, `stored_at`
     #[arg(long, value_name = "FILE")]
     message: Option<PathBuf>,
-    /// When the stream stored it, such as "2026-11-30 14:00" (UTC), for keys that are valid for some time only; without it now
+    /// When the stream stored the message, such as "2026-11-30 14:00" (UTC); the default is now
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     stored_at: Option<Timestamp>,
 }

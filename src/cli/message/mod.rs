@@ -83,7 +83,7 @@ impl Document {
                 .map_err(|_| "payload_base64 is not base64")?
                 .into(),
             (None, None) => Bytes::new(),
-            (Some(_), Some(_)) => return Err("payload and payload_base64 are both there".into()),
+            (Some(_), Some(_)) => return Err("set only one of payload and payload_base64".into()),
         };
         let stored_at = match self.stored_at {
             None => SystemClock.now(),

@@ -144,7 +144,7 @@ impl CaseFile<'_> {
         if let Some(file) = raw.payload_file {
             if has_payload {
                 return Err(wrong(
-                    "payload, payload_base64 and payload_file: only one of them".into(),
+                    "set only one of payload, payload_base64 and payload_file".into(),
                 ));
             }
             let file = self.path.with_file_name("").join(expand_home(&file));
@@ -185,16 +185,16 @@ fn check_expected(expect: &str, stage: Option<&str>) -> Result<(), &'static str>
         Stage::Transform,
     ];
     if stage.is_some_and(|stage| !stages.iter().any(|known| known.as_str() == stage)) {
-        return Err("stage is none of authenticity, size, policy, transform");
+        return Err("stage must be authenticity, size, policy or transform");
     }
     match expect {
         "pass" | "warn" | "skip" if stage.is_some() => {
-            Err("a stage is named, yet no rejection is expected")
+            Err("stage applies only if expect is a reason code; remove stage")
         }
         "pass" | "warn" | "skip" => Ok(()),
         code if ReasonCode::ALL.iter().any(|known| known.as_str() == code) => Ok(()),
-        _ => Err(
-            "expect is neither pass, warn, skip nor a reason code (docs/reference/reason-codes.md)",
-        ),
+        _ => {
+            Err("expect must be pass, warn, skip or a reason code (docs/reference/reason-codes.md)")
+        }
     }
 }

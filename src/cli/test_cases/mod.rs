@@ -20,13 +20,13 @@ use crate::operations::finding::FindingReport;
 pub(super) struct Arguments {
     #[command(flatten)]
     file: ConfigFile,
-    /// The cases (TOML); docs/guides/signing.md shows the form
+    /// The TOML file with the cases; see docs/guides/checking-rules.md
     #[arg(value_name = "CASES")]
     cases: PathBuf,
-    /// Read no key; cases with `assume_signed = true` skip the authenticity check, and the answer says so
+    /// Read no keys: `hash` acts as `mask`, and cases with `assume_signed = true` skip the signature check
     #[arg(long)]
     without_keys: bool,
-    /// How to write the answer
+    /// The output format
     #[arg(long, value_enum, default_value_t = Format::Text)]
     format: Format,
 }
@@ -35,8 +35,8 @@ pub(super) fn run(arguments: &Arguments) -> Done {
     let settings = arguments.file.load()?.settings;
     let cases = file::read(&arguments.cases).map_err(refuse_input)?;
     let evaluator = Evaluator::open(&settings, arguments.without_keys).map_err(|error| {
-        let hint = "--without-keys reads no key and skips authenticity for cases with assume_signed = true";
-        fail(EXIT_CONFIG, &format!("the checks cannot be opened: {}\n{hint}", chain(&error)))
+        let hint = "if the keys are not available here, add --without-keys: hash then acts as mask, and cases with assume_signed = true skip the signature check";
+        fail(EXIT_CONFIG, &format!("cannot load the rules: {}\n{hint}", chain(&error)))
     })?;
     let results: Vec<_> = cases.iter().map(|case| evaluator.evaluate(case)).collect();
     let count = |is_counted: fn(&CaseResult) -> bool| {

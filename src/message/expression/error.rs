@@ -42,7 +42,7 @@ pub(super) enum Mistake {
         name: &'static str,
         example: &'static str,
     },
-    #[error("a loop within a loop has no bounded cost")]
+    #[error("a loop within a loop is not allowed")]
     NestedLoop,
     #[error("the pattern is not a literal")]
     ComputedPattern,
@@ -93,7 +93,9 @@ impl ExpressionError {
                 "docs/reference/expressions.md lists the functions".into()
             }
             Mistake::Arguments { example, .. } => format!("write it like {example}"),
-            Mistake::NestedLoop => "use one loop, or in for the inner one".into(),
+            Mistake::NestedLoop => {
+                "use a single loop, or replace the inner loop with the operator in".into()
+            }
             Mistake::ComputedPattern | Mistake::InvalidPattern(_) => {
                 "write it like subject.matches(r\"^orders\\.[a-z]+$\"), without look-around and \
                  back references"
@@ -150,7 +152,7 @@ pub(crate) enum Failure {
     /// With the key, as the configuration has it.
     #[error("a map has no key {0}")]
     NoSuchField(String),
-    #[error("a map lacks the key, or a list the index")]
+    #[error("a map lacks the key, or a list lacks the index")]
     NoSuchMember,
     #[error("{function} is not defined for ({types})")]
     Types {
@@ -179,12 +181,12 @@ pub(crate) enum Failure {
     HugeInteger,
     #[error("a map has a key twice")]
     DuplicateKey,
-    #[error("it needs more than {limit} steps")]
+    #[error("the expression needs more than {limit} steps for this message")]
     TooCostly { limit: usize },
     #[error("the result is not true or false")]
     NotBoolean,
     #[error(
-        "the result has no form in JSON: it is not finite, a type, or a map whose key is not a string"
+        "the result has no form in JSON: it is NaN, infinity, a type, or a map with a key that is not a string"
     )]
     NotRepresentable,
 }

@@ -60,7 +60,7 @@ pub enum PathError {
         nearest: Option<&'static str>,
     },
     /// The field exists, and what follows its name does not fit.
-    #[error("what follows the name of the field does not fit")]
+    #[error("the keys or indexes after the name are not valid for this field")]
     Shape {
         /// An example of a path for this field.
         example: &'static str,

@@ -81,7 +81,7 @@ enum CaseError {
     #[error("the case cannot be signed")]
     Sign(#[from] SignError),
     #[error(
-        "it needs a key; with --without-keys only cases with assume_signed = true can be judged"
+        "the signature check needs a key; set assume_signed = true in this case, or run without --without-keys"
     )]
     NeedsKey,
     #[error(transparent)]

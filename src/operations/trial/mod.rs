@@ -217,7 +217,7 @@ impl Trial {
         let mut fields = self.stored_fields.in_other_case(&reading.target);
         let field = fields.find(|field| !is_hidden(field))?;
         Some(format!(
-            "{}: {} leaves {field} as it is; a ~ before a name matches it in any case",
+            "{}: {} leaves {field} as it is; to match upper and lower case, put ~ before the name, as in payload.~email",
             reading.key, reading.target
         ))
     }

@@ -242,7 +242,7 @@ impl AuthenticityRuleTable {
                     .take(index)
                     .any(|before| before == field),
                 &[&format!("{path}.signed_fields[{index}]")],
-                "stands there twice",
+                "is listed twice",
                 "keep one of them",
             );
         }
@@ -284,7 +284,7 @@ impl AuthenticityRuleTable {
             if let Some(single) = of_one_key {
                 checks.refuse_together(
                     &[single, &list],
-                    "one key and a list of keys at once",
+                    "the rule has a single key and a list of keys at once",
                     "move the key into the list, or remove one of the two",
                 );
             }
@@ -348,7 +348,7 @@ impl KeyTable {
                 &at("key_credential"),
                 &at("keys"),
             ],
-            "the place of the key is missing",
+            "the source of the key is missing",
             "add key_file, key_env or key_credential",
         );
         checks.require(
@@ -357,7 +357,7 @@ impl KeyTable {
                 .is_none_or(|(first, last)| first < last),
             &[&at("not_after"), &at("not_before")],
             "is not later than not_before: the key would verify nothing",
-            "swap the two, or correct one",
+            "set not_after to a time after not_before",
         );
         let (not_before, not_after) = (self.not_before, self.not_after);
         Some(KeySettings {

@@ -45,13 +45,17 @@ pub enum EncryptionKeyError {
     #[error(transparent)]
     Unreadable(#[from] SecretError),
     /// A private key stands in place of the public one.
-    #[error("it is a private key; name the public one, and keep this one off the daemon's machine")]
+    #[error(
+        "it is a private key; use the public key here, and keep the private key off the daemon's machine"
+    )]
     Private,
     /// A public key stands in place of the private one.
     #[error("it is a public key, and only the private one decrypts")]
     Public,
     /// It is no usable public key.
-    #[error("it is not an X25519 public key in PEM; jetsink keygen --algorithm x25519 makes one")]
+    #[error(
+        "it is not an X25519 public key in PEM; create a key pair with jetsink keygen --algorithm x25519"
+    )]
     NotPublic,
     /// It is no shared key.
     #[error(

@@ -27,7 +27,9 @@ pub(crate) enum DecryptError {
     Malformed(&'static str),
     #[error("the envelope has version {0}; use a newer jetsink")]
     Newer(u64),
-    #[error("no given key opens the envelope: it needs the key {0}, or it was changed")]
+    #[error(
+        "no given key opens the envelope: it needs the key {0}; if you passed that key, the envelope was changed"
+    )]
     NoKey(String),
     #[error("the envelope was changed after it was written")]
     Changed,

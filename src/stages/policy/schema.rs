@@ -44,8 +44,8 @@ pub enum SchemaError {
     NotStrict(String),
     /// A reference, or `$schema`, that leads to nothing in the file.
     #[error(
-        "a reference leads out of the file, or to a place that does not exist: {0}; jetsink fetches nothing: copy \
-         what it names into `$defs` and refer to that"
+        "a reference points outside the file, or to something that does not exist: {0}; jetsink loads no other \
+         files or URLs, so copy what it names into `$defs`"
     )]
     Reference(String),
     /// Two branches lead back to the same place.
@@ -57,7 +57,7 @@ pub enum SchemaError {
     Doubling(String),
     /// The schema breaks the rules of its draft, or has a pattern with look-around or back references.
     #[error(
-        "at {at} it is not a schema of its draft, or holds a pattern that needs look-around or back references: {reason}"
+        "at {at} the schema is not valid for its draft, or has a pattern with look-around or back references: {reason}"
     )]
     Invalid {
         /// A JSON pointer into the schema.

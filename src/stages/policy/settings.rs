@@ -131,7 +131,7 @@ impl PolicyRule {
             Self { require_mqtt_qos, ..self.clone() } != Self::new(self.subject.clone()),
             &[path],
             "the rule asks for nothing: it would let every message of its subjects pass",
-            "ask for something (require_priority = true, for instance), or remove the rule and, if that is meant, set \
+            "add a check such as require_json = true; to let these messages pass unchecked, remove the rule and set \
              pre_sink_policy.unmatched_subject_action = \"allow\"",
         );
         for (index, label) in self.required_labels.iter().enumerate() {

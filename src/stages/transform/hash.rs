@@ -18,7 +18,7 @@ pub enum HashKeyError {
     #[error(transparent)]
     Unreadable(#[from] SecretError),
     /// It is short enough to be guessed.
-    #[error("it has fewer than {MIN_KEY_BYTES} bytes; openssl rand -hex 32 makes one")]
+    #[error("it has fewer than {MIN_KEY_BYTES} bytes; create a key with openssl rand -hex 32")]
     TooShort,
 }
 

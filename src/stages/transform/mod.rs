@@ -59,7 +59,7 @@ pub enum TransformError {
     )]
     SkipLoss,
     /// A reload has brought the first rule that makes deletes.
-    #[error("a rule now makes deletes, and the sink was opened without them; restart jetsink")]
+    #[error("a rule now deletes rows, which the running sink was not set up for; restart jetsink")]
     NewDeletes,
 }
 

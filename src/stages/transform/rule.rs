@@ -245,8 +245,11 @@ impl Run<'_> {
         if self.rule.settings.otherwise != Some(Otherwise::Delete) {
             return false;
         }
-        self.trace
-            .note("otherwise", "delete", "the message ends its key");
+        self.trace.note(
+            "otherwise",
+            "delete",
+            "the message deletes the row of its key",
+        );
         let spelling = self.change.take().map(|change| change.spelling);
         self.change = Some(Box::new(Change {
             is_delete: true,

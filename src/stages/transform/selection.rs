@@ -74,7 +74,7 @@ fn steps_of(path: &str) -> Result<Vec<Step>, Wrong> {
     let is_unfit = |step: &Step| matches!(step, Step::Item(_)) || step.is_at_any_depth();
     if steps.iter().any(is_unfit) {
         return Err(Wrong::new(
-            "has a numbered item or a key at any depth",
+            "has a numbered item or a key at any depth, which are not supported here",
             example,
         ));
     }

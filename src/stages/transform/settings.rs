@@ -31,7 +31,7 @@ pub(crate) struct TransformTable {
     allow_skip_loss: bool,
     #[serde(flatten)]
     hash_key: HashKeySetting,
-    /// The maximum size of what each decoder of `decode` makes of a body. At most 1 GiB.
+    /// The maximum size of the output of each decoder in `decode`. At most 1 GiB.
     #[serde(with = "ByteSize")]
     max_decoded_bytes: usize,
     /// The first rule that matches the subject applies; without one the message stays as it is. The
@@ -63,11 +63,11 @@ struct RuleTable {
     decode: Vec<Encoding>,
     /// The schema, if `decode` has `protobuf`. Its files are read at startup and on SIGHUP.
     protobuf: ProtobufSettings,
-    /// A condition. Where it is false, the message is skipped: acknowledged and counted, but not
+    /// A condition. If it is false, the message is skipped: acknowledged and counted, but not
     /// stored. Example: `"payload.total > 100"`.
     keep: Option<Expression>,
-    /// What a message for which `keep` is false does to the row or document of its key. Not set:
-    /// `skip`, with a warning if the sink has a key. See
+    /// What happens to the row or document with the message's key if `keep` is false. The default
+    /// is `skip`, with a warning if the sink has a row key. See
     /// docs/guides/table-recipes.md#a-filter-that-ends-rows. Example: `"delete"`.
     otherwise: Option<Otherwise>,
     /// The new body, which the later steps see. Example: `"payload.order"`.
@@ -77,7 +77,7 @@ struct RuleTable {
     #[schemars(extend("default" = {}))]
     set: BTreeMap<String, Expression>,
     /// Paths of the values that the body keeps, besides the fields of `set`; all others are
-    /// removed. Empty: it keeps all. Example: `["payload.id", "payload.items[*].sku"]`.
+    /// removed. An empty list keeps all. Example: `["payload.id", "payload.items[*].sku"]`.
     only: Vec<String>,
     /// Headers to add or to replace, each with its expression. Example:
     /// `{ X-Region = "tokens[1]" }`.
@@ -208,7 +208,7 @@ impl TransformTable {
             checks.refuse_together(
                 &["hash_key_file", "hash_key_env", "hash_key_credential"],
                 "is missing, and a rule has hash",
-                "name a file with a secret text of at least 32 bytes; openssl rand -hex 32 makes one",
+                "create a key with openssl rand -hex 32 > hash.key, and set hash_key_file to that file",
             );
         }
         settings
@@ -316,7 +316,7 @@ impl Redaction {
         {
             return Err(Wrong::new(
                 "would move the later items, so that other paths name other values",
-                "mask the item, or use filter in set",
+                "mask the item, or drop items with filter() in an expression of set",
             ));
         }
         Ok(Self {

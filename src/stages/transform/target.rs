@@ -21,7 +21,7 @@ impl Target {
         if let Some(steps) = steps_after("payload", text) {
             if steps.iter().rev().skip(1).any(Step::is_at_any_depth) {
                 return Err(Wrong::new(
-                    "goes on after a key at any depth",
+                    "continues after ..name, which must be the last step",
                     "end the path with that key, like payload..email",
                 ));
             }
@@ -37,7 +37,7 @@ impl Target {
         if is_reserved_header(name) {
             return Err(Wrong::new(
                 "names a header of NATS or jetsink, from which a record takes its id and metadata",
-                "remove it; a sink that stores only the payload or chosen columns leaves these out",
+                "remove this path; to keep the header out of the destination, store only the payload or chosen columns",
             ));
         }
         if name.contains('*') {

@@ -275,7 +275,7 @@ fn a_search_finds_a_key_at_any_depth_or_in_any_case() {
         .starts_with("path_mismatch")
     );
     for (paths, expected) in [
-        ("'payload..a.b'", "goes on after a key at any depth"),
+        ("'payload..a.b'", "continues after ..name"),
         ("'payload..a', 'payload.b.a'", "overlaps payload..a"),
         ("'payload.A', 'payload.~a'", "overlaps payload.A"),
     ] {

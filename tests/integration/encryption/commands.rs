@@ -154,7 +154,11 @@ async fn rules_choose_the_format_and_decrypt_names_each_line_that_does_not_open(
             "{error}"
         );
     }
-    assert!(ran.err.ends_with("7 lines did not open\n"), "{}", ran.err);
+    assert!(
+        ran.err.ends_with("7 lines could not be decrypted\n"),
+        "{}",
+        ran.err
+    );
     assert_eq!(
         keys.decrypt("--key a.key --raw --ignore-identity", moved)
             .await

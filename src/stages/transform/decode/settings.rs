@@ -137,7 +137,7 @@ impl ProtobufSettings {
                 self.proto_files.is_empty() && self.import_paths.is_empty(),
                 &[&format!("{table}.descriptor_file")],
                 "is the whole schema, so proto_files and import_paths would have no effect",
-                "remove it, or remove them",
+                "set either descriptor_file, or proto_files and import_paths",
             );
         } else if self.proto_files.is_empty() {
             checks.missing(

@@ -40,7 +40,7 @@ pub(crate) enum EventError {
     )]
     NoChange,
     #[error(
-        "the source table was truncated, and jetsink cannot tell which rows that ends; remove the \
+        "the source table was truncated, and jetsink cannot tell which rows to delete; remove the \
          rows whose stream_sequence is below that of this message"
     )]
     Truncated,
