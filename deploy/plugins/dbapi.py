@@ -3,7 +3,7 @@
 
     python3 dbapi.py orders.db
 
-It writes to SQLite. For another database, change the first part, as docs/guides/exec-sink.md
+It writes to SQLite. For another database, change the first part, as docs/reference/exec-sink.md
 shows for Oracle. docs/reference/plugin-protocol.md describes the protocol.
 """
 
