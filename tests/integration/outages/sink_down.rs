@@ -238,7 +238,7 @@ async fn a_daemon_that_holds_leaves_what_it_has_to_a_healthy_one() {
     let mut healthy = rig.daemon();
     healthy.ready().await;
     let began = Instant::now();
-    rig.sink_holds(&expected, 2 * ACK_WAIT).await;
+    rig.sink_holds(&expected, SOON).await;
     let given_up_after = began.elapsed();
     for _ in 0..10 {
         let more = rig.client.publish_many("src.a", small(10)).await;
