@@ -8,7 +8,6 @@ use std::time::Duration;
 use async_nats::jetstream::consumer::PullConsumer;
 use async_nats::jetstream::{self, Message};
 use futures_util::StreamExt as _;
-use tokio::signal::unix::{SignalKind, signal};
 
 use crate::contestant::Contestant;
 
@@ -37,17 +36,8 @@ pub(crate) fn command(contestant: Contestant, url: &str, file: &Path) -> Command
     command
 }
 
-/// Runs a loop until SIGTERM. The process must exit by itself to report its allocations.
+/// Fetches, writes, syncs and acknowledges messages, until the process is killed.
 pub(crate) async fn run(words: Vec<String>) {
-    let mut terminate = signal(SignalKind::terminate()).unwrap();
-    tokio::select! {
-        () = carry(words) => {}
-        _ = terminate.recv() => {}
-    }
-}
-
-/// Fetches, writes, syncs and acknowledges messages.
-async fn carry(words: Vec<String>) {
     let [name, url, path] = &words[..] else {
         panic!("{ROLE} LOOP URL FILE")
     };

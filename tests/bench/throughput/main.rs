@@ -3,7 +3,7 @@
 //! Starts a server, publishes JSON messages of 512 bytes, and lets each contestant write all of them from a new durable to a
 //! file: bare loops (fetch → write → fdatasync → ack), and the release binary with more and more to do. Every contestant is a
 //! process of its own. The bench measures by the state of the durable: from its first delivery until nothing is pending and
-//! nothing is unacknowledged. One more run of each contestant counts its allocations; counting is too slow for the timed runs.
+//! nothing is unacknowledged.
 //!
 //! Options: `--messages N` [200000], `--rounds N` [3], `--only CONTESTANT` (again for more; see contestant.rs), `--write` (puts the table into
 //! docs/internals/performance.md), `--backlog N` (compares the peak memory with a backlog of 10000, 200000 and N), `--subjects N` [1],
@@ -25,7 +25,6 @@
     reason = "answers of the server are read by field name"
 )]
 
-mod allocations;
 mod bare;
 mod contestant;
 #[path = "../../integration/harness/mod.rs"]
@@ -145,16 +144,6 @@ async fn compare_contestants(options: &Options) -> Report {
             eprintln!("round {round}, {}: {figures}", contestant.name());
             report.add(contestant.title(), **contestant, figures);
         }
-    }
-    // The allocations of a Go program do not pass through malloc.
-    for contestant in contestants
-        .into_iter()
-        .filter(|one| **one != Contestant::NatsBench)
-    {
-        report.add_allocations(
-            contestant.title(),
-            track.count_allocations(*contestant).await,
-        );
     }
     report
 }

@@ -26,8 +26,6 @@ struct Row {
     contestant: Contestant,
     /// One for each round.
     runs: Vec<Figures>,
-    /// For each message.
-    allocations: Option<f64>,
 }
 
 impl Row {
@@ -51,35 +49,30 @@ impl Report {
                 title,
                 contestant,
                 runs: vec![figures],
-                allocations: None,
             }),
         }
-    }
-
-    pub(crate) fn add_allocations(&mut self, title: &'static str, count: u32) {
-        let row = self.rows.iter_mut().find(|row| row.title == title).unwrap();
-        row.allocations = Some(f64::from(count) / self.messages as f64);
     }
 
     /// A table in Markdown.
     pub(crate) fn table(&self) -> String {
         let mut text = format!("{} messages, medians:\n\n", self.messages);
-        text.push_str("| | messages/s | ratio | CPU time | server's CPU time | allocations | peak memory |\n|---|---|---|---|---|---|---|\n");
-        let or_dash = |figure: Option<f64>, digits: usize| {
-            figure.map_or_else(|| "-".to_owned(), |figure| format!("{figure:.digits$}"))
-        };
+        text.push_str("| | messages/s | ratio | CPU time | server's CPU time | peak memory |\n|---|---|---|---|---|---|\n");
         for row in &self.rows {
             // Rates vary too much between rounds for more digits.
             let rate = (row.median(|run| run.messages_per_second) / 1000.0).round() * 1000.0;
-            let ratio = or_dash(self.ratio(row), 2);
+            let ratio = self
+                .ratio(row)
+                .map_or_else(|| "-".to_owned(), |ratio| format!("{ratio:.2}"));
             let client = row.median(|run| run.microseconds[0]);
             let server = row.median(|run| run.microseconds[1]);
-            let allocations = or_dash(row.allocations, 1);
             let peaks = row.runs.iter().map(|run| run.peak_rss_kib);
             let peak = peaks.max().unwrap_or_default().div_ceil(1024);
             let title = row.title;
-            writeln!(text, "| {title} | {rate:.0} | {ratio} | {client:.1} µs | {server:.1} µs | {allocations} | {peak} MiB |")
-                .unwrap();
+            writeln!(
+                text,
+                "| {title} | {rate:.0} | {ratio} | {client:.1} µs | {server:.1} µs | {peak} MiB |"
+            )
+            .unwrap();
         }
         text
     }

@@ -2,22 +2,20 @@
 
 use std::fmt;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use async_nats::{ConnectOptions, HeaderMap};
 use jetsink::message::envelope::Metadata;
 use jetsink::stages::authenticity::{
     Algorithm, AuthenticityHeaders, SignedField, SigningInput, SigningKey,
 };
-use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::allocations;
 use crate::bare;
 use crate::contestant::Contestant;
 use crate::harness::daemon::processor_time;
-use crate::harness::{Client, Daemon, SOON, Server, ServerKind, ServerPlan, Settings};
+use crate::harness::{Client, Daemon, Server, ServerKind, ServerPlan, Settings};
 use crate::instructions;
 use crate::nats_bench;
 use crate::shared::{
@@ -180,34 +178,6 @@ impl Track {
         };
         self.end_run(contestant).await;
         figures
-    }
-
-    /// Runs one contestant on all messages. Returns the allocations of its process, from start to exit.
-    pub(crate) async fn count_allocations(&self, contestant: Contestant) -> u32 {
-        let folder = self.begin_run(contestant, 1).await;
-        let summary = if let Some(mut command) = self.bare_command(contestant, folder.path()) {
-            let mut child = Bare(
-                command
-                    .envs([allocations::COUNT])
-                    .stderr(Stdio::piped())
-                    .spawn()
-                    .unwrap(),
-            );
-            self.watch(contestant, child.0.id()).await;
-            kill_process(Pid::from_child(&child.0), Signal::TERM).unwrap();
-            std::io::read_to_string(child.0.stderr.take().unwrap()).unwrap()
-        } else {
-            let mut daemon = Daemon::start(
-                &self.settings(contestant, folder.path()),
-                &[allocations::COUNT],
-            );
-            self.watch(contestant, daemon.id()).await;
-            daemon.signal(Signal::TERM);
-            assert_eq!(daemon.exit_code(SOON).await, Some(0), "{}", daemon.log());
-            daemon.log()
-        };
-        self.end_run(contestant).await;
-        allocations::read(&summary)
     }
 
     /// Creates the durable of a run, and the folder for its files.
