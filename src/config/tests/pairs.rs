@@ -126,7 +126,7 @@ fn order_and_deadlines() {
         (
             &[("delivery.strict", "true"), ("delivery.order", "any")],
             "delivery.strict",
-            "does not use TLS",
+            "has none",
         ),
         (
             &[

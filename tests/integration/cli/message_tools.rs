@@ -486,7 +486,7 @@ fn cases_are_signed_and_judged_and_failures_are_told() {
     );
     let reason = judge(&signed.replace("\"pass\"", "\"passes\""));
     assert!(
-        reason.error.starts_with("cases.toml:8: expect is neither"),
+        reason.error.starts_with("cases.toml:8: expect must be"),
         "{reason:?}"
     );
     assert_eq!(judge("").code, 65);
