@@ -55,7 +55,7 @@ pub enum TransformError {
     },
     /// A reload has brought a `keep` that the source stream does not allow.
     #[error(
-        "a rule has keep, and the stream deletes settled messages or cannot be read: a skipped message would be gone; set transform.allow_skip_loss = true if that is intended"
+        "a rule has keep, and the stream deletes settled messages or cannot be read: a skipped message would be lost; set transform.allow_skip_loss = true if that is intended"
     )]
     SkipLoss,
     /// A reload has brought the first rule that makes deletes.
