@@ -28,13 +28,13 @@ pub struct ConnectionSettings {
     /// How to sign in.
     #[serde(flatten)]
     pub sign_in: SignIn,
-    /// The name of a context of the `nats` command, which replaces servers, authentication and TLS
-    /// files. Example: `"production"`.
+    /// The name of a context of the `nats` command. jetsink takes the servers, the authentication
+    /// and the TLS files from the context, so do not set them here. Example: `"production"`.
     pub context: Option<String>,
     /// TLS to the servers.
     pub tls: TlsSettings,
-    /// The prefix of reply subjects, for a user with narrow subscribe permissions.
-    /// Example: `"_INBOX_jetsink"`.
+    /// Replaces `_INBOX` as the prefix of reply subjects, for a user who may not subscribe to
+    /// `_INBOX.>`. Example: `"_INBOX_jetsink"`.
     #[schemars(with = "SubjectPattern")]
     pub inbox_prefix: Option<String>,
     /// The JetStream API to use.
@@ -46,8 +46,8 @@ pub struct ConnectionSettings {
     /// The timeout of one request to the server.
     #[serde(with = "Span")]
     pub request_timeout: Duration,
-    /// How often jetsink pings the server on an idle connection. It reconnects at the third ping
-    /// without a response.
+    /// How often jetsink pings the server on an idle connection. At the third ping without a
+    /// response, jetsink reconnects.
     #[serde(with = "Span")]
     pub ping_interval: Duration,
 }
@@ -281,7 +281,8 @@ pub enum JetStreamApi {
 #[derive(Default, Deserialize, JsonSchema)]
 #[serde(default)]
 struct ApiKeys {
-    /// The JetStream domain of the stream, if it is not the server's. Example: `"hub"`.
+    /// The JetStream domain of the stream, if it differs from the domain of the connected server.
+    /// Example: `"hub"`.
     #[schemars(with = "Name")]
     domain: Option<String>,
     /// Replaces `$JS.API` when the account imports JetStream from another account.
@@ -415,8 +416,8 @@ impl From<UserInfo> for SignIn {
 pub struct TlsSettings {
     /// Refuse a server without TLS.
     pub required: bool,
-    /// Start the TLS handshake before the server's first line. The server must be configured for
-    /// it.
+    /// Start the TLS handshake at once, without waiting for the server's `INFO` line. The server
+    /// must have `handshake_first` set.
     pub first: bool,
     /// CA certificates (PEM) to trust instead of the system's. Example: `"/etc/jetsink/ca.pem"`.
     #[schemars(with = "FilePath")]
