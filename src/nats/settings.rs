@@ -26,25 +26,28 @@ pub struct ConsumerSettings {
     #[serde(skip_serializing_if = "String::is_empty")]
     #[schemars(with = "Name")]
     pub durable: String,
-    /// What jetsink does with the durable at startup: `create_if_missing` creates a missing one,
-    /// `bind` refuses to start without it, `reconcile` plans the changes that this section needs.
-    /// Not set: jetsink creates the durable on a first run only.
+    /// What jetsink does with the durable at startup. `create_if_missing` creates the durable if
+    /// necessary. `bind` exits if the durable is missing. `reconcile` logs a plan of the changes
+    /// that the durable needs, and exits if there are any, unless `apply` is set. Not set: jetsink
+    /// creates the durable only on a first run, such as with a new directory.
     /// See docs/guides/consumers.md#when-the-daemon-starts. Example: `"create_if_missing"`.
     #[serde(skip_serializing_if = "BindMode::is_not_set")]
     pub mode: BindMode,
-    /// Carry out the plan at startup, even if it creates the durable, instead of only logging it.
-    /// Needs `mode = "reconcile"`.
+    /// Create or change the durable at startup so that it matches this section, instead of only
+    /// logging the plan. Needs `mode = "reconcile"`.
     pub apply: bool,
-    /// What jetsink does when the stream or the durable is deleted while it runs. With `wait` it is
-    /// not ready until they are back, and then binds again. With `exit` it stops.
+    /// What jetsink does if the stream or the durable is deleted while the daemon runs. With
+    /// `wait`, jetsink reports that it is not ready, and continues when both exist again. With
+    /// `exit`, jetsink exits.
     pub on_gone: OnGone,
-    /// The subject filters of the durable; an empty list counts as not set. They must not overlap,
-    /// and none may match `dead_letter.subject`. With `partitions`, write them without the
-    /// partition's token.
+    /// The subject filters of the durable. An empty list counts as not set. The filters must not
+    /// overlap or match `dead_letter.subject`. With `partitions`, leave out the subject token that
+    /// holds the partition number.
     #[schemars(with = "Vec<SubjectPattern>")]
     pub filter_subjects: Vec<String>,
-    /// Where a new durable starts. `last_per_subject` needs `filter_subjects`; `start_sequence` and
-    /// `start_time` need the key of the same name. Example: `"all"`.
+    /// Where in the stream a new durable starts. `last_per_subject` needs `filter_subjects`. The
+    /// values `start_sequence` and `start_time` each need the key of the same name.
+    /// Example: `"all"`.
     pub deliver_policy: Option<DeliverPolicy>,
     /// The first stream sequence to deliver. Only with `deliver_policy = "start_sequence"`.
     /// Example: `1`.
@@ -57,60 +60,64 @@ pub struct ConsumerSettings {
     /// is `30s`. Example: `"30s"`.
     #[serde(with = "Span")]
     pub ack_wait: Option<Duration>,
-    /// With `all`, one acknowledgement settles many messages: less work for the server, but only
-    /// one daemon can use the durable. Needs nats-server 2.14.
+    /// With `explicit`, jetsink acknowledges each message. With `all`, one acknowledgement also
+    /// settles all earlier messages, which saves the server work, but only one daemon can use the
+    /// durable. `all` needs nats-server 2.14.
     /// See docs/guides/consumers.md#less-work-for-the-server.
     pub ack_policy: AckPolicy,
     /// The number of deliveries after which the server gives up on a message. A new durable gets -1
     /// (never), which is recommended. Example: `-1`.
     pub max_deliver: Option<i64>,
-    /// How many messages may be delivered and not yet settled; -1 is no limit. Not set: a new
-    /// durable gets four thirds of `batch_size × max_in_flight_batches`, at least 1000, with room
-    /// for `delivery.max_parked` if that is set, and no more than the server, the account and the
-    /// stream allow. A pinned durable that keeps an order gets five quarters, which is what fits
-    /// in memory. Example: `1000`.
+    /// How many messages may be delivered and not yet settled; -1 means no limit. Not set: a new
+    /// durable gets 4/3 of `batch_size × max_in_flight_batches`, and at least 1000. With a
+    /// `priority_group` and a `delivery.order` other than `any`, it gets 5/4 of that product, so
+    /// that all unsettled messages fit in memory. jetsink raises this default if
+    /// `delivery.max_parked` needs more room, and lowers it to the limits of the server, the
+    /// account and the stream. Example: `1000`.
     pub max_ack_pending: Option<i64>,
-    /// The ack waits of the first, second, … delivery; no more of them than `max_deliver`. The
-    /// first replaces `ack_wait`, so set only one of the two keys.
+    /// The ack wait for each delivery of a message: the first entry applies to the first delivery,
+    /// and so on. The list must not have more entries than `max_deliver`. The first entry replaces
+    /// `ack_wait`, so set only one of the two keys.
     #[serde(deserialize_with = "Span::several")]
     #[schemars(with = "Vec<Span>")]
     pub backoff: Vec<Duration>,
-    /// How many pulls may wait at once, over all daemons on the durable. It cannot be changed
-    /// later. The server's default is 512. Example: `512`.
+    /// How many pulls may wait at the server at once, from all daemons together. The limit cannot
+    /// be changed after the durable is created. The server's default is 512. Example: `512`.
     #[schemars(range(min = 1))]
     pub max_waiting: Option<u64>,
-    /// The name of the durable's priority group, with the policy `pinned_client`: one daemon gets
-    /// all messages and the others stand by. Needs nats-server 2.11. See docs/guides/scaling.md.
-    /// With `partitions` the default is `jetsink`. Example: `"jetsink"`.
+    /// The name of a priority group with the policy `pinned_client`. The server then pins one
+    /// daemon, which gets all messages while the others stand by. With `partitions` the default is
+    /// `jetsink`. Needs nats-server 2.11. See docs/guides/scaling.md. Example: `"jetsink"`.
     pub priority_group: Option<String>,
-    /// How long the pinned daemon may be silent before another takes over; at least 1 s. With
-    /// `partitions` the default is `15s`. Example: `"1m"`.
+    /// How long the pinned daemon may go without pulling before another daemon takes over; at least
+    /// 1 s. With `partitions` the default is `15s`. Example: `"1m"`.
     #[serde(with = "Span")]
     pub priority_timeout: Option<Duration>,
     /// The number of replicas of the durable. Example: `3`.
     #[schemars(range(min = 1, max = 5))]
     pub replicas: Option<usize>,
-    /// Where a new durable keeps its position: `file` uses the storage of its stream, `memory` is
-    /// lost with the server. Example: `"file"`.
+    /// Where the server keeps the position of a new durable. `file` uses the same storage as the
+    /// stream. With `memory`, the position is lost when the server stops, unless a replica has it.
+    /// Example: `"file"`.
     pub storage: Option<ConsumerStorage>,
-    /// Metadata of the durable, with strings as values. Entries that are not named here stay as
-    /// they are. Needs nats-server 2.10. Example: `'{"team": "billing"}'`.
+    /// Metadata to set on the durable. The values must be strings. Other entries of the durable's
+    /// metadata stay unchanged. Needs nats-server 2.10. Example: `'{"team": "billing"}'`.
     #[serde(
         deserialize_with = "JsonTexts::deserialize",
         skip_serializing_if = "BTreeMap::is_empty"
     )]
     #[schemars(with = "JsonTexts")]
     pub metadata: BTreeMap<String, String>,
-    /// Whether a durable that delivers no bodies is `refused` or `expected`. `expected` stores
-    /// records without bodies; it needs full records, and no rule that reads the body or requires a
-    /// signature.
+    /// Whether the durable delivers only headers. With `refused`, jetsink does not use such a
+    /// durable. With `expected`, jetsink requires such a durable and stores records without bodies.
+    /// The sink must then write full records, and no rule may read the body or require a signature.
     pub headers_only: HeadersOnly,
-    /// How long one pull stays open. Recovery from the loss of a leader takes this time plus about
-    /// 5 s.
+    /// How long one pull stays open. If a cluster loses the durable's leader, jetsink needs this
+    /// time plus about 5 s to recover.
     #[serde(with = "Span")]
     pub expires: Duration,
-    /// Shares the partitions of the stream's `partition()` transform among several daemons, and
-    /// keeps the order within each. Needs nats-server 2.11. See docs/guides/partitions.md.
+    /// Lets several daemons share a stream that has a `partition()` subject transform, and keeps
+    /// the order within each partition. Needs nats-server 2.11. See docs/guides/partitions.md.
     pub partitions: PartitionSettings,
     /// The partition whose durable this is. Not a key.
     #[serde(skip)]
@@ -448,16 +455,16 @@ fn is_of_the_mqtt_gateway(stream: &str) -> bool {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct PublisherSettings {
-    /// The subject of dead letters. A stream other than the source must capture it. Required if the
-    /// section is present. Example: `"dlq.orders"`.
+    /// The subject to which jetsink publishes dead letters. A stream other than `consumer.stream`
+    /// must capture this subject. Required if the section is present. Example: `"dlq.orders"`.
     #[serde(skip_serializing_if = "String::is_empty")]
     #[schemars(with = "SubjectPattern")]
     pub subject: String,
     /// Tokens to append to the subject, so that subscribers can filter. With `["stage", "reason"]`
     /// a dead letter goes to `dlq.orders.size.payload_too_large`, for instance.
     pub subject_tokens: Vec<SubjectToken>,
-    /// The stream that must confirm dead letters. Not set: jetsink finds it by subject at startup.
-    /// Example: `"ORDERS_DLQ"`.
+    /// The stream that must store the dead letters. Not set: at startup, jetsink looks up the
+    /// stream that captures `subject`. Example: `"ORDERS_DLQ"`.
     #[schemars(with = "Name")]
     pub stream: Option<String>,
     /// How long jetsink waits for the stream to confirm a dead letter.
@@ -478,14 +485,15 @@ pub struct PublisherSettings {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct AdvisorySettings {
-    /// The stream that captures the advisories for messages that exceeded `max_deliver` or that
-    /// another client terminated. `jetsink dlq init` creates it. Not set: jetsink finds it by
-    /// subject at startup. Example: `"ORDERS_DLQ_ADVISORIES"`.
+    /// The stream that captures the server's advisories. They tell jetsink which messages exceeded
+    /// `max_deliver` or were terminated by another client. `jetsink dlq init` creates this stream.
+    /// Not set: at startup, jetsink looks up the stream that captures the advisories.
+    /// Example: `"ORDERS_DLQ_ADVISORIES"`.
     #[serde(rename = "advisory_stream")]
     #[schemars(with = "Name")]
     pub stream: Option<String>,
-    /// Settle a message that exceeded `max_deliver` once its dead letter is confirmed. A work queue
-    /// then removes it.
+    /// Settle a message that exceeded `max_deliver` once its dead letter is confirmed, so that a
+    /// work queue removes the message.
     pub remove_exhausted: bool,
 }
 
