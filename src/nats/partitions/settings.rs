@@ -12,13 +12,15 @@ use crate::nats::settings::{AckPolicy, ConsumerSettings};
 #[serde(default)]
 #[non_exhaustive]
 pub struct PartitionSettings {
-    /// The number of partitions, as in the stream's transform. Partition 7 has the durable
-    /// `DURABLE-7`. It cannot be changed later without losing the order. Example: `12`.
+    /// The number of partitions, which must equal the number in the stream's subject transform.
+    /// Each partition has its own durable, such as `archive-7` for partition 7 with
+    /// `durable = "archive"`. Changing the number later breaks the order of messages.
+    /// Example: `12`.
     #[schemars(range(min = 1, max = 256))]
     pub count: Option<u32>,
-    /// The number of daemons. Each takes its number, counted from 0, from the end of
-    /// `JETSINK_INSTANCE` or of the host name, as in `jetsink-2`. Needed with `count`.
-    /// Example: `3`.
+    /// The number of daemons; needed with `count`. The daemons are numbered from 0. Each daemon
+    /// reads its number from the end of `JETSINK_INSTANCE` or of its host name, so `jetsink-2` is
+    /// daemon 2. Example: `3`.
     #[schemars(range(min = 1, max = 256))]
     pub daemons: Option<u32>,
 }
