@@ -17,59 +17,70 @@ pub struct DeliverySettings {
     /// `linger`, also at most `consumer.max_ack_pending`.
     #[schemars(range(min = 1))]
     pub batch_size: usize,
-    /// The maximum size of a batch. If set, at least the server's `max_payload` plus 1 KiB. If not,
-    /// a larger message is pulled alone and forms a batch by itself.
+    /// The maximum size of a batch. A value that you set must be at least the server's
+    /// `max_payload` plus 1 KiB. With the default, a message above the limit is pulled alone and
+    /// forms its own batch.
     #[serde(with = "ByteSize")]
     pub batch_bytes: usize,
-    /// How long a batch that is not full waits for more messages. With `0s` a lone message is
-    /// written at once, and at a steady rate a batch begins every 5 ms.
+    /// How long jetsink waits for more messages before it writes a batch that is not full. With
+    /// `0s`, a single message is written at once, and a steady flow is collected into a batch every
+    /// 5 ms.
     #[serde(with = "Span")]
     pub linger: Duration,
-    /// The number of batches in flight. Messages take about this times `batch_bytes` of memory,
-    /// plus `parked_bytes`.
+    /// The maximum number of batches in flight. Messages use about
+    /// `max_in_flight_batches × batch_bytes + parked_bytes` of memory.
     #[schemars(range(min = 1, max = 256))]
     pub max_in_flight_batches: usize,
-    /// The minimum number of failed attempts, each after another message was stored, before a
-    /// message becomes a dead letter. More are needed while chance could explain the failures.
+    /// How often the write of a message must fail with an unclear error before the message becomes
+    /// a dead letter. A failure counts only if another message was stored since the previous try.
+    /// jetsink makes more attempts while the failures could still be chance.
     /// See docs/internals/guarantees.md#blame.
     #[schemars(range(min = 1, max = u32::MAX))]
     pub max_attempts: u32,
-    /// How long messages wait for a destination that fails while others are stored, before they
-    /// become dead letters. Not set: 10 minutes after unclear errors such as 404 or 502, and no
-    /// limit after "down" or "slow down". See docs/internals/guarantees.md#giving-up.
-    /// Example: `"30m"`.
+    /// How long messages wait before they become dead letters, if their destination (such as one
+    /// URL or table) keeps failing while other messages are stored. Not set: 10 minutes for unclear
+    /// errors such as 404 or 502, and no limit if the destination is down or throttles requests, or
+    /// for Kafka with a `key`. See docs/internals/guarantees.md#giving-up. Example: `"30m"`.
     pub give_up_after: Option<GiveUpAfter>,
-    /// Stream sequences of waiting messages that become dead letters without further attempts.
-    /// SIGHUP applies a change. See docs/guides/troubleshooting.md#a-message-waits.
+    /// To give up on messages that keep failing, list their stream sequences here and send SIGHUP.
+    /// The messages become dead letters without further attempts.
+    /// See docs/guides/troubleshooting.md#a-message-waits.
     pub dead_letter_sequences: Vec<u64>,
-    /// The maximum requests per second to the destination; for a broker or a stream, messages per
-    /// second. Not set: as many as the destination accepts. Example: `100`.
+    /// The maximum number of requests per second that one daemon sends to the destination. For a
+    /// broker or a stream, each message counts as a request. Not set: as many as the destination
+    /// accepts. Example: `100`.
     #[schemars(range(min = 0.001, max = 1_000_000_000))]
     pub rate_limit: Option<f64>,
-    /// The number of deliveries after which a message becomes a dead letter unread, because it may
-    /// be what crashes jetsink. At least 2, which is too low for most uses: each crash or lost
-    /// connection costs every message in flight a delivery. If it is not below the durable's
-    /// `max_deliver`, jetsink warns and uses `max_deliver` minus one (`max_deliver` itself if that
-    /// is 2 or 3).
+    /// A message that is delivered this many times may be crashing jetsink, so it becomes a dead
+    /// letter without being processed. The minimum is 2, but a low limit also catches good
+    /// messages, because each crash or lost connection raises the delivery count of every message
+    /// in flight. If the limit is not below the durable's `max_deliver`, jetsink warns and uses
+    /// `max_deliver` minus one, or `max_deliver` itself if that is 2 or 3.
+    /// See docs/internals/guarantees.md#suspected-crashes.
     pub crash_limit: u64,
     /// Exponential backoff between the attempts to write.
     pub retry: Backoff,
-    /// Where a message waits for its next attempt: in memory (`hold_batch`), at the server for a
-    /// delay (`nak`), or at the server until the ack wait ends (`leave_unacked`). The last two need
-    /// `order = "any"`.
+    /// What jetsink does with a message after a write fails temporarily. `hold_batch` keeps the
+    /// message in memory and retries. `nak` asks the server to redeliver the message after a delay.
+    /// `leave_unacked` lets the server redeliver it after the ack wait. `nak` and `leave_unacked`
+    /// need `order = "any"`.
     pub temporary_failure_action: TemporaryFailureAction,
-    /// The order in which the sink stores records: that of the `stream`, that of the stream within
-    /// each `subject`, or `any`.
+    /// The order in which the sink stores messages. `stream` follows the order of the stream,
+    /// `subject` follows it only within each subject, and `any` allows any order. See `strict` for
+    /// the order after a failure.
     pub order: Order,
-    /// When a write fails temporarily, the messages that must be stored after it wait. After a
-    /// crash or a lost delivery, newer messages wait for the unsettled ones, up to the ack wait.
-    /// Needs `hold_batch` and an `order` other than `any`. Run only one daemon, or pin the durable.
+    /// Keep the `order` after failures too. When a write fails temporarily, later messages wait
+    /// instead of overtaking the failed ones. After a crash or a lost delivery, newer messages wait
+    /// up to the ack wait for the older ones to be redelivered. Needs
+    /// `temporary_failure_action = "hold_batch"` and an `order` other than `any`. Run only one
+    /// daemon, or set `consumer.priority_group`. See docs/internals/guarantees.md#order.
     pub strict: bool,
-    /// Send in-progress acknowledgements for messages in flight, so that the server does not
-    /// redeliver them.
+    /// Send in-progress replies for messages in flight. Each reply restarts the ack wait, so that
+    /// the server does not redeliver a message during a slow write.
     pub in_progress: bool,
-    /// How long jetsink sends in-progress for one message at most. The cap does not apply to
-    /// messages that are rejected, keep failing or are near the crash limit.
+    /// The longest time for which jetsink sends in-progress replies for one message. The cap does
+    /// not apply to messages that are rejected, keep failing, or are within three deliveries of
+    /// `crash_limit`.
     #[serde(with = "Span")]
     pub in_progress_cap: Duration,
     /// Confirmation of acknowledgements by the server.
@@ -81,15 +92,17 @@ pub struct DeliverySettings {
     /// The time allowed for a graceful shutdown. Must be longer than `consumer.expires`.
     #[serde(with = "Span")]
     pub shutdown_timeout: Duration,
-    /// How often jetsink reads the state of the stream and the durable.
+    /// How often jetsink asks the server for the state of the stream and the durable, for example
+    /// to notice that either was changed or deleted.
     #[serde(with = "Span")]
     pub watch_interval: Duration,
-    /// How many rejected messages may wait for the dead-letter stream. Not set: a quarter of the
-    /// durable's `max_ack_pending` or of `batch_size × max_in_flight_batches`, whichever is less.
-    /// Example: `250`.
+    /// How many rejected messages may wait in memory until their dead letters are confirmed. Not
+    /// set: a quarter of the durable's `max_ack_pending` or of
+    /// `batch_size × max_in_flight_batches`, whichever is less. Example: `250`.
     #[schemars(range(min = 1))]
     pub max_parked: Option<usize>,
-    /// The maximum total size of the rejected messages that wait for the dead-letter stream.
+    /// The maximum total size of the rejected messages that wait in memory until their dead letters
+    /// are confirmed.
     #[serde(with = "ByteSize")]
     pub parked_bytes: usize,
     /// Copied from [`RejectionSettings`].
@@ -115,11 +128,11 @@ pub struct AckConfirmation {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct RejectionSettings {
-    /// Terminate the original instead of acknowledging it, once its dead letter is confirmed.
+    /// Once a dead letter is confirmed, settle the rejected message with a term instead of an ack.
     pub ack_term_after_publish: bool,
-    /// An optional circuit breaker that stops pulling when too many messages are rejected, so that
-    /// a faulty producer cannot turn the whole stream into dead letters. Without it, only a sink
-    /// that refuses nearly everything stops jetsink.
+    /// A circuit breaker that stops pulling when too many messages are rejected, so that a faulty
+    /// producer cannot turn the whole stream into dead letters. Not set: the breaker opens only if
+    /// the sink refuses 16 of the last 20 messages. See docs/internals/guarantees.md#the-breaker.
     pub breaker: Option<BreakerSettings>,
 }
 
@@ -127,7 +140,8 @@ pub struct RejectionSettings {
 /// messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 pub struct BreakerSettings {
-    /// How many of the last `of` messages must be rejected to open the breaker. Example: `500`.
+    /// The breaker opens when this many of the recent messages were rejected. The key `of` says how
+    /// many recent messages are counted. Example: `500`.
     #[schemars(range(min = 1, max = 100_000))]
     pub rejected: usize,
     /// How many recent messages the breaker counts. Example: `1000`.
