@@ -20,20 +20,22 @@ pub enum Format {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct RecordSettings {
-    /// `json` is one JSON object with the body in base64. `original` is the original body, with all
-    /// other fields as headers. See docs/reference/dead-letter-record.md.
+    /// With `json`, a dead letter is one JSON object that has the original body in base64. With
+    /// `original`, a dead letter keeps the original body, and the other fields become headers.
+    /// See docs/reference/dead-letter-record.md.
     pub format: Format,
-    /// Include `error_type` and `error`.
+    /// Include the fields `error_type` and `error`, which say why the message was rejected.
     pub include_error: bool,
     /// Include the original headers.
     pub include_headers: bool,
     /// Headers whose values are redacted; case is ignored. The default also includes the header
     /// that `message_authenticity.signature_header` names.
     pub redact_headers: Redaction,
-    /// Include the body. If the source stream deletes settled messages (work queue, interest),
-    /// jetsink starts with `false` only if `allow_body_loss` is set.
+    /// Include the original body. If the source stream deletes settled messages (a work queue or an
+    /// interest stream), `false` also needs `allow_body_loss`.
     pub include_payload: bool,
-    /// Allow dead letters without a body even if the source stream does not keep the original.
+    /// Allow dead letters without a body even if the source stream deletes settled messages. The
+    /// body is then lost.
     pub allow_body_loss: bool,
 }
 
