@@ -18,10 +18,10 @@ pub struct Backoff {
     /// The longest delay between two attempts.
     #[serde(with = "Span")]
     pub max: Duration,
-    /// The factor from one delay to the next.
+    /// Each delay is this many times as long as the previous delay, up to `max`.
     #[schemars(range(min = 1, max = 100))]
     pub multiplier: f64,
-    /// The largest fraction that is randomly taken off a delay.
+    /// Each delay is shortened by a random fraction, up to this value.
     #[schemars(range(min = 0, max = 0.5))]
     pub jitter: f64,
 }
