@@ -33,13 +33,13 @@ pub enum LogFormat {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct AdminSettings {
-    /// The address and port. There is no authentication, so keep it on loopback or a private
-    /// network; jetsink warns of any address but loopback. Not set: nothing listens.
-    /// Example: `"127.0.0.1:9464"`.
+    /// The address and port to listen on. There is no authentication, so use a loopback address or
+    /// a private network. jetsink warns if the address is not a loopback address. Not set: jetsink
+    /// opens no port. Example: `"127.0.0.1:9464"`.
     #[schemars(with = "Address")]
     pub listen: Option<SocketAddr>,
-    /// Host names by which browsers may ask for the status page and `/status`, without a port. IP
-    /// addresses and `localhost` are always allowed.
+    /// The host names, without a port, that a browser may use to reach the status page and
+    /// `/status`. IP addresses and `localhost` are always allowed.
     /// Example: `["jetsink.example.com"]`.
     pub allowed_hosts: Vec<String>,
 }
