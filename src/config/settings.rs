@@ -60,9 +60,10 @@ pub(super) struct Sections {
     /// password, token, nkey seed, credentials or context. An auth callout may need a token beside
     /// the user or the credentials. See docs/guides/connecting.md.
     pub(super) nats: ConnectionSettings,
-    /// The stream and its durable consumer. An existing durable is compared only with the keys that
-    /// are set here. A new one gets the server's defaults for the others, except for `max_deliver`
-    /// and `max_ack_pending`. jetsink never deletes a durable. See docs/guides/consumers.md.
+    /// The stream and its durable consumer. If the durable exists, jetsink compares it with the
+    /// keys that you set here, and ignores the other keys. If jetsink creates the durable, keys
+    /// that are not set get the server's defaults, except for `max_deliver` and `max_ack_pending`.
+    /// jetsink never deletes a durable. See docs/guides/consumers.md.
     pub(super) consumer: ConsumerSettings,
     /// Batching, order, retries and shutdown. Some sinks have other defaults for batches and order,
     /// such as 1250 messages a batch for the file sink; `jetsink show-config` shows them.
@@ -71,26 +72,28 @@ pub(super) struct Sections {
     /// unacknowledged, and jetsink then reports that it is not ready.
     /// See docs/guides/dead-letters.md.
     pub(super) dead_letter: DeadLetterSection,
-    /// The metadata of a message. Each field comes from its header, else from the first rule for
-    /// the subject that sets it, else from the default. A blank header means no value. The header
-    /// names here, in `security_labels` and in `message_authenticity` must all differ, and none may
-    /// be `message-id` or begin with `Nmqtt-` or `Nats-` (except `Nats-Sinks-`).
+    /// The priority, classification, labels and mission metadata of a message. jetsink takes each
+    /// field from its header. Without that header, jetsink uses the first matching rule that sets
+    /// the field, and otherwise the default. A blank header means that the field has no value. The
+    /// header names here, in `security_labels` and in `message_authenticity` must all differ, and
+    /// none may be `message-id` or begin with `Nmqtt-` or `Nats-` (except `Nats-Sinks-`).
     pub(super) message_metadata: MetadataSettings,
-    /// Security labels in the profile `nats-sinks.security-label.v1`: a JSON object from a header,
-    /// else from the first rule for the subject, else from the default.
+    /// The security labels of a message, a JSON object in the format
+    /// `nats-sinks.security-label.v1`. jetsink takes the labels from a header. Without that header,
+    /// jetsink uses the first rule that matches the subject, and otherwise the default.
     pub(super) security_labels: SecurityLabelTable,
     /// Verification of message signatures. See docs/guides/signing.md.
     pub(super) message_authenticity: AuthenticityTable,
-    /// Size limits. A message that exceeds one is rejected. A total must be at least as large as
-    /// the limit of its parts.
+    /// Size limits. A message that exceeds a limit is rejected. The limit for a total, such as
+    /// `max_labels_bytes`, must be at least the limit for one part, such as `max_label_bytes`.
     pub(super) size_policy: SizeLimits,
     /// Rules that a message must meet before it reaches the sink. See docs/guides/policy.md.
     pub(super) pre_sink_policy: PolicyTable,
     /// Rules that skip messages, or change what the sink gets. They run after the checks. See
     /// docs/guides/transform.md.
     pub(super) transform: TransformTable,
-    /// Rules that encrypt bodies, in the sink and in dead letters. They run last. See
-    /// docs/guides/encryption.md.
+    /// Rules that encrypt bodies, in the sink and in dead letters. Encryption runs after the checks
+    /// and the transform. See docs/guides/encryption.md.
     pub(super) encryption: EncryptionTable,
     /// Where jetsink stores messages.
     pub(super) sink: SinkTable,
