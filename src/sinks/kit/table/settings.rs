@@ -45,46 +45,50 @@ pub struct TableSettings {
 #[derive(Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 struct TableKeys {
-    /// The table. jetsink creates it, unless `columns` is set and none of them has a `type`. Required.
-    /// Example: `"orders"`.
+    /// The name of the table. jetsink creates a missing table, unless `columns` is set and no
+    /// column has a `type`. Required. Example: `"orders"`.
     #[serde(skip_serializing_if = "String::is_empty")]
     table: String,
-    /// With this list, `table` is a template such as `"orders_{tokens[1]}"`, and must give one of
-    /// these names. See docs/guides/table-recipes.md#a-table-for-each-subject.
+    /// The names of all tables, if messages go to several. `table` is then a template such as
+    /// `"orders_{tokens[1]}"`, whose result must be in this list.
+    /// See docs/guides/table-recipes.md#a-table-for-each-subject.
     /// Example: `["orders_eu", "orders_us"]`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     tables: Vec<String>,
-    /// An array: each of its items gets a row, and `columns` can read `item` and `item_index`. See
-    /// docs/guides/table-recipes.md#a-row-for-each-item.
-    /// Example: `"payload.items"`.
+    /// An array in the message. jetsink writes a row for each item of the array, and the
+    /// expressions in `columns` can read `item` and `item_index`.
+    /// See docs/guides/table-recipes.md#a-row-for-each-item. Example: `"payload.items"`.
     #[serde(skip_serializing_if = "Option::is_none")]
     rows: Option<RowExpression>,
-    /// The value of each column: a field path or expression, or a table with `from` and options.
-    /// Not set: jetsink has a table of its own. See docs/guides/tables.md#a-table-of-your-own.
+    /// The value of each column: a field path or expression, or the long form
+    /// `{ from = …, type = … }` with options. Not set: the table has jetsink's standard columns.
+    /// See docs/guides/tables.md#a-table-of-your-own.
     /// Example: `{ id = { from = "payload.id", type = "integer" }, region = "tokens[1]" }`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     columns: BTreeMap<String, ColumnSetting>,
-    /// At its start, jetsink adds the columns of `columns` that the table lacks. It never drops or
-    /// changes one. See docs/guides/schema-changes.md.
+    /// At startup, add each column in `columns` that the table lacks. jetsink never drops or
+    /// changes a column. See docs/guides/schema-changes.md.
     add_columns: bool,
-    /// Columns that tell rows apart: a newer message replaces the row of an older one. Not set: each
-    /// message has its own row. See docs/guides/tables.md#the-newest-message-of-each-key.
+    /// The columns of the row key. A newer message replaces the row that has the same key. Not set:
+    /// each message has its own row. See docs/guides/tables.md#the-newest-message-of-each-key.
     /// Example: `["id"]`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     key: Vec<String>,
-    /// With `rows`: the first columns of `key`, which name the parent of the items. An item that the
-    /// newest message of its parent lacks is marked as deleted. See
-    /// docs/guides/table-recipes.md#items-that-leave-their-array.
-    /// Example: `["order_id"]`.
+    /// With `rows`: the columns that identify the parent of the items, such as the order of order
+    /// lines. They must be the first columns of `key`. If a parent's newest message no longer lists
+    /// an item, jetsink marks the item's row as deleted.
+    /// See docs/guides/table-recipes.md#items-that-leave-their-array. Example: `["order_id"]`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     parent_key: Vec<String>,
-    /// With `key`: a message for which this is true deletes the row of its key. A key-value bucket
-    /// needs none. See docs/guides/table-recipes.md#deletes.
+    /// With `key`: if this condition is true for a message, jetsink marks the row with the
+    /// message's key as deleted. The deletes of a key-value bucket and of Debezium are recognized
+    /// without this setting. See docs/guides/table-recipes.md#deletes.
     /// Example: `'payload.op == "d"'`.
     #[serde(skip_serializing_if = "Option::is_none")]
     delete_when: Option<RowExpression>,
-    /// How the column of the payload contains a payload that is not JSON. With the default, a text or
-    /// bytes column in `columns` gets the body as it came.
+    /// How a column that holds the whole payload stores it: as JSON, or wrapped in a JSON envelope.
+    /// With the default, a text or bytes column in `columns` gets the body unchanged, if the column
+    /// can hold it. See docs/reference/records.md#payloads.
     payload_mode: PayloadMode,
 }
 
