@@ -34,11 +34,12 @@ pub struct ColumnOptions {
     #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<DataTypeName>")]
     pub(super) data_type: Option<DataType>,
-    /// A number is a time since 1970 in this unit. In a column for an interval or a time of day, it
-    /// is a length of time.
+    /// The unit, if the value is a time given as a number. The number counts from 1970, except in a
+    /// column for an interval or a time of day, where it is a duration.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) unit: Option<Unit>,
-    /// How a time is written, as a format of strftime such as `%d.%m.%Y %H:%M`. For bytes: `base64`.
+    /// The strftime format in which the message gives a time, such as `%d.%m.%Y %H:%M`. For a bytes
+    /// column, `base64` decodes the value.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) format: Option<String>,
     /// A message without this value becomes a dead letter.
