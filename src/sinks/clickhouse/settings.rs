@@ -26,9 +26,9 @@ use crate::sinks::{BatchDefaults, DestinationCheck, ReadBackError, Shorthand};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ClickhouseSettings {
-    /// The server's HTTP interface, with the user. ClickHouse settings can follow as query
-    /// parameters. Required, unless `url_file`, `url_env` or `url_credential` is set.
-    /// Example: `"https://jetsink@clickhouse.example:8443"`.
+    /// The URL of the server's HTTP interface, including the user name. You can add ClickHouse
+    /// settings as query parameters. Required, unless `url_file`, `url_env` or `url_credential` is
+    /// set. Example: `"https://jetsink@clickhouse.example:8443"`.
     #[serde(skip_serializing_if = "Url::is_not_set")]
     pub url: Url,
     #[serde(flatten)]
