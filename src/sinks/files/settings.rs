@@ -22,9 +22,9 @@ use crate::sinks::{
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct FilesSettings {
-    /// The directory. `{instance}` is `JETSINK_INSTANCE` or the host name, and `{partition}` the
-    /// number of a partition of `consumer.partitions`. Required.
-    /// Example: `"/var/lib/jetsink/orders"`.
+    /// The directory for the files. `{instance}` is replaced by `JETSINK_INSTANCE` or the host
+    /// name. With `consumer.partitions`, `{partition}` is replaced by the partition number.
+    /// Required. Example: `"/var/lib/jetsink/orders"`.
     #[serde(skip_serializing_if = "is_not_set")]
     pub directory: PathBuf,
     /// What is written for a message: the `full` record with subject, headers and payload, or only
