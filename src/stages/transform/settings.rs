@@ -26,17 +26,17 @@ secret_setting! { HashKeySetting, "the key of `hash`, a text of at least 32 byte
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(default)]
 pub(crate) struct TransformTable {
-    /// Allow `keep` even if the source stream deletes settled messages (work queue, interest), so
-    /// that a skipped message is gone.
+    /// Allow rules with `keep` even if the source stream deletes settled messages (a work queue or
+    /// an interest stream). A skipped message is then lost.
     allow_skip_loss: bool,
     #[serde(flatten)]
     hash_key: HashKeySetting,
     /// The maximum size of the output of each decoder in `decode`. At most 1 GiB.
     #[serde(with = "ByteSize")]
     max_decoded_bytes: usize,
-    /// The first rule that matches the subject applies; without one the message stays as it is. The
-    /// steps of a rule run in this order: `decode`, `keep`, `payload`, `set`, `only`,
-    /// `set_headers`, `hash`, `mask`, `remove`.
+    /// The first rule that matches the subject applies. If no rule matches, the message stays
+    /// unchanged. The steps of a rule run in this order: `decode`, `keep`, `payload`, `set`,
+    /// `only`, `set_headers`, `hash`, `mask`, `remove`.
     #[schemars(extend("default" = []))]
     rules: Vec<RuleTable>,
 }
@@ -58,37 +58,42 @@ impl Default for TransformTable {
 struct RuleTable {
     /// The subject pattern of the rule; `>` is every subject.
     subject: SubjectPattern,
-    /// How to decode the body, from left to right: compressions, then at most one format, which
-    /// gives JSON. See docs/guides/decoding.md. Example: `["gzip", "protobuf"]`.
+    /// The decoders for the body, applied from left to right. List any compressions first, then at
+    /// most one format to convert to JSON. See docs/guides/decoding.md.
+    /// Example: `["gzip", "protobuf"]`.
     decode: Vec<Encoding>,
     /// The schema, if `decode` has `protobuf`. Its files are read at startup and on SIGHUP.
     protobuf: ProtobufSettings,
     /// A condition. If it is false, the message is skipped: acknowledged and counted, but not
     /// stored. Example: `"payload.total > 100"`.
     keep: Option<Expression>,
-    /// What happens to the row or document with the message's key if `keep` is false. The default
-    /// is `skip`, with a warning if the sink has a row key. See
-    /// docs/guides/table-recipes.md#a-filter-that-ends-rows. Example: `"delete"`.
+    /// If `keep` is false, `skip` leaves the stored row or document with the message's key
+    /// unchanged, and `delete` deletes it. Not set: `skip`, with a warning if the sink has a row
+    /// key. See docs/guides/table-recipes.md#a-filter-that-ends-rows. Example: `"delete"`.
     otherwise: Option<Otherwise>,
-    /// The new body, which the later steps see. Example: `"payload.order"`.
+    /// An expression whose result replaces the body. The later steps work on the new body.
+    /// Example: `"payload.order"`.
     payload: Option<Expression>,
-    /// Fields to add to the body or to replace, each with its expression. A key is the name of a
-    /// field, or a path that begins with `payload`. Example: `{ region = "tokens[1]" }`.
+    /// Fields to add to the body or to replace, each with the expression for its value. Name a
+    /// field by its top-level name, or by a quoted path that begins with `payload`.
+    /// Example: `{ region = "tokens[1]" }`.
     #[schemars(extend("default" = {}))]
     set: BTreeMap<String, Expression>,
-    /// Paths of the values that the body keeps, besides the fields of `set`; all others are
-    /// removed. An empty list keeps all. Example: `["payload.id", "payload.items[*].sku"]`.
+    /// Paths of the body fields to keep. All other fields are removed, except those that `set`
+    /// writes. An empty list keeps all fields. Example: `["payload.id", "payload.items[*].sku"]`.
     only: Vec<String>,
     /// Headers to add or to replace, each with its expression. Example:
     /// `{ X-Region = "tokens[1]" }`.
     #[schemars(extend("default" = {}))]
     set_headers: BTreeMap<String, Expression>,
-    /// Paths of values and headers to replace by their HMAC-SHA256. `[*]` is every item of an
-    /// array, `..name` that key at any depth, and `.~name` that key in any case.
+    /// Paths of body fields and headers whose values are replaced by their HMAC-SHA256. In a path,
+    /// `[*]` matches every item of an array, `..name` matches the key `name` at any depth, and
+    /// `.~name` matches it in upper or lower case.
     hash: Vec<String>,
-    /// Paths of values and headers to replace by `***`.
+    /// Paths of body fields and headers whose values are replaced by `***`. The paths are written
+    /// as for `hash`.
     mask: Vec<String>,
-    /// Paths of values and headers to remove.
+    /// Paths of body fields and headers to remove.
     remove: Vec<String>,
 }
 
