@@ -112,12 +112,13 @@ impl fmt::Display for Encoding {
 pub(crate) struct ProtobufSettings {
     /// The full name of the message type. Example: `"shop.Order"`.
     pub(super) message: Option<String>,
-    /// The `.proto` files that define the message type and the types inside an `Any`. Not together
-    /// with `descriptor_file`. Example: `["/etc/jetsink/proto/shop/order.proto"]`.
+    /// The `.proto` files that define the message type, and any types that `Any` fields contain.
+    /// Set either this key or `descriptor_file`.
+    /// Example: `["/etc/jetsink/proto/shop/order.proto"]`.
     pub(super) proto_files: Vec<PathBuf>,
-    /// The directories in which imports are looked up, like `--proto_path` of protoc. A file of
-    /// `proto_files` that is in none of them adds its own directory. Example:
-    /// `["/etc/jetsink/proto"]`.
+    /// The directories to search for imports, like `--proto_path` of protoc. If a file in
+    /// `proto_files` is outside these directories, its own directory is searched too.
+    /// Example: `["/etc/jetsink/proto"]`.
     pub(super) import_paths: Vec<PathBuf>,
     /// A descriptor set, as `protoc --include_imports --descriptor_set_out` writes it. Example:
     /// `"/etc/jetsink/shop.binpb"`.
