@@ -21,8 +21,8 @@ secret_setting! { SharedKeySetting, "the shared key of the format `nats-sinks`, 
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(default)]
 pub(crate) struct EncryptionTable {
-    /// The first rule that matches the subject applies; without one the body is stored in plain
-    /// text. Keys are read at startup and on SIGHUP.
+    /// The first rule that matches the subject applies. If no rule matches, the body is stored
+    /// unencrypted. Keys are read at startup and on SIGHUP.
     #[schemars(extend("default" = []))]
     rules: Vec<RuleTable>,
 }
@@ -34,15 +34,18 @@ pub(crate) struct EncryptionTable {
 struct RuleTable {
     /// The subject pattern of the rule; `>` is every subject.
     subject: SubjectPattern,
-    /// `false` exempts the subjects from later rules.
+    /// With `false`, bodies on these subjects are stored unencrypted, even if a later rule matches.
     enabled: bool,
-    /// `jetsink` encrypts for public keys. `nats-sinks` writes the envelope of that program, with a
-    /// shared key. See docs/reference/encrypted-envelope.md.
+    /// `jetsink` encrypts with the public keys in `recipients`. `nats-sinks` encrypts with a shared
+    /// key, in the envelope format of the program nats-sinks.
+    /// See docs/reference/encrypted-envelope.md.
     format: EnvelopeFormat,
-    /// For the format `jetsink`: the public keys. The private key of any one of them decrypts.
+    /// For the format `jetsink`: the public keys of the recipients. Each recipient can decrypt the
+    /// body with its own private key.
     #[schemars(extend("default" = []))]
     recipients: Vec<RecipientTable>,
-    /// For the format `nats-sinks`: the id of the key in envelopes. Example: `"orders-1"`.
+    /// For the format `nats-sinks`: the key id that is written into each envelope.
+    /// Example: `"orders-1"`.
     key_id: Option<String>,
     #[serde(flatten)]
     key: SharedKeySetting,
