@@ -79,7 +79,7 @@ enum EnvelopeFormat {
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(default)]
 struct RecipientTable {
-    /// The id of the key in envelopes. Required. Example: `"archive-2027"`.
+    /// The key id that is written into each envelope. Required. Example: `"archive-2027"`.
     key_id: Option<String>,
     #[serde(flatten)]
     public_key: PublicKeySetting,
