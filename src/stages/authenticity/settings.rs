@@ -142,15 +142,16 @@ closed_set! {
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct AuthenticityTable {
-    /// Verify signatures. `true` needs at least one rule, and rules need `true`.
+    /// Verify signatures. Must be `true` if there are rules, and `false` if there are none.
     pub enabled: bool,
     /// What happens to a message that no rule covers.
     pub unmatched_subject_action: UnmatchedSubjectAction,
     /// Names of the headers.
     #[serde(flatten)]
     pub headers: AuthenticityHeaders,
-    /// The first rule that matches the subject applies. Unless it is an exemption, it has one key
-    /// (`key_id` and its secret) or several (`keys`).
+    /// The first rule that matches the subject applies. A rule has either one key (`key_id` and
+    /// `key_file`, `key_env` or `key_credential`) or a list of `keys`, unless it has
+    /// `enabled = false`.
     #[schemars(extend("default" = []))]
     pub rules: Vec<AuthenticityRuleTable>,
 }
@@ -160,13 +161,14 @@ pub struct AuthenticityTable {
 pub struct AuthenticityRuleTable {
     /// The subject pattern of the rule; `>` is every subject. Example: `"orders.signed.>"`.
     pub subject: SubjectPattern,
-    /// `false` exempts these subjects from signatures; the rule then takes no key.
+    /// With `false`, messages on these subjects need no signature, and the rule must have no key.
     #[serde(default = "yes")]
     pub enabled: bool,
-    /// `hmac-sha256` takes a shared key of 32 to 1024 bytes, `ed25519` a public key of 32 bytes.
-    /// Required, unless the rule is an exemption. Example: `"ed25519"`.
+    /// The signature algorithm. `hmac-sha256` takes a shared key of 32 to 1024 bytes, and `ed25519`
+    /// takes a public key of 32 bytes. Required, unless the rule has `enabled = false`.
+    /// Example: `"ed25519"`.
     pub algorithm: Option<Algorithm>,
-    /// The id of the rule's only key. Example: `"orders-2026"`.
+    /// The key id that producers send, if the rule has a single key. Example: `"orders-2026"`.
     key_id: Option<String>,
     #[serde(flatten)]
     place: KeyPlace,
