@@ -34,10 +34,11 @@ pub struct PolicySettings {
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct PolicyTable {
-    /// Check messages against the rules. `true` needs at least one rule, and rules need `true`.
+    /// Check messages against the rules. Must be `true` if there are rules, and `false` if there
+    /// are none.
     pub enabled: bool,
-    /// `enforce` rejects a message that breaks a rule. `warn` counts and logs it, and passes it to
-    /// the sink.
+    /// `enforce` rejects a message that breaks a rule. `warn` counts and logs the violation, and
+    /// still passes the message to the sink.
     pub mode: PolicyMode,
     /// What happens to a message that no rule covers.
     pub unmatched_subject_action: UnmatchedSubjectAction,
