@@ -227,8 +227,8 @@ pub enum MetadataError {
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct SecurityLabelTable {
-    /// Read security labels; rules need `true`. With `false` their header is treated like any
-    /// other.
+    /// Read security labels. Must be `true` if there are rules. With `false`, the labels header is
+    /// an ordinary header.
     pub enabled: bool,
     /// What is read.
     #[serde(flatten)]
