@@ -46,7 +46,7 @@ pub struct SizeLimits {
     /// The size of the whole record.
     #[serde(with = "ByteSize")]
     pub max_normalized_record_bytes: usize,
-    /// The upper limit of `delivery.batch_size`.
+    /// The highest allowed value of `delivery.batch_size`.
     #[schemars(range(min = 1))]
     pub max_batch_messages: usize,
 }
