@@ -42,13 +42,14 @@ pub(super) struct PipelineFlags {
     /// iceberg:FOLDER, exec:COMMAND, or - for standard output
     #[arg(long, value_name = "DESTINATION")]
     to: Option<Url>,
-    /// The table in a database; without it the name of the stream in lower case
+    /// The table in a database; by default the stream's name in lower case
     #[arg(long, value_name = "NAME")]
     table: Option<String>,
-    /// Only messages with this subject; wildcards are allowed, and the flag can be repeated
+    /// Read only messages with this subject; wildcards are allowed, and the flag can be repeated
     #[arg(long, value_name = "SUBJECT", visible_alias = "filter")]
     subject: Vec<String>,
-    /// The durable consumer; without it a name derived from stream, subjects and destination
+    /// The name of the durable consumer; by default it is derived from the stream, the subjects and
+    /// the destination
     #[arg(long, value_name = "NAME")]
     durable: Option<String>,
     /// Start a new durable at a time such as 2026-11-30, "2026-11-30 14:00" (UTC), yesterday or 2h
@@ -57,10 +58,11 @@ pub(super) struct PipelineFlags {
     /// Start a new durable at this stream sequence
     #[arg(long, value_name = "SEQUENCE", conflicts_with = "since", value_parser = clap::value_parser!(i64).range(1..))]
     from_sequence: Option<i64>,
-    /// The subject of dead letters; without it dlq. and the name of the stream in lower case
+    /// The subject of dead letters; by default dlq.NAME, where NAME is the stream's name in lower
+    /// case
     #[arg(long, value_name = "SUBJECT")]
     dead_letter: Option<String>,
-    /// Serve status and metrics at an address such as 127.0.0.1:9464; without it nothing listens
+    /// Serve status and metrics at an address such as 127.0.0.1:9464; by default no port is opened
     #[arg(long, value_name = "ADDRESS")]
     admin: Option<String>,
     /// clap would quote an unexpected word, which is often a URL with its password.
