@@ -18,10 +18,11 @@ const PING_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug, Default, PartialEq, Args)]
 pub(super) struct ConnectionFlags {
-    /// Servers, separated by commas; without it NATS_URL
+    /// NATS servers, separated by commas; by default the value of NATS_URL
     #[arg(long, value_name = "URL")]
     pub(super) server: Option<Url>,
-    /// A context of the nats command; without it NATS_CONTEXT, or the selected context
+    /// A context of the nats command; by default the one that NATS_CONTEXT names, or else the
+    /// selected context
     #[arg(long, value_name = "NAME", conflicts_with = "server")]
     pub(super) context: Option<String>,
     /// Credentials file
@@ -36,7 +37,7 @@ pub(super) struct ConnectionFlags {
     /// File with the password
     #[arg(long, value_name = "FILE", requires = "user")]
     pub(super) password_file: Option<PathBuf>,
-    /// CA certificates (PEM) instead of those of the machine
+    /// CA certificates (PEM) to trust instead of the system's
     #[arg(long, value_name = "FILE")]
     pub(super) tls_ca: Option<PathBuf>,
     /// Prefix of reply subjects, for users who may not subscribe to _INBOX
