@@ -19,7 +19,8 @@ use crate::operations::config_import::{
 /// What to do with the configuration of another program.
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
-    /// Print the configuration for jetsink that does the same as one of nats-sinks; exit code 1 = something is left out
+    /// Translate a nats-sinks configuration and print the result; exit code 1 = something was left
+    /// out
     Import(Arguments),
 }
 
