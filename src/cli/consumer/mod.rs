@@ -35,13 +35,14 @@ const CLOSE: Duration = Duration::from_secs(1);
 pub(super) enum Command {
     /// Show the durable as the server has it, and its position
     Show(Arguments),
-    /// Show field by field what has to change so that the durable is what the file says
+    /// Show, field by field, how the durable must change to match the configuration
     Plan(Arguments),
-    /// Carry out the plan: create or change the durable; its position stays, and it is never deleted
+    /// Create or change the durable to match the configuration; the durable keeps its position and
+    /// is never deleted
     Apply {
         #[command(flatten)]
         arguments: Arguments,
-        /// Do not ask
+        /// Do not ask for confirmation
         #[arg(long)]
         yes: bool,
     },
