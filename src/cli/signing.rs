@@ -35,8 +35,8 @@ pub(super) struct KeyArguments {
 /// A rule from a configuration, or from its parts.
 #[derive(Debug, Args)]
 pub(super) struct RuleArguments {
-    /// Use the rule for the subject, the header names and the metadata settings of this configuration [default without
-    /// --algorithm: jetsink.toml]
+    /// The configuration that supplies the signature rule, the header names and the metadata
+    /// settings [default without --algorithm: jetsink.toml]
     #[arg(short = 'c', long = "config", value_name = "FILE")]
     config: Option<PathBuf>,
     /// The algorithm
