@@ -25,12 +25,13 @@ pub(in crate::cli) struct Arguments {
     /// Delete dead letters that are older than this, such as 90d; by default they never expire
     #[arg(long, value_name = "AGE", value_parser = parse_duration)]
     max_age: Option<Duration>,
-    /// Largest size, such as 10 GiB; a full stream refuses new dead letters, and the rejected messages wait on their own stream.
-    /// By default there is no limit, unless the account requires one
+    /// The maximum size of the stream, such as 10 GiB; by default there is no limit, unless the
+    /// account requires one. A full stream refuses new dead letters, and the rejected messages then
+    /// stay on their source stream
     #[arg(long, value_name = "SIZE", value_parser = parse_size)]
     max_bytes: Option<u64>,
-    /// How long the stream recognizes a repeated dead letter; by default twice the ack wait plus time for a restart, at least five minutes,
-    /// as far as the server and --max-age allow
+    /// How long the stream recognizes a duplicate dead letter; by default twice the ack wait plus
+    /// time for a restart, and at least five minutes, within the limits of the server and --max-age
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     duplicate_window: Option<Duration>,
     /// Create only the stream for dead letters, not the one for advisories about messages that exceed max_deliver
