@@ -36,8 +36,8 @@ pub(in crate::cli) struct Arguments {
     /// Keep the dead letters of messages that were already redriven this many times
     #[arg(long, value_name = "N", default_value_t = DEFAULT_MAX_REDRIVES)]
     max_redrives: u64,
-    /// Repeat the original's Nats-Msg-Id, for signatures that cover it; a stream drops the message if the id is still in its
-    /// duplicate window
+    /// Keep the original's Nats-Msg-Id, which is needed if a signature covers the id. A stream
+    /// drops the message if the id is still in its duplicate window
     #[arg(long)]
     keep_message_id: bool,
     /// Send the body only
