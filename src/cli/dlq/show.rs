@@ -39,7 +39,8 @@ const FACT_ORDER: [&str; 12] = [
 #[derive(Debug, Args)]
 #[command(mut_arg("keys", Keys::with_short_name))]
 pub(in crate::cli) struct Arguments {
-    /// Sequence of the dead letter in its stream; for a multipart dead letter, that of any part
+    /// Sequence of the dead letter in its stream; for a multipart dead letter, the sequence of any
+    /// part
     #[arg(value_name = "SEQ")]
     sequence: u64,
     /// Write only the body of the original, byte for byte
