@@ -17,7 +17,7 @@ pub(in crate::cli) struct Arguments {
     /// A file that `dlq export` wrote; by default, or with `-`, standard input
     #[arg(value_name = "FILE")]
     file: Option<PathBuf>,
-    /// Publish to this subject instead of the one under which each was stored
+    /// Publish to this subject instead of the subject that each dead letter had before the export
     #[arg(long, value_name = "SUBJECT", value_parser = parse_publish_subject)]
     to: Option<String>,
     /// Do not ask for confirmation
