@@ -23,7 +23,7 @@ const PAYLOAD_MODES: &[PayloadMode] = &[
 
 #[derive(Debug, Args)]
 pub(super) struct OutputFlags {
-    /// The file to write: *.ndjson or *.csv, also with .gz or .zst, or *.parquet; without it
+    /// The file to write: *.ndjson or *.csv, optionally with .gz or .zst, or *.parquet; by default
     /// standard output
     #[arg(short, long, value_name = "FILE", visible_alias = "to", alias = "out")]
     output: Option<PathBuf>,
