@@ -38,8 +38,8 @@ pub(super) struct Arguments {
     /// The stream to read, without a configuration
     #[arg(long, value_name = "NAME", conflicts_with = "config")]
     stream: Option<String>,
-    /// A configuration whose stream, filters, checks, transform and encryption apply; without it
-    /// and without --stream, ./jetsink.toml
+    /// Use the stream, filters, checks, transform and encryption of this configuration; by default
+    /// ./jetsink.toml, unless --stream is given
     #[arg(short = 'c', long, value_name = "FILE", conflicts_with_all = ConnectionFlags::IDS)]
     config: Option<PathBuf>,
     #[command(flatten, next_help_heading = "Messages")]
