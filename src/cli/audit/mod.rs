@@ -54,7 +54,8 @@ pub(super) struct Arguments {
     /// consumer.partitions means that another daemon could have stored it
     #[arg(long)]
     assume_one_daemon: bool,
-    /// The --audit-file of discards that the server has no record of; can be repeated
+    /// A file that `dlq discard --audit-file` wrote, for discards that the server has no record of;
+    /// can be repeated
     #[arg(long, value_name = "FILE")]
     discards: Vec<PathBuf>,
     /// Write these messages through the pipeline if they are missing: sequences and ranges such as
