@@ -28,7 +28,7 @@ pub(super) struct TestArguments {
     /// A variable for the plug-in, which gets no others; NAME alone passes on the current value
     #[arg(long = "env", value_name = "NAME[=VALUE]")]
     variables: Vec<String>,
-    /// A message body that the plug-in stores; without it bodies are like {"n":7}
+    /// A message body that the plug-in must store; by default the bodies look like {"n":7}
     #[arg(long, value_name = "FILE")]
     payload: Option<PathBuf>,
     /// A message body that the plug-in must refuse
