@@ -12,7 +12,8 @@ use crate::pipeline::plan;
 pub(super) struct Arguments {
     #[command(flatten)]
     file: ConfigFile,
-    /// For which command: `jetsink run` (daemon), `dlq`, `check --connect`, `consumer` or `audit`
+    /// The command that needs the permissions: `jetsink run` (daemon), `dlq`, `check --connect`,
+    /// `consumer` or `audit`
     #[arg(long = "for", value_parser = one_of(Whom::ALL, Whom::as_str), default_value = For::Daemon.as_str())]
     whom: Whom,
 }
