@@ -82,9 +82,10 @@ enum Command {
     Status(status::Arguments),
     /// Watch the pipelines of a running daemon in a full-screen view
     Top(status::Target),
-    /// Check a configuration; with --connect also at the server
+    /// Check a configuration; with --connect, also check the server and the destination
     Check(check::Arguments),
-    /// Print the smallest permissions for a configuration, in the form of the server's configuration
+    /// Print the minimal NATS permissions that a configuration needs, in the syntax of the server's
+    /// configuration file
     Permissions(permissions::Arguments),
     /// Show every setting with its value and where the value comes from, without secrets
     ShowConfig(show_config::Arguments),
