@@ -26,7 +26,7 @@ const PRINT_EVERY: Duration = Duration::from_secs(2);
 pub(super) struct Arguments {
     #[command(flatten)]
     target: Target,
-    /// Show this pipeline of a folder, or the partition with this number, in full
+    /// Show the details of one pipeline of a folder, or of the partition with this number
     #[arg(long, visible_alias = "partition", value_name = "NAME")]
     pipeline: Option<String>,
     /// The output format
