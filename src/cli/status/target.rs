@@ -17,7 +17,8 @@ pub(in crate::cli) struct Target {
     /// The daemon's admin listener, such as localhost:9464, instead of the configuration
     #[arg(value_name = "HOST:PORT", value_parser = parse_address, conflicts_with = "address")]
     listener: Option<String>,
-    /// The daemon's file or folder of pipelines, which has admin.listen [default: jetsink.toml]
+    /// The daemon's configuration file or folder of pipelines, from which admin.listen is read
+    /// [default: jetsink.toml]
     #[arg(short = 'c', long = "config", value_name = "FILE|FOLDER")]
     config: Option<PathBuf>,
     /// The same as the argument HOST:PORT
