@@ -38,8 +38,8 @@ pub(super) struct Arguments {
     /// the pipeline that writes it. The default is the sink of -c
     #[arg(long, value_name = "ARCHIVE")]
     from: Option<Url>,
-    /// A configuration, which names the servers. Without --from its sink is the archive; with
-    /// --through-pipeline its sink gets the messages
+    /// The configuration that names the NATS servers. Without --from, its sink is read as the
+    /// archive. With --through-pipeline, the messages are written into its sink
     #[arg(short = 'c', long = "config", value_name = "FILE")]
     config: Option<PathBuf>,
     /// The stream that the archived messages came from; by default the stream that the
@@ -77,11 +77,12 @@ pub(super) struct Arguments {
     /// Publish one message at a time, so that no failure of a server can change their order
     #[arg(long, conflicts_with = "through_pipeline")]
     strict: bool,
-    /// Publish nothing: write the messages through the stages of -c into its sink, with their
-    /// original stream, sequence and time
+    /// Instead of publishing, pass the messages through the pipeline of -c into its sink. They keep
+    /// their original stream, sequence and time
     #[arg(long, requires = "from", conflicts_with_all = ConnectionFlags::IDS)]
     through_pipeline: bool,
-    /// Whether the messages in Parquet have passed a transform, which Parquet does not record
+    /// For a Parquet archive: whether the pipeline that wrote the archive had a transform. Parquet
+    /// files do not record this
     #[arg(
         long,
         value_name = "yes|no",
@@ -95,10 +96,10 @@ pub(super) struct Arguments {
     /// Restore encrypted bodies without decrypting them
     #[arg(long, conflicts_with = "keys")]
     keep_encrypted: bool,
-    /// Leave out what is damaged or cannot be restored, and exit with 1 if there is any
+    /// Skip data that is damaged or cannot be restored, and exit with 1 if any was skipped
     #[arg(long)]
     partial: bool,
-    /// At most this number of messages per second
+    /// Restore at most this many messages per second
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     rate: Option<u32>,
     /// Only show what would be restored
