@@ -53,7 +53,8 @@ pub(super) struct Arguments {
         conflicts_with = "algorithm"
     )]
     dead_letter_stream: Option<String>,
-    /// The sequence of the message or dead letter in its stream; for a dead letter in parts, one or more of them
+    /// The sequence of the message or dead letter in its stream; for a multipart dead letter, the
+    /// sequences of one or more parts
     #[arg(long, value_name = "N")]
     sequence: Vec<u64>,
     /// Show the bytes that a signature of this message covers
