@@ -18,7 +18,8 @@ use crate::pipeline::Until;
 pub(super) struct Arguments {
     #[command(flatten)]
     file: ConfigFile,
-    /// The same as consumer.apply = true: with consumer.mode = "reconcile", carry out the plan for the durable at start
+    /// With consumer.mode = "reconcile": create or change the durable at startup to match the
+    /// configuration. The same as consumer.apply = true
     #[arg(long, conflicts_with = "to")]
     apply: bool,
     #[command(flatten)]
