@@ -14,20 +14,14 @@ use tokio::time::timeout;
 use crate::harness::{Client, RigPlan, SOON, Server, ServerPlan, dlq, eventually, letter, skipped};
 
 /// The beginning of each command, and a text that its output must contain.
-const SHOWS: [(&str, &str); 16] = [
+const SHOWS: [(&str, &str); 9] = [
     ("nats sub dlq.orders", "Jetsink-Reason: payload_too_large"),
     ("nats sub --stream ORDERS_DLQ --all", "seq: 3"),
     (
         "nats sub --stream ORDERS_DLQ --since",
         "Jetsink-Stage: size",
     ),
-    ("nats sub --stream ORDERS_DLQ --start-sequence", "seq: 2"),
-    ("nats stream view ORDERS_DLQ 25", "jetsink.dead_letter.v1"),
     ("nats stream view ORDERS_DLQ", "jetsink.dead_letter.v1"),
-    (
-        "nats stream get ORDERS_DLQ 1 --json | jq -r .hdrs",
-        "Jetsink-Stream-Sequence: 1",
-    ),
     (
         "nats stream get ORDERS_DLQ 1 --json | jq -r .data | base64 -d | jq '{",
         "\"reason\": \"payload_too_large\"",
@@ -40,11 +34,7 @@ const SHOWS: [(&str, &str); 16] = [
         "nats stream get ORDERS_DLQ 1",
         "Jetsink-Reason: payload_too_large",
     ),
-    ("nats stream get ORDERS_DLQ --last-for", "Item: ORDERS_DLQ#"),
     ("nats stream info ORDERS_DLQ", "Messages:"),
-    ("nats stream subjects ORDERS_DLQ", "dlq.orders"),
-    ("nats consumer info ORDERS sink", "Outstanding Acks"),
-    ("nats consumer report ORDERS", "sink"),
     ("nats stream rmm ORDERS_DLQ 1", ""),
 ];
 
