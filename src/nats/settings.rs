@@ -28,8 +28,8 @@ pub struct ConsumerSettings {
     pub durable: String,
     /// What jetsink does with the durable at startup. `create_if_missing` creates the durable if
     /// necessary. `bind` exits if the durable is missing. `reconcile` logs a plan of the changes
-    /// that the durable needs, and exits if there are any, unless `apply` is set. Not set: jetsink
-    /// creates the durable only on a first run, such as with a new directory.
+    /// that the durable needs, and makes them if `apply` is set. Not set: jetsink creates the
+    /// durable only on a first run, such as with a new directory.
     /// See docs/guides/consumers.md#when-the-daemon-starts. Example: `"create_if_missing"`.
     #[serde(skip_serializing_if = "BindMode::is_not_set")]
     pub mode: BindMode,
