@@ -61,8 +61,9 @@ pub(super) fn tell_of_copies(base: &Arc<Folder>, closed: &[Closed]) {
         tracing::warn!(
             segment = first.stem,
             others = with_copy.count(),
-            "closed segments have compressed files beside them; both are kept. An interrupted compression leaves an incomplete file: test it \
-             (gzip -t, zstd -t) before you remove the other"
+            "closed segments have compressed files beside them; jetsink keeps both. An interrupted \
+             compression leaves an incomplete file, so test the compressed file (gzip -t, zstd -t) \
+             before you remove the uncompressed segment"
         );
     }
 }

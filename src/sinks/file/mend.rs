@@ -164,8 +164,9 @@ impl Unfinished<'_> {
         tracing::error!(
             segment = %self.path().display(),
             copy = %copy.display(),
-            "jetsink moved data that the index of a segment does not confirm into the file `copy`. The server delivers messages \
-             again that were not acknowledged; if others are missing, look in this file"
+            "jetsink moved data that the index of a segment does not confirm into the file that \
+             this line names. The server redelivers unacknowledged messages; if other messages are \
+             missing, look for them in that file"
         );
         Ok(())
     }
@@ -178,8 +179,8 @@ impl Unfinished<'_> {
             tracing::error!(
                 segment = %path.display(),
                 copy = %copy.display(),
-                "jetsink moved lines that are not records of this stream into the file `copy`; all other lines stay. If \
-                 nobody edited the segment, check the disk"
+                "jetsink moved lines that are not records of this stream into the file that this \
+                 line names; all other lines stay. If nobody edited the segment, check the disk"
             );
         }
         if lines.gaps().next().is_none() {

@@ -50,8 +50,9 @@ impl SegmentReader {
     ) -> Result<Self, ReadBackError> {
         if settings.record == RecordContent::Payload {
             return Err(ReadBackError::Refused(
-                "with sink.file.record = \"payload\" a line does not identify its message, so these \
-                 files cannot be audited; write record = \"full\" into a new directory"
+                "with sink.file.record = \"payload\" a line does not identify its message, so \
+                 these files cannot be audited; to audit future messages, set record = \"full\" \
+                 and use a new directory"
                     .into(),
             ));
         }

@@ -37,7 +37,8 @@ pub(super) fn restore(base: &Arc<Folder>, state: &Folder, segment: &Closed, data
         tracing::error!(
             segment = stem,
             %partition,
-            "an open segment was truncated; records without another copy are lost. Move segments and never truncate them (logrotate: no copytruncate)"
+            "an open segment was truncated; the truncated records are lost unless you have a copy. \
+             Never truncate a segment, and do not use logrotate's copytruncate"
         );
         return;
     }
@@ -49,7 +50,9 @@ pub(super) fn restore(base: &Arc<Folder>, state: &Folder, segment: &Closed, data
             segment = stem,
             %partition,
             copy = %path.display(),
-            "an open segment was removed or replaced; jetsink wrote all its records again to the file `copy`. Keep this file: a copy that you made can lack the last records"
+            "an open segment was removed or replaced; jetsink wrote all its records again to the \
+             file that this line names. Keep that file, because a copy that you made can lack the \
+             last records"
         ),
         Err(failure) => {
             tracing::error!(%failure, segment = stem, %partition, "an open segment was removed, and jetsink cannot write its records again: they are lost, unless you have a copy");

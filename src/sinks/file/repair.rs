@@ -250,7 +250,7 @@ impl<'a> Repair<'a> {
         };
         if is_final {
             let path = put_file_aside(folder, &names[0], self.state)?;
-            tracing::warn!(file = %path.display(), "an open segment was a copy of a closed one. jetsink moved the copy to `file`; you can delete it");
+            tracing::warn!(file = %path.display(), "an open segment was a copy of a closed one. jetsink moved the copy to the path that this line names; you can delete it");
         }
         Ok(Some(is_final))
     }

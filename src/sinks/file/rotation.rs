@@ -194,7 +194,8 @@ impl SegmentStore {
             Ok(())
         } else {
             Err(Fault::transient(format!(
-                "{left} segments are not closed, or compression is not finished; jetsink continues at the next start"
+                "the shutdown timed out with {left} segments still open, or with compression \
+                 unfinished; jetsink completes this work at the next start"
             )))
         }
     }

@@ -230,9 +230,9 @@ impl SegmentStore {
         if lines.any(|line| self.forgotten.covers(line.identity)) {
             let detail = format!(
                 "the durable delivers messages that were settled more than \
-                 sink.file.dedup_horizon ago, so the files in {} can get them a second time: the \
-                 durable was reset or created again, or the server has lost its state. jetsink \
-                 audit lists the duplicates",
+                 sink.file.dedup_horizon ago, so the files in {} can get them a second time. The \
+                 durable was reset or recreated, or the server has lost its state. Run `jetsink \
+                 audit` to list the duplicates",
                 self.base.path().display()
             );
             self.notices.add(SinkNotice::NeedsAttention { detail });
@@ -318,7 +318,9 @@ impl SegmentStore {
             .any(|damaged| damaged.segment.partition == *partition)
         {
             let detail =
-                "a write to this folder failed, and jetsink cannot cut its segment yet".to_owned();
+                "a write to this folder failed, and jetsink cannot remove the incomplete lines \
+                 from its segment yet; check the disk"
+                    .to_owned();
             return Err(Fault::PlaceDown {
                 place: partition.to_string(),
                 detail,

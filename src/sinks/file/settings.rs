@@ -27,8 +27,9 @@ const SMALLEST_SEGMENT: u64 = 64 << 10;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct FileSettings {
-    /// The directory; only one daemon writes to it. `{instance}` is `JETSINK_INSTANCE` or the host
-    /// name, and `{partition}` the number of a partition of `consumer.partitions`. Required.
+    /// The directory for the segments. Only one daemon can write to it. In the path, `{instance}`
+    /// stands for `JETSINK_INSTANCE` or the host name, and `{partition}` for the number of a
+    /// partition of `consumer.partitions`. Required.
     /// Example: `"/var/lib/jetsink/orders"`.
     #[serde(skip_serializing_if = "is_not_set")]
     pub directory: PathBuf,
@@ -40,7 +41,7 @@ pub struct FileSettings {
     pub record: RecordContent,
     /// How a full record holds the payload. See docs/reference/records.md#payloads.
     pub payload_mode: PayloadMode,
-    /// The partitioning into folders: `none`, `subject`, `day`, or a template such as
+    /// How records are spread over subdirectories: `none`, `subject`, `day`, or a template such as
     /// `{tokens[1]}/{timestamp:%Y-%m-%d}`.
     pub partition: Partition,
     /// The size at which a segment is closed.
@@ -51,8 +52,8 @@ pub struct FileSettings {
     pub compression: Compression,
     /// How long the sink still recognizes a duplicate after the ack floor has passed the message.
     pub dedup_horizon: Span,
-    /// How many files stay open when records are partitioned; at most a quarter of the process's
-    /// limit.
+    /// How many files the sink keeps open when `partition` is set. jetsink uses at most a quarter
+    /// of the process's limit on open files.
     #[schemars(range(min = 1, max = 65_536))]
     pub max_open_files: usize,
 }
@@ -61,7 +62,7 @@ pub struct FileSettings {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Compression {
-    /// They stay as they are.
+    /// No compression.
     #[default]
     None,
     /// gzip.

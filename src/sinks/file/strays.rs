@@ -78,8 +78,10 @@ impl Repair<'_> {
                 let file = put_file_aside(folder, &name, self.state)?;
                 tracing::warn!(
                     file = %file.display(),
-                    "an open segment had no index, and jetsink moved it to `file`. If the daemon crashed right after it had begun this segment, \
-                 no message in it was acknowledged. If somebody removed the index, move the segment back and remove `.open` from its name"
+                    "an open segment had no index, and jetsink moved it to the path that this line \
+                     names. If the daemon crashed right after creating the segment, none of its \
+                     messages was acknowledged. If somebody removed the index, move the segment \
+                     back and remove `.open` from its name"
                 );
             }
         }

@@ -185,8 +185,9 @@ async fn commit(
     table.note_commit(commit.snapshot_id, files.messages.clone());
     if retries.was_expiry_refused {
         warn!(
-            "the catalog takes a commit only if it expires no snapshots; let jetsink remove \
-             snapshots, or set sink.iceberg.upkeep = false and expire them with another tool"
+            "the catalog refuses commits that expire snapshots; grant jetsink the permission to \
+             remove snapshots, or set sink.iceberg.upkeep = false and expire them with another \
+             tool"
         );
     }
     Ok((!commit.expired.is_empty()).then(|| Expiry {

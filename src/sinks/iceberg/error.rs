@@ -73,8 +73,8 @@ pub(super) enum LayoutError {
     )]
     Vanished(String),
     #[error(
-        "jetsink needs a column {wanted}, and the table has {found}, which most engines take for \
-         the same name; spell both alike"
+        "jetsink needs a column {wanted}, and the table has {found}, which most engines treat as \
+         the same name; use the same spelling in the table and in sink.iceberg.columns"
     )]
     OtherSpelling { wanted: String, found: String },
     #[error(
@@ -89,7 +89,7 @@ pub(super) enum LayoutError {
         field: String,
         cause: PartitionError,
     },
-    #[error("the columns make no valid table: {}", .0.message())]
+    #[error("the columns do not form a valid table: {}", .0.message())]
     Invalid(Box<iceberg::Error>),
 }
 
@@ -109,7 +109,7 @@ pub(super) enum PartitionError {
     UnsupportedValue(String),
     #[error("jetsink does not know its transform")]
     UnknownTransform,
-    #[error("its name has other characters than letters, digits and _; rename the partition field")]
+    #[error("its name may contain only letters, digits and _; rename the partition field")]
     Name,
     #[error("{}", .0.message())]
     Invalid(Box<iceberg::Error>),
@@ -129,7 +129,7 @@ pub(super) enum FormatError {
     Json(#[from] serde_json::Error),
     #[error("it is not a Parquet file; rewrite the table's data files as Parquet")]
     NotParquet,
-    #[error("its column {0} has another type than jetsink writes")]
+    #[error("its column {0} does not have the type that jetsink writes")]
     OtherType(&'static str),
     #[error("it is damaged")]
     Damaged,

@@ -46,10 +46,10 @@ pub struct IcebergSettings {
     #[serde(skip_serializing_if = "DeclaredColumns::is_empty")]
     pub(super) columns: DeclaredColumns,
     /// With `json_only`, a message whose body is not JSON becomes a dead letter. The other modes
-    /// store each body as it came.
+    /// store each body unchanged.
     pub(super) payload_mode: PayloadMode,
-    /// In a table that it has created, jetsink expires old snapshots. Switch this off if the catalog
-    /// does that itself.
+    /// Whether jetsink expires old snapshots in a table that it has created. Turn this off if the
+    /// catalog expires snapshots itself.
     pub(super) upkeep: bool,
 }
 
@@ -118,7 +118,8 @@ impl SinkSettings for IcebergSettings {
             checks.refuse(
                 "partition",
                 error.to_string(),
-                "write it like [\"day(placed_at)\"], and give that column a type in columns",
+                "write it like [\"day(placed_at)\"], and give that column a type in \
+                 sink.iceberg.columns",
             );
         }
     }

@@ -29,8 +29,8 @@ fn catalog(address: &Address<'_>) -> Result<String, Wrong> {
         if rest.contains(['@', '?']) {
             return Err(Wrong::new(
                 "has credentials or a query",
-                "remove them; JETSINK_SINK__ICEBERG__TOKEN_FILE and \
-                 JETSINK_SINK__ICEBERG__WAREHOUSE give a token and a warehouse",
+                "remove them; set JETSINK_SINK__ICEBERG__TOKEN_FILE for a token, and \
+                 JETSINK_SINK__ICEBERG__WAREHOUSE for a warehouse",
             ));
         }
         return Ok(rest.trim_end_matches('/').to_owned());

@@ -61,13 +61,13 @@ enum Meaning {
 enum ColumnError {
     #[error("is missing")]
     NoSource,
-    #[error("stands beside value")]
+    #[error("cannot be combined with `value`")]
     TwoSources,
-    #[error("has an option that only a column with from can have")]
+    #[error("has an option that needs `from`")]
     OptionWithValue,
     #[error("is not a column type")]
     UnknownType,
-    #[error("is not a type of a column with value")]
+    #[error("is not a valid type for a column with `value`")]
     UnknownValueType,
 }
 
@@ -84,15 +84,17 @@ impl ColumnError {
     const fn remedy(self) -> &'static str {
         match self {
             Self::NoSource => "write the field path or expression, like from = \"payload.total\"",
-            Self::TwoSources => "remove value",
-            Self::OptionWithValue => "write from instead of value, and timestamp instead of time",
+            Self::TwoSources => "remove `value`",
+            Self::OptionWithValue => {
+                "replace `value` with `from`, and the type time with timestamp"
+            }
             Self::UnknownType => {
                 "write text, integer, decimal, decimal(12,2), float, boolean, timestamp, date, \
-                 uuid, json or bytes, with [] behind it for an array"
+                 uuid, json or bytes; append [] for an array"
             }
             Self::UnknownValueType => {
                 "write text, integer, double, boolean or time; for decimal, date, uuid and \
-                 arrays, write from instead of value"
+                 arrays, replace `value` with `from`"
             }
         }
     }
@@ -208,7 +210,8 @@ impl ObjectStoreSettings {
             checks.refuse(
                 "columns",
                 format!("{name:?} cannot be the name of a column"),
-                "choose a name of letters, digits and _ that no other column and no folder of partition has",
+                "use only letters, digits and _, and choose a name that no other column and no \
+                 folder in `partition` has",
             );
         }
         let mut declared = self.declared_columns();

@@ -181,7 +181,7 @@ pub(super) fn read(extension: &str, bytes: Bytes) -> Result<Vec<Entry>, ReadErro
             ))
         })?;
         let stored_at = Timestamp::from_rfc3339(timestamp)
-            .ok_or_else(|| ReadError::Damaged("a line without a time".into()))?;
+            .ok_or_else(|| ReadError::Damaged("a line has no valid timestamp".into()))?;
         messages.push(Entry {
             identity: Identity {
                 sequence,

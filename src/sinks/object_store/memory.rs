@@ -265,7 +265,8 @@ fn predates(object: &ObjectMeta, messages: &[Wanted<'_>]) -> bool {
 async fn download(store: &dyn ObjectStore, object: &Path) -> Result<Vec<Entry>, Fault> {
     let unreadable = |cause: &str| {
         Fault::sink_down(format!(
-            "object {object} cannot be read, so jetsink does not know which messages it has: {cause}; move it away, or restore it"
+            "object {object} cannot be read, so jetsink does not know which messages it has: \
+             {cause}; restore the object if it is archived, or move it away if it is damaged"
         ))
     };
     let failed = |error: Error| {

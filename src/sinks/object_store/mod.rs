@@ -81,8 +81,8 @@ impl Bucket {
         let could_read = self.may_read.fetch_or(may_read, Ordering::Relaxed);
         if could_read && !may_read {
             return Err(Fault::sink_down(
-                "the key may no longer get objects; let it get and list objects again, \
-                 or restart jetsink to store each message at least once",
+                "the credentials may no longer get objects; grant the get and list permissions \
+                 again, or restart jetsink to continue without deduplication",
             ));
         }
         Ok(())

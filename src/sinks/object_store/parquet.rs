@@ -94,7 +94,9 @@ impl ObjectEncoder {
             stream_sequence = record.stream_sequence,
             column,
             cause,
-            "a column cannot read the body of a message, so the row has NULL there and the body in payload; to reject such messages, write the column with from instead of value"
+            "a column cannot read the body of a message, so that column is NULL; the row still \
+             contains the whole body. To reject such messages, declare the column with `from` \
+             instead of `value`"
         );
     }
 
@@ -159,7 +161,7 @@ pub(super) fn read(bytes: Bytes) -> Result<Vec<Entry>> {
         let rows = file.get_row_group(group)?;
         let count = usize::try_from(rows.metadata().num_rows()).unwrap_or(0);
         let other_columns =
-            || ParquetError::General("it has other columns than jetsink writes".into());
+            || ParquetError::General("its columns differ from those that jetsink writes".into());
         if rows.num_columns() <= SUBJECT {
             return Err(other_columns());
         }

@@ -63,7 +63,7 @@ pub(super) fn open(
     checksums: Checksums,
 ) -> Result<(Arc<dyn ObjectStore>, Path), String> {
     let (provider, bucket, folder) =
-        Provider::parse(settings.url.expose()).ok_or("the URL is wrong")?;
+        Provider::parse(settings.url.expose()).ok_or("the URL names no bucket")?;
     let folder = Path::parse(folder).map_err(|error| error.to_string())?;
     let connector = Connector::new("object_store", &settings.tls, settings.proxy.as_ref())?;
     let store = match provider {

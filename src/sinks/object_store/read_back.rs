@@ -91,7 +91,7 @@ impl BucketReader {
             (Some(_), None) => Content::unread("was not read: its extension is unknown"),
             (None, None) => Content::default(),
             (None, Some(_)) if object.size > LARGEST_FOREIGN_BYTES => {
-                Content::unread("was not read: it is large, and jetsink did not name it")
+                Content::unread("was not read: it is large, and its name is not one of jetsink's")
             }
             (Some(_) | None, Some(format)) => self.download(&object, format).await?,
         };

@@ -70,7 +70,7 @@ pub struct ObjectStoreSettings {
     pub(super) url_source: UrlSource,
     /// The format of the objects, which is also their extension.
     pub format: Format,
-    /// The partitioning into folders: `none`, `subject`, `day`, or a template such as
+    /// How objects are spread over folders: `none`, `subject`, `day`, or a template such as
     /// `{tokens[1]}/{timestamp:%Y-%m-%d}`.
     pub partition: Partition,
     /// The address of an S3-compatible store. Example: `"https://s3.example.com:9000"`.
@@ -82,13 +82,13 @@ pub struct ObjectStoreSettings {
     pub access_key_id: Option<String>,
     #[serde(flatten)]
     secret_access_key: SecretAccessKey,
-    /// A proxy. Not set: jetsink connects directly and ignores the proxy variables of the
+    /// The proxy for requests to the store. Not set: jetsink connects directly and ignores the proxy variables of the
     /// environment. Example: `"http://proxy.example:3128"`.
     pub proxy: Option<Url>,
     #[serde(flatten)]
     pub(super) tls: TlsFiles,
-    /// How a full record holds the payload. See docs/reference/records.md#payloads. Parquet keeps
-    /// each payload as it came, and `json_only` rejects other payloads there too.
+    /// How a full record holds the payload. See docs/reference/records.md#payloads. Parquet stores
+    /// each payload unchanged; there, only `json_only` has an effect: it rejects bodies that are not JSON.
     pub payload_mode: PayloadMode,
     /// The additional columns that are written with `value`.
     #[serde(skip)]
@@ -154,7 +154,8 @@ impl ObjectStoreSettings {
         let bytes = self.url.expose().len() + folder.len();
         if bytes > LONGEST_PATH {
             let detail = format!(
-                "the URL and the folders of this message have {bytes} bytes; {LONGEST_PATH} are possible"
+                "the URL and the folders of this message have {bytes} bytes; the limit is \
+                 {LONGEST_PATH}"
             );
             return Err(Refusal {
                 reason: ReasonCode::NameTooLong,
@@ -186,8 +187,8 @@ impl ObjectStoreSettings {
     fn warn_of_unused_tls_settings(&self, provider: Provider, checks: &mut Checks<'_>) {
         if self.tls.has_half_certificate() {
             checks.warn(
-                "sink.object_store has one half of a client certificate, so jetsink presents none; set both certificate_file and \
-                 key_file",
+                "sink.object_store sets only one of certificate_file and key_file, so jetsink \
+                 presents no client certificate; set both files",
             );
         }
         let forbids_http =
@@ -197,8 +198,9 @@ impl ObjectStoreSettings {
             .is_some_and(|endpoint| endpoint.starts_with("http://"));
         if is_plain && (self.tls.is_set() || forbids_http) {
             checks.warn(
-                "the TLS files of sink.object_store, or AWS_ALLOW_HTTP=false, ask for TLS, but the endpoint of the store has none, \
-                 so messages travel in the clear; write the endpoint with https://",
+                "the TLS files of sink.object_store, or AWS_ALLOW_HTTP=false, ask for TLS, but the \
+                 endpoint of the store uses http://, so messages are sent unencrypted; write the \
+                 endpoint with https://",
             );
         }
         if provider == Provider::S3
@@ -256,7 +258,7 @@ impl ObjectStoreSettings {
 async fn in_time<T>(check: impl Future<Output = Result<T, Fault>> + Send) -> Result<T, Fault> {
     let late = |_| {
         Err(Fault::sink_down(format!(
-            "the store does not answer within {CHECK_TIMEOUT:?}"
+            "the store did not respond within {CHECK_TIMEOUT:?}"
         )))
     };
     tokio::time::timeout(CHECK_TIMEOUT, check)
@@ -289,9 +291,8 @@ impl UrlSettings for ObjectStoreSettings {
             .into_iter()
             .find(|(_, is_set)| *is_set && provider != Provider::S3)
         {
-            let remedy =
-                "remove it; the guide about object storage names the variables for this store";
-            checks.refuse(key, "is for s3:// alone", remedy);
+            let remedy = "remove it, and configure this store with its environment variables";
+            checks.refuse(key, "applies only to s3:// URLs", remedy);
         }
         self.warn_of_unused_tls_settings(provider, checks);
     }
@@ -310,14 +311,14 @@ impl SinkSettings for ObjectStoreSettings {
         checks.require(
             self.access_key_id.is_some() == self.secret_access_key.source().is_some(),
             &["access_key_id", "secret_access_key_file"],
-            "is one half of a key",
+            "is only one of the two parts of an access key",
             "set access_key_id and secret_access_key_file, or neither",
         );
         self.check_columns(checks);
         checks.require(
             self.all_column_keys().is_empty() || self.format == Format::Parquet,
             &["columns", "format"],
-            "is for Parquet",
+            "applies only to Parquet objects",
             "set format = \"parquet\"",
         );
         self.partition.check(checks);

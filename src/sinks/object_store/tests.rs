@@ -486,10 +486,13 @@ fn a_column_that_mixes_both_kinds_is_refused() {
         ("v = { type = 'text' }", "is missing"),
         (
             "v = { from = 'subject', value = 'subject' }",
-            "stands beside value",
+            "cannot be combined with `value`",
         ),
         ("v = { value = 'subject', unit = 'ms' }", "has an option"),
-        ("v = { value = 'subject', type = 'date' }", "is not a type"),
+        (
+            "v = { value = 'subject', type = 'date' }",
+            "is not a valid type",
+        ),
         (
             "v = { from = 'subject', type = 'time' }",
             "is not a column type",

@@ -44,7 +44,7 @@ impl Access {
         match list_nothing(store).await {
             Ok(()) => Ok(Self::ReadAndWrite),
             Err(error) if is_denied(&error) => Err(Fault::sink_down(format!(
-                "jetsink cannot list objects: {}; check that the key may list the bucket",
+                "jetsink cannot list objects: {}; check that the credentials may list the bucket",
                 one_line(&error)
             ))),
             Err(error) => Err(fault(&error)),
@@ -59,8 +59,9 @@ impl Access {
         match (self, fault(&error)) {
             (Self::WriteOnly, _) if is_denied(&error) => Ok(()),
             (Self::ReadAndWrite, _) if is_denied(&error) => Err(Fault::sink_down(format!(
-                "the store denies the request: {}; check the key and the clock. If the key may no longer get objects or list them, \
-                 allow that again, or restart jetsink to store each message at least once",
+                "the store denies the request: {}; check the credentials and this machine's clock. \
+                 If the get or list permission was revoked, grant it again, or restart jetsink \
+                 with only the put permission to continue without deduplication",
                 one_line(&error)
             ))),
             (_, down @ Fault::SinkDown { .. }) => Err(down),
@@ -81,9 +82,10 @@ impl Access {
                 Code::SinkGuarantee,
                 format!(
                     "jetsink may not get objects from {url}, so it stores each message at least once: \
-                     after a crash or a failed upload a message can be there twice"
+                     after a crash or a failed upload a message can be stored twice"
                 ),
-                "to store each message once, let the key get and list objects, and restart jetsink",
+                "to store each message once, grant the get and list permissions, and restart \
+                 jetsink",
             ),
         }
     }

@@ -140,7 +140,8 @@ async fn download(client: &dyn ObjectStore, object: &ObjectMeta) -> Result<Conte
     }
     let no_room = |error: io::Error| {
         ReadBackError::Unavailable(format!(
-            "cannot write object {path} to a temporary file: {error}; set TMPDIR to a folder with room"
+            "cannot write object {path} to a temporary file: {error}; set TMPDIR to a folder with \
+             enough free space"
         ))
     };
     let mut file = tempfile::tempfile().map_err(no_room)?;

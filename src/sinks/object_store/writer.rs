@@ -211,7 +211,7 @@ impl Writer for BatchWriter<'_> {
             timeout(self.timeout, stored).await.unwrap_or_else(|_| {
                 Err(folder_down(
                     &folder,
-                    &format!("the upload did not end within {:.0?}", self.timeout),
+                    &format!("the upload did not finish within {:.0?}", self.timeout),
                 ))
             })
         })

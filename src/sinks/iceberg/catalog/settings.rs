@@ -28,8 +28,8 @@ pub(in crate::sinks::iceberg) struct CatalogSettings {
     /// uses as the catalog. Required. Example: `"sqlite:/var/lib/jetsink/lake/catalog.db"`.
     #[serde(skip_serializing_if = "Url::is_not_set")]
     pub(super) catalog: Url,
-    /// For a REST catalog, the name that it has for the warehouse. For SQLite, the folder or bucket
-    /// below which new tables are created; not set: the folder of the file. Example: `"lake"`.
+    /// For a REST catalog, the name of the warehouse. For a SQLite catalog, the folder or bucket in
+    /// which new tables are created, by default the folder of the catalog file. Example: `"lake"`.
     pub(super) warehouse: Option<String>,
     /// The table with its namespace. A name without one is in the namespace `default`. Required.
     /// Example: `"shop.orders"`.
@@ -182,7 +182,7 @@ impl CatalogSettings {
             }
         }
         if let Some(key) = self.authentication_keys().first() {
-            checks.refuse(key, "is for a REST catalog", "remove it");
+            checks.refuse(key, "applies only to a REST catalog", "remove it");
         }
     }
 
@@ -231,7 +231,7 @@ fn check_location(key: &str, location: &str, checks: &mut Checks<'_>) {
     if Location::parse(location).is_err() {
         let remedy = "write it like \"s3://bucket/folder\", with gs:// or abfss://, or as an \
                       absolute path";
-        checks.refuse(key, "names no folder that jetsink can reach", remedy);
+        checks.refuse(key, "is not a location that jetsink supports", remedy);
     }
 }
 

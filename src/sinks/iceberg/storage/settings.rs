@@ -60,7 +60,7 @@ impl StorageSettings {
         checks.require(
             self.access_key_id.is_some() == self.secret_access_key.source().is_some(),
             &["storage.access_key_id", "storage.secret_access_key_file"],
-            "is one half of a key",
+            "is only one of the two parts of an access key",
             "set access_key_id and secret_access_key_file, or neither",
         );
     }

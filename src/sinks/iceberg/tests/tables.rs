@@ -202,7 +202,7 @@ async fn without_configured_columns_a_table_of_another_tool_gets_the_whole_messa
     let number = NestedField::optional(1, "n", PrimitiveType::Long.into());
     create_foreign(&lake, vec![number]).await;
     let failure = failure_at_start(&lake, "columns.N = 'payload.n'").await;
-    assert!(failure.contains("spell both alike"), "{failure}");
+    assert!(failure.contains("use the same spelling"), "{failure}");
     lake.start("").await.write(1..=2).await;
     assert!(column_names(&lake).contains(&"payload".to_owned()));
 }

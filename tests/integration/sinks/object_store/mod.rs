@@ -232,7 +232,7 @@ async fn the_guarantee_follows_from_the_key_and_never_drops_while_jetsink_runs()
     bucket.allow_guest(&["s3:PutObject", "s3:GetObject"]);
     let mut daemon = Daemon::start(&settings, &[]);
     daemon
-        .not_ready_because("check that the key may list the bucket", SOON)
+        .not_ready_because("check that the credentials may list the bucket", SOON)
         .await;
 
     bucket.allow_guest(&["s3:PutObject", "s3:GetObject", "s3:ListBucket"]);
@@ -246,7 +246,7 @@ async fn the_guarantee_follows_from_the_key_and_never_drops_while_jetsink_runs()
     bucket.allow_guest(&["s3:PutObject"]);
     rig.client.publish_many("src.a", small(50)).await;
     daemon
-        .not_ready_because("the key may no longer get objects", RECOVERY)
+        .not_ready_because("the credentials may no longer get objects", RECOVERY)
         .await;
     daemon.stop().await;
     assert_eq!(unsettled(&rig).await, 50);
@@ -272,7 +272,7 @@ async fn a_store_that_is_silent_at_the_start_is_reported_and_tried_again() {
     bucket.proxy.silence();
     let mut daemon = Daemon::start(&settings(&rig, &bucket, "parquet"), &[]);
     daemon
-        .not_ready_because("the store does not answer", RECOVERY)
+        .not_ready_because("the store did not respond", RECOVERY)
         .await;
     bucket.proxy.open();
     rig.client.publish_many("src.a", small(5)).await;

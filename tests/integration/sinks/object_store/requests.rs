@@ -249,7 +249,7 @@ async fn a_replay_over_archived_objects_names_the_remedy() {
         .await;
     let mut daemon = Daemon::start(&bucket.settings(&rig), &[KEY]);
     daemon
-        .not_ready_because("archive storage class; move it away, or restore it", SOON)
+        .not_ready_because("archive storage class; restore the object", SOON)
         .await;
 }
 
@@ -271,6 +271,6 @@ async fn the_url_comes_from_a_variable_and_tls_settings_without_effect_are_named
     }
     let daemon = Daemon::start(&settings, &[KEY, ("BUCKET_URL", "s3://events/archive")]);
     stores_messages(&rig, &bucket).await;
-    daemon.logs("the endpoint of the store has none").await;
-    daemon.logs("one half of a client certificate").await;
+    daemon.logs("the endpoint of the store uses http://").await;
+    daemon.logs("presents no client certificate").await;
 }

@@ -52,7 +52,8 @@ impl Authentication {
 }
 
 fn bearer(source: &SecretSource) -> Result<HeaderValue, CatalogError> {
-    let unusable = |cause: &str| CatalogError::Down(format!("the token for the catalog: {cause}"));
+    let unusable =
+        |cause: &str| CatalogError::Down(format!("cannot use the token for the catalog: {cause}"));
     let token = source.read().map_err(|error| unusable(&chain(&error)))?;
     let mut header = HeaderValue::try_from(format!("Bearer {}", token.expose().trim()))
         .map_err(|_| unusable("it has several lines or a control character"))?;

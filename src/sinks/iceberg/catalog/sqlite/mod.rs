@@ -76,7 +76,7 @@ impl SqliteCatalog {
         match timeout(CALL_TIMEOUT, task).await {
             Ok(Ok(result)) => result.map_err(|error| self.registry.classify(&error)),
             Ok(Err(_)) | Err(_) => Err(CatalogError::Unknown(format!(
-                "the file of the catalog did not respond within {CALL_TIMEOUT:?}"
+                "the SQLite catalog did not respond within {CALL_TIMEOUT:?}"
             ))),
         }
     }

@@ -38,7 +38,9 @@ pub(super) enum RegistryError {
     Sqlite(#[from] rusqlite::Error),
     #[error(transparent)]
     File(#[from] FileFailure),
-    #[error("several of its catalogs have a table of this name; rename all but one")]
+    #[error(
+        "the file contains several catalogs that have a table of this name; rename all but one of these tables"
+    )]
     Ambiguous,
 }
 
