@@ -111,7 +111,7 @@ async fn inspect_mapping(
         && !settings.fields.is_empty()
         && let Some(next) = next_mapping(cluster, index).await
     {
-        let name = format!("the index after {name}");
+        let name = format!("the next index after {name}");
         findings.extend(conflicts(settings, &name, &next));
         findings.extend(untyped_after_rollover(settings, &next));
     }
@@ -181,8 +181,9 @@ fn untyped_after_rollover(settings: &ElasticsearchSettings, next: &Mapping) -> O
         .collect();
     (!unmapped.is_empty()).then(|| {
         let seen = format!(
-            "the index template lacks {}: jetsink adds the types after each rollover, but a batch \
-             that is in flight can come first; `jetsink component-template` prints them for the template",
+            "the index template lacks {}: jetsink adds the types after each rollover, but a \
+             batch in flight can reach the new index first; put the output of `jetsink \
+             component-template` into the index template",
             unmapped.join(", ")
         );
         Finding::info(Code::SinkIndex, seen)
@@ -213,8 +214,8 @@ fn searches_payload(settings: &ElasticsearchSettings) -> bool {
 
 fn unseen(pattern: &str) -> Finding {
     let seen = format!(
-        "the credentials may not see the settings of {pattern}: jetsink cannot give a new index its \
-         mapping, and can store a message twice across a rollover"
+        "the credentials may not see the settings of {pattern}: jetsink cannot set the mapping \
+         of a new index, and can store a message twice across a rollover"
     );
     let remedy = "grant the privileges view_index_metadata and read";
     Finding::warning(Code::SinkIndex, seen, remedy)

@@ -128,7 +128,7 @@ impl ServerError {
         }
         match (self.kind.as_str(), status) {
             ("cluster_block_exception", 429) => Blame::Index(
-                "is read-only, as it becomes when a disk of the cluster is full; free some space",
+                "is read-only, probably because a disk of the cluster is full; free some space",
             ),
             ("cluster_block_exception", 403) => {
                 Blame::Index("is blocked for writes; remove the block from its index.blocks")
@@ -139,7 +139,8 @@ impl ServerError {
                 Blame::Index("has a name that the cluster does not allow")
             }
             (_, 403) => Blame::Index(
-                "may not be written with these credentials; grant create_doc, or with id grant index",
+                "may not be written with these credentials; grant create_doc, or the privilege \
+                 index if sink.elasticsearch.id is set",
             ),
             (_, 429 | 503) => Blame::Load,
             _ => Blame::Unclear,

@@ -60,14 +60,14 @@ impl Field {
         // `show-config` shows the implied type.
         self.kind = Some(self.mapped_type().to_owned());
         if !matches!(self.mapped_type(), "date" | "date_nanos") {
-            let what = format!("{name} has a unit or a format, and its type is not a time");
+            let what = format!("{name} has a unit or a format, but its type is not a date type");
             checks.refuse("fields", what, "write type = \"date\" or \"date_nanos\"");
         }
         if !self.format.as_deref().is_none_or(time::is_format) {
             checks.refuse(
                 "fields",
-                format!("the format of {name} does not give a whole date"),
-                "write a format of strftime such as \"%d.%m.%Y %H:%M\"; for a number, set unit",
+                format!("the format of {name} does not describe a complete date"),
+                "write a strftime format such as \"%d.%m.%Y %H:%M\"; for a number, set unit",
             );
         }
     }

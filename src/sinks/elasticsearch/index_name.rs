@@ -18,7 +18,7 @@ pub(super) enum NameError {
     Character,
     #[error("begins with one of . _ - +")]
     Beginning,
-    #[error("begins with a value of the message, so a publisher could choose any index")]
+    #[error("begins with a value from the message, so a publisher could choose any index")]
     NoPrefix,
     #[error("has capital letters")]
     Capitals,

@@ -316,7 +316,7 @@ async fn create(
 fn explain_refused_mapping(error: RequestError) -> RequestError {
     if error.is_forbidden() {
         return RequestError::Index(
-            "lacks the mapping of jetsink; grant the privilege manage, or give it a mapping".into(),
+            "lacks jetsink's mapping; grant the privilege manage, or add a mapping yourself".into(),
         );
     }
     if let RequestError::Status {
@@ -324,7 +324,7 @@ fn explain_refused_mapping(error: RequestError) -> RequestError {
     } = &error
     {
         return RequestError::Index(format!(
-            "does not take the mapping of jetsink ({error}); check each type in sink.elasticsearch.fields"
+            "refuses jetsink's mapping ({error}); check each type in sink.elasticsearch.fields"
         ));
     }
     error

@@ -107,7 +107,7 @@ async fn find(
         match document.error {
             Some(error) if !is_unreadable(&error) => {
                 return Err(Fault::throttled(format!(
-                    "an index from before a rollover cannot say which messages it has ({error})"
+                    "cannot look for duplicates in an index from before a rollover ({error})"
                 ))
                 .into());
             }

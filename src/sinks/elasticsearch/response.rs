@@ -78,9 +78,11 @@ impl Item<'_> {
         Some(match error.blame(status) {
             Blame::Document(cause) => refused(cause),
             // A dynamic mapping makes two fields of each string.
-            Blame::FieldLimit(limit) if mapping::has_more_fields(document, limit / 2) => refused(
-                format!("it has too many fields for index.mapping.total_fields.limit, {limit}"),
-            ),
+            Blame::FieldLimit(limit) if mapping::has_more_fields(document, limit / 2) => {
+                refused(format!(
+                    "it has too many fields for index.mapping.total_fields.limit, which is {limit}"
+                ))
+            }
             // Earlier documents have filled the mapping, so this one waits.
             Blame::FieldLimit(limit) => Fault::sink_down(format!(
                 "index {shown} has reached its limit of {limit} fields; raise \

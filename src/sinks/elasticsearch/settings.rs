@@ -246,18 +246,18 @@ impl ElasticsearchSettings {
             self.url_of_cloud_id().is_some(),
             &["cloud_id"],
             "is not a Cloud ID",
-            "copy it from the page of the deployment, or set url",
+            "copy it from the deployment's page in Elastic Cloud, or set url",
         );
         checks.require(
             self.url.is_not_set() && self.url_source.source().is_none() && self.nodes.is_empty(),
             &["cloud_id"],
-            "names the cluster, and so does url or nodes",
+            "cannot be combined with url or nodes",
             "keep one of them",
         );
         checks.require(
             self.password.source().is_none() && self.aws_region.is_none(),
             &["cloud_id"],
-            "goes only with an API key",
+            "needs an API key and supports no other authentication",
             "set api_key_file; for a password, set url with the user instead of cloud_id",
         );
     }
@@ -276,7 +276,7 @@ impl ElasticsearchSettings {
         checks.require(
             self.nodes.iter().all(is_valid),
             &["nodes"],
-            "has an item that is not a URL with the scheme of url, or that has a user or a query",
+            "must contain only URLs with the same scheme as url, and without a user or a query",
             &format!("write each like \"{scheme}://search-2.example:9200\""),
         );
     }
@@ -286,8 +286,8 @@ impl ElasticsearchSettings {
         checks.require(
             self.access_key_id.is_some() == has_secret,
             &["access_key_id", "secret_access_key_file"],
-            "an access key has an id and a secret",
-            "set both, or neither for the variables AWS_… or the role of the machine",
+            "an AWS access key needs both an id and a secret",
+            "set both, or remove both to use the AWS_… variables or the machine's role",
         );
         let Some(region) = &self.aws_region else {
             return checks.require(
@@ -322,7 +322,7 @@ impl ElasticsearchSettings {
         }
         if self.id.is_some() && self.index.to_string().contains("{timestamp") {
             checks.warn(format!(
-                "{key} changes with time, so each index keeps a document of its own for one id"
+                "{key} changes with time, so one id can have a separate document in each index"
             ));
         }
     }
@@ -373,14 +373,14 @@ impl UrlSettings for ElasticsearchSettings {
             checks.require(
                 !has_user && !has_password && self.api_key.source().is_none(),
                 &["aws_region"],
-                "there is both a signature for AWS and a user, a password or an API key",
+                "AWS signing cannot be combined with a user, a password or an API key",
                 "keep one way to authenticate",
             );
         } else if self.api_key.source().is_some() {
             checks.require(
                 !has_user && !has_password,
                 &["url"],
-                "there is both an API key and a user or password",
+                "an API key cannot be combined with a user or a password",
                 "keep one way to authenticate",
             );
         } else {
@@ -404,13 +404,13 @@ impl SinkSettings for ElasticsearchSettings {
         checks.require(
             self.delete_when.is_none() || self.id.is_some(),
             &["delete_when"],
-            "needs id, which says what is deleted",
+            "needs id, which identifies the document to delete",
             "set id, or remove delete_when",
         );
         checks.require(
             self.deletes == Deletes::Mark || self.id.is_some(),
             &["deletes"],
-            "needs id, which says what is deleted",
+            "needs id, which identifies the document to delete",
             "set id, or remove deletes",
         );
         checks.require(

@@ -12,11 +12,11 @@ use crate::disposition::Fault;
 /// The plug-in is not ready for a request. No record can be the cause.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum StartError {
-    #[error("cannot start the plug-in: {0} is in no folder of PATH; write its whole path")]
+    #[error("cannot start the plug-in: {0} was not found in PATH; write its full path")]
     NotInPath(String),
     #[error(
-        "cannot start the plug-in: no program has the name of the command's first item, which \
-         contains a space; no shell splits it, so write each argument as an item of its own"
+        "cannot start the plug-in: the command's first item contains a space, and no program \
+         has that name; write each argument as a separate item"
     )]
     Unsplit,
     #[error("cannot start the plug-in {program}: {cause}{}", spawn_remedy(cause))]
@@ -31,13 +31,13 @@ pub(super) enum StartError {
     },
     #[error(
         "the plug-in printed no greeting within {}; it must flush standard output after each \
-         line, and a slow one needs a longer start_timeout{stderr}",
+         line, and a slow plug-in needs a longer start_timeout{stderr}",
         duration::format(*timeout)
     )]
     Silent { timeout: Duration, stderr: String },
     #[error("instead of its greeting, {cause}{stderr}")]
     NoGreeting { cause: PluginError, stderr: String },
-    #[error("the previous process of the plug-in is killed, but has not ended yet")]
+    #[error("jetsink has killed the plug-in's previous process, which has not ended yet")]
     StillRunning,
 }
 

@@ -99,8 +99,8 @@ impl ExecSettings {
             if Form::VariableName.check(name).is_err() {
                 checks.refuse(
                     key,
-                    "has a name that no environment variable can have",
-                    "write letters, digits and _, without a value or a wildcard",
+                    "has an invalid name for an environment variable",
+                    "use only letters, digits and _, without a value or a wildcard",
                 );
             } else if !names.insert(name) {
                 checks.refuse(key, format!("names {name} a second time"), "keep one");
@@ -133,7 +133,8 @@ impl SinkSettings for ExecSettings {
         }
         if self.program().contains(' ') {
             checks.warn(
-                "sink.exec.command: the program's name has a space, and no shell splits it; write each argument as an item of the list",
+                "sink.exec.command: the program's name contains a space, and jetsink does not \
+                 split it; write each argument as a separate item of the list",
             );
         }
         self.check_variables(checks);

@@ -74,7 +74,7 @@ enum CaseError {
     NoResponse(Duration),
     #[error("{0}")]
     NotStored(String),
-    #[error("{0}; if it needs other bodies, name one with --payload")]
+    #[error("{0}; if the plug-in needs a particular body, pass an example with --payload")]
     GoodMessageRefused(String),
     #[error("the plug-in stored the body of --refused")]
     BadMessageStored,
@@ -179,7 +179,11 @@ impl<'a> Tester<'a> {
             }
             Case::Refusal => match &self.plan.refused {
                 Some(body) => self.refusal(process, body.clone()).await?,
-                None => return Ok(Outcome::Skipped("name a bad body with --refused")),
+                None => {
+                    return Ok(Outcome::Skipped(
+                        "pass a body that the plug-in must refuse with --refused",
+                    ));
+                }
             },
             Case::LargeMessage => {
                 let batch = [large_message(1, LARGE_BODY)];

@@ -38,7 +38,7 @@ impl BodyRule {
         checks.require(
             self.is_set() || *self == Self::default(),
             &["response.meaning", "response.success_value"],
-            "has no effect without a field to look at",
+            "has no effect unless a field of the response is named",
             "set sink.http.response.error_field or success_field",
         );
     }

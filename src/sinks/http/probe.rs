@@ -46,7 +46,8 @@ impl HttpSink {
             Ok(Some(response)) => self.finding(&response).await,
             Ok(None) => Some(Finding::info(
                 Code::SinkDown,
-                "the endpoint does not respond to HEAD, so only a message can show that it works",
+                "the endpoint does not respond to HEAD, so jetsink cannot test it before the \
+                 first message",
             )),
             Err(fault) => return DestinationCheck::down(fault.detail()),
         };
@@ -68,21 +69,23 @@ impl HttpSink {
         match status {
             _ if status.is_redirection() => warning(
                 format!("{seen}, {}", redirect(response)),
-                "jetsink follows no redirects",
+                "change the URL, because jetsink does not follow redirects",
             ),
             // A probe has no signature.
             StatusCode::UNAUTHORIZED if !is_signed => warning(
                 seen,
-                "check the credentials, unless it treats messages differently",
+                "check the credentials; ignore this warning if the endpoint refuses only HEAD \
+                 requests",
             ),
             StatusCode::PROXY_AUTHENTICATION_REQUIRED => {
-                warning(seen, "write user and password into sink.http.proxy")
+                warning(seen, "add the user and password to sink.http.proxy")
             }
             StatusCode::BAD_GATEWAY
             | StatusCode::SERVICE_UNAVAILABLE
             | StatusCode::GATEWAY_TIMEOUT => warning(
                 seen,
-                "check the server behind the gateway, unless it treats messages differently",
+                "check the server behind the gateway; ignore this warning if only HEAD requests \
+                 fail",
             ),
             StatusCode::BAD_REQUEST => {
                 // The response to HEAD has no body that could say why.
@@ -94,7 +97,8 @@ impl HttpSink {
                 Some(Finding::info(
                     Code::SinkDown,
                     format!(
-                        "{seen}: only a message can show whether URL and credentials are right"
+                        "{seen}, so jetsink cannot verify the URL and the credentials before \
+                         the first message"
                     ),
                 ))
             }

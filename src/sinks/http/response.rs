@@ -53,7 +53,7 @@ impl Classifier<'_> {
     /// The result of a request. Results of single messages go to the call.
     pub(super) async fn classify(self, response: Response, call: &Call<'_>) -> Result<(), Fault> {
         let (status, pause) = (response.status(), web::retry_after(response.headers()));
-        let mut detail = format!("the endpoint answers with status {}", status.as_u16());
+        let mut detail = format!("the endpoint responds with status {}", status.as_u16());
         let is_configured = self.settings.statuses.contains_key(status.as_str());
         if status == StatusCode::MULTI_STATUS && !is_configured {
             return self.report_each(&web::body_up_to(response, LONGEST_VERDICT).await?, call);
@@ -124,13 +124,15 @@ impl Classifier<'_> {
             .filter(|items| items.len() == call.positions().len());
         let items = items.ok_or_else(|| {
             Fault::transient(
-                "the endpoint answers with status 207, but not with a list of one status for each message",
+                "the endpoint responds with status 207, but its body is not a JSON array with \
+                 one status for each message; if 207 means something else there, set \
+                 sink.http.statuses",
             )
         })?;
         for (position, Item::Status(status) | Item::Object { status }) in
             call.positions().zip(items)
         {
-            let detail = format!("the endpoint answers with status {status}");
+            let detail = format!("the endpoint responds with status {status}");
             call.report(position, result(self.meaning(status, false), detail, None));
         }
         Ok(())
@@ -163,7 +165,7 @@ pub(super) fn redirect(response: &Response) -> String {
         .get(LOCATION)
         .and_then(|location| location.to_str().ok());
     let Some(target) = location.and_then(|location| response.url().join(location).ok()) else {
-        return "a redirect: write the URL to which it leads".into();
+        return "a redirect: set sink.http.url to its target".into();
     };
     // The path of the request can contain a secret or a value of the message, and redirects often repeat it.
     let requested = response.url().path().trim_end_matches('/');
@@ -177,7 +179,7 @@ pub(super) fn redirect(response: &Response) -> String {
         .chars()
         .take(LONGEST_LOCATION)
         .collect();
-    format!("a redirect to {shown}: write that URL")
+    format!("a redirect to {shown}: set sink.http.url to that address")
 }
 
 /// The remedy, if this is the page with which a server refuses a request before it looks at it. nginx, Apache and Go do that with

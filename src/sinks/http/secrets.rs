@@ -29,9 +29,9 @@ pub(super) struct Secrets {
 pub(super) enum SecretsError {
     #[error("{}", chain(.0))]
     Unreadable(#[from] SecretError),
-    #[error("a line of {0} is no header like `Name: value`")]
+    #[error("a line of {0} is not a header of the form `Name: value`")]
     Header(String),
-    #[error("{0} holds no secret of the form whsec_… (base64), or an empty one")]
+    #[error("{0} must contain a secret of the form whsec_… (base64) that is not empty")]
     SigningSecret(String),
 }
 

@@ -169,7 +169,7 @@ impl UrlSettings for HttpSettings {
             Ok(url) => checks.require(
                 self.batch == Batching::None || !url.is_per_message(),
                 &["url", "batch"],
-                "has a value of one message, but a request has several",
+                "uses a value from the message, but a batch request contains several messages",
                 "remove the braces, or set sink.http.batch = \"none\"",
             ),
             Err(error) => return checks.refuse("url", error.to_string(), error.remedy()),
@@ -192,14 +192,14 @@ impl SinkSettings for HttpSettings {
             if HeaderName::try_from(name).is_err() {
                 checks.refuse(
                     "headers",
-                    "has a name that no header can have",
-                    "write letters, digits and -",
+                    "has an invalid header name",
+                    "use only letters, digits and -",
                 );
             }
             checks.require(
                 self.batch == Batching::None || template.is_fixed(),
                 &["headers", "batch"],
-                "has a value of one message, but a request has several",
+                "uses a value from the message, but a batch request contains several messages",
                 "remove the braces, or set sink.http.batch = \"none\"",
             );
         }
@@ -210,7 +210,7 @@ impl SinkSettings for HttpSettings {
         checks.require(
             self.statuses.keys().all(is_status),
             &["statuses"],
-            "has a key that is not a status",
+            "has a key that is not an HTTP status code",
             "write it like { 409 = \"stored\" }",
         );
         if self.record == RecordContent::Payload {

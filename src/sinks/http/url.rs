@@ -23,7 +23,7 @@ pub(super) enum UrlTemplate {
 /// Why a URL cannot be used. The texts do not quote it, since it can contain a secret.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum UrlError {
-    #[error("is not a URL of HTTP")]
+    #[error("is not an http:// or https:// URL")]
     Invalid,
     #[error("is not a template: {0}")]
     Template(#[from] TemplateError),
@@ -38,12 +38,9 @@ impl UrlError {
         match self {
             Self::Invalid => "write it like \"https://example.com/hook\"".into(),
             Self::Template(error) => {
-                format!(
-                    "{}. Write %7B and %7D for braces that are text",
-                    error.remedy()
-                )
+                format!("{}. Write %7B and %7D for literal braces", error.remedy())
             }
-            Self::ValueInHost => "write values only into the path or the query".into(),
+            Self::ValueInHost => "use template values only in the path or the query".into(),
         }
     }
 }
@@ -103,7 +100,10 @@ impl UrlTemplate {
             .filter(|url| url.as_str().len() < usize::from(u16::MAX))
             .ok_or_else(|| Refusal {
                 reason: ReasonCode::NameTooLong,
-                detail: format!("the URL would have {} bytes", text.len()),
+                detail: format!(
+                    "the URL would have {} bytes, which is too long for an HTTP request",
+                    text.len()
+                ),
             })
     }
 }

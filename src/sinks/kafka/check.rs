@@ -157,7 +157,7 @@ impl Inspection {
     fn read(&mut self, topic: &str, replicas: usize) -> TopicConfig {
         let read = TopicConfig::read(&self.clients, std::iter::once(topic), REQUEST_TIMEOUT);
         let cause = read.as_ref().err().map_or_else(
-            || "that needs the DescribeConfigs permission".to_owned(),
+            || "reading them needs the DescribeConfigs permission".to_owned(),
             ToString::to_string,
         );
         let config = read.ok().and_then(|mut configs| configs.remove(topic));

@@ -44,8 +44,8 @@ pub(super) enum KafkaSinkError {
     #[error("Kafka has not confirmed the records: {0}")]
     Unconfirmed(String),
     #[error(
-        "Kafka has not completed the write within {0:?}: look for a partition without a leader or \
-         with too few in-sync replicas, and for a quota"
+        "Kafka has not completed the write within {0:?}: look for a Kafka partition without a \
+         leader or with too few in-sync replicas, and for a quota"
     )]
     TimedOut(Duration),
     #[error(

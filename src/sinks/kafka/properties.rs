@@ -125,11 +125,13 @@ fn conflict(name: &str, value: &str, transactional: bool) -> Option<(&'static st
         "queue.buffering.max.messages" | "queue.buffering.max.kbytes" => {
             "could keep a batch from being sent; delivery.batch_size and batch_bytes bound the queue"
         }
-        "isolation.level" | "group.id" => "is for consumers",
+        "isolation.level" | "group.id" => "applies only to Kafka consumers",
         _ if name.starts_with("test.") || name.starts_with("ut_") => {
             "is for librdkafka's tests, whose mock cluster stores nothing"
         }
-        _ if name.starts_with("topic.") && usual_name(name) != name => "has its prefix twice",
+        _ if name.starts_with("topic.") && usual_name(name) != name => {
+            "has the prefix \"topic.\" twice"
+        }
         _ => return None,
     };
     Some((what, "remove it".into()))

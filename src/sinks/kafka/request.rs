@@ -307,8 +307,8 @@ impl<'a> Request<'a> {
 
 fn refused_because(code: Code) -> String {
     if code == Code::InvalidRecord {
-        "Kafka refuses the record as invalid: a compacted topic needs a key, a topic can limit \
-         the timestamp, and a broker can validate schemas"
+        "Kafka refuses the record as invalid; likely causes are a missing key in a compacted \
+         topic, a timestamp outside the topic's limits, or the broker's schema validation"
             .into()
     } else {
         "the record is larger than the topic's max.message.bytes, or than message.max.bytes in \

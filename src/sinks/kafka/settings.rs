@@ -212,7 +212,7 @@ impl KafkaSettings {
                 "password_env",
                 "password_credential",
             ],
-            "is not for OAUTHBEARER",
+            "cannot be used with OAUTHBEARER",
             "remove it, or remove sink.kafka.oauth2",
         );
         checks.require(
@@ -240,7 +240,7 @@ impl KafkaSettings {
         checks.require(
             self.tls || !self.tls_files.is_set(),
             &["ca_file", "certificate_file", "key_file"],
-            "is for TLS, which is off",
+            "has no effect without TLS",
             "set sink.kafka.tls = true",
         );
         if self.oauth2 == OAuth2Settings::default()
@@ -262,7 +262,7 @@ impl KafkaSettings {
                 "password_credential",
                 "sasl_mechanism",
             ],
-            "is for SASL, and there is no user",
+            "has no effect without a SASL user",
             "set sink.kafka.user",
         );
         checks.require(
@@ -289,13 +289,13 @@ impl KafkaSettings {
         checks.require(
             self.key.is_some() || !self.tombstones,
             &["tombstones"],
-            "needs a key to delete",
+            "needs a Kafka key, which tells Kafka what to delete",
             "set sink.kafka.key",
         );
         checks.require(
             self.key.is_some() || !self.optional_key,
             &["optional_key"],
-            "needs a key that can be missing",
+            "has no effect without a Kafka key",
             "set sink.kafka.key",
         );
         checks.needs_bodies("topic", "another sink.type");
@@ -306,7 +306,7 @@ impl KafkaSettings {
         checks.require(
             prefix.len() <= LONGEST_PREFIX && prefix.chars().all(topic::is_allowed),
             &["transactional_prefix"],
-            "cannot begin the name of a topic",
+            "is not a valid start of a topic name",
             "write up to 64 ASCII letters, digits, dots, - and _",
         );
         checks.require(

@@ -12,8 +12,8 @@ pub(super) const SHORTHAND: Shorthand = Shorthand {
 
 fn read(address: &Address<'_>) -> Result<Destination, Wrong> {
     let wrong = |what| {
-        let remedy = "write it like kafka://host:9092/orders; JETSINK_SINK__KAFKA__USER and \
-                      JETSINK_SINK__KAFKA__PASSWORD_FILE give a user and a password";
+        let remedy = "write it like kafka://host:9092/orders; to authenticate, set \
+             JETSINK_SINK__KAFKA__USER and JETSINK_SINK__KAFKA__PASSWORD_FILE";
         Wrong::new(what, remedy)
     };
     let (brokers, topic) = address.rest().split_once('/').unwrap_or_default();

@@ -56,7 +56,7 @@ impl Topics {
         if matches!(name, "" | "." | "..") {
             Some("is empty or only dots")
         } else if !name.chars().all(is_allowed) {
-            Some("has other characters than ASCII letters, digits, dots, - and _")
+            Some("has characters other than ASCII letters, digits, dots, - and _")
         } else if name.len() > LONGEST_NAME {
             Some("is longer than 249 characters")
         } else if name.starts_with("__") {

@@ -294,7 +294,7 @@ impl Transactions {
             self.notices.add(SinkNotice::SkippedFirstDeliveries {
                 sequence,
                 memory: format!("the journal topic {}", self.topic.names.topic),
-                remedy: "use a durable of another name".into(),
+                remedy: "use a durable with a new name".into(),
             });
         }
     }

@@ -73,7 +73,7 @@ impl Connector {
             return text;
         }
         let dots = if self.client_id.contains('.') {
-            ", and nats-server accepts none with dots"
+            ", and nats-server refuses ids that contain dots"
         } else {
             ""
         };

@@ -24,7 +24,7 @@ pub(super) enum LinkError {
     Refused(Response),
     #[error("the broker closed the connection: {}{}", .0.reason, reference(.0))]
     Disconnected(Response),
-    #[error("the response is not MQTT")]
+    #[error("the response is not MQTT: check the scheme and port of sink.mqtt.url")]
     Malformed,
     #[error("the broker acknowledges a message that jetsink has not sent")]
     UnexpectedAck,
@@ -35,7 +35,7 @@ pub(super) enum LinkError {
          restart jetsink"
     )]
     QosDowngraded,
-    #[error("the broker keeps no retained messages: set sink.mqtt.retain = false")]
+    #[error("the broker does not support retained messages: set sink.mqtt.retain = false")]
     RetainUnsupported,
     #[error("cannot publish to sink.mqtt.status_topic: {0}")]
     StatusTopic(String),

@@ -85,7 +85,7 @@ async fn keep_alive(session: Arc<Mutex<Session>>, mut facts: watch::Receiver<Bro
         {
             warn!(
                 detail = fault.detail(),
-                "the idle connection to the MQTT broker is lost: jetsink tries to connect again"
+                "the idle connection to the MQTT broker is lost: jetsink reconnects"
             );
         }
         worked = probed.is_ok();
@@ -122,9 +122,10 @@ impl Writer for MqttSink {
                 .is_some_and(|original| original == topic)
         {
             return Err(refusal(
-                "the message came from an MQTT gateway with this topic, and the broker may be that gateway: the message \
-                 would come back for ever. Set sink.mqtt.topic to other topics, or, if it is another broker, \
-                 sink.mqtt.version = \"3.1.1\"",
+                "the message came from an MQTT gateway with this topic, and the broker may be \
+                 that gateway, so the message could loop for ever. Set sink.mqtt.topic to a \
+                 different topic. If the broker is not that gateway, set sink.mqtt.version = \
+                 \"3.1.1\"",
             ));
         }
         let destination = self.topics.destination(&topic);

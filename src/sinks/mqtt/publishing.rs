@@ -348,8 +348,8 @@ impl<'a> Publishing<'a> {
         self.hang_ups_in_a_row += 1;
         if self.hang_ups_in_a_row >= MOST_HANG_UPS {
             return Err(self.session.pause(Fault::sink_down(
-                "the broker closes the connection at every message: check what sink.mqtt.user may publish, and the \
-                 broker's log",
+                "the broker closes the connection at every message: check the broker's log and \
+                 the publish permissions of sink.mqtt.user",
             )));
         }
         Ok(())
@@ -380,8 +380,8 @@ impl<'a> Publishing<'a> {
             .note_hang_up(message.envelope.identity())
         {
             let detail = format!(
-                "the broker does not accept the message: {count} times, with only this message in flight, {error}. \
-                 It stored other messages in between"
+                "the broker does not accept the message: {count} attempts to send it alone \
+                 failed ({error}), while the broker stored other messages in between"
             );
             self.quote(index, &error);
             return self.report(index, Err(Fault::Refused(refusal(detail))));
@@ -477,6 +477,7 @@ const fn cause_of(error: &LinkError) -> Cause {
 fn forbidden(envelope: &Envelope) -> Fault {
     Fault::PlaceDown {
         place: format!("subject {}", envelope.subject),
-        detail: "sink.mqtt.user may not publish to the topic: allow it at the broker".into(),
+        detail: "sink.mqtt.user may not publish to the topic: grant the permission at the broker"
+            .into(),
     }
 }

@@ -64,7 +64,7 @@ impl Reason {
             0x90 => "check sink.mqtt.status_topic",
             0x9a => "set sink.mqtt.retain = false, and remove sink.mqtt.status_topic",
             0x9b => "lower sink.mqtt.qos; sink.mqtt.status_topic needs QoS 1",
-            0x9c | 0x9d => "jetsink follows no redirect, so change sink.mqtt.url",
+            0x9c | 0x9d => "jetsink does not follow redirects, so change sink.mqtt.url",
             _ => return None,
         })
     }

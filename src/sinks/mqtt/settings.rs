@@ -138,13 +138,17 @@ impl Broker {
             "mqtts" => (8883, true, false),
             "ws" => (80, false, true),
             "wss" => (443, true, true),
-            _ => return Err("the scheme is none of mqtt, mqtts, ws and wss".into()),
+            _ => return Err("the scheme must be mqtt, mqtts, ws or wss".into()),
         };
         let path_start = rest.find(['/', '?']).filter(|_| is_websocket);
         let (authority, path) = rest.split_at(path_start.unwrap_or(rest.len()));
         let server = server_url::parse(authority).map_err(|error| error.to_string())?;
         if server.user_info.is_some() {
-            return Err("the URL holds a user or a password, which have keys of their own".into());
+            return Err(
+                "the URL contains a user or a password, which belong in sink.mqtt.user and \
+                 sink.mqtt.password_file"
+                    .into(),
+            );
         }
         let address = server.address;
         let (host, port) = match address
@@ -157,7 +161,7 @@ impl Broker {
         let usual_path = if path.starts_with('/') { "" } else { "/mqtt" };
         let websocket_url = is_websocket.then(|| format!("{scheme}://{address}{usual_path}{path}"));
         if let Some(Err(error)) = websocket_url.as_deref().map(str::parse::<Uri>) {
-            return Err(format!("is no URL: {error}"));
+            return Err(format!("is not a valid URL: {error}"));
         }
         Ok(Self {
             host: host.trim_matches(['[', ']']).to_owned(),
@@ -184,7 +188,7 @@ impl UrlSettings for MqttSettings {
                 checks.require(
                     broker.has_tls || self.alpn.is_none(),
                     &["alpn", "url"],
-                    "is for TLS, and sink.mqtt.url asks for none",
+                    "needs TLS, but sink.mqtt.url does not use TLS",
                     remedy,
                 );
             }
@@ -239,7 +243,7 @@ impl SinkSettings for MqttSettings {
         {
             checks.refuse(
                 "alpn",
-                "does not have 1 to 255 bytes",
+                "must have 1 to 255 bytes",
                 "write a name such as \"mqtt\"",
             );
         }

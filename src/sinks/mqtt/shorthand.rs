@@ -11,8 +11,8 @@ pub(super) const SHORTHAND: Shorthand = Shorthand {
 };
 
 fn read(address: &Address<'_>) -> Result<Destination, Wrong> {
-    let remedy = "write it like mqtt://host:1883; JETSINK_SINK__MQTT__USER and \
-                  JETSINK_SINK__MQTT__PASSWORD_FILE give a user and a password";
+    let remedy = "write it like mqtt://host:1883; to authenticate, set JETSINK_SINK__MQTT__USER and \
+         JETSINK_SINK__MQTT__PASSWORD_FILE";
     let Broker { host, port, .. } = Broker::parse(&address.text.to_owned().into())
         .map_err(|cause| Wrong::new(cause, remedy))?;
     Ok(Destination::new(format!("{}:{port}", host.to_lowercase())).with("url", address.text))

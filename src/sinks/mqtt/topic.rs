@@ -60,13 +60,13 @@ impl Topics {
         };
         if self.needs_body && record.payload.is_empty() {
             return Err(refuse(
-                "the body is empty and would delete the retained message of its topic: if this is meant, set \
-                 sink.mqtt.delete_retained = true",
+                "the body is empty and would delete the retained message of its topic: to allow \
+                 this, set sink.mqtt.delete_retained = true",
             ));
         }
         let topic = match &self.template {
             None => subject_to_topic(&record.subject).ok_or_else(|| {
-                refuse("no MQTT topic belongs to this subject: set sink.mqtt.topic")
+                refuse("this subject cannot be converted to an MQTT topic: set sink.mqtt.topic")
             })?,
             Some(template) => {
                 let mut topic = String::new();
@@ -79,7 +79,7 @@ impl Topics {
         };
         if topic.len() > LONGEST {
             let detail = format!(
-                "the topic would have {} bytes; {LONGEST} are possible",
+                "the topic would have {} bytes, and the limit is {LONGEST}",
                 topic.len()
             );
             return Err(Refusal {
@@ -89,7 +89,8 @@ impl Topics {
         }
         if topic.starts_with('$') && !self.may_begin_with_dollar {
             return Err(refuse(
-                "the topic begins with $, which is for topics of the broker: if this is meant, begin sink.mqtt.topic with $",
+                "the topic begins with $, which is reserved for the broker: to allow this, \
+                 begin sink.mqtt.topic with $",
             ));
         }
         fault_of(&topic).map_or(Ok(topic), |fault| {
@@ -106,9 +107,9 @@ pub(super) fn fault_of(topic: &str) -> Option<&'static str> {
     if topic.is_empty() {
         Some("is empty")
     } else if topic.contains(['+', '#']) {
-        Some("has + or #, which are for subscriptions")
+        Some("has + or #, which are wildcards for subscriptions")
     } else if topic.contains(is_not_allowed) {
-        Some("has a control character, or a code point that is no character")
+        Some("has a control character or a Unicode noncharacter")
     } else {
         (topic.split('/').count() > MOST_LEVELS).then_some("has more than 200 levels")
     }

@@ -122,7 +122,7 @@ async fn start_tls(
     {
         Ok(secured) => Ok(Box::new(secured)),
         Err(error) => Err(format!(
-            "no TLS with the broker: {error}; {}",
+            "the TLS handshake with the broker failed: {error}; {}",
             tls_advice(&error)
         )),
     }
@@ -133,14 +133,15 @@ fn tls_advice(error: &std::io::Error) -> &'static str {
     if error.get_ref().and_then(|inner| inner.downcast_ref()) == Some(&no_protocol) {
         "check sink.mqtt.alpn"
     } else {
-        "is its CA in sink.mqtt.ca_file?"
+        "if the broker uses a private CA, set sink.mqtt.ca_file"
     }
 }
 
 async fn start_websocket(url: &str, socket: Box<dyn Socket>) -> Result<Transport, String> {
     let failed = |error| {
         format!(
-            "no WebSocket with the broker: {error}; check the port and the path of sink.mqtt.url"
+            "the WebSocket handshake with the broker failed: {error}; check the port and the \
+             path of sink.mqtt.url"
         )
     };
     let client = ClientBuilder::new()

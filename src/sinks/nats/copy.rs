@@ -44,7 +44,8 @@ impl<'a> Copies<'a> {
         let copies = copies(record);
         if copies >= MOST_COPIES {
             return Err(refusal(format!(
-                "its header {COPIES} says that nats sinks have copied it {copies} times: perhaps stream {} leads back to stream {}",
+                "the header {COPIES} says that nats sinks have copied the message {copies} \
+                 times: check for a loop from stream {} back to stream {}",
                 self.stream, record.source.stream
             )));
         }
@@ -256,7 +257,7 @@ mod tests {
             copy("orders.{subject}", &envelope)
                 .err()
                 .unwrap()
-                .contains("leads back to stream ORDERS")
+                .contains("back to stream ORDERS")
         );
     }
 }

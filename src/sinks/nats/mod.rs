@@ -87,7 +87,7 @@ impl NatsSink {
         let target = Arc::new(Target::new(&stream));
         if !target.captures_some(&self.pattern) {
             return Err(format!(
-                "stream {} captures no subject of {}: add it",
+                "stream {} captures no subject of {}: add these subjects to the stream",
                 self.stream, self.pattern
             ));
         }
@@ -143,7 +143,11 @@ impl NatsSink {
                 }
                 match requests.publish(subject, headers, body.clone()).await {
                     Ok(ticket) => drop(in_flight.insert(ticket, (position, subject))),
-                    Err(SendError::Dead) => return Err(Fault::sink_down("there is no connection")),
+                    Err(SendError::Dead) => {
+                        return Err(Fault::sink_down(
+                            "the nats sink is not connected to its server",
+                        ));
+                    }
                     Err(error @ (SendError::TooLarge | SendError::Header(_))) => {
                         call.report(position, Err(Fault::Refused(refusal(error.to_string()))));
                     }
@@ -157,7 +161,9 @@ impl NatsSink {
                 return if in_flight.is_empty() {
                     Ok(())
                 } else {
-                    Err(Fault::transient("a confirmation is missing"))
+                    Err(Fault::transient(
+                        "the target stream did not confirm a copy in time",
+                    ))
                 };
             };
             let Answer::Published(response) = response else {
@@ -191,7 +197,10 @@ impl NatsSink {
                     domain.map_or_else(String::new, |domain| format!(" of domain {domain}"));
                 return Err(place_down(
                     subject,
-                    format!("stream {stream}{domain} confirms it, and not the expected one"),
+                    format!(
+                        "stream {stream}{domain} stored the copy instead of the expected stream \
+                         {expected}: check sink.nats.subject and sink.nats.domain"
+                    ),
                 ));
             }
             Err(refused) => refused,
@@ -202,19 +211,19 @@ impl NatsSink {
             )),
             Refused::Denied => place_down(subject, refused.to_string()),
             Refused::NobodyAnswers => {
-                Fault::sink_down(format!("stream {expected} does not answer"))
+                Fault::sink_down(format!("stream {expected} does not respond"))
             }
             // The stream can be read all the same, so a probe would pass. Other streams of the account can be the cause.
             Refused::Server { code, .. } if FULL.contains(&code) => Fault::PlaceDown {
                 place: format!("stream {expected}"),
-                detail: format!("it takes no message: {refused}"),
+                detail: format!("stream {expected} accepts no more messages: {refused}"),
             },
             Refused::Server {
                 code: TOO_MANY_REQUESTS,
                 ..
             } => Fault::throttled(format!("stream {expected} is busy: {refused}")),
             Refused::Server { .. } | Refused::Malformed => Fault::transient(format!(
-                "stream {expected} does not take the message: {refused}"
+                "stream {expected} did not store the message: {refused}"
             )),
         })
     }

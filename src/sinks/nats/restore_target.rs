@@ -56,8 +56,8 @@ impl RestoreTarget {
         let bytes = header_bytes + copy.body.len();
         if header_bytes > MAX_HEADER_BYTES || bytes > self.max_bytes {
             return Err(refusal(format!(
-                "with {header_bytes} bytes of headers it has {bytes} bytes, and stream {} takes {}; \
-                 raise max_payload or max_msg_size",
+                "with {header_bytes} bytes of headers the message has {bytes} bytes, and stream \
+                 {} accepts at most {}; raise max_payload or max_msg_size",
                 self.stream, self.max_bytes
             )));
         }

@@ -116,8 +116,9 @@ impl NatsSettings {
         let is_plain = |server: &String| !server_url::has_tls(server);
         if self.own_servers.tls != TlsSettings::default() && self.servers.iter().any(is_plain) {
             warn!(
-                "[nats.tls] does not apply to sink.nats.servers, and one of them asks for no TLS; write it as tls:// or wss://, \
-                 or use sink.nats.context for TLS files"
+                "[nats.tls] does not apply to sink.nats.servers, and one of these servers does \
+                 not require TLS; write its URL with tls:// or wss://, or use sink.nats.context \
+                 for TLS files"
             );
         }
     }
@@ -139,7 +140,7 @@ impl SinkSettings for NatsSettings {
         if self.subject.is_empty() {
             checks.missing(
                 "subject",
-                "write the subject of the copies, \"archive.{subject}\" for instance",
+                "write the subject of the copies, such as \"archive.{subject}\"",
             );
         }
         if self.stream.is_empty() {
@@ -154,7 +155,7 @@ impl SinkSettings for NatsSettings {
             self.subject.is_empty() || (is_subject && !is_service(&example)),
             &["subject"],
             "is not a subject that a stream captures",
-            "write tokens separated by dots, without wildcards: \"archive.{subject}\" for instance",
+            "write tokens separated by dots, without wildcards, such as \"archive.{subject}\"",
         );
         checks.require(
             self.servers.is_empty() || self.context.is_none(),
@@ -164,9 +165,14 @@ impl SinkSettings for NatsSettings {
         );
         checks.require(
             !self.servers.is_empty() || self.credentials.source().is_none(),
-            &["credentials_file", "credentials_env", "credentials_credential"],
+            &[
+                "credentials_file",
+                "credentials_env",
+                "credentials_credential",
+            ],
             "are credentials without servers",
-            "add sink.nats.servers, or remove the credentials: without servers those of [nats] count",
+            "add sink.nats.servers, or remove the credentials: without servers, the sink uses \
+             the connection settings of [nats]",
         );
         checks.needs_bodies("subject", "sink.type = \"file\"");
     }
@@ -228,7 +234,8 @@ impl SinkSettings for NatsSettings {
                         findings: vec![Finding::warning(
                             Code::NotSeen,
                             seen,
-                            "jetsink tries again until it can",
+                            "check the server and the connection settings of the sink; jetsink \
+                             keeps retrying",
                         )],
                         ..DestinationCheck::default()
                     };
@@ -239,7 +246,8 @@ impl SinkSettings for NatsSettings {
             let mut check = target::check(&self.stream, &self.pattern(), found);
             if self.publishes_to_own_servers() && self.stream == source.stream {
                 let seen = format!("the nats sink copies stream {} into itself", self.stream);
-                let remedy = "filter the subjects of the copies out (consumer.filter_subjects), or they come back";
+                let remedy = "exclude the subjects of the copies with consumer.filter_subjects, or \
+                     jetsink copies them again";
                 check
                     .findings
                     .push(Finding::warning(Code::SinkStream, seen, remedy));

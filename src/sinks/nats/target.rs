@@ -28,13 +28,13 @@ pub(super) fn check(
                 check.findings.push(Finding::warning(
                     Code::SinkStream,
                     seen,
-                    "jetsink waits until then",
+                    "change the stream; messages wait until it accepts them",
                 ));
             }
             if !Target::new(&stream).captures_all(pattern) {
                 let seen = format!("stream {name} does not capture all subjects of {pattern}");
                 let remedy =
-                    "messages for the others become dead letters: add the subjects to the stream";
+                    "add the missing subjects to the stream, or their messages become dead letters";
                 check
                     .findings
                     .push(Finding::warning(Code::SinkStream, seen, remedy));
@@ -43,7 +43,7 @@ pub(super) fn check(
                 let seen = format!(
                     "stream {name} {fault}: a crash of its server can lose messages that jetsink has settled"
                 );
-                let remedy = "use file storage, with the usual persist_mode";
+                let remedy = "use file storage, with the default persist_mode";
                 check
                     .findings
                     .push(Finding::warning(Code::SinkStream, seen, remedy));
@@ -67,7 +67,7 @@ pub(super) fn check(
             check.findings.push(Finding::warning(
                 Code::NotSeen,
                 seen,
-                "grant what jetsink permissions prints",
+                "grant the permissions that `jetsink permissions` prints",
             ));
         }
     }
@@ -80,7 +80,8 @@ pub(super) fn missing(name: &str) -> String {
 
 fn create(name: &str, pattern: &str) -> String {
     format!(
-        "jetsink waits for it: nats stream add {name} --subjects '{pattern}' --defaults --dupe-window 10m"
+        "jetsink waits until you create the stream: nats stream add {name} --subjects \
+         '{pattern}' --defaults --dupe-window 10m"
     )
 }
 
@@ -132,7 +133,8 @@ pub(super) fn closed(stream: &StreamInfo) -> Option<String> {
     }
     if stream.config.discard_new_per_subject {
         return Some(format!(
-            "stream {name} refuses further messages of a subject (discard_new_per_subject): switch that off"
+            "stream {name} refuses further messages of a subject (discard_new_per_subject): \
+             turn this setting of the stream off"
         ));
     }
     stream

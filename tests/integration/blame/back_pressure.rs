@@ -157,7 +157,7 @@ async fn plain_http_to_a_tls_port_blames_no_message() {
         .await;
     daemon
         .not_ready_because(
-            "sink_down: the endpoint answers with status 400: the server expects TLS",
+            "sink_down: the endpoint responds with status 400: the server expects TLS",
             SOON,
         )
         .await;

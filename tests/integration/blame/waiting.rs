@@ -80,7 +80,7 @@ async fn on_a_quiet_stream_a_message_is_named_and_waits_for_the_operator() {
     let mut daemon = Daemon::start(&settings, &[]);
     let bad = rig.client.publish("src.a", r#"{"bad":"CANARY"}"#).await;
     let named = format!(
-        "messages_waiting: stream sequence {bad} waits: the endpoint answers with status 500"
+        "messages_waiting: stream sequence {bad} waits: the endpoint responds with status 500"
     );
     daemon.not_ready_because(&named, SOON).await;
     daemon.logs("the message waits").await;
@@ -129,7 +129,7 @@ async fn a_dead_letter_without_the_body_does_not_quote_the_endpoint() {
     rig.drained(SOON).await;
     assert_eq!(
         only_letter(&rig).await["error"],
-        "the endpoint answers with status 422"
+        "the endpoint responds with status 422"
     );
     daemon.stop().await;
 }

@@ -36,7 +36,7 @@ async fn a_new_webhook_needs_no_restart_and_a_wrong_one_loses_nothing() {
     deliver_one(&rig).await;
     fs::write(&file, "hunter2").unwrap();
     rig.client.publish("src.a", "{}").await;
-    daemon.not_ready_because("is not a URL of HTTP", SOON).await;
+    daemon.not_ready_because("or https:// URL", SOON).await;
     fs::write(&file, format!("{}/second/{{tokens[1]}}", endpoint.url())).unwrap();
     rig.drained(SOON).await;
 

@@ -259,7 +259,7 @@ impl JournalTopic {
         let offset = journal.next_offset;
         Err(self.failed(
             "read",
-            format!("it is read only up to offset {offset} so far"),
+            format!("jetsink has reached only offset {offset} so far"),
         ))
     }
 

@@ -15,7 +15,7 @@ async fn mistakes_are_refused_with_their_key() {
         (format!("{user}\nindex = '{{subject}}'"), "any index"),
         (
             format!("{user}\nindex = 'a'\napi_key_env = 'KEY'"),
-            "both an API key and a user",
+            "an API key cannot be combined",
         ),
         (
             format!("{user}\nindex = 'a'\ndelete_when = 'true'"),
@@ -39,11 +39,11 @@ async fn mistakes_are_refused_with_their_key() {
             format!(
                 "{user}\nindex = 'a'\nfields.a = {{ from = 'subject', type = 'long', unit = 's' }}"
             ),
-            "is not a time",
+            "is not a date type",
         ),
         (
             format!("{user}\nindex = 'a'\nnodes = ['127.0.0.1:2']"),
-            "the scheme of url",
+            "the same scheme as url",
         ),
         (
             format!("{user}\nindex = 'a'\naws_region = 'eu-west-1'"),

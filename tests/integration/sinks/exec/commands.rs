@@ -63,9 +63,9 @@ async fn plugin_test_passes_the_example_and_names_what_others_do_wrong() {
             vec!["echo".into(), "CANARY".into()],
             "instead of its greeting, the plug-in printed a stray line of 6 bytes",
         ),
-        ("--", vec!["no-such-plugin".into()], "in no folder of PATH"),
+        ("--", vec!["no-such-plugin".into()], "not found in PATH"),
         ("--", vec!["./good.json".into()], "make it executable"),
-        ("--", vec!["python3 CANARY".into()], "no shell splits it"),
+        ("--", vec!["python3 CANARY".into()], "a separate item"),
     ] {
         let ran = jetsink(&plugin, &format!("plugin test {options}"), &command).await;
         let output = format!("{}{}", ran.text(), ran.err);
@@ -95,7 +95,7 @@ async fn only_check_with_connect_starts_the_plug_in() {
     configure(&settings);
     let ran = jetsink(&plugin, "check", &[]).await;
     assert_eq!(ran.code, Some(78));
-    for problem in ["sink.exec.command", "has a name that no", "B a second time"] {
+    for problem in ["sink.exec.command", "an invalid name", "B a second time"] {
         assert!(ran.err.contains(problem), "{}", ran.err);
     }
     assert!(!ran.err.contains("CANARY"), "{}", ran.err);

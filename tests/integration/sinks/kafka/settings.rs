@@ -16,7 +16,7 @@ fn mistakes_are_refused_with_their_remedy() {
         ("properties.acks = 0", "can lose acknowledged messages"),
         ("properties.'request.required.acks' = 1", "must be \"all\""),
         ("properties.'topic.acks' = 1", "must be \"all\""),
-        ("properties.'topic.topic.acks' = 1", "prefix twice"),
+        ("properties.'topic.topic.acks' = 1", "twice"),
         ("properties.'sasl.password' = 'CANARY'", "password_file"),
         (
             "properties.transactional.id = 'CANARY'",
@@ -45,7 +45,7 @@ fn mistakes_are_refused_with_their_remedy() {
         ("oauth2.client_id = 'jetsink'", "oauth2.token_url"),
         (
             "user = 'me'\noauth2.token_url = 'https://localhost/'",
-            "not for OAUTHBEARER",
+            "cannot be used with OAUTHBEARER",
         ),
         ("journal_size = '1 KiB'", "64 KiB"),
     ] {

@@ -77,7 +77,7 @@ async fn a_port_without_websocket_is_named_and_the_query_is_not() {
     .unwrap_err();
     let error = error.to_string();
     assert!(
-        error.contains("no WebSocket") && !error.contains("CANARY"),
+        error.contains("WebSocket handshake") && !error.contains("CANARY"),
         "{error}"
     );
 }
