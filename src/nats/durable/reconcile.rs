@@ -181,7 +181,7 @@ impl Reconciler {
         }
         let Some(before) = before else {
             return match create(&self.connection, &self.settings, self.wanted_ack_pending).await {
-                Ok(_) => self.verify().await.map(|_| Applied::Created.into()),
+                Ok(_) => self.verify(None).await.map(|_| Applied::Created.into()),
                 Err(ApiError::ConsumerExists) => {
                     Err(self.changed("was created by somebody else; nothing was done: plan again"))
                 }
@@ -202,16 +202,14 @@ impl Reconciler {
                 Err(error) => return Err(name_keys(error).into()),
             };
         let passed_over = self.passed_over(&before, &changed).await;
-        let now = self.verify().await?;
+        let now = self.verify(Some(&before)).await?;
         if now.created != before.created {
             return Err(self.changed(
                 "was deleted right before the change, and this server (below 2.10) has created a new durable without the old \
                  position: check it before any client pulls",
             ));
         }
-        if now.delivered.consumer_seq < before.delivered.consumer_seq
-            || now.ack_floor.stream_seq < before.ack_floor.stream_seq
-        {
+        if is_behind(&now, &before) {
             return Err(
                 self.changed("was changed, and has lost its position: it is behind where it was")
             );
@@ -240,17 +238,20 @@ impl Reconciler {
         ))
     }
 
-    /// Reads the durable until nothing is left to change: in a cluster the server that answers may be behind.
-    async fn verify(&self) -> Result<ConsumerInfo, NatsError> {
+    /// Reads the durable until nothing is left to change, and it is not behind `before`. In a cluster
+    /// the responding server may lag, and a replica that is just being added reports position 0.
+    async fn verify(&self, before: Option<&ConsumerInfo>) -> Result<ConsumerInfo, NatsError> {
         let deadline = Instant::now() + APPLIED;
         loop {
             let plan = self.plan().await?;
+            let is_late = Instant::now() >= deadline;
             if plan.is_done()
                 && let Some(now) = self.read().await?
+                && (is_late || !before.is_some_and(|before| is_behind(&now, before)))
             {
                 return Ok(now);
             }
-            if Instant::now() >= deadline {
+            if is_late {
                 let left: Vec<_> = plan
                     .refusals()
                     .chain(plan.changes())
@@ -282,6 +283,11 @@ impl Reconciler {
         } = &self.settings;
         NatsError::Changed(format!("durable {durable} of stream {stream} {what}"))
     }
+}
+
+const fn is_behind(now: &ConsumerInfo, before: &ConsumerInfo) -> bool {
+    now.delivered.consumer_seq < before.delivered.consumer_seq
+        || now.ack_floor.stream_seq < before.ack_floor.stream_seq
 }
 
 /// Logs the plan, and carries it out where `consumer.apply` allows it. A missing durable is created by the bind that follows.
