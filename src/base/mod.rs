@@ -24,6 +24,7 @@ pub mod json;
 pub(crate) mod pipeline_name;
 pub mod position;
 pub mod reason;
+pub(crate) mod remedy;
 pub mod secret;
 pub mod subject;
 pub(crate) mod text;

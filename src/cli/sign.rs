@@ -6,6 +6,7 @@ use serde_json::{Map, Value};
 use super::message::{MessageArguments, WithoutPayload};
 use super::signing::{KeyArguments, RuleArguments};
 use super::{Done, fail, output, refuse_input};
+use crate::base::secret::SecretSource;
 use crate::message::envelope::SourceNames;
 use crate::operations::signing::{self, SignError, SignWith};
 use crate::stages::explain::{Finding, explain};
@@ -50,6 +51,12 @@ pub(super) fn run(arguments: &Arguments) -> Done {
         .source()
         .ok_or(SignError::NoKey)
         .map_err(refuse_input)?;
+    if is_named_like_public_key(&source) {
+        output::to_stderr(
+            "warning: the key file's name ends in .pub; sign with the private key, since no daemon \
+             accepts a signature that was made with a public key\n",
+        );
+    }
     let before = message.headers.len();
     let with = SignWith {
         source,
@@ -70,6 +77,11 @@ pub(super) fn run(arguments: &Arguments) -> Done {
         .map(|(name, value)| (name, String::from_utf8_lossy(value).into_owned()))
         .collect();
     Ok(output::to_stdout(&render(&lines, arguments.format)))
+}
+
+/// Any 32 bytes are a valid private Ed25519 key, so only the file's name can show this mistake.
+fn is_named_like_public_key(source: &SecretSource) -> bool {
+    matches!(source, SecretSource::File(path) if path.extension().is_some_and(|end| end == "pub"))
 }
 
 fn render(lines: &[(&str, String)], format: HeaderFormat) -> String {
@@ -98,6 +110,13 @@ fn render(lines: &[(&str, String)], format: HeaderFormat) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_public_key_is_recognized_by_the_name_of_its_file() {
+        let is_public = |path: &str| is_named_like_public_key(&SecretSource::File(path.into()));
+        assert!(is_public("keys/producer-1.pub"));
+        assert!(!is_public("keys.pub/producer-1.key"));
+    }
 
     #[test]
     fn headers_are_one_word_each_for_a_shell() {

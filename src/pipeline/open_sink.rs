@@ -9,6 +9,7 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
+use crate::base::remedy;
 use crate::config::Settings;
 use crate::delivery::Sink;
 use crate::disposition::{Backoff, Rng};
@@ -61,7 +62,10 @@ pub(crate) async fn open_sink(
         };
         if cause != logged {
             // In a field its quotes would be escaped, and SQL in it could not be pasted.
-            warn!("jetsink cannot open the sink yet, and pulls nothing until it can: {cause}");
+            warn!(
+                remedy = remedy::for_sink(&cause),
+                "jetsink cannot open the sink yet, and pulls nothing until it can: {cause}"
+            );
             logged.clone_from(&cause);
         }
         health.not_ready(reason, cause);

@@ -16,6 +16,7 @@ use crate::config::Settings;
 use crate::jetstream::api::{ConsumerInfo, StreamInfo};
 use crate::jetstream::preflight::{Code, Finding};
 use crate::stages::Gate;
+use crate::stages::transform::TransformSettings;
 use crate::stages::watch::{
     Flaw, FlawKind, Horizon, Mismatch, Reach, Role, flaws_of_paths, flaws_of_subjects,
     subject_rules,
@@ -65,7 +66,21 @@ pub(crate) fn review_rules(settings: &Settings, reach: &Reach) -> Vec<Finding> {
         &settings.rule_context,
         reach,
     ));
-    flaws.into_iter().map(finding).collect()
+    let unmasked = unmasked_subjects(&settings.gate.transform, reach);
+    flaws.into_iter().map(finding).chain(unmasked).collect()
+}
+
+/// Only some subjects may have values to hide, so this finding is no warning.
+fn unmasked_subjects(transform: &TransformSettings, reach: &Reach) -> Option<Finding> {
+    let uncovered = reach.outside(&transform.subjects().collect::<Vec<_>>());
+    (transform.hides_values() && !uncovered.is_empty()).then(|| {
+        let seen = format!(
+            "messages of {} can match no transform rule, and are then stored unmasked; to mask \
+             them too, add a last rule without a subject",
+            uncovered.join(", ")
+        );
+        Finding::info(Code::SubjectUnmasked, seen)
+    })
 }
 
 /// Logs what is wrong with the rules at a start or a reload. [`RuleWatch`] reports their subjects.

@@ -164,7 +164,7 @@ impl Waiting {
         let text = first_error.map(|error| match sequences.as_slice() {
             [sequence] => format!("stream sequence {sequence} waits: {error}"),
             sequences => format!(
-                "stream sequences {}{more} wait; the first: {error}",
+                "stream sequences {}{more} wait; the cause for the first of them: {error}",
                 sequences.join(", ")
             ),
         });

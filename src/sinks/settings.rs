@@ -11,6 +11,7 @@ use super::fill::ColumnFill;
 use super::outline::TableOutline;
 use super::read_back::{ReadBack, ReadBackError, ReadScope};
 use super::shorthand::Shorthand;
+use crate::base::remedy;
 use crate::base::value::{ByteSize, Checks, Span};
 use crate::delivery::{BoxFuture, Order, Sink};
 use crate::disposition::{PartialOutages, Refusal};
@@ -308,13 +309,9 @@ impl DestinationCheck {
     /// The destination does not work now, for this reason. jetsink tries again.
     #[must_use]
     pub fn down(detail: &str) -> Self {
-        let finding = Finding::warning(
-            Code::SinkDown,
-            detail,
-            "jetsink tries again until the sink works",
-        );
+        let remedy = remedy::for_sink(detail).unwrap_or("jetsink tries again until the sink works");
         Self {
-            findings: vec![finding],
+            findings: vec![Finding::warning(Code::SinkDown, detail, remedy)],
             ..Self::default()
         }
     }

@@ -136,7 +136,7 @@ metrics! {
     waiting_messages: Gauge = "jetsink_waiting_messages",
     /// How long ago the first failure of the longest-waiting message was; 0 = none waits.
     waiting_age: Gauge = "jetsink_waiting_age_seconds",
-    /// Tries of messages that the destination answered with a request to slow down.
+    /// Write attempts to which the destination responded with a request to slow down.
     throttled: Counter = "jetsink_throttled_total",
     /// Requests per second that jetsink sends at most, by delivery.rate_limit or because the destination throttles; 0 = no limit.
     request_rate_limit: Gauge = "jetsink_request_rate_limit",
@@ -240,7 +240,7 @@ metrics! {
     ready: Gauge = "jetsink_ready",
     /// 1 for each reason why the daemon is not ready, else 0.
     not_ready: GaugeBy<NotReady> = "jetsink_not_ready",
-    /// 1 for each warning that stands, else 0.
+    /// 1 for each active warning, else 0.
     warning: GaugeBy<Warning> = "jetsink_warning",
 }
 
@@ -251,7 +251,7 @@ impl Metrics {
     /// Two metrics have the same name, which is a mistake in this file.
     pub fn new() -> Result<Self, MetricsError> {
         let registry = Registry::new();
-        let options = Opts::new("jetsink_build_info", "Always 1; the labels tell the build.")
+        let options = Opts::new("jetsink_build_info", "Always 1; the labels describe the build.")
             .const_label("commit", COMMIT)
             .const_label("version", env!("CARGO_PKG_VERSION"));
         let build_info = IntGauge::with_opts(options)?;

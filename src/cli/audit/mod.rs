@@ -94,7 +94,7 @@ fn begins_the_audit(flag: Arg) -> Arg {
 
 fn names_the_durable(flag: Arg) -> Arg {
     flag.help(
-        "The durable consumer; without it the one that jetsink run derives from the same flags",
+        "The durable consumer; by default the name that jetsink run derives from the same flags",
     )
 }
 

@@ -336,7 +336,7 @@ fn then(settings: &Settings, result: Outcome) -> String {
         }
         (Outcome::Skipped, _) => "it is acknowledged and counted, and not stored".into(),
         (Outcome::Fails, None) => {
-            "it stays on the stream and jetsink is not ready, because dead_letter.subject is not set".into()
+            "it stays unacknowledged on the stream and jetsink is not ready; set dead_letter.subject to store a dead letter instead".into()
         }
         (Outcome::Fails, Some(letters)) => {
             let format = match letters.record.format {

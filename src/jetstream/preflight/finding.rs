@@ -141,6 +141,8 @@ closed_set! {
         FilterUnmatched = "filter_unmatched",
         /// The subject of a rule is outside the stream's subjects or the durable's filters.
         RuleUnreachable = "rule_unreachable",
+        /// The transform hides values, but some subjects match none of its rules.
+        SubjectUnmasked = "subject_unmasked",
         /// The Protobuf schema has no field for a path.
         PathNotInSchema = "path_not_in_schema",
         /// An expression compares values that can never be equal.

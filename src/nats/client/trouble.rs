@@ -18,10 +18,18 @@ const UNRESOLVED: &str = "a host name in nats.servers cannot be resolved";
 
 /// Adds the remedy to a text of the client.
 pub(super) fn explained(text: &str, settings: &ConnectionSettings) -> String {
-    let text = without_advice(text);
+    let text = without_repetition(without_advice(text));
     match remedy(&text.to_lowercase(), settings) {
         Some(remedy) => format!("{text}: {remedy}"),
         None => text.to_owned(),
+    }
+}
+
+/// The client gives some errors themselves as their cause.
+fn without_repetition(text: &str) -> &str {
+    match text.split_once(": nats: ") {
+        Some((error, cause)) if error == cause => error,
+        Some(_) | None => text,
     }
 }
 
@@ -370,6 +378,7 @@ mod tests {
                 words.iter().all(|word| text.contains(word)) && !text.contains("CANARY"),
                 "{text}"
             );
+            assert_eq!(text.matches("authorization violation").count(), 1);
         }
     }
 

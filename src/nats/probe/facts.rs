@@ -209,7 +209,7 @@ impl FactsReader {
         let answer = answer.unwrap_or(Err(ApiError::TimedOut(subject)));
         let why = match &answer {
             Err(ApiError::NoJetStream(failure)) => {
-                NoJetStream::Off(format!("the server answers {failure}"))
+                NoJetStream::Off(format!("the server responds with {failure}"))
             }
             Err(error @ ApiError::NoResponders(_)) => NoJetStream::Silent(error.to_string()),
             Ok(_) | Err(_) => return answer,

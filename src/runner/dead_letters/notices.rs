@@ -72,10 +72,7 @@ impl Notices {
             };
         }
         match event {
-            Event::Rejected => line!(
-                info,
-                "a check rejects the message, so it needs a dead letter"
-            ),
+            Event::Rejected => line!(info, "the message is rejected, so it needs a dead letter"),
             Event::Warned => line!(
                 warn,
                 "the policy would reject the message, but its mode is warn: jetsink stores the message"

@@ -479,7 +479,7 @@ impl Blame {
     ) {
         let destination = record.destination();
         let (symptom, detail) = match hindrance {
-            Hindrance::Share(_) => (None, "its destination accepts no more requests now"),
+            Hindrance::Share(_) => (None, "its destination has reached its limit of requests"),
             Hindrance::Paused(_) => (Some(Symptom::Busy), "its destination has asked for a pause"),
             Hindrance::Unresponsive(requests) => (
                 Some(Symptom::Unresponsive(requests)),
@@ -490,7 +490,7 @@ impl Blame {
         let state = {
             let mut track_record = self.track_record.lock();
             if let Some(error) = track_record.destinations.last_error(destination) {
-                detail = format!("{detail}; for an earlier message, {error}");
+                detail = format!("{detail}; the last error of that destination: {error}");
             }
             history.note_held_back(track_record.successes, shared.now);
             let is_excused = shared.all_throttle && symptom == Some(Symptom::Busy);

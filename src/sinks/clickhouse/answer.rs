@@ -221,7 +221,7 @@ fn in_words(code: u32) -> &'static str {
 
 /// An answer that ClickHouse itself has not written.
 fn without_code(status: StatusCode) -> Fault {
-    let detail = format!("the server answers with status {}", status.as_u16());
+    let detail = format!("the server responds with status {}", status.as_u16());
     if matches!(status.as_u16(), 429 | 503) {
         return Fault::throttled(detail);
     }

@@ -45,8 +45,8 @@ pub struct KafkaSettings {
     pub(super) key: Option<Template>,
     /// Write a message that lacks a value of `key` without a key. Otherwise it gets a dead letter.
     pub(super) optional_key: bool,
-    /// Write an empty body as a null value, which deletes its key from a compacted topic. With a
-    /// key of `{subject}` or `{kv_key}`, so is the marker of an expired message.
+    /// Write an empty body as a null value, which deletes its key from a compacted topic. If `key`
+    /// is `{subject}` or `{kv_key}`, the marker of an expired message also becomes a null value.
     pub(super) tombstones: bool,
     /// The timestamp of a record: when jetsink sent it, or when the stream stored the message.
     /// Kafka's retention counts from this time.
@@ -60,7 +60,8 @@ pub struct KafkaSettings {
     /// Write each batch in a transaction, so that `read_committed` readers get each message once.
     /// Otherwise a redelivered message is stored again.
     pub(super) transactional: bool,
-    /// The start of the `transactional.id` and of the journal's topic. Stream and durable follow.
+    /// The prefix of the `transactional.id` and of the journal's topic. jetsink appends the names
+    /// of the stream and the durable.
     pub(super) transactional_prefix: String,
     /// How much of the journal is kept in memory, at about 4 bytes for each message and 200 for
     /// each transaction. Its topic keeps twice as much.

@@ -69,7 +69,7 @@ impl TlsFiles {
         checks.require(
             !self.has_half_certificate(),
             &["certificate_file", "key_file"],
-            "is one half of a client certificate",
+            "is not enough for a client certificate",
             &format!(
                 "set both {} and {}",
                 checks.path_of("certificate_file"),

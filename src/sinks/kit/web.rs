@@ -18,7 +18,7 @@ const DEAD: Duration = Duration::from_secs(30);
 /// jetsink reads at most this much of an answer.
 const LONGEST_ANSWER: usize = 256 << 10;
 
-/// Refuses what is no URL of HTTP. Returns whether it is one.
+/// Refuses a text that is not an HTTP or HTTPS URL. Returns whether the URL is valid.
 pub(in crate::sinks) fn check_url(
     key: &str,
     url: &Url,
@@ -33,7 +33,7 @@ pub(in crate::sinks) fn check_url(
     if !is_url {
         checks.refuse(
             key,
-            "is not a URL of HTTP",
+            "is not an http:// or https:// URL",
             format!("write it like \"{example}\""),
         );
     }

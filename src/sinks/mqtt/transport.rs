@@ -130,10 +130,12 @@ async fn start_tls(
 
 fn tls_advice(error: &std::io::Error) -> &'static str {
     let no_protocol = rustls::Error::AlertReceived(rustls::AlertDescription::NoApplicationProtocol);
-    if error.get_ref().and_then(|inner| inner.downcast_ref()) == Some(&no_protocol) {
-        "check sink.mqtt.alpn"
-    } else {
-        "if the broker uses a private CA, set sink.mqtt.ca_file"
+    match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+        Some(cause) if *cause == no_protocol => "check sink.mqtt.alpn",
+        Some(rustls::Error::InvalidCertificate(_)) => {
+            "if the broker uses a private CA, set sink.mqtt.ca_file"
+        }
+        Some(_) | None => "check that the port of sink.mqtt.url is the broker's TLS port",
     }
 }
 

@@ -149,7 +149,11 @@ impl Judge {
             "22001" => "a text is too long",
             "2200H" => "a sequence has reached its limit",
             "22003" => "a number is out of range",
-            "22P02" | "22007" | "22008" => "a value does not have the type of its column",
+            "22007" | "22008" => {
+                "a value is not a date or time that the server can read; if it is a Unix time, set \
+                 the column's format"
+            }
+            "22P02" => "a value does not have the type of its column",
             "23502" => "a value is missing",
             "23503" => "a row in another table is missing",
             "23505" => "a unique value is there already",

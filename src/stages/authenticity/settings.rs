@@ -245,7 +245,7 @@ impl AuthenticityRuleTable {
                     .any(|before| before == field),
                 &[&format!("{path}.signed_fields[{index}]")],
                 "is listed twice",
-                "keep one of them",
+                "remove the second entry",
             );
         }
         let of_one_key =

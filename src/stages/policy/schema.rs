@@ -135,7 +135,7 @@ impl Schema {
         let (at, keyword) = match self.validator.validate(instance) {
             Err(error) => (
                 self.tell(error.instance_path(), instance),
-                error.kind().keyword().to_owned(),
+                broken_rule(error.kind()),
             ),
             Ok(()) => ("the root".to_owned(), "schema".to_owned()),
         };
@@ -233,6 +233,15 @@ fn cut(text: &str) -> String {
     cut
 }
 
+/// The keyword that a message violates. The name of a missing property comes from the schema, so
+/// it reveals nothing of the message.
+fn broken_rule(kind: &ValidationErrorKind) -> String {
+    if let ValidationErrorKind::Required { property } = kind {
+        return format!("required field {}", cut(&property.to_string()));
+    }
+    kind.keyword().to_owned()
+}
+
 fn collect_names(schema: Value, names: &mut BTreeSet<String>) {
     match schema {
         Value::Object(members) => {
@@ -292,7 +301,7 @@ mod tests {
                 "additionalProperties",
             ),
             (r#"{"propertyNames":{"maxLength":1}}"#, "propertyNames"),
-            (r#"{"required":["x"]}"#, "required"),
+            (r#"{"required":["x"]}"#, "required field \"x\""),
             (
                 r#"{"oneOf":[{"required":["a"]},{"required":["b"]}]}"#,
                 "oneOf",

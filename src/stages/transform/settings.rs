@@ -405,6 +405,11 @@ impl TransformSettings {
         self.rules.iter().map(|rule| &rule.subject)
     }
 
+    /// Whether a rule has `hash`, `mask` or `remove`.
+    pub(crate) fn hides_values(&self) -> bool {
+        self.rules.iter().any(|rule| !rule.redactions.is_empty())
+    }
+
     /// Only the first rule that matches applies, which is easy to forget for a narrow one.
     fn warn_of_dropped_masks(&self, checks: &mut Checks<'_>) {
         let rules = self.rules.iter().enumerate();

@@ -100,6 +100,27 @@ impl Reach {
         }
     }
 
+    /// The subjects that can reach the stages, and that no single rule covers.
+    pub(crate) fn outside(&self, rules: &[&SubjectPattern]) -> Vec<String> {
+        let everything = [SubjectPattern::everything()];
+        let lists = [&self.filters[..], &self.captured[..], &everything[..]];
+        let mut uncovered = lists
+            .into_iter()
+            .filter(|list| !list.is_empty())
+            .map(|list| {
+                let is_uncovered =
+                    |own: &&SubjectPattern| !rules.iter().any(|rule| rule.covers(own));
+                let own = list.iter().filter(is_uncovered);
+                own.map(ToString::to_string).collect::<Vec<_>>()
+            });
+        let narrowest = uncovered.next().unwrap_or_default();
+        // A message must match every list, so rules that cover one list cover all messages.
+        if uncovered.any(|list| list.is_empty()) {
+            return Vec::new();
+        }
+        narrowest
+    }
+
     /// Whether every message that reaches the stages matches the pattern.
     pub(super) fn is_within(&self, pattern: &SubjectPattern) -> bool {
         let covers = |list: &[SubjectPattern]| {

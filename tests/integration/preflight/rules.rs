@@ -68,6 +68,28 @@ async fn a_proof_is_a_warning_and_a_sample_only_information() {
 }
 
 #[tokio::test]
+async fn subjects_that_no_masking_rule_covers_are_named() {
+    let bench = bench_with(r#"{"card":"1"}"#).await;
+    let masking = |subject: &str| {
+        let rule = format!("{{ subject = '{subject}', remove = ['payload.card'] }}");
+        with_rules(bench.settings("SRC"), &rule)
+    };
+    let mut narrow = masking("src.eu");
+    let checked = bench.check(&narrow).await;
+    checked.says("subject_unmasked", "info", &["src.>", "unmasked"]);
+
+    narrow.set("consumer.filter_subjects", vec!["src.eu"]);
+    let only_filters = with_rules(
+        bench.settings("SRC"),
+        "{ subject = 'src.eu', keep = 'true' }",
+    );
+    for covered in [narrow, masking("src.>"), only_filters] {
+        let checked = bench.check(&covered).await;
+        checked.is_silent_about("subject_unmasked");
+    }
+}
+
+#[tokio::test]
 async fn the_shortest_backfill_reports_what_never_matched() {
     let bench = bench_with(r#"{"total":250}"#).await;
     let mut settings = with_rules(bench.settings("SRC"), "{ keep = 'has(payload.totl)' }");

@@ -103,7 +103,7 @@ async fn signed_messages_pass_and_keys_are_replaced_while_the_daemon_runs() {
     let log = daemon.log();
     let line = log
         .lines()
-        .find(|line| line.contains("a check rejects the message"))
+        .find(|line| line.contains("the message is rejected"))
         .unwrap_or_default();
     assert!(
         line.contains("subject=\"src.") && line.contains("error=\"the "),

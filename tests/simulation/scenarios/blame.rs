@@ -58,7 +58,7 @@ async fn on_a_quiet_stream_bad_messages_wait_are_named_and_delay_nobody() {
     assert_eq!(dead_letter_sequences(&world), [0; 0]);
     assert_eq!(
         waiting(&world),
-        "stream sequences 2, 3 wait; the first: scripted: this record only"
+        "stream sequences 2, 3 wait; the cause for the first of them: scripted: this record only"
     );
     let metrics = &world.daemons[0].as_ref().unwrap().metrics;
     assert_eq!(metrics.waiting_messages.value(), 2);

@@ -103,9 +103,10 @@ impl Partition {
         self.levels.len()
     }
 
-    /// How many folders jetsink can create in one folder.
+    /// How many folders jetsink can create in one folder. The limit guards against values that
+    /// producers choose, so it does not apply to a template that uses only the time.
     pub(in crate::sinks) fn most_folders(&self) -> usize {
-        if SHORT.iter().any(|(name, _)| *name == self.text) {
+        if SHORT.iter().any(|(name, _)| *name == self.text) || !self.separates_messages() {
             usize::MAX
         } else {
             MOST_FOLDERS

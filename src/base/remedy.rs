@@ -1,0 +1,71 @@
+//! Chooses the remedy for a failure of the sink, from the words of its cause. The choice only
+//! affects advice, never what happens to a message.
+
+/// Words of the operating system or of a server, in lower case, and the remedy for a sink that
+/// reports them. The first match applies.
+const SINK_CAUSES: [(&[&str], &str); 8] = [
+    (
+        &["no space left", "disk quota exceeded", "disk is full"],
+        "Free some space on the disk that the sink writes to, or enlarge the disk.",
+    ),
+    (
+        &["read-only file system"],
+        "Mount the sink's directory writable. Under systemd, add it to ReadWritePaths.",
+    ),
+    (
+        &["connection refused"],
+        "Check that the sink's server is running, and that its address and port in [sink] are right.",
+    ),
+    (
+        &["failed to lookup address"],
+        "Check the host name in [sink], and that DNS resolves it on this machine.",
+    ),
+    (
+        &["no route to host", "network is unreachable"],
+        "Check the address in [sink], and the network and firewalls on the way to that server.",
+    ),
+    (
+        &["invalid peer certificate"],
+        "Check that the server's certificate is valid for the host name in [sink], and that the sink trusts its CA.",
+    ),
+    (
+        &["invalidcontenttype"],
+        "The server does not use TLS on this port. Check the scheme and the port in [sink].",
+    ),
+    (
+        &["authentication failed"],
+        "Check the user name and the password that the sink uses.",
+    ),
+];
+
+/// What an operator can do about a failure of the sink, if its cause is a common one.
+pub(crate) fn for_sink(detail: &str) -> Option<&'static str> {
+    let detail = detail.to_lowercase();
+    SINK_CAUSES
+        .iter()
+        .find(|(signs, _)| signs.iter().any(|sign| detail.contains(*sign)))
+        .map(|&(_, remedy)| remedy)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_cause_of_a_sink_failure_has_its_remedy() {
+        for (detail, expected) in [
+            ("No space left on device (os error 28)", "Free some space"),
+            ("Read-only file system (os error 30)", "ReadWritePaths"),
+            ("cannot connect: Connection refused", "server is running"),
+            ("failed to lookup address information", "DNS"),
+            ("No route to host (os error 113)", "firewalls"),
+            ("invalid peer certificate: UnknownIssuer", "trusts its CA"),
+            ("corrupt message of type InvalidContentType", "the scheme"),
+            ("password authentication failed", "the password"),
+        ] {
+            let remedy = for_sink(detail).unwrap();
+            assert!(remedy.contains(expected), "{detail}: {remedy}");
+        }
+        assert_eq!(for_sink("table orders does not exist"), None);
+    }
+}
