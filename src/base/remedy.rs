@@ -47,9 +47,21 @@ pub(crate) fn for_sink(detail: &str) -> Option<&'static str> {
         .map(|&(_, remedy)| remedy)
 }
 
+/// A remedy in the form in which it follows a semicolon.
+pub(crate) fn as_clause(remedy: &str) -> String {
+    let mut characters = remedy.trim_end_matches('.').chars();
+    let first = characters.next().map(|first| first.to_ascii_lowercase());
+    first.into_iter().chain(characters).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_clause_keeps_the_capitals_of_names() {
+        assert_eq!(as_clause("Check the DNS."), "check the DNS");
+    }
 
     #[test]
     fn each_cause_of_a_sink_failure_has_its_remedy() {

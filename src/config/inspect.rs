@@ -279,6 +279,16 @@ fn leaf(value: &Value, kind: &Kind) -> Result<(), Wrong> {
                 "write a list in brackets, with each member in quotes",
             ))
         }
+        (Kind::Text(Form::Expression), Value::Object(_)) => Err(Wrong::new(
+            "takes an expression as text, found a table",
+            "write it as text such as \"payload.total\"; a key with dots needs quotes, as in \
+             set.\"payload.card.number\"",
+        )),
+        (Kind::Text(Form::RowExpression), Value::Array(_)) => Err(Wrong::new(
+            "takes an expression as text, found a list",
+            "write it as text such as \"payload.total\"; if this is a setting of the sink, such \
+             as key, move it above the table of columns",
+        )),
         (kind, value) => {
             let (wanted, example) = takes(kind);
             let what = format!("takes {wanted}, found {}", found(value));

@@ -309,7 +309,10 @@ impl DestinationCheck {
     /// The destination does not work now, for this reason. jetsink tries again.
     #[must_use]
     pub fn down(detail: &str) -> Self {
-        let remedy = remedy::for_sink(detail).unwrap_or("jetsink tries again until the sink works");
+        let remedy = remedy::for_sink(detail).map_or_else(
+            || "jetsink tries again until the sink works".to_owned(),
+            remedy::as_clause,
+        );
         Self {
             findings: vec![Finding::warning(Code::SinkDown, detail, remedy)],
             ..Self::default()

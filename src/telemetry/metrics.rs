@@ -251,9 +251,12 @@ impl Metrics {
     /// Two metrics have the same name, which is a mistake in this file.
     pub fn new() -> Result<Self, MetricsError> {
         let registry = Registry::new();
-        let options = Opts::new("jetsink_build_info", "Always 1; the labels describe the build.")
-            .const_label("commit", COMMIT)
-            .const_label("version", env!("CARGO_PKG_VERSION"));
+        let options = Opts::new(
+            "jetsink_build_info",
+            "Always 1; the labels describe the build.",
+        )
+        .const_label("commit", COMMIT)
+        .const_label("version", env!("CARGO_PKG_VERSION"));
         let build_info = IntGauge::with_opts(options)?;
         build_info.set(1);
         registry.register(Box::new(build_info))?;

@@ -44,6 +44,9 @@ pub(super) fn of_pipeline(plan: &PipelinePlan) -> Vec<String> {
 
 pub(super) fn of_written(written: Written, destination: &str) -> String {
     let mut text = format!("wrote {} {destination}", counted(written.stored, "message"));
+    if written.stored > 0 {
+        text.push_str(", including any that the sink already had");
+    }
     if written.skipped > 0 {
         text.push_str(&format!("; the transform skipped {}", written.skipped));
     }

@@ -56,6 +56,22 @@ fn what_is_not_written_has_the_defaults_of_the_components() {
 }
 
 #[test]
+fn a_key_in_the_wrong_table_gets_the_remedy_for_that_mistake() {
+    let source = MINIMAL.split("[sink.file]").next().unwrap();
+    let columns = "[sink.sqlite]\npath = 'a.db'\n[sink.sqlite.columns]\nid = 'payload.id'\n";
+    let dotted = "[[transform.rules]]\nset.card.number = '1'";
+    for (mistake, remedy) in [
+        ("key = ['id']", "move it above"),
+        (dotted, "set.\"payload.card.number\""),
+    ] {
+        let text = format!("{source}{columns}{mistake}");
+        let found = problems(load_text(&text, &Environment::with([])));
+        let has_remedy = found.iter().any(|one| one.to_string().contains(remedy));
+        assert!(has_remedy, "{found:?}");
+    }
+}
+
+#[test]
 fn everything_wrong_is_told_at_once() {
     let text = r#"[nats]
 servers = true

@@ -42,7 +42,11 @@ pub(super) fn origin(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
         }
         Seen::Unseen(why) => {
             let seen = format!("stream {name} cannot be read: {why}");
-            let remedy = format!("grant publishing to {}.STREAM.INFO.{name}", plan.api);
+            let remedy = format!(
+                "grant publishing to {}.STREAM.INFO.{name}, and check that the user may subscribe \
+                 below nats.inbox_prefix",
+                plan.api
+            );
             findings.push(Finding::warning(Code::NotSeen, seen, remedy));
             return;
         }

@@ -101,7 +101,7 @@ fn remedy(text: &str, settings: &ConnectionSettings) -> Option<String> {
     } else if says(&["dns error", "failed to lookup address"]) {
         UNRESOLVED
     } else if says(&["connection refused"]) {
-        "no server listens there; start the server, or correct nats.servers"
+        "no server listens there; start the server, or correct nats.servers or --server"
     } else if says(&["platform certs"]) {
         "this machine's store of CA certificates cannot be read; set nats.tls.ca_file to the server's CA"
     } else if says(&["too many open files"]) {

@@ -71,8 +71,7 @@ impl Verdicts {
     /// has the record, since a destination that fails would not respond.
     pub(super) fn destination_failed(&self, record: Admitted) {
         let detail = format!(
-            "its destination kept failing while the sink stored other messages, so jetsink stopped \
-             waiting (delivery.give_up_after); the last error: {}",
+            "its destination kept failing for longer than delivery.give_up_after; the last error: {}",
             self.take_error(&record)
         );
         let rejected = record.reject(rejection(ReasonCode::DestinationFailed, detail));

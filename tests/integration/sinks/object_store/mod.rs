@@ -246,7 +246,7 @@ async fn the_guarantee_follows_from_the_key_and_never_drops_while_jetsink_runs()
     bucket.allow_guest(&["s3:PutObject"]);
     rig.client.publish_many("src.a", small(50)).await;
     daemon
-        .not_ready_because("the credentials may no longer get objects", RECOVERY)
+        .not_ready_because("to continue without deduplication", RECOVERY)
         .await;
     daemon.stop().await;
     assert_eq!(unsettled(&rig).await, 50);
