@@ -23,6 +23,8 @@ pub(super) struct Contents {
     /// The subjects in the target stream; `None` if they are too many.
     pub(super) subjects: Option<FxHashSet<String>>,
     pub(super) sorted: Sorted,
+    /// The sequence of a kept envelope that the destination would put into a second envelope.
+    pub(super) encrypted_twice: Option<u64>,
     /// Whether the archiving pipeline has a transform today, if that is known.
     pub(super) has_transform: Option<bool>,
     pub(super) decryptor: Decryptor,
@@ -154,6 +156,14 @@ impl Contents {
         let mut warnings = Vec::new();
         if let Some(problems) = &summary.problems {
             warnings.push(format!("the restore is partial: {problems}"));
+        }
+        // An envelope that a producer has made may be meant to get a second envelope.
+        if let Some(sequence) = self.encrypted_twice {
+            warnings.push(format!(
+                "message {sequence} is already encrypted, and the pipeline encrypts such bodies a \
+                 second time; to avoid that, use --key-file instead of --keep-encrypted, or a \
+                 configuration without an encryption rule for their subjects"
+            ));
         }
         if summary.transformed > 0 {
             warnings.push(format!(

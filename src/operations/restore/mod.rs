@@ -193,12 +193,6 @@ pub(crate) enum Obstacle {
     )]
     TransformUnknown,
     #[error(
-        "message {0} is already encrypted, and the pipeline would encrypt it a second time; use \
-         --key-file instead of --keep-encrypted, or a configuration without an encryption rule for \
-         its subject"
-    )]
-    EncryptedTwice(u64),
-    #[error(
         "the table has a key, and rows from another history of stream {0}, so jetsink cannot tell \
          which message of a key is newer; restore into a new table"
     )]

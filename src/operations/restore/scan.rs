@@ -76,6 +76,7 @@ struct Scan<'a> {
     flawed_records: u64,
     damaged_files: u64,
     named_problems: usize,
+    encrypted_twice: Option<u64>,
     /// Why the scan has ended the read.
     failure: Option<RestoreError>,
 }
@@ -106,6 +107,7 @@ pub(super) async fn scan(
         flawed_records: 0,
         damaged_files: 0,
         named_problems: 0,
+        encrypted_twice: None,
         failure: None,
     };
     let _phase = PhaseGuard::begin(progress, "reading the archive", None);
@@ -130,6 +132,7 @@ pub(super) async fn scan(
         names,
         subjects,
         sorted,
+        encrypted_twice: scan.encrypted_twice,
         has_transform: source.archives.has_transform,
         decryptor: source.decryptor,
     })
@@ -194,8 +197,8 @@ impl Scan<'_> {
         let Some(names) = self.names_for(record.stream)? else {
             return Ok(());
         };
-        if self.would_encrypt_twice(record) {
-            return Err(Obstacle::EncryptedTwice(record.identity.sequence).into());
+        if self.encrypted_twice.is_none() && self.would_encrypt_twice(record) {
+            self.encrypted_twice = Some(record.identity.sequence);
         }
         match self.examine(record, &names) {
             Ok((flags, body)) => {

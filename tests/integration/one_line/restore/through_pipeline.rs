@@ -141,7 +141,7 @@ async fn a_table_with_a_key_is_completed_after_the_stream_has_forgotten() {
 }
 
 #[tokio::test]
-async fn no_body_is_encrypted_twice() {
+async fn a_second_encryption_is_warned_of_and_can_be_avoided() {
     let shell = Shell::new(ServerKind::New).await;
     let keygen = "jetsink keygen --algorithm x25519 --key-id a --out a.key --public a.pub";
     shell.run(keygen).await.fine();
@@ -164,9 +164,9 @@ async fn no_body_is_encrypted_twice() {
 
     let restore = "jetsink restore --from archive --through-pipeline --yes";
     let twice = format!("{restore} -c same.toml --keep-encrypted");
-    let refusal = "message 2 is already encrypted";
-    assert_ended(&shell.run(&twice).await, 1, refusal);
-    assert!(!shell.path("same").exists());
+    let warning = "message 2 is already encrypted";
+    assert_ended(&shell.run(&twice).await, 0, warning);
+    std::fs::remove_dir_all(shell.path("same")).unwrap();
 
     for (name, flags) in [("same", "--key-file a.key"), ("other", "--keep-encrypted")] {
         let line = format!("{restore} -c {name}.toml {flags}");
