@@ -49,7 +49,8 @@ impl Stored {
 
 impl Client {
     pub(crate) async fn connect(server: &Server, options: ConnectOptions) -> Self {
-        Self::connect_to(vec![server.url()], options).await
+        // The default of five seconds is too short for a handshake on a busy machine.
+        Self::connect_to(vec![server.url()], options.connection_timeout(SOON)).await
     }
 
     /// Connects to any of these servers.

@@ -6,13 +6,13 @@ use rdkafka::Message as _;
 use tokio::process::Command;
 use tokio::time::timeout;
 
-use super::{Parts, sorted, to_topic, with_sink};
+use super::{Parts, in_parallel, sorted, to_topic, with_sink};
 use crate::encryption::{CANARY, Keys, assert_hidden, body};
 use crate::harness::{Daemon, Isolation, KafkaClient, RigPlan, SOON};
 
 pub(super) async fn run(client: KafkaClient, parts: &Parts) {
     let bad = |transactional| bad_messages_get_dead_letters(client, transactional);
-    tokio::join!(
+    in_parallel!(
         parts.run("bad messages", bad(false)),
         parts.run("bad messages with transactions", bad(true)),
         parts.run("quota", a_quota_makes_no_dead_letter(client)),
@@ -33,7 +33,7 @@ async fn bad_messages_get_dead_letters(client: KafkaClient, transactional: bool)
     let topic = format!("bad-{transactional}");
     let limit = [("max.message.bytes", "20000")];
     client.create_topic(&topic, 3, &limit).await;
-    let plan = RigPlan::patient().durable("ack_wait", 60_000_000_000_u64);
+    let plan = RigPlan::without_redeliveries();
     let rig = plan.start().await;
     let (bad, good): (Vec<u64>, Vec<u64>) = (1..=10_000).partition(|number| number % 270 == 0);
     let payloads = (1..=10_000).map(|number| match (number % 270, number % 2700) {

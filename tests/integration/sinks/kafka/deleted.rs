@@ -94,7 +94,7 @@ async fn only_a_first_delivery_and_an_unused_topic_get_notices(client: KafkaClie
 
 async fn a_replay_into_a_new_topic_gets_warnings(client: KafkaClient) {
     client.create_topic("replay", 1, &[]).await;
-    let plan = RigPlan::patient().durable("ack_wait", 60_000_000_000_u64);
+    let plan = RigPlan::without_redeliveries();
     let rig = plan.clone().start().await;
     rig.client.publish_many("src.a", small(20)).await;
     let more = "transactional = true\ntransactional_prefix = 'replay'";

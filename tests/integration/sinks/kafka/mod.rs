@@ -2,7 +2,7 @@
 
 #![expect(
     clippy::future_not_send,
-    reason = "the parts share the thread of their test"
+    reason = "each part stays on the thread that creates it"
 )]
 
 mod daemon;
@@ -11,29 +11,27 @@ mod journal;
 mod kills;
 mod oauth;
 mod order;
+mod parts;
 mod records;
 mod security;
 mod settings;
 
-use std::cell::{Cell, RefCell};
-use std::panic::AssertUnwindSafe;
+use std::cell::Cell;
 use std::sync::Arc;
 
-use futures_util::FutureExt as _;
-use futures_util::future::LocalBoxFuture;
 use jetsink::config::{ConfigError, Environment, Loaded, load};
 use jetsink::delivery::Sink;
 use jetsink::message::envelope::{Envelope, SourceNames};
 use jetsink::sinks::{DestinationCheck, OpenError};
 use jetsink::testing::conformance::{self, large_message, message};
-use tokio::time::Instant;
 
+use self::parts::{Parts, in_parallel};
 use crate::harness::{Isolation, Kafka, KafkaClient, SOON, Settings, eventually};
 
 pub(crate) async fn with_a_broker() {
     let mut kafka = Box::pin(Kafka::start()).await;
     let (client, parts) = (kafka.plain, &Parts::default());
-    tokio::join!(
+    in_parallel!(
         parts.run("conformance", conforms(client, false)),
         parts.run("conformance with transactions", conforms(client, true)),
         records::run(client, parts),
@@ -47,13 +45,13 @@ pub(crate) async fn with_a_broker() {
     );
     let oauth = |transactional| oauth::writes_outlast_their_tokens(&kafka, transactional);
     let overtaken = |transactional| order::a_refused_batch_is_not_overtaken(client, transactional);
-    tokio::join!(
+    in_parallel!(
         parts.run("oauth", oauth(false)),
         parts.run("oauth with transactions", oauth(true)),
         parts.run("overtaken batch", overtaken(false)),
         parts.run("overtaken batch with transactions", overtaken(true)),
     );
-    // The other parts block this thread at times, which would spoil its measurements.
+    // This part measures times, so no other part runs beside it.
     deleted::run(client, parts).await;
     for (name, transactional) in [("proxy", false), ("proxy with transactions", true)] {
         let list = super::networked::kafka::run(&mut kafka, transactional);
@@ -65,34 +63,7 @@ pub(crate) async fn with_a_broker() {
     parts
         .run("key order", order::through_restarts(&mut kafka))
         .await;
-    let outcomes = parts.outcomes.borrow();
-    let has_passed = !outcomes.is_empty() && outcomes.iter().all(|(_, passed)| *passed);
-    assert!(has_passed, "{outcomes:#?}");
-}
-
-/// Runs named parts like tests: one that fails does not end the others. If `JETSINK_PART` is set,
-/// only those run whose name contains it.
-#[derive(Default)]
-struct Parts {
-    outcomes: RefCell<Vec<(&'static str, bool)>>,
-}
-
-impl Parts {
-    fn run<'a>(
-        &'a self,
-        name: &'static str,
-        part: impl Future<Output = ()> + 'a,
-    ) -> LocalBoxFuture<'a, ()> {
-        let part = AssertUnwindSafe(part.boxed_local());
-        Box::pin(async move {
-            if name.contains(&std::env::var("JETSINK_PART").unwrap_or_default()) {
-                let began = Instant::now();
-                let passed = part.catch_unwind().await.is_ok();
-                println!("{name}: passed = {passed}, {:.1?}", began.elapsed());
-                self.outcomes.borrow_mut().push((name, passed));
-            }
-        })
-    }
+    parts.assert_passed();
 }
 
 /// Loads a configuration with these lines in `[sink.kafka]`.

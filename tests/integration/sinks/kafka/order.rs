@@ -45,7 +45,7 @@ pub(super) async fn a_refused_batch_is_not_overtaken(client: KafkaClient, transa
     let topic = format!("overtaken-{transactional}");
     let limit = [("max.message.bytes", "5000")];
     client.create_topic(&topic, 1, &limit).await;
-    let plan = RigPlan::patient().durable("ack_wait", 60_000_000_000_u64);
+    let plan = RigPlan::without_redeliveries();
     let rig = plan.start().await;
     let bad = [1, 250];
     let mut rng = Rng::seeded(1);
