@@ -10,12 +10,19 @@ use bytes::Bytes;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
 
 use crate::jetstream::api::{ConsumerInfo, Failure, OWN_API, StreamInfo, StreamNames};
 use crate::nats::client::denied::Denied;
 use crate::nats::client::link::Link;
+use crate::nats::client::placeholder::PlaceholderDetector;
 use crate::nats::error::ApiError;
 use crate::nats::settings::ConnectionSettings;
+
+/// How long a request is repeated while the response is a placeholder. The last response is then
+/// accepted, since a single server can have a cluster name too.
+const PLACEHOLDER_TIMEOUT: Duration = Duration::from_secs(1);
+const PLACEHOLDER_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// One JetStream API: that of the account, of a domain, or of another account.
 #[derive(Clone, Debug)]
@@ -25,6 +32,7 @@ pub(in crate::nats) struct Api {
     timeout: Duration,
     denied: Arc<Denied>,
     link: Arc<Link>,
+    placeholders: Arc<PlaceholderDetector>,
 }
 
 /// The part of a response that says whether the request failed.
@@ -46,6 +54,7 @@ impl Api {
             timeout: settings.request_timeout,
             denied,
             link,
+            placeholders: Arc::default(),
         }
     }
 
@@ -55,6 +64,7 @@ impl Api {
         (self.prefix != OWN_API).then(|| Self {
             prefix: OWN_API.into(),
             timeout,
+            placeholders: Arc::default(),
             ..self.clone()
         })
     }
@@ -94,7 +104,11 @@ impl Api {
         operation: &str,
         body: &Value,
     ) -> Result<T, ApiError> {
-        let answer = self.ask(operation, body).await?;
+        let answer = if operation.starts_with("CONSUMER.INFO.") {
+            self.ask_for_consumer(operation).await?
+        } else {
+            self.ask(operation, body).await?
+        };
         let malformed = |source| ApiError::Malformed {
             subject: self.subject(operation),
             source,
@@ -106,6 +120,22 @@ impl Api {
             Ok(Outcome { error: None }) | Err(_) => {
                 serde_json::from_slice(&answer).map_err(malformed)
             }
+        }
+    }
+
+    /// Repeats `CONSUMER.INFO` until the response is not a placeholder, which would look like a
+    /// consumer that has no position and nothing left to do.
+    async fn ask_for_consumer(&self, operation: &str) -> Result<Bytes, ApiError> {
+        let local_server = || (self.prefix == OWN_API).then(|| self.client.server_info());
+        let deadline = Instant::now() + PLACEHOLDER_TIMEOUT;
+        loop {
+            let response = self.ask(operation, &Value::Null).await?;
+            if !self.placeholders.is_placeholder(&response, local_server)
+                || Instant::now() >= deadline
+            {
+                return Ok(response);
+            }
+            sleep(PLACEHOLDER_RETRY_DELAY).await;
         }
     }
 

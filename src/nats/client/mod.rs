@@ -1,4 +1,4 @@
-//! The way to the server: connection and sign-in, contexts of the `nats` command, requests.
+//! The client of the server: connection and authentication, contexts of the `nats` command, requests.
 
 pub(super) mod alarm;
 pub(super) mod api;
@@ -7,6 +7,7 @@ pub(super) mod connect;
 pub(super) mod context;
 pub(super) mod denied;
 pub(super) mod link;
+mod placeholder;
 mod reconnect;
 pub(super) mod requests;
 pub(super) mod settings;

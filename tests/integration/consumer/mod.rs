@@ -7,6 +7,7 @@ mod create;
 mod documented;
 mod existing;
 mod filters;
+mod placeholder;
 mod plan;
 mod start;
 
