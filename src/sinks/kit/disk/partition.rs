@@ -290,6 +290,13 @@ mod tests {
     use crate::testing::builders::envelope;
 
     #[test]
+    fn only_folders_that_producers_name_are_limited() {
+        let limit = |text| Partition::parse(text).unwrap().most_folders();
+        assert_eq!(limit("{timestamp:%Y-%m-%dT%H}"), usize::MAX);
+        assert_eq!(limit("{tokens[1]}/{timestamp:%Y}"), MOST_FOLDERS);
+    }
+
+    #[test]
     fn no_message_chooses_a_folder_outside() {
         let folder = |partition: &str, subject: &str| {
             let message = envelope(1)
