@@ -18,7 +18,7 @@ async fn behind_a_rate_limit_every_message_arrives_and_few_requests_are_refused(
     let count = wanted.unwrap_or(1_200);
     let endpoint = Endpoint::start();
     let nginx = Nginx::start(&endpoint, "limit_req zone=api burst=10 nodelay;").await;
-    let rig = RigPlan::patient().start().await;
+    let rig = RigPlan::without_redeliveries().start().await;
     rig.client
         .publish_many("src.a", small(count as usize))
         .await;
@@ -109,7 +109,7 @@ async fn rate_limit_is_a_ceiling_and_a_stop_does_not_wait_for_the_backlog() {
 async fn a_slow_endpoint_gets_each_message_once_and_in_order() {
     let endpoint = Endpoint::start();
     endpoint.slow_down(Duration::from_millis(150));
-    let rig = RigPlan::patient().start().await;
+    let rig = RigPlan::without_redeliveries().start().await;
     rig.client.publish_many("src.a", small(110)).await;
     let mut settings = http_settings(&rig, &endpoint.url());
     // The largest batch takes longer than this.

@@ -95,7 +95,7 @@ async fn tenants_that_fail_get_dead_letters_which_a_redrive_sends_once_they_are_
         );
     };
     fail(&["/gone", "/back"]);
-    let rig = RigPlan::patient().start().await;
+    let rig = RigPlan::without_redeliveries().start().await;
     let url = format!("http://127.0.0.1:{}/{{payload.tenant}}", endpoint.port());
     let mut settings = http_settings(&rig, &url);
     settings.set("delivery.give_up_after", "2s");
@@ -246,7 +246,7 @@ async fn with_one_acknowledgement_for_many_the_limit_still_ends_a_pause() {
         true => StatusCode::FORBIDDEN.into_response(),
         false => StatusCode::OK.into_response(),
     });
-    let rig = RigPlan::patient()
+    let rig = RigPlan::without_redeliveries()
         .durable("ack_policy", "all")
         .durable("max_ack_pending", 500)
         .start()

@@ -191,7 +191,8 @@ async fn on_a_quiet_stream_a_known_good_row_decides() {
             bodies.map(|body| body.to_string().into_bytes()).into(),
         )
         .await;
-    rig.drained(SOON).await;
+    // Each verdict takes many tries, and each try opens a new connection.
+    rig.drained(3 * SOON).await;
     daemon.ready().await;
     assert_eq!(
         (

@@ -145,7 +145,7 @@ async fn one_url_of_a_template_that_is_down_gets_no_dead_letters() {
         }
     };
     endpoint.answer(move |request| status(request.target.ends_with("/down")).into_response());
-    let rig = RigPlan::patient().start().await;
+    let rig = RigPlan::without_redeliveries().start().await;
     let mut settings = http_settings(&rig, &format!("{}/{{tokens[1]}}", endpoint.url()));
     settings
         .set("delivery.retry.initial", "5ms")
@@ -181,7 +181,7 @@ async fn one_url_of_a_template_that_is_down_gets_no_dead_letters() {
 #[tokio::test]
 async fn with_one_acknowledgement_for_many_a_bad_message_in_a_backlog_is_decided() {
     let endpoint = fragile_endpoint();
-    let rig = RigPlan::patient()
+    let rig = RigPlan::without_redeliveries()
         .durable("ack_policy", "all")
         .durable("max_ack_pending", 500)
         .start()

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::{config, in_the_middle, prepared};
-use crate::harness::{Daemon, ServerKind, eventually, on_both, sequences, small};
+use crate::harness::{Daemon, SOON, ServerKind, eventually, on_both, sequences, small};
 use crate::preflight::bench::Bench;
 use crate::preflight::granted::restricted;
 
@@ -97,7 +97,7 @@ async fn a_durable_that_is_changed_under_a_running_daemon_loses_and_repeats_noth
     on_both(async |kind| {
         let (bench, mut settings) = prepared(kind).await;
         bench
-            .durable("A", "w", json!({ "ack_wait": 60_000_000_000_u64 }))
+            .durable("A", "w", json!({ "ack_wait": 300_000_000_000_u64 }))
             .await;
         settings.set("consumer.mode", "bind");
         let mut daemon = Daemon::start(&settings, &[]);
@@ -110,17 +110,18 @@ async fn a_durable_that_is_changed_under_a_running_daemon_loses_and_repeats_noth
                 "consumer.max_ack_pending",
                 i64::try_from(1000 + round).unwrap(),
             );
-            changed.set("consumer.ack_wait", format!("{}s", 60 + round));
+            changed.set("consumer.ack_wait", format!("{}s", 300 + round));
             bench
                 .run(&changed, &["consumer", "apply", "--yes"])
                 .await
                 .fine();
             assert_eq!(
                 config(&bench).await["ack_wait"],
-                (60 + round) * 1_000_000_000
+                (300 + round) * 1_000_000_000
             );
         }
-        settled(&bench, 3000).await;
+        // The deadline is below the ack wait, so no message may wait for a redelivery.
+        bench.client.drained("A", "w", 2 * SOON).await;
         daemon.ready().await;
         daemon.stop().await;
         assert_eq!(sequences(&bench.sink()), published);

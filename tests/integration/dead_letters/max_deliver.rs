@@ -336,6 +336,7 @@ async fn two_daemons_share_the_advisories_and_each_letter_is_there_once() {
     for daemon in daemons {
         let metrics = daemon.metrics().await.unwrap();
         repeated += metrics.sum("jetsink_dead_letters_unproven_total", &[]);
+        println!("{}", daemon.log());
         handed_over.push(metrics.sum("jetsink_advisories_total", &["outcome=\"handed_over\""]));
         daemon.stop().await;
     }

@@ -1,14 +1,12 @@
 //! `jetsink dlq` lists dead letters, newest first and with filters. It needs only read permissions, and creates no consumer.
 
-use std::time::Duration;
-
 use jetsink::base::reason::{ReasonCode, Stage};
 use jetsink::dead_letter::{Format, Part};
 use jetsink::message::envelope::SourceNames;
 use jetsink::testing::builders::envelope;
 use serde_json::json;
 
-use crate::harness::{Daemon, Ran, Rig, RigPlan, ServerKind, dlq, letter, oversized};
+use crate::harness::{Daemon, Ran, Rig, RigPlan, SOON, ServerKind, dlq, letter, oversized};
 
 const SIZE: (Stage, ReasonCode) = (Stage::Size, ReasonCode::PayloadTooLarge);
 const SINK: (Stage, ReasonCode) = (Stage::Sink, ReasonCode::SinkRefused);
@@ -406,7 +404,7 @@ async fn the_daemons_own_file_names_server_and_stream() {
     let settings = rig.settings_for_small();
     let mut daemon = Daemon::start(&settings, &[]);
     daemon.ready().await;
-    rig.drained(Duration::from_secs(40)).await;
+    rig.drained(SOON).await;
     daemon.stop().await;
     let file = rig.folder().join("jetsink.toml");
     std::fs::write(&file, settings.text()).unwrap();

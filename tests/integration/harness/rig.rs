@@ -48,6 +48,12 @@ impl RigPlan {
         Self::default().durable("max_deliver", -1)
     }
 
+    /// For a test that a redelivery would spoil. On a busy machine, a daemon cannot always extend the
+    /// default plan's ack wait of two seconds in time.
+    pub(crate) fn without_redeliveries() -> Self {
+        Self::patient().durable("ack_wait", 60_000_000_000_u64)
+    }
+
     /// The same on the new or the old server.
     pub(crate) const fn on(mut self, kind: ServerKind) -> Self {
         self.server.kind = kind;

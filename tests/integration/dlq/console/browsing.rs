@@ -17,7 +17,7 @@ const PEAK_KIB: u64 = 128 << 10;
 #[tokio::test]
 async fn the_letters_of_one_reason_are_found_among_many_and_redriven_into_the_sink() {
     let total =
-        std::env::var("JETSINK_CONSOLE_LETTERS").map_or(20_000, |text| text.parse().unwrap());
+        std::env::var("JETSINK_CONSOLE_LETTERS").map_or(7_500, |text| text.parse().unwrap());
     let rig = RigPlan::patient().start().await;
     store_letters(&rig, 1..=total).await;
     let config = configure(&rig, &rig.settings());

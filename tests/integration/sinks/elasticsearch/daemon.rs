@@ -11,7 +11,7 @@ use crate::harness::{Daemon, RigPlan, SOON};
 const MESSAGES: u64 = 10_000;
 
 pub(super) async fn bad_messages_throttling_and_the_audit(api: &Api) {
-    let plan = RigPlan::patient().durable("ack_wait", 60_000_000_000_u64);
+    let plan = RigPlan::without_redeliveries();
     let (rig, gateway) = (plan.start().await, Gateway::start(api).await);
     let bad: Vec<u64> = (1..=37).map(|number| number * 270).collect();
     let body = |sequence| {
