@@ -306,6 +306,10 @@ async fn two_daemons_share_the_advisories_and_each_letter_is_there_once() {
         .source("retention", "workqueue")
         .durable("max_deliver", 1);
     let rig = start(plan, ServerKind::New).await;
+    // With the tests' short ack wait, a busy machine lets both daemons receive the same advisory.
+    let mut advisories = rig.client.consumer_info("ADV", DURABLE).await["config"].take();
+    advisories["ack_wait"] = json!(60_000_000_000_u64);
+    rig.client.create_consumer("ADV", &advisories).await;
     let count = 60;
     rig.client
         .publish_many("src.a", vec![b"{}".to_vec(); count])
@@ -332,24 +336,14 @@ async fn two_daemons_share_the_advisories_and_each_letter_is_there_once() {
     .await;
     advisories_done(&rig).await;
     assert_eq!(rig.client.stream_info("SRC").await["state"]["messages"], 0);
-    let (mut handed_over, mut repeated) = (Vec::new(), 0.0);
+    let mut handed_over = 0.0;
     for daemon in daemons {
         let metrics = daemon.metrics().await.unwrap();
-        repeated += metrics.sum("jetsink_dead_letters_unproven_total", &[]);
-        println!("{}", daemon.log());
-        handed_over.push(metrics.sum("jetsink_advisories_total", &["outcome=\"handed_over\""]));
+        handed_over += metrics.sum("jetsink_advisories_total", &["outcome=\"handed_over\""]);
         daemon.stop().await;
     }
-    // On a busy machine the server delivers an advisory again, to the other daemon, before its letter is confirmed. A daemon that cannot
-    // read the first letter in time publishes a second one.
-    assert!(handed_over.iter().sum::<f64>() >= 60.0, "{handed_over:?}");
-    let mut letters = rig.dead_letters().await;
-    assert!(
-        letters.len() as f64 <= 60.0 + repeated,
-        "{repeated} {letters:?}"
-    );
-    letters.dedup();
-    assert_eq!(letters, all);
+    assert!(handed_over >= 60.0, "{handed_over}");
+    assert_eq!(rig.dead_letters().await, all);
 }
 
 /// jetsink terminates messages after their dead letter is confirmed. The advisories about these terms must lead to no second
