@@ -11,3 +11,6 @@ mod of_e3bc5cb;
 #[rustfmt::skip]
 #[path = "releases/d1fd5cf/library/paths.rs"]
 mod of_d1fd5cf;
+#[rustfmt::skip]
+#[path = "releases/29e62e4/library/paths.rs"]
+mod of_29e62e4;

@@ -9,3 +9,6 @@ mod of_e3bc5cb;
 #[rustfmt::skip]
 #[path = "releases/d1fd5cf/library/example_sink.rs"]
 mod of_d1fd5cf;
+#[rustfmt::skip]
+#[path = "releases/29e62e4/library/example_sink.rs"]
+mod of_29e62e4;

@@ -16,9 +16,11 @@ mkdir -p "$source"
 git archive "$commit" | tar -x -C "$source"
 (
     cd "$source"
-    cargo build --locked --target-dir "$builds"
+    # The packages have the sinks that are not among the default features.
+    mapfile -t features < <(sed -nE 's/^(iceberg|kafka) = \[.*/--features=\1/p' Cargo.toml)
+    cargo build --locked "${features[@]}" --target-dir "$builds"
     # The JSON output of rustdoc is unstable.
-    RUSTC_BOOTSTRAP=jetsink cargo rustdoc --locked --lib --target-dir "$builds" -- -Z unstable-options --output-format json
+    RUSTC_BOOTSTRAP=jetsink cargo rustdoc --locked "${features[@]}" --lib --target-dir "$builds" -- -Z unstable-options --output-format json
 )
 
 tests/tools.sh
