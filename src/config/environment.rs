@@ -34,8 +34,10 @@ impl Environment {
     /// The environment of this process, read once.
     #[must_use]
     pub fn of_process() -> Self {
-        let host_name = std::fs::read_to_string("/proc/sys/kernel/hostname")
-            .or_else(|_| std::fs::read_to_string("/etc/hostname"))
+        let system = rustix::system::uname();
+        let host_name = system
+            .nodename()
+            .to_str()
             .map(|name| name.trim().to_owned());
         Self {
             variables: std::env::vars_os().collect(),

@@ -49,17 +49,16 @@ pub(super) fn workers() -> usize {
 /// jetsink would not use most of a huge page (adr/0018). If the kernel refuses, jetsink only needs
 /// more memory.
 pub(super) fn disable_huge_pages() {
+    #[cfg(target_os = "linux")]
     let _may_be_refused = rustix::thread::disable_transparent_huge_pages(true);
 }
 
 /// Raises the soft limit on open files to the hard limit.
 pub(super) fn raise_limit_on_open_files() {
+    // macOS has no hard limit, but refuses an unlimited soft limit.
+    const OPEN_MAX: u64 = 10_240;
     let limit = getrlimit(Resource::Nofile);
-    let _as_before = setrlimit(
-        Resource::Nofile,
-        Rlimit {
-            current: limit.maximum,
-            ..limit
-        },
-    );
+    let at_least_open_max = limit.current.map(|current| current.max(OPEN_MAX));
+    let current = limit.maximum.or(at_least_open_max);
+    let _as_before = setrlimit(Resource::Nofile, Rlimit { current, ..limit });
 }

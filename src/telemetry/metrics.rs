@@ -3,6 +3,7 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, HashMap};
 
+#[cfg(target_os = "linux")]
 use prometheus::process_collector::ProcessCollector;
 use prometheus::proto::{MetricFamily, MetricType};
 use prometheus::{IntGauge, IntGaugeVec, Opts, Registry, TextEncoder};
@@ -260,6 +261,7 @@ impl Metrics {
         let build_info = IntGauge::with_opts(options)?;
         build_info.set(1);
         registry.register(Box::new(build_info))?;
+        #[cfg(target_os = "linux")]
         registry.register(Box::new(ProcessCollector::for_self()))?;
         Self::register(registry)
     }

@@ -80,7 +80,9 @@ fn stop_with_reader() {
         let stdout = std::io::stdout();
         // Without events, only an error or a hangup ends the wait.
         let mut watched = [PollFd::new(&stdout, PollFlags::empty())];
-        if retry_on_intr(|| poll(&mut watched, None)).is_ok() {
+        let has_ended = retry_on_intr(|| poll(&mut watched, None)).is_ok();
+        // macOS reports a terminal as invalid, which says nothing about its reader.
+        if has_ended && watched[0].revents() != PollFlags::NVAL {
             let _cannot_fail = kill_process(getpid(), Signal::TERM);
         }
     };

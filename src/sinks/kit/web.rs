@@ -14,6 +14,7 @@ pub(in crate::sinks) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const IDLE: Duration = Duration::from_secs(4);
 const KEEPALIVE: Duration = Duration::from_secs(15);
 /// A destination that does not even confirm packets is gone after this time.
+#[cfg(target_os = "linux")]
 const DEAD: Duration = Duration::from_secs(30);
 /// jetsink reads at most this much of an answer.
 const LONGEST_ANSWER: usize = 256 << 10;
@@ -83,8 +84,9 @@ pub(in crate::sinks) fn client_with_version(
         .tcp_keepalive(KEEPALIVE)
         .tcp_keepalive_interval(KEEPALIVE / 3)
         .tcp_keepalive_retries(3)
-        .tcp_user_timeout(DEAD)
         .user_agent(concat!("jetsink/", env!("CARGO_PKG_VERSION")));
+    #[cfg(target_os = "linux")]
+    let builder = builder.tcp_user_timeout(DEAD);
     let builder = match proxy {
         Some(proxy) => builder.proxy(
             Proxy::all(proxy.expose()).map_err(|_| format!("sink.{sink}.proxy is not a URL"))?,

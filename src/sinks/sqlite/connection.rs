@@ -266,6 +266,8 @@ pub(super) fn connect(
     if flags.contains(OpenFlags::SQLITE_OPEN_READ_WRITE) {
         use_log(&connection)?;
         connection.pragma_update(None, "synchronous", "full")?;
+        // Without this, macOS leaves a commit in the drive's cache.
+        connection.pragma_update(None, "fullfsync", true)?;
     }
     Ok(connection)
 }

@@ -4,7 +4,6 @@
 //! without slashes and without following symbolic links. Nothing outside the base directory can be reached.
 
 use std::fs::File;
-use std::os::fd::{AsFd as _, AsRawFd as _, BorrowedFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -44,14 +43,14 @@ pub(in crate::sinks) fn with_parents(path: &str) -> impl Iterator<Item = &str> {
 /// A folder that is held open.
 #[derive(Debug)]
 pub(in crate::sinks) struct Folder {
-    fd: OwnedFd,
+    fd: File,
     path: PathBuf,
 }
 
 /// Identifies a file or folder, whatever its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Inode {
-    device: u64,
+    device: fs::Dev,
     number: u64,
 }
 
@@ -80,7 +79,7 @@ impl Folder {
         let fd = fs::open(path, FOLDER_FLAGS, Mode::empty())
             .map_err(|errno| FileFailure::new("open", path, errno))?;
         Ok(Self {
-            fd,
+            fd: fd.into(),
             path: path.into(),
         })
     }
@@ -108,7 +107,7 @@ impl Folder {
         )
         .map_err(|errno| self.failure("open", name, errno))?;
         Ok(Self {
-            fd,
+            fd: fd.into(),
             path: self.path.join(name),
         })
     }
@@ -302,7 +301,10 @@ impl Folder {
 
     /// Syncs the names in this folder.
     pub(in crate::sinks) fn sync(&self) -> Result<(), FileFailure> {
-        fs::fsync(&self.fd).map_err(|errno| FileFailure::new("sync", &self.path, errno))
+        // On macOS a plain `fsync` leaves the data in the drive's cache; `sync_all` flushes it.
+        self.fd
+            .sync_all()
+            .map_err(|cause| FileFailure::new("sync", &self.path, cause))
     }
 
     /// Names of the regular files in here.
@@ -351,8 +353,8 @@ impl Folder {
 
     /// Fails if the path leads to another folder now.
     pub(in crate::sinks) fn check_is_in_place(&self) -> Result<(), FileFailure> {
-        let held = fs::fstat(self.fd.as_fd())
-            .map_err(|errno| FileFailure::new("inspect", &self.path, errno))?;
+        let held =
+            fs::fstat(&self.fd).map_err(|errno| FileFailure::new("inspect", &self.path, errno))?;
         let found =
             fs::stat(&self.path).map_err(|errno| FileFailure::new("find", &self.path, errno))?;
         let (held, found) = (inode(&held), inode(&found));
@@ -385,10 +387,10 @@ impl Folder {
         if !fs::fstat(file).is_ok_and(|stat| stat.st_nlink == 0) {
             return false;
         }
-        match (last_path(self.fd.as_fd()), last_path(file.as_fd())) {
+        match (last_path(&self.fd), last_path(file)) {
             (Ok(folder), Ok(last)) => {
                 let lost = folder.join(name);
-                last.as_os_str().as_bytes().strip_suffix(b" (deleted)")
+                last.as_os_str().as_bytes().strip_suffix(DELETED)
                     == Some(lost.as_os_str().as_bytes())
             }
             // Unknown, so jetsink writes the records again.
@@ -408,7 +410,21 @@ const fn inode(stat: &fs::Stat) -> Inode {
     }
 }
 
-/// The last path of an open file, from `/proc`.
-fn last_path(file: BorrowedFd<'_>) -> std::io::Result<PathBuf> {
+/// What [`last_path`] appends to the path of a deleted file.
+const DELETED: &[u8] = if cfg!(target_os = "macos") {
+    b""
+} else {
+    b" (deleted)"
+};
+
+/// The last path of an open file.
+#[cfg(not(target_os = "macos"))]
+fn last_path(file: &File) -> std::io::Result<PathBuf> {
+    use std::os::fd::AsRawFd as _;
     std::fs::read_link(format!("/proc/self/fd/{}", file.as_raw_fd()))
+}
+
+#[cfg(target_os = "macos")]
+fn last_path(file: &File) -> std::io::Result<PathBuf> {
+    Ok(std::ffi::OsStr::from_bytes(fs::getpath(file)?.as_bytes()).into())
 }

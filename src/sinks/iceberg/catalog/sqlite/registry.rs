@@ -149,7 +149,7 @@ impl Registry {
         let connection = Connection::open_with_flags(&self.file, flags)?;
         connection.busy_timeout(BUSY_TIMEOUT)?;
         // With less, a power failure can bring the journal back and so undo a confirmed commit.
-        connection.execute_batch("PRAGMA synchronous = EXTRA")?;
+        connection.execute_batch("PRAGMA synchronous = EXTRA; PRAGMA fullfsync = ON")?;
         Ok(connection)
     }
 }
