@@ -1,6 +1,6 @@
 //! Cargo's build script: gives the compiler the commit in `JETSINK_COMMIT`, for `jetsink --version` and `jetsink_build_info`.
 //!
-//! So each commit rebuilds the crate. While you develop, `export JETSINK_COMMIT=dev` avoids that.
+//! Only release builds ask git, because each commit then rebuilds the crate.
 
 #![expect(clippy::print_stdout, reason = "cargo reads the output")]
 
@@ -27,6 +27,9 @@ fn of_archive() -> Option<String> {
 }
 
 fn of_repository() -> Option<String> {
+    if !std::env::var("PROFILE").is_ok_and(|profile| profile == "release") {
+        return None;
+    }
     // Without this, a copy of the sources inside another repository would show a commit of that one.
     if !Path::new(".git").exists() {
         return None;

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Shows jetsink at work: starts a NATS server on loopback, publishes orders, runs jetsink, and reports where each order is.
 #
-#   deploy/quickstart.sh                   needs cargo and python3; fetches a nats-server if none is installed
+#   deploy/quickstart.sh                   needs Rust, a C compiler and python3; fetches a nats-server if none is installed
 #   deploy/quickstart.sh --sink sqlite     writes the orders into a table; postgres works too, and starts a server of its own
 #   deploy/quickstart.sh --keep            leaves the folder with files, configuration and logs
 #
@@ -25,7 +25,7 @@ while [ $# -gt 0 ]; do
 done
 case $sink in file | sqlite | postgres) ;; *) fail "--sink is file, sqlite or postgres" ;; esac
 
-for tool in cargo python3; do
+for tool in cargo cc python3; do
     command -v "$tool" >/dev/null || fail "the quickstart needs $tool, which is not installed"
 done
 
@@ -60,10 +60,11 @@ within() {
 }
 ended() { ! kill -0 "$1" 2>/dev/null; }
 
-say "1. Build jetsink (two to four minutes the first time)"
-features=(--no-default-features)
-[ "$sink" = file ] || features+=(--features "$sink")
-cargo build --profile quickstart --locked "${features[@]}" --manifest-path "$top/Cargo.toml" --message-format json-render-diagnostics >"$folder/build.json"
+server=$(python3 "$top/tests/nats_server.py")
+
+say "1. Build jetsink (about seven minutes on two cores, the first time)"
+# With a test among the targets, Cargo chooses the features of `cargo test`, which can then reuse this build.
+cargo build --locked --bin jetsink --test tidy --manifest-path "$top/Cargo.toml" --message-format json-render-diagnostics >"$folder/build.json"
 jetsink=$(python3 - "$folder/build.json" <<'PYTHON'
 import json, sys
 built = [json.loads(line) for line in open(sys.argv[1]) if line.startswith("{")]
@@ -74,14 +75,6 @@ PYTHON
 jetsink=${jetsink#"$PWD/"}
 
 say "2. Start a nats-server on loopback, with JetStream in $folder"
-server=$(command -v nats-server || true)
-if [ -z "$server" ]; then
-    # The new server is built with Go. Without Go, Debian's older one will do.
-    for name in nats-server nats-server-2.9; do
-        "$top/tests/tools.sh" "$name" && server=$top/target/tools/$name && break
-    done
-    [ -n "$server" ] || fail "the quickstart needs nats-server on PATH, or Go to build one"
-fi
 cat >"$folder/server.conf" <<CONF
 listen: "127.0.0.1:-1"
 ports_file_dir: "$folder"

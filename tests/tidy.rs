@@ -20,8 +20,16 @@ mod pages;
 #[path = "tidy/promises.rs"]
 mod promises;
 #[cfg(test)]
+#[path = "tidy/reliability.rs"]
+mod reliability;
+#[cfg(test)]
 #[path = "tidy/repository.rs"]
 mod repository;
+// This test downloads the crates of all features.
+#[cfg(test)]
+#[cfg(feature = "_full-tests")]
+#[path = "tidy/rust_version.rs"]
+mod rust_version;
 #[cfg(test)]
 #[path = "tidy/source.rs"]
 mod source;

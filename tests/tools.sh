@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Brings the tools that the tests, the quickstart and .ci/run use into target/tools. Keeps tools that are there already.
 #
-#   tests/tools.sh                 everything the tests need
+#   tests/tools.sh                 everything that the full suite needs
+#   tests/tools.sh --install …     also installs the system packages that tests/prerequisites.sh misses
 #   tests/tools.sh nats-server     only these, by name: nats-server nats-server-2.9 nats mosquitto nginx postgresql
 #                                  pgbouncer clickhouse opensearch versitygw moto azurite duckdb faketime rotel promtool strace chromium
 #                                  cargo-deny systemd-nspawn nfpm cargo-cyclonedx rpm runc kubectl helm kubernetes-validate
@@ -11,15 +12,11 @@
 # A program on PATH is used if its version suits the tests (see `from_path`). Any other comes from
 # its makers, Debian or conda-forge. conda-forge needs micromamba, which this script does not install.
 #
-# nats-server       2.15.1, built with go
-# nats-server-2.9   Debian's nats-server, unpacked and not installed
-# nats              the command-line client, built with go; skipped when go is not installed
+# nats-server, nats-server-2.9   the newest and the oldest tested server, from tests/nats_server.py
+# nats              the command-line client, built with go
 # mosquitto         Debian's MQTT broker with its libraries, unpacked and not installed
-# kafka             the broker 4.4.0, from Maven Central; Java and Maven are installed with apt-get
-#                   when they are missing; target/tools/kafka runs one of its classes
-# kafka-build       what the Cargo feature kafka needs to compile, and so every test build: make,
-#                   pkg-config and the headers of OpenSSL, installed the same way
-# nginx             Debian's web server, the same way
+# kafka             the broker 4.4.0, from Maven Central; target/tools/kafka runs one of its classes
+# nginx             Debian's web server, unpacked and not installed
 # postgresql        Debian's database server, the same way; target/tools/postgresql runs its programs
 # pgbouncer         a pooler for PostgreSQL, the same way
 # mariadb           Debian's database server, the same way
@@ -33,10 +30,9 @@
 # spark             4.1.4 from its Python package, with Iceberg's runtime (550 MB); only tests/soak.sh uses it
 # versitygw         an S3 server on a folder, built with go
 # moto              another S3 server, from Python packages of fixed versions
-# azurite           Microsoft's server for tests with Azure, from npm; skipped when npm is not installed
+# azurite           Microsoft's server for tests with Azure, from npm
 # duckdb            2.0.1, which reads the objects, from the Python package duckdb-cli, pinned by hash
-# strace            from the system, installed with apt-get when it is missing
-# chromium          the browser for the tests of the console, the same way
+# strace, chromium, kafka-build, full-suite   only checks of tests/prerequisites.sh
 # faketime          Debian's library that shows a program another time
 # rotel             0.0.1a15, a collector of traces, from the Python package of this name, pinned by hash
 # promtool          checks metrics and alerts, from Debian's package prometheus
@@ -63,11 +59,12 @@ say() { printf 'tools: %s\n' "$*"; }
 fail() { printf 'tools: %s\n' "$*" >&2; exit 1; }
 have() { command -v "$1" >/dev/null 2>&1; }
 
-# Runs a command as root, if that needs no password.
-as_root() {
-    if [ "$(id -u)" = 0 ]; then "$@"
-    elif have sudo && sudo -n true 2>/dev/null; then sudo -n "$@"
-    else return 1; fi
+# Only root may update the system's package lists, so apt-get uses private ones from here on.
+use_private_apt_lists() {
+    mkdir -p "$work/apt/lists/partial"
+    printf 'Dir::State::Lists "%s";\nDir::Cache "%s";\n' "$work/apt/lists" "$work/apt" >"$work/apt/config"
+    export APT_CONFIG=$work/apt/config
+    apt-get update
 }
 
 # Fetches and unpacks a Debian package into $work/$1, without installing it.
@@ -75,7 +72,7 @@ unpack_debian() {
     have apt-get && have dpkg-deb || return 1
     mkdir -p "$work/$1"
     (cd "$work/$1" && apt-get download "$1" >log 2>&1) || {
-        as_root apt-get update >"$work/$1/update.log" 2>&1 || return 1
+        use_private_apt_lists >"$work/$1/update.log" 2>&1 || return 1
         (cd "$work/$1" && apt-get download "$1" >log 2>&1) || return 1
     }
     dpkg-deb -x "$work/$1"/*.deb "$work/$1"
@@ -145,8 +142,11 @@ bring_from_conda() {
     say "$name: $version"
 }
 
+# Arguments: the tool, and its name in tests/nats_server.py.
 bring_nats_server() {
-    bring_from_go nats-server github.com/nats-io/nats-server/v2@v2.15.1
+    local path
+    path=$("$top/tests/nats_server.py" "$2")
+    [ "$path" -ef "$tools/$1" ] || ln -sfn "$path" "$tools/$1"
 }
 
 bring_cargo_deny() {
@@ -164,26 +164,8 @@ bring_cargo_cyclonedx() {
     say "cargo-cyclonedx: 0.5.10"
 }
 
-bring_nats_server_old() {
-    unpack_debian nats-server ||
-        fail "Debian's nats-server could not be fetched (apt-get download); set JETSINK_NATS_SERVER_OLD to a 2.9 server"
-    place "$(find "$work/nats-server" -type f -name nats-server -perm -u+x | head -n 1)" nats-server-2.9
-    case "$("$tools/nats-server-2.9" --version)" in
-        *v2.9.*) ;;
-        *) say "note: this Debian has $("$tools/nats-server-2.9" --version) as its old server, not 2.9" ;;
-    esac
-}
-
 bring_nats() {
-    if ! have go; then
-        say "nats: skipped, because go is not installed; the tests that need the nats command are skipped too"
-        return
-    fi
-    GOBIN=$work/bin GOFLAGS=-modcacherw go install github.com/nats-io/natscli/nats@v0.5.0 >"$work/go.log" 2>&1 || {
-        cat "$work/go.log" >&2
-        fail "the nats command-line client could not be built"
-    }
-    place "$work/bin/nats" nats
+    bring_from_go nats github.com/nats-io/natscli/nats@v0.5.0
 }
 
 # Unpacks a Debian package with the libraries that this machine lacks into target/tools/$1-files, since its installation would start a
@@ -193,7 +175,7 @@ bring_server() {
     local plan="apt-get install --simulate --no-install-recommends $wanted"
     have apt-get || fail "$name is missing and there is no apt-get: put a $name into target/tools"
     mkdir "$work/$name-files"
-    $plan >"$work/plan" 2>&1 || { as_root apt-get update && $plan; } >"$work/plan" 2>&1 ||
+    $plan >"$work/plan" 2>&1 || { use_private_apt_lists && $plan; } >"$work/plan" 2>&1 ||
         { cat "$work/plan" >&2; fail "apt-get does not find $wanted"; }
     for package in $(awk '$1 == "Inst" && $3 !~ /^\[/ { print $2 }' "$work/plan"); do
         unpack_debian "$package" || fail "Debian's $package could not be fetched (apt-get download)"
@@ -220,17 +202,8 @@ RUN
     say "mosquitto: $("$tools/mosquitto" -h | head -n 1)"
 }
 
-bring_kafka_build() {
-    have make || install_debian make
-    have pkg-config || install_debian pkg-config
-    pkg-config --exists openssl || install_debian libssl-dev
-}
-
 bring_kafka() {
     local version=4.4.0
-    have java || install_debian default-jdk-headless
-    have mvn || install_debian maven
-    suitable java 17 any -version >/dev/null || fail "kafka needs Java 17 or newer on PATH"
     cat >"$work/pom.xml" <<POM
 <project>
   <modelVersion>4.0.0</modelVersion>
@@ -270,14 +243,14 @@ RUN
     say "nginx: $("$tools/nginx" -v 2>&1)"
 }
 
-# PostgreSQL does not run as root. In a namespace of its own, the user is another one and still owns the files.
+# PostgreSQL does not run as root. In a namespace of its own, the user is nobody and still owns the files.
 bring_postgresql() {
     bring_server postgresql postgresql <<'RUN'
 export LD_LIBRARY_PATH="$(echo "$files"/lib/*-linux-gnu*)"
 for bin in "$files"/lib/postgresql/*/bin /usr/lib/postgresql/*/bin; do
     [ -x "$bin/postgres" ] && PATH=$bin:$PATH && break
 done
-[ "$(id -u)" = 0 ] && exec unshare --user --map-user=1000 --map-group=1000 "$@"
+[ "$(id -u)" = 0 ] && exec unshare --user --map-user=65534 --map-group=65534 "$@"
 exec "$@"
 RUN
     say "postgresql: $("$tools/postgresql" postgres --version)"
@@ -287,7 +260,7 @@ RUN
 bring_pgbouncer() {
     bring_server pgbouncer pgbouncer <<'RUN'
 export LD_LIBRARY_PATH="$(echo "$files"/lib/*-linux-gnu*)" PATH="$files/sbin:/usr/sbin:$PATH"
-[ "$(id -u)" = 0 ] && exec unshare --user --map-user=1000 --map-group=1000 pgbouncer "$@"
+[ "$(id -u)" = 0 ] && exec unshare --user --map-user=65534 --map-group=65534 pgbouncer "$@"
 exec pgbouncer "$@"
 RUN
     say "pgbouncer: $("$tools/pgbouncer" --version | head -n 1)"
@@ -330,7 +303,6 @@ RUN
 # The jars have no program that starts a node, so tests/integration/harness/OpenSearchNode.java is that.
 bring_opensearch() {
     local files=$work/opensearch-files version=2.19.6
-    { have mvn && have java; } || fail "opensearch needs mvn and a JDK 17 or newer: install them"
     mkdir "$files"
     cat >"$files/pom.xml" <<POM
 <project>
@@ -360,20 +332,11 @@ RUN
 }
 
 bring_versitygw() {
-    if ! have go; then
-        say "versitygw: skipped, because go is not installed; the tests of object storage are skipped too"
-        return
-    fi
-    GOBIN=$work/bin GOFLAGS=-modcacherw go install github.com/versity/versitygw/cmd/versitygw@v1.8.0 >"$work/go.log" 2>&1 || {
-        cat "$work/go.log" >&2
-        fail "versitygw could not be built"
-    }
-    place "$work/bin/versitygw" versitygw
+    bring_from_go versitygw github.com/versity/versitygw/cmd/versitygw@v1.8.0
 }
 
 bring_iceberg_catalog() {
     local files=$work/iceberg-catalog-files version=1.12.0
-    { have mvn && have javac; } || fail "iceberg-catalog needs mvn and a JDK 17 or newer: install them"
     mkdir "$files"
     # The servlet of the catalog is in the jar of Iceberg's tests.
     cat >"$files/pom.xml" <<POM
@@ -433,7 +396,6 @@ RUN
 
 bring_spark() {
     local files=$work/spark-files
-    { have mvn && have java; } || fail "spark needs mvn and Java 17 or newer: install them"
     {
         python_packages install --quiet --no-deps --no-compile --target "$files" pyspark==4.1.4 py4j==0.10.9.9 &&
             (cd "$files" && mvn --quiet --batch-mode --strict-checksums org.apache.maven.plugins:maven-dependency-plugin:2.8:copy \
@@ -472,10 +434,6 @@ RUN
 }
 
 bring_azurite() {
-    if ! have npm; then
-        say "azurite: skipped, because npm is not installed; the test of Azure is skipped too"
-        return
-    fi
     # The date fixes the versions of the packages that it needs.
     npm install --prefix "$work/azurite-files" --no-audit --no-fund --ignore-scripts --omit=optional --before=2026-12-01 \
         azurite@3.35.0 >"$work/npm.log" 2>&1 || { cat "$work/npm.log" >&2; fail "azurite could not be fetched"; }
@@ -596,14 +554,6 @@ RUN
     place "$work/run-kubernetes-validate" kubernetes-validate
 }
 
-# Installs a Debian package on the system.
-install_debian() {
-    have apt-get || fail "$1 is missing and there is no apt-get: install it"
-    as_root apt-get install -y --no-install-recommends "$1" >"$work/$1.log" 2>&1 ||
-        { as_root apt-get update && as_root apt-get install -y --no-install-recommends "$1"; } >"$work/$1.log" 2>&1 ||
-        { cat "$work/$1.log" >&2; fail "$1 is missing and could not be installed; install it as root"; }
-}
-
 # Moves a finished file to its place in one step, so that target/tools never contains an incomplete tool. More arguments ask it for its version.
 place() {
     local file=$1 name=$2
@@ -651,7 +601,7 @@ wrap_unprivileged() {
     cat >"$work/run-$name" <<RUN
 #!/usr/bin/env bash
 PATH=$(printf %q "$folder"):\$PATH
-[ "\$(id -u)" = 0 ] && exec unshare --user --map-user=1000 --map-group=1000 $program "\$@"
+[ "\$(id -u)" = 0 ] && exec unshare --user --map-user=65534 --map-group=65534 $program "\$@"
 exec $program "\$@"
 RUN
     { chmod 755 "$work/run-$name" && mv "$work/run-$name" "$tools/$name"; } ||
@@ -665,8 +615,6 @@ RUN
 from_path() {
     local path
     case $1 in
-        nats-server) link "$1" "$1" 2.15.1 2.15.1 ;;
-        nats-server-2.9) link "$1" nats-server 2.9.10 2.9 ;;
         nats) link "$1" "$1" 0.5.0 0.5 ;;
         mosquitto) link "$1" "$1" 2.0.11 2 -h ;;
         nginx) link "$1" "$1" 1.22 1 -v ;;
@@ -695,12 +643,11 @@ from_path() {
 bring() {
     [ -e "$tools/$1" ] || from_path "$1" || true
     case $1 in
-        nats-server) [ -x "$tools/$1" ] || bring_nats_server ;;
-        nats-server-2.9) [ -x "$tools/$1" ] || bring_nats_server_old ;;
+        nats-server) [ -x "$tools/$1" ] || bring_nats_server "$1" new ;;
+        nats-server-2.9) [ -x "$tools/$1" ] || bring_nats_server "$1" old ;;
         nats) [ -x "$tools/$1" ] || bring_nats ;;
         mosquitto) [ -x "$tools/$1" ] || bring_mosquitto ;;
         kafka) [ -x "$tools/$1" ] || bring_kafka ;;
-        kafka-build) bring_kafka_build ;;
         nginx) [ -x "$tools/$1" ] || bring_nginx ;;
         clickhouse) [ -x "$tools/$1" ] || bring_clickhouse ;;
         opensearch) [ -x "$tools/$1" ] || bring_opensearch ;;
@@ -725,7 +672,7 @@ bring() {
         kubectl) [ -x "$tools/$1" ] || bring_from_conda kubectl kubernetes-client 1.34.3 ;;
         helm) [ -x "$tools/$1" ] || bring_from_conda helm kubernetes-helm 4.2.0 ;;
         kubernetes-validate) [ -x "$tools/$1" ] || bring_kubernetes_validate ;;
-        strace | chromium) have "$1" || install_debian "$1" ;;
+        strace | chromium | kafka-build | full-suite) ;;
         nfpm) [ -x "$tools/$1" ] || bring_nfpm ;;
         cargo-cyclonedx) [ -x "$tools/$1" ] || bring_cargo_cyclonedx ;;
         rpm) [ -x "$tools/$1" ] || bring_rpm ;;
@@ -738,7 +685,13 @@ bring() {
     esac
 }
 
-[ $# -gt 0 ] || set -- kafka-build kafka nats-server nats-server-2.9 nats mosquitto nginx postgresql pgbouncer mariadb clickhouse opensearch iceberg-catalog iceberg-readers versitygw moto azurite duckdb faketime rotel promtool strace chromium
+install=
+if [ "${1:-}" = --install ]; then
+    install=$1
+    shift
+fi
+[ $# -gt 0 ] || set -- full-suite helm kubectl kafka-build kafka nats-server nats-server-2.9 nats mosquitto nginx postgresql pgbouncer mariadb clickhouse opensearch iceberg-catalog iceberg-readers versitygw moto azurite duckdb faketime rotel promtool strace chromium
+"$top/tests/prerequisites.sh" $install "$@"
 for tool in "$@"; do
     bring "$tool"
 done

@@ -1,4 +1,4 @@
-# Runs .ci/run, which holds every check. The steps before it only prepare the machine.
+# Runs .ci/run, which holds every check, and the README's commands on macOS.
 name: CI
 
 on:
@@ -46,8 +46,22 @@ jobs:
         run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           apt-get update
-          apt-get install --yes --no-install-recommends chromium jq python3-pip strace
+          apt-get install --yes --no-install-recommends python3-pip
           rustup component add clippy rustfmt
           cargo install --locked --version 0.19.0 cargo-deny
           GOBIN=/usr/local/bin go install github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
       - run: .ci/run
+
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 45
+    # macOS is for trying jetsink, so a failure there does not stop a release.
+    continue-on-error: ${{ github.ref_type == 'tag' }}
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - name: Use the oldest supported Rust
+        run: rustup default 1.90
+      - run: deploy/quickstart.sh
+      - run: tests/run.sh

@@ -183,6 +183,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[cfg(feature = "iceberg")]
     fn a_key_that_only_databases_have_gets_its_own_remedy() {
         let remedy = remedy("sink.iceberg.key", keys::table(), "iceberg");
         assert!(remedy.contains("one row for each message"), "{remedy}");

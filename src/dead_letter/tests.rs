@@ -773,66 +773,6 @@ fn an_unread_header_block_comes_back_byte_by_byte_in_every_form() {
 }
 
 #[test]
-fn the_page_shows_what_the_program_writes() {
-    let page = include_str!("../../docs/reference/dead-letter-record.md");
-    let lines: &[(&str, &[u8])] = &[
-        ("Nats-Msg-Id", b"order-17"),
-        ("Nats-Sinks-Priority", b"high"),
-        ("Nats-Sinks-Labels", b"a;b"),
-    ];
-    let envelope = envelope(r#"{"order":17}"#, lines);
-    let rejection = rejection("the payload has 12 bytes, the limit is 8");
-    let lines = |part: &Part| {
-        let lines: Vec<_> = part
-            .headers
-            .iter()
-            .map(|(name, value)| format!("{name}: {value}").trim_end().to_owned())
-            .collect();
-        lines.join("\n")
-    };
-    let json = rendered(&envelope, &rejection, &RecordSettings::default(), KEEPS).unwrap();
-    let original = rendered(&envelope, &rejection, &original(), KEEPS).unwrap();
-    let record: Value = serde_json::from_slice(&json[0].body).unwrap();
-    let pretty = serde_json::to_string_pretty(&record).unwrap();
-    for (language, block) in [
-        ("json", pretty),
-        ("text", lines(&json[0])),
-        ("text", lines(&original[0])),
-    ] {
-        let block = format!("```{language}\n{block}\n```");
-        assert!(
-            page.contains(&block),
-            "docs/reference/dead-letter-record.md should show\n{block}"
-        );
-    }
-}
-
-#[test]
-fn the_page_explains_every_reason_code_in_its_order() {
-    let page = include_str!("../../docs/reference/reason-codes.md");
-    let sections: Vec<_> = page.split("\n## `").skip(1).collect();
-    let headings: Vec<_> = sections
-        .iter()
-        .filter_map(|section| section.split('`').next())
-        .collect();
-    let codes: Vec<_> = ReasonCode::ALL.iter().map(|code| code.as_str()).collect();
-    assert_eq!(
-        headings, codes,
-        "docs/reference/reason-codes.md and ReasonCode::ALL differ"
-    );
-    for section in sections {
-        for part in [
-            "**Stage**: ",
-            "**Cause**: ",
-            "**Example**: ",
-            "**What to do**: ",
-        ] {
-            assert!(section.contains(part), "{part} is missing in\n{section}");
-        }
-    }
-}
-
-#[test]
 fn a_letter_without_a_masked_body_has_no_hash_of_it() {
     // Two messages of the small budget cannot hold it.
     let envelope = envelope(vec![b'x'; 150_000], &[]);

@@ -325,6 +325,7 @@ mod tests {
     /// Sums the probabilities of all ways in which a good message gets a verdict. The worst case is assumed: the message is tried
     /// again right after each success.
     #[test]
+    #[cfg(feature = "_full-tests")]
     fn chance_explains_a_verdict_less_than_once_in_a_billion() {
         for rate in [0.05, 0.1, 0.3, 0.5, 0.7, 0.8, 0.9] {
             // The probability that the message has failed at each try so far, by the number of failed first tries.

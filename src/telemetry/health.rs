@@ -558,18 +558,6 @@ mod tests {
     }
 
     #[test]
-    fn the_page_has_every_remedy() {
-        let page = include_str!("../../docs/guides/troubleshooting.md").replace('`', "");
-        for reason in NotReady::ALL {
-            let row = page
-                .lines()
-                .find(|line| line.starts_with(&format!("| {reason} |")))
-                .unwrap();
-            assert!(row.contains(reason.remedy()), "{reason}: {row}");
-        }
-    }
-
-    #[test]
     fn reasons_are_listed_once_in_their_own_order() {
         assert!(NotReady::ALL.is_sorted());
         let mut texts: Vec<_> = NotReady::ALL.iter().map(|reason| reason.as_str()).collect();

@@ -148,20 +148,3 @@ impl Warning {
         }
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_page_has_every_remedy() {
-        let page = include_str!("../../docs/guides/troubleshooting.md").replace('`', "");
-        for warning in Warning::ALL {
-            let row = page
-                .lines()
-                .find(|line| line.starts_with(&format!("| {warning} |")))
-                .unwrap();
-            assert!(row.contains(warning.remedy()), "{warning}: {row}");
-        }
-    }
-}

@@ -10,7 +10,6 @@ mod fault_plan;
 mod journal;
 pub mod model_stream;
 mod scripted_sink;
-mod skip;
 
 pub use clock::ModelClock;
 pub use fault_plan::{Disturbance, FaultPlan, PlannedFault};
@@ -18,4 +17,3 @@ pub use journal::{Entry, Journal, Step};
 pub use scripted_sink::{
     Conduct, DestinationFault, RecordFault, ScriptedSink, StoredRecord, Warehouse,
 };
-pub use skip::skipped;

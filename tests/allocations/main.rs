@@ -75,7 +75,6 @@ mod tests {
         // Each request allocates in this process, and a slow machine would need many.
         runtime.block_on(eventually_every(
             Duration::from_secs(1),
-            Duration::from_secs(60),
             "everything is acknowledged",
             async || {
                 let floor =

@@ -1,5 +1,6 @@
 //! Commands, options and their values. A fact is a command line such as `dlq ls --format=json`; `?` stands for any value.
 
+use crate::harness::output_of;
 use clap::Parser as _;
 use clap::error::ErrorKind;
 use jetsink::cli::Cli;
@@ -23,20 +24,37 @@ fn every_command_and_option_is_accepted() {
     });
 }
 
-/// The version alone does not tell releases apart.
+/// The version alone does not tell releases apart. A debug build names no commit, so that a commit
+/// does not rebuild it.
 #[tokio::test]
-async fn the_version_names_the_commit_of_a_clone() {
-    let shown = Program::today().run("--version").await.fine().text();
-    let commit = shown
-        .trim()
-        .strip_prefix(concat!("jetsink ", env!("CARGO_PKG_VERSION")))
-        .unwrap();
-    let is_clone = std::path::Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join(".git")
-        .exists();
+async fn a_release_build_of_a_clone_names_its_commit() {
+    let clone = tempfile::tempdir().unwrap();
+    let run = async |line: &str| {
+        let mut shell = std::process::Command::new("sh");
+        shell
+            .args(["-ec", line])
+            .current_dir(clone.path())
+            .env_remove("JETSINK_COMMIT");
+        output_of(shell).await
+    };
+    // In an archive, the script has its commit already.
+    let script = include_str!("../../deploy/build_commit.rs");
+    let archived = regex::Regex::new("const ARCHIVED: .*").unwrap();
+    let script = archived.replace(script, r#"const ARCHIVED: &str = "$$";"#);
+    std::fs::write(clone.path().join("script.rs"), &*script).unwrap();
+    let commit = run("rustc --edition 2024 script.rs; git init --quiet
+         git -c user.name=test -c user.email=test@example.com commit --quiet --allow-empty -m test
+         git rev-parse --short=12 HEAD")
+    .await;
+    let release = run("PROFILE=release ./script").await;
     assert!(
-        !is_clone || commit == concat!(" (", env!("JETSINK_COMMIT"), ")"),
-        "{shown}"
+        release.ends_with(&format!("JETSINK_COMMIT={commit}")),
+        "{release}"
+    );
+    let debug = run("PROFILE=debug ./script").await;
+    assert!(
+        debug.ends_with("JETSINK_COMMIT=\n") && !debug.contains("rerun-if-changed"),
+        "{debug}"
     );
 }
 

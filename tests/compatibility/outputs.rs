@@ -133,8 +133,8 @@ async fn observe(program: &Program) -> Facts {
         .await;
     rig.client.publish("orders.signed", r#"{"order":3}"#).await;
     let daemon = program.start(&settings);
-    rig.settled("ORDERS", "archive", SOON).await;
-    eventually(SOON, "the daemon is ready", async || {
+    rig.settled("ORDERS", "archive").await;
+    eventually("the daemon is ready", async || {
         let (status, body) = request(port, "GET /readyz", "", SOON).await?;
         if status == 200 { Ok(()) } else { Err(body) }
     })
@@ -186,7 +186,7 @@ async fn add_age_of_backlog(program: &Program, rig: &Rig, port: u16, facts: &mut
     let until = json!({ "pause_until": "2100-01-01T00:00:00Z" });
     rig.client.api(pause, &until).await;
     rig.client.publish("orders.new", r#"{"order":4}"#).await;
-    let body = eventually(SOON, "the status shows the backlog", async || {
+    let body = eventually("the status shows the backlog", async || {
         let (_, body) = request(port, "GET /status", "", SOON).await?;
         let status: Value = serde_json::from_str(&body).unwrap();
         if status["flow"]["waiting"] == 1 {
@@ -203,7 +203,7 @@ async fn add_age_of_backlog(program: &Program, rig: &Rig, port: u16, facts: &mut
     with_backlog.retain(|fact| fact.contains(".flow.behind_seconds"));
     facts.append(&mut with_backlog);
     rig.client.api(pause, &json!({})).await;
-    rig.settled("ORDERS", "archive", SOON).await;
+    rig.settled("ORDERS", "archive").await;
 }
 
 fn write_inputs(program: &Program, rig: &Rig, admin_port: u16) -> Settings {

@@ -96,7 +96,7 @@ impl Program {
             .set("consumer.durable", "archive")
             .set("consumer.expires", "1s");
         let daemon = self.start(settings);
-        rig.settled(stream, "archive", SOON).await;
+        rig.settled(stream, "archive").await;
         assert_eq!(daemon.stop().await, Some(0));
         rig.client
             .api(

@@ -25,7 +25,7 @@ git archive "$commit" | tar -x -C "$source"
 
 tests/tools.sh
 RELEASE_NAME=$name RELEASE_SOURCE=$source RELEASE_BINARY=$builds/debug/jetsink RELEASE_RUSTDOC=$builds/doc/jetsink.json \
-    cargo test --test compatibility -- --ignored --exact release::record
+    cargo test --features _full-tests --test compatibility -- --ignored --exact release::record
 
 # Arguments: the list of modules, and the file of this release.
 declare_module() {

@@ -7,7 +7,7 @@ use std::process::Command;
 use serde_json::{Value, json};
 
 use crate::harness::{
-    Bucket, Clickhouse, Postgres, Rig, Settings, copy_folder, sequences, skipped, whole_records,
+    Bucket, Clickhouse, Postgres, Rig, Settings, copy_folder, sequences, whole_records,
 };
 use crate::program::{Program, empty_server, restored_server, save_server};
 use crate::release::Release;
@@ -100,9 +100,6 @@ async fn a_clickhouse_table_is_continued() {
 
 #[tokio::test]
 async fn a_bucket_is_continued() {
-    if !Bucket::is_installed() {
-        return skipped("versitygw is missing (tests/tools.sh installs it)");
-    }
     for release in releases_with("objects") {
         for format in OBJECT_FORMATS {
             let bucket = Bucket::start().await;
@@ -117,7 +114,7 @@ async fn a_bucket_is_continued() {
             )
             .await;
             assert_eq!(
-                bucket.select("stream_sequence", format),
+                bucket.select("stream_sequence", format).await,
                 "1\n2\n3\n4\n",
                 "{}/{format}",
                 release.name

@@ -11,7 +11,7 @@ use flate2::write::GzEncoder;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use crate::harness::{Daemon, Postgres, Rig, RigPlan, SOON, Settings};
+use crate::harness::{Daemon, Postgres, Rig, RigPlan, Settings};
 
 const GUIDE: &str = include_str!("../../docs/guides/decoding.md");
 const VECTORS: &str = include_str!("../decoding/vectors.jsonl");
@@ -115,7 +115,7 @@ async fn the_recipe_writes_protobuf_into_postgresql() {
     }
 
     let daemon = Daemon::start(&settings, &[]);
-    rig.drained(SOON).await;
+    rig.drained().await;
 
     let rows = postgres.sql(
         "SELECT id, placed_at AT TIME ZONE 'UTC', status, total_cents, customer, tags FROM orders \
@@ -154,14 +154,14 @@ async fn unknown_fields_are_counted_until_a_reload_brings_the_new_schema() {
     rig.client
         .publish_many("src.a", vec![body.clone(); 3])
         .await;
-    rig.drained(SOON).await;
+    rig.drained().await;
 
     let newer = ORDER_PROTO.replace("tags = 6;", "tags = 6; bool is_gift = 7;");
     fs::write(&schema, newer).unwrap();
     daemon.signal(Signal::HUP);
     daemon.logs("SIGHUP: the configuration was reloaded").await;
     rig.client.publish("src.a", body).await;
-    rig.drained(SOON).await;
+    rig.drained().await;
 
     let records = stored(&rig);
     let gifts: Vec<_> = records
@@ -197,7 +197,7 @@ async fn decompressed_bytes_and_deletes_of_a_bucket_are_stored() {
     delete.insert("KV-Operation", "DEL");
     rig.client.publish_with("src.a", delete, "").await;
     rig.client.publish("src.a", "").await;
-    rig.drained(SOON).await;
+    rig.drained().await;
 
     let records = stored(&rig);
     assert_eq!(records.len(), 3);
@@ -209,7 +209,7 @@ async fn decompressed_bytes_and_deletes_of_a_bucket_are_stored() {
 /// Prints the figures of docs/internals/performance.md#memory-for-decoding.
 #[tokio::test]
 async fn bombs_are_refused_within_the_memory_limit() {
-    let mut plan = RigPlan::patient().durable("ack_wait", 30_000_000_000_u64);
+    let mut plan = RigPlan::patient();
     plan.server.extra = "max_payload: 2MB".into();
     let rig = plan.start().await;
     let rules = format!(
@@ -229,7 +229,7 @@ async fn bombs_are_refused_within_the_memory_limit() {
     let daemon = Daemon::start(&settings, &[]);
     rig.client.publish("src.protobuf", "").await;
     rig.client.publish("src.protobuf", "invalid").await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     let before = peak_memory_kib(&daemon);
 
     // A frame with a window of 2 GiB, and 1 GiB in blocks that repeat one byte.
@@ -265,7 +265,7 @@ async fn bombs_are_refused_within_the_memory_limit() {
     ] {
         let size = body.len();
         let sequence = rig.client.publish(subject, body).await;
-        rig.drained(SOON).await;
+        rig.drained().await;
         assert_eq!(rig.dead_letters().await.last(), Some(&sequence));
         let letter = rig.client.messages("DLQ").await.pop().unwrap();
         assert_eq!(letter.header("Jetsink-Reason"), Some(reason));

@@ -8,7 +8,7 @@ use async_nats::ConnectOptions;
 use serde_json::json;
 
 use crate::harness::{
-    Client, Daemon, Rig, SOON, Server, ServerPlan, Settings, copy_folder, dlq, sequences,
+    Client, Daemon, Rig, Server, ServerPlan, Settings, copy_folder, dlq, sequences,
 };
 
 fn written(name: &str) -> PathBuf {
@@ -43,7 +43,7 @@ async fn run(rig: &Rig, durable: &str, place: (&str, &Path)) {
     rig.client.publish("orders.new", "{\"order\":5}").await;
     let mut daemon = Daemon::start(&settings, &[]);
     daemon.ready().await;
-    rig.settled("ORDERS", durable, SOON).await;
+    rig.settled("ORDERS", durable).await;
     daemon.stop().await;
 }
 

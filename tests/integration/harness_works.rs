@@ -1,5 +1,6 @@
 //! Tests of the harness itself: servers can be restarted and paused, and raw bytes arrive unchanged.
 
+use std::path::Path;
 use std::time::Duration;
 
 use serde_json::json;
@@ -84,16 +85,57 @@ async fn tampered_calls_fail_and_are_noted() {
         !status.success(),
         "a failed sync is an error of the command"
     );
-    eventually(
-        Duration::from_secs(10),
-        "strace has noted the call",
-        async || {
-            let calls = trace.calls();
-            let noted = calls
-                .iter()
-                .any(|call| call.contains("fdatasync(") && call.contains("(INJECTED)"));
-            if noted { Ok(()) } else { Err(calls.join("\n")) }
-        },
-    )
+    eventually("strace has noted the call", async || {
+        let calls = trace.calls();
+        let noted = calls
+            .iter()
+            .any(|call| call.contains("fdatasync(") && call.contains("(INJECTED)"));
+        if noted { Ok(()) } else { Err(calls.join("\n")) }
+    })
     .await;
+}
+
+/// Runs a copy of tests/nats_server.py on a machine that has neither apt nor Go, and these releases.
+async fn fetch_server(project: &Path, checksum: &str) -> (bool, String) {
+    let script = r#"
+        mkdir -p tests releases/v2.15.1 empty && cp "$SCRIPT" tests/ && cd releases/v2.15.1
+        name=nats-server-v2.15.1-linux-$(dpkg --print-architecture)
+        mkdir -p $name && printf '#!/bin/sh\necho nats-server: v2.15.1\n' >$name/nats-server
+        tar -czf $name.tar.gz $name
+        echo "${CHECKSUM:-$(sha256sum <$name.tar.gz | cut -c-64)}  $name.tar.gz" >SHA256SUMS && cd ../..
+        python=$(python3 -c 'import sys; print(sys.executable)')
+        PATH=$PWD/empty JETSINK_NATS_RELEASES=file://$PWD/releases "$python" tests/nats_server.py new 2>&1"#;
+    let mut shell = tokio::process::Command::new("sh");
+    shell
+        .args(["-ec", script])
+        .current_dir(project)
+        .env(
+            "SCRIPT",
+            concat!(env!("CARGO_MANIFEST_DIR"), "/tests/nats_server.py"),
+        )
+        .env("CHECKSUM", checksum)
+        .env_remove("JETSINK_NATS_SERVER");
+    let output = shell.output().await.unwrap();
+    (
+        output.status.success(),
+        String::from_utf8(output.stdout).unwrap(),
+    )
+}
+
+#[tokio::test]
+async fn a_release_of_the_server_is_used_only_with_its_checksum() {
+    let project = tempfile::tempdir().unwrap();
+    let server = project.path().join("target/tools/nats-server");
+    let (succeeded, said) = fetch_server(project.path(), "0000").await;
+    assert!(!succeeded && !server.exists(), "{said}");
+    assert!(
+        said.lines().count() == 1 && said.contains("checksum"),
+        "{said}"
+    );
+
+    let (succeeded, said) = fetch_server(project.path(), "").await;
+    assert!(succeeded && server.is_file(), "{said}");
+    // The second run fetches nothing.
+    let (succeeded, said) = fetch_server(project.path(), "0000").await;
+    assert!(succeeded && Path::new(said.trim()) == server, "{said}");
 }

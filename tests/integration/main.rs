@@ -2,8 +2,6 @@
 //! file for each behaviour.
 
 #[cfg(test)]
-mod at_slow_servers;
-#[cfg(test)]
 mod audit;
 #[cfg(test)]
 mod authentication;
@@ -34,6 +32,8 @@ mod harness;
 #[cfg(test)]
 mod harness_works;
 #[cfg(test)]
+mod jvm;
+#[cfg(test)]
 mod nats;
 #[cfg(test)]
 mod observability;
@@ -43,6 +43,8 @@ mod one_line;
 mod outages;
 #[cfg(test)]
 mod partitions;
+#[cfg(test)]
+mod poison;
 #[cfg(test)]
 mod preflight;
 #[cfg(test)]

@@ -2,7 +2,7 @@
 //! the JSON Schema of the configuration, and tests that both files are current. To rewrite them:
 //!
 //! ```sh
-//! JETSINK_UPDATE_REFERENCE=1 cargo test --test reference
+//! JETSINK_UPDATE_REFERENCE=1 cargo test -F _full-tests --test reference
 //! ```
 //!
 //! The texts are the doc comments of the settings structs. Three phrases in them have a meaning:
@@ -12,11 +12,21 @@
 //! - `See docs/guides/consumers.md.` becomes a link, with or without an `#anchor`.
 
 #[cfg(test)]
+mod codes;
+#[cfg(test)]
+mod dead_letter;
+#[cfg(test)]
 mod example_file;
 #[cfg(test)]
 mod keys;
 #[cfg(test)]
 mod page;
+
+/// Reads a page when the test runs, so that an edit of the page recompiles nothing.
+#[cfg(test)]
+fn read_page(path: &str) -> String {
+    std::fs::read_to_string(std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).unwrap()
+}
 
 #[cfg(test)]
 mod tests {
@@ -81,7 +91,7 @@ mod tests {
             "{file}:{} differs from the doc comments of the settings\n\
              in the file: {}\n\
              generated:   {}\n\
-             Edit the doc comments, then run: {UPDATE_VARIABLE}=1 cargo test --test reference",
+             Edit the doc comments, then run: {UPDATE_VARIABLE}=1 cargo test -F _full-tests --test reference",
             equal_lines + 1,
             current.lines().nth(equal_lines).unwrap_or_default(),
             generated.lines().nth(equal_lines).unwrap_or_default(),

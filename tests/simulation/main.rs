@@ -4,6 +4,11 @@
 //! settings, its faults and the journal. Add the seed to `seeds.txt`, whose seeds always run. With `--nocapture` the test also
 //! prints one digest of all runs: a change that does not change the behaviour of the loop does not change the digest.
 
+#![cfg_attr(
+    not(feature = "_full-tests"),
+    allow(dead_code, reason = "only the full suite has the long scenarios")
+)]
+
 #[cfg(test)]
 mod blame;
 #[cfg(test)]
@@ -15,6 +20,7 @@ mod keys;
 #[cfg(test)]
 mod process;
 #[cfg(test)]
+#[cfg(feature = "_full-tests")]
 mod real_server;
 #[cfg(test)]
 mod scenarios;
@@ -114,31 +120,38 @@ mod seeds {
             .unwrap_or(otherwise)
     }
 
+    /// The full suite runs this many seeds, and `cargo test` a twentieth of them.
+    fn seeds(full: u64) -> Vec<u64> {
+        let usual = if cfg!(feature = "_full-tests") {
+            full
+        } else {
+            full.div_ceil(20)
+        };
+        let start = number("JETSINK_SIM_START", 1);
+        (start..start + number("JETSINK_SIM_SEEDS", usual)).collect()
+    }
+
     #[test]
     fn seeded_runs_keep_every_invariant() {
-        let start = number("JETSINK_SIM_START", 1);
-        let seeds: Vec<_> = (start..start + number("JETSINK_SIM_SEEDS", 2000)).collect();
+        let seeds = seeds(2000);
         run_all(&seeds, run);
     }
 
     #[test]
     fn seeded_runs_blame_only_bad_messages_and_store_the_good_ones_in_time() {
-        let start = number("JETSINK_SIM_START", 1);
-        let seeds: Vec<_> = (start..start + number("JETSINK_SIM_SEEDS", 200)).collect();
+        let seeds = seeds(200);
         run_all(&seeds, run_blame);
     }
 
     #[test]
     fn seeded_runs_keep_healthy_destinations_flowing() {
-        let start = number("JETSINK_SIM_START", 1);
-        let seeds: Vec<_> = (start..start + number("JETSINK_SIM_SEEDS", 30)).collect();
+        let seeds = seeds(30);
         run_all(&seeds, run_destinations);
     }
 
     #[test]
     fn seeded_runs_keep_the_order_of_each_key() {
-        let start = number("JETSINK_SIM_START", 1);
-        let seeds: Vec<_> = (start..start + number("JETSINK_SIM_SEEDS", 40)).collect();
+        let seeds = seeds(40);
         run_all(&seeds, |seed| runtime().block_on(keys::run(seed)));
     }
 

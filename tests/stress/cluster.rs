@@ -14,9 +14,6 @@ use crate::nodes::Cluster;
 use crate::outcome;
 use crate::traffic::Traffic;
 
-/// A message that was confirmed after a fault must be in a sink within this.
-const RECOVERED: Duration = Duration::from_secs(60);
-const DRAINED: Duration = Duration::from_secs(60);
 /// Longer than three missed pings.
 const PARTITION: Duration = Duration::from_secs(8);
 /// The pause between two messages.
@@ -48,7 +45,7 @@ impl Setup {
 
     async fn start_with(traffic: impl AsyncFnOnce(Vec<String>) -> Traffic) -> Self {
         let (cluster, client) = Cluster::start().await;
-        let plan = RigPlan::patient()
+        let plan = RigPlan::redelivering()
             .source("num_replicas", 3)
             .dead_letters("num_replicas", 3);
         plan.make(&client).await;
@@ -106,7 +103,6 @@ impl Setup {
         let (began, before) = (Instant::now(), self.traffic.ledger.last());
         let mut confirmed = None;
         let found = eventually(
-            RECOVERED,
             &format!("new messages are written after: {fault}"),
             async || {
                 if self.traffic.ledger.last() > before {
@@ -143,7 +139,6 @@ impl Setup {
         let delivered =
             self.client.consumer_info("SRC", "w").await["delivered"]["stream_seq"].as_u64();
         eventually(
-            DRAINED,
             "every message that was delivered until now is settled",
             async || {
                 let info = self
@@ -200,7 +195,7 @@ impl Setup {
     pub(crate) async fn quiet(self) -> (Client, Cluster, TempDir, crate::traffic::Ledger, String) {
         let ledger = self.traffic.stop().await;
         let client = self.client;
-        eventually(DRAINED, "the durable is drained", async || {
+        eventually("the durable is drained", async || {
             outcome::is_drained(&client).await
         })
         .await;
@@ -278,9 +273,7 @@ async fn two_daemons_with_one_directory_take_turns_and_store_each_message_once()
     let mut active = Daemon::start(&settings, &[]);
     active.ready().await;
     let mut standby = Daemon::start(&settings, &[]);
-    standby
-        .not_ready_because("sink_locked", Duration::from_secs(10))
-        .await;
+    standby.not_ready_because("sink_locked").await;
     for round in 0..2 {
         active.kill();
         setup

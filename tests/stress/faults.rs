@@ -13,9 +13,6 @@ use crate::harness::{Daemon, Proxy, RawClient, Rig, RigPlan, Settings, Tmpfs, ev
 use crate::outcome;
 use crate::traffic::Traffic;
 
-/// A message that was confirmed after a fault was mended must be in a sink within this.
-const RECOVERED: Duration = Duration::from_secs(60);
-const DRAINED: Duration = Duration::from_secs(120);
 /// A header block that async-nats cannot read.
 const UNREADABLE: &[u8] = b"NATS/1.0\r\nX-Broken: \xff\xfe\r\n\r\n";
 
@@ -112,7 +109,7 @@ pub(crate) struct Scene {
 impl Scene {
     pub(crate) async fn start() -> Self {
         let two_hours = 7_200_000_000_000_u64;
-        let plan = RigPlan::patient().dead_letters("duplicate_window", two_hours);
+        let plan = RigPlan::redelivering().dead_letters("duplicate_window", two_hours);
         let rig = plan.clone().start().await;
         let (proxy, disk) = (Proxy::start(rig.server.port()).await, Tmpfs::mount("1g"));
         let mut settings = rig.settings_with_usual_limits();
@@ -182,7 +179,6 @@ impl Scene {
         let (mended, before) = (Instant::now(), self.traffic.ledger.last());
         let directories = self.directories();
         eventually(
-            RECOVERED,
             &format!("new messages are written after {what}"),
             async || {
                 let written = directories
@@ -219,7 +215,7 @@ impl Scene {
             Fault::DaemonRestarted => {
                 let second = self.second.take().unwrap();
                 // The fault before may have started this daemon a moment ago. It handles signals only when `/livez` answers.
-                eventually(RECOVERED, "the second daemon lives", async || {
+                eventually("the second daemon lives", async || {
                     second
                         .alive()
                         .await
@@ -283,7 +279,7 @@ impl Scene {
         let directories = self.directories();
         let ledger = self.traffic.stop().await;
         let client = &self.rig.client;
-        eventually(DRAINED, "the durable is drained", async || {
+        eventually("the durable is drained", async || {
             outcome::is_drained(client).await
         })
         .await;

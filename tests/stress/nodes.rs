@@ -1,15 +1,11 @@
 //! Three servers that form one cluster.
 
-use std::time::Duration;
-
 use async_nats::ConnectOptions;
 use rustix::process::Signal;
 use serde_json::Value;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::harness::{Client, Server, ServerKind, ServerPlan, eventually, free_port};
-
-const FORMED: Duration = Duration::from_secs(60);
 
 /// Clusters that run at the same time. With more of them, two cores leave a server without processor time for longer than an ack
 /// wait, and the tests beside them fail.
@@ -50,7 +46,7 @@ impl Cluster {
         }
         let cluster = Self { nodes, _turn: turn };
         let client = Client::connect_to(cluster.urls(), ConnectOptions::new()).await;
-        eventually(FORMED, "three nodes form a cluster", async || {
+        eventually("three nodes form a cluster", async || {
             let stats = client.try_api("INFO", &Value::Null).await?;
             if stats["api"]["errors"].is_u64() {
                 Ok(())
@@ -79,7 +75,6 @@ impl Client {
     /// Waits until every replica of this stream has every message.
     pub(crate) async fn all_replicas_current(&self, stream: &str) {
         eventually(
-            FORMED,
             "every replica is online and has every message",
             async || {
                 let info = self

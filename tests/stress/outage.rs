@@ -78,13 +78,9 @@ async fn survives(outage: Outage) {
     outage.begin(&rig, &plan).await;
     let (began, stop) = (Instant::now(), CancellationToken::new());
     let ((good, bad), ()) = tokio::join!(publish_on(&rig.client, &stop), async {
-        daemon
-            .not_ready_because("dead_letter_unavailable", Duration::from_secs(10))
-            .await;
+        daemon.not_ready_because("dead_letter_unavailable").await;
         let told = began.elapsed();
-        daemon
-            .not_ready_because("pulling stops", Duration::from_secs(20))
-            .await;
+        daemon.not_ready_because("pulling stops").await;
         let (held, before) = (began.elapsed(), outcome::newest(&rig.sink()));
         println!(
             "{outage:?}: said so after {told:.1?}, held after {held:.1?} at sequence {before}"
@@ -110,14 +106,10 @@ async fn survives(outage: Outage) {
         .await;
         outage.end(&rig, &plan).await;
         let repaired = Instant::now();
-        eventually(
-            Duration::from_secs(60),
-            "the daemon is ready again",
-            async || {
-                let seen = daemon.readiness().await?;
-                if seen.ready { Ok(()) } else { Err(seen.body) }
-            },
-        )
+        eventually("the daemon is ready again", async || {
+            let seen = daemon.readiness().await?;
+            if seen.ready { Ok(()) } else { Err(seen.body) }
+        })
         .await;
         println!(
             "{outage:?}: ready {:.1?} after the repair",
@@ -125,7 +117,7 @@ async fn survives(outage: Outage) {
         );
         stop.cancel();
     });
-    rig.drained(Duration::from_secs(60 + lasts)).await;
+    rig.drained().await;
     daemon.stop().await;
     println!(
         "{outage:?}: {} good ones, {} rejected ones",

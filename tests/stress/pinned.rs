@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use crate::harness::{Client, Daemon, Endpoint, SOON, Settings, eventually};
+use crate::harness::{Client, Daemon, Endpoint, Settings, eventually};
 use crate::in_flight::InFlight;
 use crate::nodes::Cluster;
 
@@ -67,7 +67,7 @@ async fn gauge(daemon: &Daemon, name: &str) -> f64 {
 /// Waits until the endpoint has `count` messages. Returns the most that a daemon had in memory.
 async fn flow_until(count: usize, endpoint: &Endpoint, daemons: &[Daemon]) -> f64 {
     let mut most = 0.0_f64;
-    eventually(SOON, "the endpoint gets more messages", async || {
+    eventually("the endpoint gets more messages", async || {
         for daemon in daemons {
             most = most.max(gauge(daemon, "jetsink_in_hand_messages").await);
         }

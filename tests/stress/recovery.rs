@@ -10,7 +10,6 @@ use crate::cluster::Setup;
 use crate::harness::{Daemon, eventually, stays};
 use crate::outcome;
 
-const FLOWS: Duration = Duration::from_secs(30);
 /// Readiness must report a problem within this time.
 const TOLD: Duration = Duration::from_secs(10);
 /// How long the two nodes stay away after that.
@@ -141,7 +140,7 @@ async fn survives_a_lost_quorum(leader_is_left: bool) {
     for daemon in &mut daemons {
         daemon.ready().await;
     }
-    eventually(FLOWS, "messages flow", async || {
+    eventually("messages flow", async || {
         let confirmed = setup.traffic.ledger.last();
         if confirmed >= 200 {
             Ok(())

@@ -157,7 +157,7 @@ fn secrets_in_server_urls_that_are_refused() {
 }
 
 /// Sink, key, and a valid URL with a secret.
-const URLS: [(&str, &str, &str); 19] = [
+const URLS: &[(&str, &str, &str)] = &[
     ("mysql", "url", "mysql://CANARY:CANARY@db/app"),
     ("http", "url", "https://hooks.example/services/T0/B0/CANARY"),
     (
@@ -208,6 +208,7 @@ const URLS: [(&str, &str, &str); 19] = [
         "https://u:CANARY@s3.example/CANARY",
     ),
     ("object_store", "proxy", "http://u:CANARY@proxy"),
+    #[cfg(feature = "iceberg")]
     ("iceberg", "catalog", "https://u:CANARY@catalog/CANARY"),
 ];
 
@@ -227,7 +228,7 @@ fn secrets_in_the_urls_of_sinks() {
     let environment = Environment::with([("JETSINK_INSTANCE", "host-1")]);
     let file = tempfile::NamedTempFile::new().unwrap();
     let in_file = format!("url_file = {:?}", file.path());
-    for (sink, key, url) in URLS {
+    for &(sink, key, url) in URLS {
         let other = match (sink, key) {
             (_, "url") => "",
             ("iceberg", _) => "table = \"t\"",
@@ -346,6 +347,7 @@ fn a_file_that_cannot_be_read_shows_its_path_only() {
 }
 
 #[test]
+#[cfg(feature = "_full-tests")]
 fn secrets_under_every_key() {
     let seed = format!("SU{}", "CANARY".repeat(9));
     let forms = [

@@ -3,7 +3,6 @@
 use std::path::Path;
 
 use proptest::prelude::{prop_assert, proptest};
-use serde_json::Value;
 
 use super::super::parse;
 use super::{ConfigError, Environment, Loaded, MINIMAL, problems};
@@ -60,6 +59,7 @@ fn a_text_in_another_language_than_its_name_gets_one_error() {
 }
 
 #[test]
+#[cfg(all(feature = "iceberg", feature = "kafka"))]
 fn every_example_means_the_same_in_each_language_and_as_show_config_prints_it() {
     for entry in std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("config")).unwrap() {
         let path = entry.unwrap().path();
@@ -68,7 +68,7 @@ fn every_example_means_the_same_in_each_language_and_as_show_config_prints_it() 
         }
         let text = std::fs::read_to_string(&path).unwrap();
         let loaded = named("c.toml", &text).unwrap();
-        let values: Value = toml::from_str(&text).unwrap();
+        let values: serde_json::Value = toml::from_str(&text).unwrap();
         let yaml = yaml_serde::to_string(&values).unwrap();
         for (name, text) in [("c.json", values.to_string()), ("c.yaml", yaml)] {
             assert_eq!(

@@ -2,6 +2,7 @@
 
 mod canary;
 mod defaults;
+#[cfg(all(feature = "iceberg", feature = "kafka"))]
 mod documents;
 mod gate;
 mod languages;

@@ -2,8 +2,7 @@
 
 use proptest::prelude::{any, prop_assert, proptest};
 
-use super::super::keys;
-use super::{ConfigError, Environment, MINIMAL, load_text, problems, problems_if_any, with};
+use super::{ConfigError, Environment, MINIMAL, load_text, problems, with};
 use crate::dead_letter::RecordSettings;
 use crate::message::record::RecordContent;
 use crate::nats::SignIn;
@@ -348,7 +347,11 @@ fn what_show_config_writes_loads_again_to_the_same_settings() {
 
 /// `inspect` must remove every value that serde would refuse, since messages of serde quote values.
 #[test]
+#[cfg(feature = "_full-tests")]
 fn inspection_leaves_nothing_for_serde_to_refuse() {
+    use super::super::keys;
+    use super::problems_if_any;
+
     let table = keys::table();
     let values = [
         "true",

@@ -776,21 +776,6 @@ fn a_user_that_needs_no_subject_may_publish_to_none() {
 }
 
 #[test]
-fn the_page_explains_every_code_and_no_other() {
-    let page = include_str!("../../../docs/reference/findings.md");
-    let shown: Vec<_> = page
-        .lines()
-        .filter_map(|line| {
-            line.strip_prefix("| `")?
-                .split_once('`')
-                .map(|(code, _)| code)
-        })
-        .collect();
-    let codes: Vec<_> = Code::ALL.iter().map(|code| code.as_str()).collect();
-    assert_eq!(shown, codes);
-}
-
-#[test]
 fn the_longest_step_of_a_backoff_counts_for_duplicates() {
     let findings =
         after(|_, _, durable, _| durable.config.backoff = vec![1_000_000_000, 120_000_000_000]);

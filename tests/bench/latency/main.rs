@@ -152,7 +152,7 @@ async fn measure_bare(rate: u64, duration: Duration) {
     let folder = TempDir::new_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let (server, client, _) = prepare(&folder).await;
     let child = bare::spawn(&server.url(), &folder.path().join("lines"));
-    eventually(PATIENCE, "the bare loop pulls", async || {
+    eventually("the bare loop pulls", async || {
         let info = client.consumer_info("BENCH", "latency").await;
         if info["num_waiting"] == 0 {
             Err(info.to_string())

@@ -1,4 +1,4 @@
-//! `cargo bench --bench sinks`: compares each sink with a bare loop of its client library, at the same destination.
+//! `cargo bench -F _full-tests --bench sinks`: compares each sink with a bare loop of its client library, at the same destination.
 //!
 //! Both write the same messages of 256 bytes: the sink in batches of its own default size, the loop in the same way as the sink.
 //! Options: `--messages N` [50000], `--rounds N` [5], `--only NAME`.

@@ -24,7 +24,7 @@ pub(crate) enum Contestant {
     Cumulative,
     ProtobufRaw,
     Protobuf,
-    /// Only for counts of instructions. `cargo bench --bench sinks` has its rate.
+    /// Only for counts of instructions. `cargo bench -F _full-tests --bench sinks` has its rate.
     TypedColumns,
 }
 

@@ -4,7 +4,7 @@ use futures_util::StreamExt as _;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
-use super::{audit, counts, edit_records, jetsink, store};
+use crate::harness::audit::{audit, counts, edit_records, jetsink, store};
 use crate::harness::{RawClient, RigPlan, SOON, ServerKind, on_both, small};
 use crate::preflight::bench::Bench;
 use crate::preflight::granted::restricted;
@@ -40,7 +40,7 @@ async fn an_audit_makes_at_most_one_request_for_100_messages_and_leaves_no_consu
 
 #[tokio::test]
 async fn a_malformed_message_hides_no_message_from_a_bulk_read() {
-    let rig = RigPlan::patient().start().await;
+    let rig = RigPlan::redelivering().start().await;
     let settings = rig.settings_with_usual_limits();
     rig.client.publish_many("src.a", small(1200)).await;
     let mut raw = RawClient::connect(&rig.server).await;

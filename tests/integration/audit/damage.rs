@@ -5,15 +5,12 @@ use std::fs;
 
 use serde_json::json;
 
-use super::{audit, counts, edit_records, files_below, finds_and_repairs, store};
-use crate::harness::{
-    Bucket, Daemon, Postgres, Rig, RigPlan, SOON, Settings, eventually, skipped, small,
-};
+use crate::harness::audit::{audit, counts, edit_records, files_below, finds_and_repairs, store};
+use crate::harness::{Bucket, Daemon, Postgres, Rig, RigPlan, Settings, eventually, small};
 
 const REMOVED: [u64; 7] = [1, 17, 18, 19, 333, 640, 999];
 const MISSING: [&str; 5] = ["1", "17..19", "333", "640", "999"];
 const DOUBLED: [u64; 3] = [2, 500, 1000];
-const WITHOUT_SERVER: &str = "versitygw is missing (tests/tools.sh builds it with go)";
 
 /// `JETSINK_AUDIT_MESSAGES` and `JETSINK_KILLS` raise the size. Returns the number of messages.
 async fn store_with_kills(rig: &Rig, settings: &mut Settings) -> u64 {
@@ -29,7 +26,7 @@ async fn store_with_kills(rig: &Rig, settings: &mut Settings) -> u64 {
         let messages = small(share.try_into().unwrap());
         rig.client.publish_many("src.a", messages).await;
         let mut daemon = Daemon::start(settings, &[]);
-        eventually(SOON, "the daemon is within this round", async || {
+        eventually("the daemon is within this round", async || {
             let info = rig.client.consumer_info("SRC", "w").await;
             let delivered = info["delivered"]["stream_seq"].as_u64().unwrap();
             let is_within = delivered > round * share + share / 3;
@@ -48,7 +45,7 @@ async fn store_with_kills(rig: &Rig, settings: &mut Settings) -> u64 {
 
 #[tokio::test]
 async fn deleted_and_doubled_lines_are_named_and_repaired_although_the_index_lists_them() {
-    let rig = RigPlan::patient().start().await;
+    let rig = RigPlan::redelivering().start().await;
     let mut settings = rig.settings_with_usual_limits();
     settings.set("sink.file.rotate_bytes", "64 KiB");
     let total = store_with_kills(&rig, &mut settings).await;
@@ -66,7 +63,10 @@ async fn deleted_and_doubled_lines_are_named_and_repaired_although_the_index_lis
 
 #[tokio::test]
 async fn deleted_rows_of_postgres_are_named_and_repaired() {
-    let (rig, server) = (RigPlan::patient().start().await, Postgres::start().await);
+    let (rig, server) = (
+        RigPlan::redelivering().start().await,
+        Postgres::start().await,
+    );
     let mut settings = rig.settings_with_usual_limits();
     settings
         .unset("sink")
@@ -88,10 +88,7 @@ async fn deleted_rows_of_postgres_are_named_and_repaired() {
 
 #[tokio::test]
 async fn deleted_and_doubled_records_of_a_bucket_are_named_and_repaired() {
-    if !Bucket::is_installed() {
-        return skipped(WITHOUT_SERVER);
-    }
-    let (rig, bucket) = (RigPlan::patient().start().await, Bucket::start().await);
+    let (rig, bucket) = (RigPlan::redelivering().start().await, Bucket::start().await);
     let mut settings = rig.settings_with_usual_limits();
     bucket.choose(settings.unset("sink"));
     settings.set("sink.object_store.format", "ndjson");
@@ -99,14 +96,11 @@ async fn deleted_and_doubled_records_of_a_bucket_are_named_and_repaired() {
     edit_records(&bucket.folder(), &REMOVED, &DOUBLED);
     let after = finds_and_repairs(&settings, &MISSING).await;
     assert_eq!(after["doubled"], json!(["2", "500", "1000"]));
-    assert_eq!(bucket.counts("ndjson"), (total + 3, total));
+    assert_eq!(bucket.counts("ndjson").await, (total + 3, total));
 }
 
 #[tokio::test]
 async fn every_format_of_a_bucket_is_read_with_a_key_that_may_not_write() {
-    if !Bucket::is_installed() {
-        return skipped(WITHOUT_SERVER);
-    }
     let (rig, bucket) = (RigPlan::patient().start().await, Bucket::start().await);
     let mut settings = rig.settings_with_usual_limits();
     bucket.choose(settings.unset("sink"));
@@ -129,9 +123,9 @@ async fn every_format_of_a_bucket_is_read_with_a_key_that_may_not_write() {
     assert!(warning.contains(".parquet cannot be read"), "{warning}");
     fs::remove_file(&objects[2]).unwrap();
     finds_and_repairs(&settings, &["3"]).await;
-    assert_eq!(bucket.counts("parquet"), (1, 1));
+    assert_eq!(bucket.counts("parquet").await, (1, 1));
 
     bucket.allow_guest(&["s3:ListBucket"]);
-    let denied = super::jetsink(&reader, &["audit"]).await;
+    let denied = crate::harness::audit::jetsink(&reader, &["audit"]).await;
     assert_eq!(denied.code, Some(69), "{}", denied.text());
 }

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{audit, counts, jetsink, store};
+use crate::harness::audit::{audit, counts, jetsink, store};
 use crate::harness::{RigPlan, ServerKind, on_both, oversized, small};
 use crate::preflight::bench::Bench;
 use crate::preflight::granted::restricted;

@@ -5,15 +5,15 @@ use std::fs;
 use serde_json::{Value, json};
 use tokio::process::Command;
 
-use super::{audit, counts, edit_records, finds_and_repairs, jetsink, lose_next, store};
-use crate::harness::{
-    Daemon, Rig, RigPlan, SOON, Settings, eventually, oversized, sequences, small,
+use crate::harness::audit::{
+    audit, counts, edit_records, finds_and_repairs, jetsink, lose_next, store,
 };
+use crate::harness::{Daemon, Rig, RigPlan, Settings, eventually, oversized, sequences, small};
 
 /// Runs a daemon until it has acknowledged all messages but these.
 async fn store_all_but(rig: &Rig, settings: &Settings, waiting: u64) {
     let daemon = Daemon::start(settings, &[]);
-    eventually(SOON, "only the rejected messages wait", async || {
+    eventually("only the rejected messages wait", async || {
         let info = rig.client.consumer_info("SRC", "w").await;
         let is_done = info["num_pending"] == 0 && info["num_ack_pending"] == waiting;
         is_done.then_some(()).ok_or_else(|| info.to_string())
@@ -145,5 +145,28 @@ async fn what_one_line_has_stored_is_audited_with_the_same_flags() {
     assert_eq!(
         with_flags(&["audit", "--strict"]).await.status.code(),
         Some(1)
+    );
+}
+
+#[tokio::test]
+async fn markers_and_messages_before_the_durable_are_not_missing() {
+    let plan = RigPlan::patient()
+        .source("allow_msg_ttl", true)
+        .durable("deliver_policy", "new");
+    let rig = plan.clone().start().await;
+    rig.client.api("CONSUMER.DELETE.SRC.w", &Value::Null).await;
+    rig.client.publish_many("src.a", small(3)).await;
+    rig.client.create_consumer("SRC", &plan.durable).await;
+    let mut marker = async_nats::HeaderMap::new();
+    marker.insert("Nats-Marker-Reason", "MaxAge");
+    rig.client.publish_many("src.a", small(2)).await;
+    rig.client.publish_with("src.a", marker, "").await;
+    let settings = rig.settings();
+    store(&rig, &settings).await;
+    edit_records(&rig.sink(), &[5], &[]);
+    let expected = json!({ "not_consumed": 3, "stored": 1, "missing": 1, "skipped": 1 });
+    assert_eq!(
+        counts(&audit(&settings, &["--since", "1h"]).await),
+        expected
     );
 }

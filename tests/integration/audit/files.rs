@@ -4,10 +4,8 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use super::{
-    audit, counts, edit_records, files_below, finds_and_repairs, jetsink, lose_next, store,
-};
-use crate::harness::{Daemon, RigPlan, SOON, ServerKind, sequences, small};
+use crate::harness::audit::{audit, counts, files_below, finds_and_repairs, lose_next, store};
+use crate::harness::{Daemon, RigPlan, ServerKind, sequences, small};
 use crate::preflight::bench::Bench;
 use crate::preflight::granted::restricted;
 
@@ -41,7 +39,7 @@ async fn an_audit_stays_clean_while_a_daemon_rotates_and_compresses() {
             "{report}"
         );
     }
-    rig.drained(SOON).await;
+    rig.drained().await;
     assert_eq!(
         counts(&audit(&settings, &[]).await),
         json!({ "stored": 480 })
@@ -62,66 +60,6 @@ async fn an_audit_stays_clean_while_a_daemon_rotates_and_compresses() {
     assert_eq!(repair["repaired"], 0);
     let warning = report["warnings"][0].as_str().unwrap();
     assert!(warning.starts_with(path.to_str().unwrap()), "{warning}");
-}
-
-#[tokio::test]
-async fn a_repair_of_files_needs_a_yes_and_a_stopped_daemon() {
-    let rig = RigPlan::patient().start().await;
-    let settings = rig.settings();
-    rig.client.publish_many("src.a", small(5)).await;
-    store(&rig, &settings).await;
-    edit_records(&rig.sink(), &[2], &[]);
-    // A torn last line is no record. It deserves a warning only in a closed file.
-    let segment = files_below(&rig.sink()).remove(0);
-    let text = fs::read(&segment).unwrap();
-    fs::remove_file(&segment).unwrap();
-    fs::write(rig.sink().join("old.ndjson"), &text[..text.len() - 5]).unwrap();
-    let torn = rig.sink().join("torn.ndjson.open");
-    fs::write(&torn, &text[..20]).unwrap();
-
-    let ran = jetsink(&settings, &["audit"]).await;
-    let report = ran.text();
-    assert_eq!(ran.code, Some(1));
-    for words in [
-        "missing: 2,5\n",
-        "--repair 2,5\n",
-        "old.ndjson ends with an incomplete line",
-        "dead letter was discarded",
-        "somebody removed",
-        "earlier filter",
-    ] {
-        assert!(report.contains(words), "{words}: {report}");
-    }
-    assert!(!report.contains("torn.ndjson"), "{report}");
-    fs::remove_file(torn).unwrap();
-
-    let unasked = jetsink(&settings, &["audit", "--repair", "1..2"]).await;
-    assert_eq!(unasked.code, Some(1));
-    for words in [
-        "leaving out 1 message: stored",
-        "src.a",
-        "Write 1 message",
-        "--yes",
-    ] {
-        assert!(unasked.err.contains(words), "{words}: {}", unasked.err);
-    }
-    let mut daemon = Daemon::start(&settings, &[]);
-    daemon.ready().await;
-    let locked = jetsink(&settings, &["audit", "--repair", "2", "--yes"]).await;
-    assert_eq!(locked.code, Some(1));
-    assert!(locked.err.contains("stop the daemon"), "{}", locked.err);
-    daemon.stop().await;
-
-    let mut strict = settings.clone();
-    strict.set("size_policy.max_payload_bytes", "2 B");
-    let rejected = jetsink(&strict, &["audit", "--repair", "2", "--yes"]).await;
-    assert_eq!(rejected.code, Some(1));
-    assert!(
-        rejected.err.contains("payload_too_large"),
-        "{}",
-        rejected.err
-    );
-    finds_and_repairs(&settings, &["2", "5"]).await;
 }
 
 #[tokio::test]

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use async_nats::HeaderMap;
 use serde_json::{Value, json};
 
-use super::{audit, counts, finds_and_repairs, jetsink, lose_next, store};
+use crate::harness::audit::{audit, counts, finds_and_repairs, jetsink, lose_next, store};
 use crate::harness::{Clickhouse, Mysql, Postgres, Rig, RigPlan, Settings};
 
 const PLAIN: &str = r#"table = "plain""#;

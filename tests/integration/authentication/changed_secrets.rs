@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use async_nats::ConnectOptions;
 use nkeys::KeyPair;
 
-use super::fixture::{TOLD, carried};
+use super::fixture::carried;
 use super::{Account, Operator, Way};
 use crate::harness::{Client, Rig, RigPlan};
 
@@ -201,7 +201,7 @@ async fn a_server_that_only_reads_its_file_anew() {
     carried(&rig).await;
     rig.server.configure(&configuration("CANARY-NEW"));
     rig.server.reload();
-    daemon.not_ready_because("disconnected", TOLD).await;
+    daemon.not_ready_because("disconnected").await;
     way.says(&mut daemon, &["\"sink\"", "nats.password_file"])
         .await;
     fs::write(&file, "CANARY-NEW").unwrap();

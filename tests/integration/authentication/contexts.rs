@@ -14,7 +14,7 @@ use tokio::process::Command;
 use super::tls::Site;
 use super::{Account, Authority, Operator, Way};
 use crate::guides::nats_command::folder_of_nats;
-use crate::harness::{Rig, RigPlan, dlq, skipped};
+use crate::harness::{Rig, RigPlan, dlq};
 
 const TOKEN: &str = "CANARY-TOKEN-CANARY";
 const PASSWORD: &str = "CANARY-PASSWORD";
@@ -229,10 +229,7 @@ async fn a_context_that_is_not_there_is_named_with_its_path() {
 /// Runs the command of docs/guides/connecting.md, with another server and other files.
 #[tokio::test]
 async fn a_context_that_the_nats_command_has_made() {
-    let Some(nats) = folder_of_nats() else {
-        skipped("the nats command is not installed (tests/tools.sh brings it)");
-        return;
-    };
+    let nats = folder_of_nats();
     let site = Site::new();
     let (operator, account) = (Operator::new(), Account::new("A"));
     let configuration = operator

@@ -1,10 +1,10 @@
 //! Credentials: a JWT that an account has signed, and the seed of its user.
 
-use super::fixture::{TOLD, carried};
+use super::fixture::carried;
 use super::jwts::now;
 use super::tls::Site as TlsSite;
 use super::{Account, Operator, User, Way};
-use crate::harness::{Rig, RigPlan, SOON, ServerKind};
+use crate::harness::{Rig, RigPlan, ServerKind};
 
 /// A server in operator mode with one account.
 struct Site {
@@ -108,7 +108,7 @@ async fn a_jwt_that_expires_under_way_is_said_and_a_new_one_is_taken() {
     let mut daemon = way.start(&site.rig);
     daemon.ready().await;
     carried(&site.rig).await;
-    daemon.not_ready_because("disconnected", SOON).await;
+    daemon.not_ready_because("disconnected").await;
     way.says(
         &mut daemon,
         &["has expired at 20", "sink.creds", "nats.credentials_file"],
@@ -141,7 +141,7 @@ async fn a_user_that_is_revoked_under_way_is_said_and_a_new_one_is_taken() {
 
     site.account.revoke(&user);
     site.reload();
-    daemon.not_ready_because("disconnected", TOLD).await;
+    daemon.not_ready_because("disconnected").await;
     way.says(
         &mut daemon,
         &[

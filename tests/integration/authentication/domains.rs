@@ -7,7 +7,6 @@ use tempfile::TempDir;
 use tokio::time::timeout;
 
 use super::Way;
-use super::fixture::TOLD;
 use crate::harness::{
     Client, Rig, RigPlan, SOON, Server, ServerPlan, eventually, free_port, oversized, small,
 };
@@ -63,7 +62,7 @@ impl Site {
         };
         let options = ConnectOptions::with_user_and_password("test".into(), "test".into());
         let client = Client::connect(&site.leaf, options).await;
-        eventually(SOON, "the leaf sees the hub", async || {
+        eventually("the leaf sees the hub", async || {
             let answer = client.core().request("$JS.hub.API.INFO", "".into()).await;
             answer.map(|_| ()).map_err(|error| error.to_string())
         })
@@ -101,7 +100,7 @@ async fn a_domain_that_nobody_has_is_named() {
     let rig = RigPlan::patient().start().await;
     let way = Way::default().set("nats.domain", "nowhere");
     let mut daemon = way.start(&rig);
-    daemon.not_ready_because("consumer_unbound", TOLD).await;
+    daemon.not_ready_because("consumer_unbound").await;
     let body = daemon.readiness().await.unwrap().body;
     for word in ["$JS.nowhere.API", "nats.domain"] {
         assert!(
@@ -169,7 +168,7 @@ async fn acknowledgements_of_the_usual_form_reach_every_domain_and_those_of_the_
             assert_eq!(reply.starts_with("$JS.ACK.hub."), !reached, "{reply}");
             let _answer = other.core().request(reply, "+ACK".into()).await.unwrap();
         }
-        rig.drained(SOON).await;
+        rig.drained().await;
         assert_eq!(
             in_hand(&other).await,
             if reached { 0 } else { 3 },
@@ -210,7 +209,7 @@ async fn the_same_names_on_both_sides_are_refused() {
     );
     let mut daemon = way.start(&rig);
     assert_eq!(
-        daemon.exit_code(TOLD).await,
+        daemon.exit_code().await,
         Some(69),
         "there is no dead-letter stream"
     );
@@ -249,12 +248,12 @@ async fn dead_letters_are_confirmed_by_their_own_domain() {
     let mut daemon = way.set("delivery.retry.max", "1s").start(&rig);
     let reason =
         "stream DLQ of domain leaf confirmed the dead letter instead of a stream of domain hub";
-    daemon.not_ready_because(reason, SOON).await;
+    daemon.not_ready_because(reason).await;
 
     other
         .api("STREAM.DELETE.DLQ", &serde_json::Value::Null)
         .await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.ready().await;
     assert_eq!(
         rig.dead_letters().await,

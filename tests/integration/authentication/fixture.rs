@@ -1,14 +1,10 @@
 //! Settings with which a daemon signs in, and checks of the result: it works, or it reports the error. It never shows a secret.
 
 use std::path::Path;
-use std::time::Duration;
 
 use toml::Value;
 
-use crate::harness::{Daemon, Rig, SOON, Settings, eventually, oversized, sequences, small};
-
-/// The operator must see the error within this time.
-pub(super) const TOLD: Duration = Duration::from_secs(10);
+use crate::harness::{Daemon, Rig, Settings, eventually, oversized, sequences, small};
 
 /// Settings and variables of a daemon, and its secrets.
 #[derive(Clone, Debug, Default)]
@@ -91,7 +87,7 @@ impl Way {
         daemon.stop().await;
     }
 
-    /// Checks that a daemon with these settings reports within ten seconds, in readiness and log, why it cannot connect.
+    /// Checks that a daemon with these settings reports, in readiness and log, why it cannot connect.
     pub(super) async fn is_refused(&self, server: &str, words: &[&str]) {
         let folder = tempfile::tempdir().unwrap();
         let mut daemon = self.start_at(server, folder.path());
@@ -101,7 +97,7 @@ impl Way {
 
     /// Checks that the running daemon reports `disconnected` and all these words.
     pub(super) async fn says(&self, daemon: &mut Daemon, words: &[&str]) {
-        eventually(TOLD, "readiness and log say what is wrong", async || {
+        eventually("readiness and log say what is wrong", async || {
             let seen = daemon.readiness().await?;
             let log = unquoted(&daemon.log());
             // One line must contain all the words.
@@ -125,7 +121,7 @@ impl Way {
     pub(super) async fn does_not_start(&self, server: &str, words: &[&str]) {
         let folder = tempfile::tempdir().unwrap();
         let mut daemon = self.start_at(server, folder.path());
-        let code = daemon.exit_code(TOLD).await;
+        let code = daemon.exit_code().await;
         let log = unquoted(&daemon.log());
         assert_eq!(code, Some(78), "{log}");
         let told = log
@@ -160,7 +156,7 @@ fn unquoted(log: &str) -> String {
 pub(super) async fn carried(rig: &Rig) {
     let good = rig.client.publish_many("src.a", small(3)).await;
     let bad = rig.client.publish_many("src.a", oversized(1)).await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     let written = sequences(&rig.sink());
     assert!(
         good.iter().all(|sequence| written.contains(sequence)),

@@ -6,7 +6,6 @@ use async_nats::ConnectOptions;
 use serde_json::json;
 
 use super::Way;
-use super::fixture::TOLD;
 use crate::harness::{Client, Rig, RigPlan, small};
 use crate::preflight::bench::Bench;
 
@@ -81,7 +80,7 @@ async fn an_export_with_the_default_response_type_is_named() {
     let rig = rig("").await;
     rig.client.publish_many("src.a", small(9)).await;
     let mut daemon = way(&rig).set("nats.api_prefix", "hub.api").start(&rig);
-    daemon.not_ready_because("response: Stream", 2 * TOLD).await;
+    daemon.not_ready_because("response: Stream").await;
     daemon.kill();
 
     let mut settings = rig.settings_for_small();

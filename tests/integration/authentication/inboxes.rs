@@ -41,9 +41,7 @@ async fn the_inbox_prefix_is_all_that_is_subscribed_to() {
             way = way.set("nats.inbox_prefix", prefix);
         }
         let mut daemon = way.start(&rig);
-        daemon
-            .not_ready_because("permission_denied", super::fixture::TOLD)
-            .await;
+        daemon.not_ready_because("permission_denied").await;
         let body = daemon.readiness().await.unwrap().body;
         assert!(body.contains("nats.inbox_prefix"), "{body}");
         assert!(

@@ -1,11 +1,9 @@
 //! More than one server in `nats.servers`.
 
-use std::time::Duration;
-
 use async_nats::ConnectOptions;
 
 use super::Way;
-use super::fixture::{TOLD, carried};
+use super::fixture::carried;
 use super::tls::Site;
 use crate::harness::{Client, Rig, RigPlan, Server, ServerPlan, eventually, free_port};
 
@@ -14,7 +12,7 @@ const NOWHERE: &str = "nats://nowhere.invalid:4222";
 
 #[tokio::test]
 async fn servers_that_are_down_or_have_no_address_are_passed_over() {
-    let rig = RigPlan::patient().start().await;
+    let rig = RigPlan::redelivering().start().await;
     let down = format!("nats://127.0.0.1:{}", free_port());
     let list =
         |first: &str| Way::default().set("nats.servers", vec![first.to_owned(), rig.server.url()]);
@@ -62,7 +60,7 @@ struct Two {
 impl Two {
     async fn start() -> Self {
         let site = Site::new();
-        let rig = RigPlan::patient().start().await;
+        let rig = RigPlan::redelivering().start().await;
         let extra = format!("max_payload: 65536\n{}", site.server.block(""));
         let secured = Server::start(&ServerPlan {
             extra,
@@ -70,7 +68,7 @@ impl Two {
         })
         .await;
         let client = Client::connect(&secured, site.options()).await;
-        RigPlan::patient().make(&client).await;
+        RigPlan::redelivering().make(&client).await;
         Self { site, rig, secured }
     }
 }
@@ -96,16 +94,11 @@ async fn a_list_may_mix_servers_with_and_without_tls() {
     rig.server.stop().await;
     let client = Client::connect(&secured, site.options()).await;
     client.publish("src.a", "{}").await;
-    let deadline = Duration::from_secs(30);
-    eventually(
-        deadline,
-        "the other server's durable is drained",
-        async || {
-            let info = client.consumer_info("SRC", "w").await;
-            let done = info["ack_floor"]["stream_seq"] == 1 && info["num_ack_pending"] == 0;
-            if done { Ok(()) } else { Err(info.to_string()) }
-        },
-    )
+    eventually("the other server's durable is drained", async || {
+        let info = client.consumer_info("SRC", "w").await;
+        let done = info["ack_floor"]["stream_seq"] == 1 && info["num_ack_pending"] == 0;
+        if done { Ok(()) } else { Err(info.to_string()) }
+    })
     .await;
     rig.server.restart().await;
     secured.stop().await;
@@ -137,7 +130,6 @@ async fn required_tls_counts_for_every_server_of_the_list() {
     );
     secured.restart().await;
     eventually(
-        TOLD,
         "the daemon is ready with the server that has TLS",
         async || {
             let seen = daemon.readiness().await?;
@@ -177,7 +169,7 @@ async fn what_a_cluster_tells_of_does_not_undo_tls() {
     let site = Site::new();
     let [secured, plain] = cluster(&site, false).await;
     let client = Client::connect(&secured, site.options()).await;
-    RigPlan::patient().make(&client).await;
+    RigPlan::redelivering().make(&client).await;
     let mut rig = Rig::on(secured, client);
     let with_tls = format!("tls://localhost:{}", rig.server.port());
     let way = site.way().set("nats.servers", vec![with_tls]);
@@ -204,14 +196,13 @@ async fn with_tls_the_other_servers_of_a_cluster_are_used_only_below_a_host_name
     for host in ["localhost", "127.0.0.1"] {
         let [first, second] = cluster(&site, true).await;
         let client = Client::connect(&first, site.options()).await;
-        RigPlan::patient().make(&client).await;
+        RigPlan::redelivering().make(&client).await;
         let mut rig = Rig::on(first, client);
         let servers = vec![format!("tls://{host}:{}", rig.server.port())];
         let mut daemon = site.way().set("nats.servers", servers).start(&rig);
         daemon.ready().await;
         rig.server.kill();
         eventually(
-            TOLD,
             "the daemon uses the second server, or says why not",
             async || {
                 let connects = daemon.metrics().await?.sum("jetsink_connects_total", &[]);

@@ -49,7 +49,7 @@ impl Site {
     }
 
     pub(super) async fn rig(&self, more: &str) -> Rig {
-        RigPlan::patient()
+        RigPlan::redelivering()
             .server(&self.server.block(more))
             .start_as(self.options())
             .await

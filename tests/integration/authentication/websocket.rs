@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::{Authority, Way};
-use crate::harness::{Daemon, RigPlan, SOON, dlq, free_port, small};
+use crate::harness::{Daemon, RigPlan, dlq, free_port, small};
 
 #[tokio::test]
 async fn daemon_sink_and_commands_connect_to_a_websocket_port() {
@@ -38,7 +38,7 @@ async fn daemon_sink_and_commands_connect_to_a_websocket_port() {
         .set("sink.nats.stream", "COPY");
     let _daemon = Daemon::start(&settings, &[]);
     rig.client.publish_many("src.a", small(3)).await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     assert_eq!(rig.client.messages("COPY").await.len(), 3);
 }
 

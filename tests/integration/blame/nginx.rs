@@ -1,13 +1,12 @@
 //! A real nginx in front of a test endpoint.
 
 use std::fs::{self, File};
-use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use tempfile::TempDir;
 use tokio::net::TcpStream;
 
-use crate::harness::{Endpoint, SOON, eventually, free_port};
+use crate::harness::{Endpoint, eventually, free_port, tool};
 
 pub(super) struct Nginx {
     directory: TempDir,
@@ -43,12 +42,7 @@ impl Nginx {
             endpoint.port()
         );
         fs::write(directory.path().join("nginx.conf"), configuration).unwrap();
-        let binary = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/tools/nginx");
-        assert!(
-            binary.is_file(),
-            "{} is missing: run tests/tools.sh",
-            binary.display()
-        );
+        let binary = tool("nginx");
         let log = directory.path().join("error.log");
         let mut command = Command::new(binary);
         command
@@ -65,7 +59,7 @@ impl Nginx {
             port,
             child,
         };
-        eventually(SOON, "nginx accepts connections", async || {
+        eventually("nginx accepts connections", async || {
             assert!(
                 nginx.child.try_wait().unwrap().is_none(),
                 "{}",

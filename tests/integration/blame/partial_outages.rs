@@ -12,9 +12,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::http_settings;
 use crate::harness::postgres::connect;
-use crate::harness::{
-    Daemon, Endpoint, Mysql, Postgres, Rig, RigPlan, SOON, Settings, dlq, eventually,
-};
+use crate::harness::{Daemon, Endpoint, Mysql, Postgres, Rig, RigPlan, Settings, dlq, eventually};
 
 async fn publish(rig: &Rig, bodies: impl Iterator<Item = serde_json::Value>) -> Vec<u64> {
     let bodies = bodies.map(|body| body.to_string().into_bytes());
@@ -23,7 +21,7 @@ async fn publish(rig: &Rig, bodies: impl Iterator<Item = serde_json::Value>) -> 
 
 /// Asks the server, since the daemon's counter includes messages that were delivered again.
 async fn all_settled_but(rig: &Rig, unsettled: u32) {
-    eventually(SOON, "the healthy messages are settled", async || {
+    eventually("the healthy messages are settled", async || {
         let info = rig.client.consumer_info("SRC", "w").await;
         let stream = rig.client.stream_info("SRC").await;
         let is_delivered = info["delivered"]["stream_seq"] == stream["state"]["last_seq"];
@@ -95,7 +93,7 @@ async fn tenants_that_fail_get_dead_letters_which_a_redrive_sends_once_they_are_
         );
     };
     fail(&["/gone", "/back"]);
-    let rig = RigPlan::without_redeliveries().start().await;
+    let rig = RigPlan::patient().start().await;
     let url = format!("http://127.0.0.1:{}/{{payload.tenant}}", endpoint.port());
     let mut settings = http_settings(&rig, &url);
     settings.set("delivery.give_up_after", "2s");
@@ -107,7 +105,7 @@ async fn tenants_that_fail_get_dead_letters_which_a_redrive_sends_once_they_are_
         let letters = rig.dead_letters().await;
         BTreeSet::from_iter(letters.iter().map(|sequence| sequence % 4))
     };
-    eventually(SOON, "both tenants have dead letters", async || {
+    eventually("both tenants have dead letters", async || {
         publish(&rig, tenants().into_iter()).await;
         let found = tenants_with_letters().await;
         (found.len() == 2)
@@ -148,7 +146,7 @@ async fn a_multi_status_response_can_be_configured_as_stored() {
     settings.set("sink.http.statuses.207", "stored");
     rig.client.publish("src.a", "{}").await;
     let daemon = Daemon::start(&settings, &[]);
-    rig.drained(SOON).await;
+    rig.drained().await;
     assert_eq!(rig.dead_letters().await, [0; 0]);
     daemon.stop().await;
 }
@@ -167,7 +165,7 @@ fn keyed_table(rig: &Rig, sink: &str, url: &str) -> Settings {
 async fn other_rows_pass(rig: &Rig, settings: &Settings, lock: impl AsyncFnOnce()) {
     let mut daemon = Daemon::start(settings, &[]);
     publish(rig, [json!({ "k": 0 })].into_iter()).await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.ready().await;
     lock().await;
     for batch in 1..=12 {
@@ -199,9 +197,10 @@ async fn in_postgres_a_locked_row_costs_the_others_one_timeout() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn in_mariadb_a_locked_row_costs_the_others_one_timeout() {
-    if !Mysql::is_mariadb() {
-        return jetsink::testing::skipped("MySQL waits at least a second for each lock");
-    }
+    assert!(
+        Mysql::is_mariadb(),
+        "MySQL waits at least a second for each lock"
+    );
     let server = Mysql::start().await;
     let mut other = server.root().await;
     let rig = RigPlan::patient().start().await;
@@ -229,7 +228,7 @@ async fn a_run_of_bodies_that_no_table_could_take_delays_no_good_message() {
     let bad = publish(&rig, (0..300).map(|_| json!({ "k": "no number" }))).await;
     publish(&rig, [json!({ "k": 1 })].into_iter()).await;
     let daemon = Daemon::start(&settings, &[]);
-    rig.drained(SOON).await;
+    rig.drained().await;
     assert_eq!(server.sql("SELECT k FROM t").await, ["1"]);
     let mut letters = rig.dead_letters().await;
     letters.sort_unstable();
@@ -246,7 +245,7 @@ async fn with_one_acknowledgement_for_many_the_limit_still_ends_a_pause() {
         true => StatusCode::FORBIDDEN.into_response(),
         false => StatusCode::OK.into_response(),
     });
-    let rig = RigPlan::without_redeliveries()
+    let rig = RigPlan::patient()
         .durable("ack_policy", "all")
         .durable("max_ack_pending", 500)
         .start()
@@ -268,7 +267,7 @@ async fn with_one_acknowledgement_for_many_the_limit_still_ends_a_pause() {
         .set("consumer.ack_policy", "all")
         .set("delivery.give_up_after", "5s");
     let _daemon = Daemon::start(&settings, &[]);
-    eventually(SOON, "the healthy tenant has its messages", async || {
+    eventually("the healthy tenant has its messages", async || {
         let stored = endpoint.accepted().len();
         (stored == 900)
             .then_some(())
@@ -300,6 +299,6 @@ async fn a_backfill_does_not_wait_for_the_limit_of_a_convicted_message() {
         .kill_on_drop(true)
         .spawn()
         .unwrap();
-    rig.drained(SOON).await;
+    rig.drained().await;
     assert_eq!(rig.dead_letters().await, [1]);
 }

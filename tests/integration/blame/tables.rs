@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::only_letter;
 use crate::harness::postgres::connect;
-use crate::harness::{Clickhouse, Daemon, Postgres, Rig, RigPlan, SOON, Settings, eventually};
+use crate::harness::{Clickhouse, Daemon, Postgres, Rig, RigPlan, Settings, eventually};
 use crate::sinks::{clickhouse, postgres};
 
 const IDENTITY: &str = "stream text, stream_sequence bigint, timestamp timestamptz, PRIMARY KEY (stream, stream_sequence, timestamp)";
@@ -91,7 +91,7 @@ fn postgres_settings(rig: &Rig, url: &str, table: &str) -> Settings {
 }
 
 async fn rows_are(server: &Postgres, query: &str, expected: &[&str]) {
-    eventually(SOON, query, async || {
+    eventually(query, async || {
         let rows = server.sql(query).await;
         if rows == expected {
             Ok(())
@@ -179,7 +179,7 @@ async fn on_a_quiet_stream_a_known_good_row_decides() {
         .publish("src.a", r#"{"tenant":"a","v":{}}"#)
         .await;
     let mut daemon = Daemon::start(&settings, &[]);
-    rig.drained(SOON).await;
+    rig.drained().await;
     let bodies = [
         json!({ "tenant": "b" }),
         json!({ "tenant": "a", "v": "[".repeat(60_000) }),
@@ -192,7 +192,7 @@ async fn on_a_quiet_stream_a_known_good_row_decides() {
         )
         .await;
     // Each verdict takes many tries, and each try opens a new connection.
-    rig.drained(3 * SOON).await;
+    rig.drained().await;
     daemon.ready().await;
     assert_eq!(
         (
@@ -229,11 +229,10 @@ async fn a_locked_row_waits_alone_and_gets_no_dead_letter() {
     daemon
         .not_ready_because(
             "messages_waiting: stream sequence 3 waits: another session holds a lock",
-            SOON,
         )
         .await;
     other.batch_execute("ROLLBACK").await.unwrap();
-    rig.drained(SOON).await;
+    rig.drained().await;
     rows_are(&server, "SELECT sum(v) FROM t", &["6"]).await;
     assert_eq!(rig.dead_letters().await, [0; 0]);
     daemon.stop().await;
@@ -257,7 +256,7 @@ async fn a_missing_parent_gets_the_longest_delay() {
             vec![br#"{"n":1}"#.to_vec(), br#"{"n":2}"#.to_vec()],
         )
         .await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     assert!(
         began.elapsed() >= Duration::from_secs(6),
         "{:?}",

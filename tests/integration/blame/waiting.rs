@@ -11,7 +11,7 @@ use jetsink::testing::conformance::{self, message};
 use rustix::process::Signal;
 
 use super::{http_settings, only_letter};
-use crate::harness::{Daemon, Endpoint, RigPlan, SOON, eventually, small};
+use crate::harness::{Daemon, Endpoint, RigPlan, eventually, small};
 use crate::sinks::http::{numbers, numbers_of, open};
 
 impl Misbehave for Endpoint {
@@ -82,7 +82,7 @@ async fn on_a_quiet_stream_a_message_is_named_and_waits_for_the_operator() {
     let named = format!(
         "messages_waiting: stream sequence {bad} waits: the endpoint responds with status 500"
     );
-    daemon.not_ready_because(&named, SOON).await;
+    daemon.not_ready_because(&named).await;
     daemon.logs("the message waits").await;
     let metrics = daemon.metrics().await.unwrap();
     assert_eq!(metrics.sum("jetsink_waiting_messages", &[]), 1.0);
@@ -95,7 +95,7 @@ async fn on_a_quiet_stream_a_message_is_named_and_waits_for_the_operator() {
     );
     daemon.configure(&settings);
     daemon.signal(Signal::HUP);
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.ready().await;
     let letter = only_letter(&rig).await;
     assert_eq!(letter["reason"], "abandoned");
@@ -126,7 +126,7 @@ async fn a_dead_letter_without_the_body_does_not_quote_the_endpoint() {
         .set("dead_letter.allow_body_loss", true);
     rig.client.publish("src.a", "CANARY").await;
     let daemon = Daemon::start(&settings, &[]);
-    rig.drained(SOON).await;
+    rig.drained().await;
     assert_eq!(
         only_letter(&rig).await["error"],
         "the endpoint responds with status 422"
@@ -145,7 +145,7 @@ async fn one_url_of_a_template_that_is_down_gets_no_dead_letters() {
         }
     };
     endpoint.answer(move |request| status(request.target.ends_with("/down")).into_response());
-    let rig = RigPlan::without_redeliveries().start().await;
+    let rig = RigPlan::patient().start().await;
     let mut settings = http_settings(&rig, &format!("{}/{{tokens[1]}}", endpoint.url()));
     settings
         .set("delivery.retry.initial", "5ms")
@@ -153,23 +153,19 @@ async fn one_url_of_a_template_that_is_down_gets_no_dead_letters() {
     let daemon = Daemon::start(&settings, &[]);
     rig.client.publish("src.down", "{}").await;
     let mut published = 0;
-    eventually(
-        SOON,
-        "the message fails often among stored ones",
-        async || {
-            rig.client.publish("src.up", "{}").await;
-            published += 1;
-            let retries = daemon.metrics().await?.sum("jetsink_retries_total", &[]);
-            if retries > 100.0 && endpoint.accepted().len() > 60 {
-                Ok(())
-            } else {
-                Err(retries.to_string())
-            }
-        },
-    )
+    eventually("the message fails often among stored ones", async || {
+        rig.client.publish("src.up", "{}").await;
+        published += 1;
+        let retries = daemon.metrics().await?.sum("jetsink_retries_total", &[]);
+        if retries > 100.0 && endpoint.accepted().len() > 60 {
+            Ok(())
+        } else {
+            Err(retries.to_string())
+        }
+    })
     .await;
     endpoint.answer(move |_| status(false).into_response());
-    rig.drained(SOON).await;
+    rig.drained().await;
     assert_eq!(
         (endpoint.accepted().len(), rig.dead_letters().await),
         (published + 1, vec![])
@@ -181,7 +177,7 @@ async fn one_url_of_a_template_that_is_down_gets_no_dead_letters() {
 #[tokio::test]
 async fn with_one_acknowledgement_for_many_a_bad_message_in_a_backlog_is_decided() {
     let endpoint = fragile_endpoint();
-    let rig = RigPlan::without_redeliveries()
+    let rig = RigPlan::patient()
         .durable("ack_policy", "all")
         .durable("max_ack_pending", 500)
         .start()
@@ -194,7 +190,7 @@ async fn with_one_acknowledgement_for_many_a_bad_message_in_a_backlog_is_decided
         .set("consumer.ack_policy", "all")
         .set("delivery.retry.max", "1s");
     let daemon = Daemon::start(&settings, &[]);
-    eventually(SOON, "the bad message has its dead letter", async || {
+    eventually("the bad message has its dead letter", async || {
         let floor = rig.client.consumer_info("SRC", "w").await["ack_floor"]["stream_seq"]
             .as_u64()
             .unwrap();
@@ -210,7 +206,7 @@ async fn with_one_acknowledgement_for_many_a_bad_message_in_a_backlog_is_decided
         }
     })
     .await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     assert_eq!(
         (numbers(&endpoint).len(), rig.dead_letters().await),
         (1_520, vec![bad])

@@ -7,7 +7,7 @@ use async_nats::HeaderMap;
 use serde_json::{Value, json};
 
 use super::folder::jetsink;
-use crate::harness::{Daemon, Rig, SOON};
+use crate::harness::{Daemon, Rig};
 
 /// The stream sequences of the records of a `files` sink.
 fn stored(directory: &Path) -> Vec<u64> {
@@ -98,7 +98,7 @@ async fn each_sink_gets_the_messages_of_its_routes() {
         ("rest", &[6, 7]),
     ] {
         let durable = format!("old-{}", name.replace('.', "-"));
-        rig.settled("SRC", &durable, SOON).await;
+        rig.settled("SRC", &durable).await;
         assert_eq!(stored(&rig.folder().join(name)), expected, "{name}");
     }
     let narrowed = rig.client.consumer_info("SRC", "old-eu-archive").await;

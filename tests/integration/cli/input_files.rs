@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use rustix::process::Signal;
 use tempfile::TempDir;
 
-use crate::harness::{Daemon, Rig, SOON, eventually};
+use crate::harness::{Daemon, Rig, eventually};
 
 const TOML: &str = "[nats]\nservers = [\"127.0.0.1:1\"]\n[consumer]\nstream = \"Größe\"\ndurable = \"d\"\n[sink]\ntype = \"stdout\"\n\
                     [pre_sink_policy]\nenabled = true\nrules = [{ json_schema = \"schema.json\" }]\n";
@@ -196,7 +196,7 @@ async fn with_a_piped_configuration_a_reload_reads_the_schema_again() {
         rig.client.publish("src.a", "{}").await,
         rig.client.publish("src.a", "[1,]").await,
     ];
-    rig.drained(SOON).await;
+    rig.drained().await;
     assert_eq!(rig.dead_letters().await, refused);
     let errors: String = rig
         .client
@@ -212,7 +212,7 @@ async fn with_a_piped_configuration_a_reload_reads_the_schema_again() {
 
     fs::write(&schema, "true").unwrap();
     daemon.signal(Signal::HUP);
-    eventually(SOON, "the reload succeeds", async || {
+    eventually("the reload succeeds", async || {
         let (_, status) = daemon.status(&[]).await;
         if status.contains("SIGHUP: the configuration was reloaded") {
             Ok(())
@@ -222,6 +222,6 @@ async fn with_a_piped_configuration_a_reload_reads_the_schema_again() {
     })
     .await;
     let accepted = rig.client.publish("src.a", "{}").await;
-    rig.sink_holds(&[accepted], SOON).await;
+    rig.sink_holds(&[accepted]).await;
     daemon.stop().await;
 }

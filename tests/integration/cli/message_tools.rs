@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use toml::Table;
 
-use crate::harness::{Daemon, Rig, SOON, Settings, eventually, skipped};
+use crate::harness::{Daemon, Rig, Settings, eventually, tool};
 
 const BODY: &str = r#"{"order":17,"note":"it's {braces} and \"quotes\""}"#;
 
@@ -82,12 +82,6 @@ fn keys() -> (TempDir, Table) {
     );
     let snippet = snippet.parse().unwrap();
     (folder, snippet)
-}
-
-/// The path of the `nats` command. `None` if tests/tools.sh could not build the command, since Go is not installed.
-fn nats() -> Option<PathBuf> {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/tools/nats");
-    path.is_file().then_some(path)
 }
 
 #[test]
@@ -255,38 +249,6 @@ fn publish_with(nats: &Path, folder: &Path, server: &str) {
     assert_eq!(said.code, 0, "{said:?}");
 }
 
-/// Signs the same two messages, and publishes them without the nats command.
-async fn publish_without_nats(rig: &Rig, folder: &Path) {
-    skipped("the nats command is missing, so the shell lines of docs/guides/signing.md do not run");
-    let arguments = [
-        "sign",
-        "-c",
-        "jetsink.toml",
-        "--key-id",
-        "k1",
-        "--key-file",
-        "k1.key",
-        "--format",
-        "json",
-    ];
-    for id in [&["-H", "Nats-Msg-Id: order-17"][..], &[]] {
-        let signed = good(
-            folder,
-            &[&arguments[..], &["--subject", "src.new"], id].concat(),
-            BODY,
-        );
-        let signed: serde_json::Map<String, Value> = serde_json::from_str(&signed).unwrap();
-        let mut headers = async_nats::HeaderMap::new();
-        for (name, value) in &signed {
-            headers.insert(name.as_str(), value.as_str().unwrap());
-        }
-        if !id.is_empty() {
-            headers.insert("Nats-Msg-Id", "order-17");
-        }
-        rig.client.publish_with("src.new", headers, BODY).await;
-    }
-}
-
 #[tokio::test]
 async fn the_nats_command_publishes_what_sign_signed_and_the_daemon_takes_it() {
     let (keys, snippet) = keys();
@@ -294,22 +256,17 @@ async fn the_nats_command_publishes_what_sign_signed_and_the_daemon_takes_it() {
     let (rig, settings, file) = signed_rig(folder, &snippet).await;
     let file = file.to_str().unwrap();
     fs::write(folder.join("body"), BODY).unwrap();
-    match nats() {
-        Some(nats) => publish_with(&nats, folder, &rig.server.url()),
-        None => publish_without_nats(&rig, folder).await,
-    }
+    publish_with(&tool("nats"), folder, &rig.server.url());
     // A message without a signature.
     rig.client.publish("src.new", BODY).await;
     let daemon = Daemon::start(&settings, &[]);
-    rig.sink_holds(&[1, 2], SOON).await;
-    eventually(
-        SOON,
-        "the third message is a dead letter",
-        async || match rig.dead_letters().await {
+    rig.sink_holds(&[1, 2]).await;
+    eventually("the third message is a dead letter", async || {
+        match rig.dead_letters().await {
             found if found == [3] => Ok(()),
             found => Err(format!("{found:?}")),
-        },
-    )
+        }
+    })
     .await;
     daemon.stop().await;
 
@@ -572,9 +529,6 @@ fn a_message_signed_by_python_verifies() {
         .split("```")
         .next()
         .unwrap();
-    if Command::new("python3").arg("--version").output().is_err() {
-        return skipped("python3 is not installed");
-    }
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
     good(

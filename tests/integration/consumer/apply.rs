@@ -6,7 +6,7 @@ use jetsink::nats::{Applied, BindMode, NatsError, Reconciler};
 use serde_json::{Value, json};
 
 use super::{answered, command, config, in_the_middle, prepared, standing};
-use crate::harness::{Client, ServerKind, on_both};
+use crate::harness::{ACK_WAIT_NANOS, Client, ServerKind, on_both};
 use crate::nats::fixture::{connect, connection_settings, consumer_settings};
 use crate::preflight::granted::restricted;
 
@@ -316,7 +316,7 @@ async fn a_durable_that_was_changed_or_deleted_since_the_plan_is_left_alone() {
         bench.durable("A", "w", json!({})).await;
         let error = reconciler.apply(&creation).await.unwrap_err();
         assert!(matches!(error, NatsError::Changed(_)), "{error}");
-        assert_eq!(config(&bench).await["ack_wait"], 10_000_000_000_u64);
+        assert_eq!(config(&bench).await["ack_wait"], ACK_WAIT_NANOS);
         let plan = reconciler.plan().await.unwrap();
         assert_eq!(reconciler.apply(&plan).await.unwrap(), Applied::Changed);
         assert_eq!(config(&bench).await["ack_wait"], 90_000_000_000_u64);

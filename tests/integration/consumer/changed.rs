@@ -6,12 +6,9 @@ use async_nats::HeaderMap;
 use serde_json::json;
 
 use crate::harness::{
-    Daemon, Rig, RigPlan, SOON, ServerKind, Trace, eventually, on_both, records, small, stays,
+    Daemon, Rig, RigPlan, ServerKind, Trace, eventually, on_both, records, small, stays,
     whole_records,
 };
-
-/// Readiness must report a problem within this time.
-const TRUTH: Duration = Duration::from_secs(10);
 
 /// Changes the durable with the same request as `nats consumer edit`.
 async fn change(rig: &Rig, plan: RigPlan) {
@@ -20,7 +17,6 @@ async fn change(rig: &Rig, plan: RigPlan) {
 
 async fn says(daemon: &mut Daemon, reason: &str, word: &str) {
     eventually(
-        TRUTH,
         &format!("readiness names {reason} and {word}"),
         async || {
             let seen = daemon.readiness().await?;
@@ -37,12 +33,12 @@ async fn says(daemon: &mut Daemon, reason: &str, word: &str) {
 
 /// The operator turns `headers_only` on while the daemon runs. No record may be written without the body that its message has.
 async fn bodies_left_out(kind: ServerKind) {
-    let plan = RigPlan::patient().on(kind);
+    let plan = RigPlan::redelivering().on(kind);
     let rig = plan.clone().start().await;
     let mut daemon = rig.daemon();
     daemon.ready().await;
     let mut expected = rig.client.publish_many("src.a", small(20)).await;
-    rig.sink_holds(&expected, SOON).await;
+    rig.sink_holds(&expected).await;
     change(&rig, plan.clone().durable("headers_only", true)).await;
     expected.extend(rig.client.publish_many("src.a", small(20)).await);
     says(&mut daemon, "consumer_unbound", "headers_only").await;
@@ -63,10 +59,10 @@ async fn bodies_left_out(kind: ServerKind) {
     )
     .await;
     change(&rig, plan.durable("headers_only", false)).await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.ready().await;
     daemon.stop().await;
-    rig.sink_holds(&expected, SOON).await;
+    rig.sink_holds(&expected).await;
     for record in whole_records(&rig.sink()) {
         assert!(record.json["payload"]["number"].is_u64(), "{}", record.json);
     }
@@ -84,19 +80,21 @@ async fn bodies_that_are_left_out_from_now_on_are_never_written_as_empty() {
 #[tokio::test]
 async fn bodies_that_come_from_now_on_are_never_recorded_as_left_out() {
     on_both(async |kind| {
-        let plan = RigPlan::patient().durable("headers_only", true).on(kind);
+        let plan = RigPlan::redelivering()
+            .durable("headers_only", true)
+            .on(kind);
         let rig = plan.clone().start().await;
         let mut settings = rig.settings();
         settings.set("consumer.headers_only", "expected");
         let mut daemon = Daemon::start(&settings, &[]);
         daemon.ready().await;
         rig.client.publish_many("src.a", small(5)).await;
-        rig.sink_holds(&[1, 2, 3, 4, 5], SOON).await;
+        rig.sink_holds(&[1, 2, 3, 4, 5]).await;
         change(&rig, plan.durable("headers_only", false)).await;
         rig.client.publish("src.a", "").await;
         rig.client.publish_many("src.a", small(5)).await;
         says(&mut daemon, "consumer_unbound", "headers_only").await;
-        rig.sink_holds(&[1, 2, 3, 4, 5], SOON).await;
+        rig.sink_holds(&[1, 2, 3, 4, 5]).await;
         assert_eq!(
             rig.client.consumer_info("SRC", "w").await["ack_floor"]["stream_seq"],
             5
@@ -104,7 +102,7 @@ async fn bodies_that_come_from_now_on_are_never_recorded_as_left_out() {
         daemon.stop().await;
         settings.unset("consumer.headers_only");
         let daemon = Daemon::start(&settings, &[]);
-        rig.drained(SOON).await;
+        rig.drained().await;
         daemon.stop().await;
         let written = whole_records(&rig.sink())
             .into_iter()
@@ -122,7 +120,7 @@ async fn bodies_that_come_from_now_on_are_never_recorded_as_left_out() {
 #[tokio::test]
 async fn forged_size_headers_cost_no_speed_and_change_nothing() {
     on_both(async |kind| {
-        let rig = RigPlan::patient()
+        let rig = RigPlan::redelivering()
             .durable("max_ack_pending", 5000)
             .on(kind)
             .start()
@@ -137,14 +135,13 @@ async fn forged_size_headers_cost_no_speed_and_change_nothing() {
         let mut settings = rig.settings();
         settings.set("delivery.batch_size", 200);
         let mut daemon = Daemon::start(&settings, &[]);
-        rig.drained(SOON).await;
+        rig.drained().await;
         daemon.ready().await;
-        rig.sink_holds(&(1..=2 * count).collect::<Vec<_>>(), SOON)
-            .await;
+        rig.sink_holds(&(1..=2 * count).collect::<Vec<_>>()).await;
         let mut headers = HeaderMap::new();
         headers.insert("Nats-Msg-Size", "0");
         let late = rig.client.publish_with("src.a", headers, "").await;
-        rig.drained(SOON).await;
+        rig.drained().await;
         daemon.stop().await;
         let last = whole_records(&rig.sink())
             .into_iter()
@@ -156,50 +153,10 @@ async fn forged_size_headers_cost_no_speed_and_change_nothing() {
     .await;
 }
 
-/// jetsink must send in-progress as often as the new ack wait needs. Else the server delivers messages again during a slow write.
-#[tokio::test]
-async fn a_shorter_ack_wait_is_followed_without_a_restart() {
-    on_both(async |kind| {
-        let plan = RigPlan::patient().on(kind);
-        let rig = plan
-            .clone()
-            .durable("ack_wait", 60_000_000_000_u64)
-            .start()
-            .await;
-        // Every sync takes 3 s. The later ack wait is 1 s.
-        let trace = Trace::injecting("fdatasync:delay_exit=3000000");
-        let mut settings = rig.settings();
-        settings.set("delivery.watch_interval", "1s");
-        let mut daemon = Daemon::start_under(trace.launcher(), &settings, &[]);
-        daemon.ready().await;
-        change(&rig, plan.durable("ack_wait", 1_000_000_000_u64)).await;
-        eventually(SOON, "jetsink checks the durable again", async || {
-            let log = daemon.log();
-            if log.matches("jetsink has bound the durable").count() == 2 {
-                Ok(())
-            } else {
-                Err(log)
-            }
-        })
-        .await;
-        let expected = rig.client.publish_many("src.a", small(5)).await;
-        rig.sink_holds(&expected, SOON).await;
-        rig.drained(SOON).await;
-        daemon.ready().await;
-        let info = rig.client.consumer_info("SRC", "w").await;
-        assert_eq!(
-            info["delivered"]["consumer_seq"], 5,
-            "each was delivered once: {info}"
-        );
-        daemon.stop().await;
-    })
-    .await;
-}
-
 /// jetsink finishes the messages in memory before it binds the changed durable. So the server delivers no message twice.
 #[tokio::test]
 async fn a_change_amid_the_flow_loses_and_repeats_nothing() {
-    let plan = RigPlan::patient().durable("ack_wait", 30_000_000_000_u64);
+    let plan = RigPlan::patient();
     let rig = plan.clone().start().await;
     let mut settings = rig.settings();
     settings.set("delivery.watch_interval", "1s");
@@ -210,9 +167,9 @@ async fn a_change_amid_the_flow_loses_and_repeats_nothing() {
         expected.extend(rig.client.publish_many("src.a", small(500)).await);
         change(&rig, plan.clone().durable("max_ack_pending", 500 + round)).await;
     }
-    rig.sink_holds(&expected, SOON).await;
-    rig.drained(SOON).await;
-    eventually(SOON, "jetsink checks the durable again", async || {
+    rig.sink_holds(&expected).await;
+    rig.drained().await;
+    eventually("jetsink checks the durable again", async || {
         let log = daemon.log();
         if log.matches("jetsink has bound the durable").count() >= 2 {
             Ok(())
@@ -230,7 +187,7 @@ async fn a_change_amid_the_flow_loses_and_repeats_nothing() {
 /// An operator changes the durable, and then deletes it while the daemon still writes the messages in memory.
 #[tokio::test]
 async fn a_durable_that_vanishes_while_its_change_is_followed_is_bound_when_it_is_back() {
-    let plan = RigPlan::patient();
+    let plan = RigPlan::redelivering();
     let rig = plan.clone().start().await;
     let trace = Trace::injecting("fdatasync:delay_exit=5000000");
     let mut settings = rig.settings();
@@ -238,27 +195,23 @@ async fn a_durable_that_vanishes_while_its_change_is_followed_is_bound_when_it_i
     let mut daemon = Daemon::start_under(trace.launcher(), &settings, &[]);
     daemon.ready().await;
     rig.client.publish_many("src.a", small(5)).await;
-    eventually(
-        SOON,
-        "the daemon has all five messages in memory",
-        async || {
-            let info = rig.client.consumer_info("SRC", "w").await;
-            if info["num_ack_pending"] == 5 {
-                Ok(())
-            } else {
-                Err(info.to_string())
-            }
-        },
-    )
+    eventually("the daemon has all five messages in memory", async || {
+        let info = rig.client.consumer_info("SRC", "w").await;
+        if info["num_ack_pending"] == 5 {
+            Ok(())
+        } else {
+            Err(info.to_string())
+        }
+    })
     .await;
     change(&rig, plan.clone().durable("max_ack_pending", 500)).await;
     rig.client
         .api("CONSUMER.DELETE.SRC.w", &serde_json::Value::Null)
         .await;
-    daemon.not_ready_because("consumer_gone", TRUTH).await;
+    daemon.not_ready_because("consumer_gone").await;
     change(&rig, plan).await;
-    rig.sink_holds(&[1, 2, 3, 4, 5], SOON).await;
-    rig.drained(SOON).await;
+    rig.sink_holds(&[1, 2, 3, 4, 5]).await;
+    rig.drained().await;
     daemon.ready().await;
     daemon.stop().await;
 }
@@ -266,14 +219,14 @@ async fn a_durable_that_vanishes_while_its_change_is_followed_is_bound_when_it_i
 /// An operator adds a priority group to the durable. The server then refuses pulls that name no group.
 #[tokio::test]
 async fn pulls_that_are_refused_from_now_on_are_said() {
-    let plan = RigPlan::patient();
+    let plan = RigPlan::redelivering();
     let rig = plan.clone().start().await;
     let mut settings = rig.settings();
-    settings.set("delivery.watch_interval", "60s");
-    // The daemon reads the durable when it starts, and then not again for a minute.
+    settings.set("delivery.watch_interval", "10m");
+    // The daemon reads the durable when it starts, and then not again during the test.
     let mut expected = rig.client.publish_many("src.a", small(5)).await;
     let mut daemon = Daemon::start(&settings, &[]);
-    rig.sink_holds(&expected, SOON).await;
+    rig.sink_holds(&expected).await;
     daemon.ready().await;
     let groups = plan
         .clone()
@@ -281,7 +234,7 @@ async fn pulls_that_are_refused_from_now_on_are_said() {
         .durable("priority_policy", "pinned_client");
     change(&rig, groups.durable("priority_timeout", 5_000_000_000_u64)).await;
     // The daemon learns of the group from the answer to a pull, or when it reads the durable again.
-    eventually(TRUTH, "readiness says why no messages arrive", async || {
+    eventually("readiness says why no messages arrive", async || {
         let seen = daemon.readiness().await?;
         let (refused, changed) = (
             seen.body.contains("Bad Request"),
@@ -296,23 +249,23 @@ async fn pulls_that_are_refused_from_now_on_are_said() {
     .await;
     change(&rig, plan).await;
     expected.extend(rig.client.publish_many("src.a", small(5)).await);
-    rig.sink_holds(&expected, SOON).await;
+    rig.sink_holds(&expected).await;
     daemon.ready().await;
     daemon.stop().await;
 }
 
 #[tokio::test]
 async fn a_change_while_the_sink_is_down_adds_no_reason_that_is_none() {
-    let plan = RigPlan::patient();
+    let plan = RigPlan::redelivering();
     let rig = plan.clone().start().await;
     let mut daemon = rig.daemon();
     daemon.ready().await;
     let away = rig.sink().with_extension("away");
     std::fs::rename(rig.sink(), &away).unwrap();
     let expected = rig.client.publish_many("src.a", small(20)).await;
-    daemon.not_ready_because("sink_down", TRUTH).await;
+    daemon.not_ready_because("sink_down").await;
     change(&rig, plan.durable("ack_wait", 20_000_000_000_u64)).await;
-    eventually(SOON, "jetsink checks the durable again", async || {
+    eventually("jetsink checks the durable again", async || {
         let log = daemon.log();
         if log.matches("jetsink has bound the durable").count() == 2 {
             Ok(())
@@ -335,8 +288,52 @@ async fn a_change_while_the_sink_is_down_adds_no_reason_that_is_none() {
     )
     .await;
     std::fs::rename(&away, rig.sink()).unwrap();
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.ready().await;
     daemon.stop().await;
-    rig.sink_holds(&expected, SOON).await;
+    rig.sink_holds(&expected).await;
+}
+
+mod timing {
+    use super::*;
+
+    /// jetsink must send in-progress as often as the new ack wait needs. Else the server delivers messages again during a slow write.
+    #[tokio::test]
+    async fn a_shorter_ack_wait_is_followed_without_a_restart() {
+        on_both(async |kind| {
+            let plan = RigPlan::patient().on(kind);
+            let rig = plan
+                .clone()
+                .durable("ack_wait", 60_000_000_000_u64)
+                .start()
+                .await;
+            // Every sync takes 3 s. The later ack wait is 1 s.
+            let trace = Trace::injecting("fdatasync:delay_exit=3000000");
+            let mut settings = rig.settings();
+            settings.set("delivery.watch_interval", "1s");
+            let mut daemon = Daemon::start_under(trace.launcher(), &settings, &[]);
+            daemon.ready().await;
+            change(&rig, plan.durable("ack_wait", 1_000_000_000_u64)).await;
+            eventually("jetsink checks the durable again", async || {
+                let log = daemon.log();
+                if log.matches("jetsink has bound the durable").count() == 2 {
+                    Ok(())
+                } else {
+                    Err(log)
+                }
+            })
+            .await;
+            let expected = rig.client.publish_many("src.a", small(5)).await;
+            rig.sink_holds(&expected).await;
+            rig.drained().await;
+            daemon.ready().await;
+            let info = rig.client.consumer_info("SRC", "w").await;
+            assert_eq!(
+                info["delivered"]["consumer_seq"], 5,
+                "each was delivered once: {info}"
+            );
+            daemon.stop().await;
+        })
+        .await;
+    }
 }

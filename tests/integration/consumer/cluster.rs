@@ -1,15 +1,11 @@
 //! Replicas of a durable, in a cluster of three.
 
-use std::time::Duration;
-
 use async_nats::ConnectOptions;
 use serde_json::{Value, json};
 
 use super::{answered, command, config, in_the_middle, pull_exactly, standing};
 use crate::harness::{Client, Server, ServerKind, ServerPlan, eventually, free_port, on_both};
 use crate::preflight::bench::Bench;
-
-const FORMED: Duration = Duration::from_secs(60);
 
 /// Starts three nodes. Returns two of them, and a bench with the third.
 async fn cluster(kind: ServerKind) -> (Vec<Server>, Bench) {
@@ -28,7 +24,6 @@ async fn cluster(kind: ServerKind) -> (Vec<Server>, Bench) {
     let client = Client::connect(&server, ConnectOptions::new()).await;
     let stream = json!({ "name": "A", "subjects": ["a.>"], "num_replicas": 3, "storage": "file", "retention": "limits" });
     eventually(
-        FORMED,
         "the cluster creates a stream with three replicas",
         async || client.try_api("STREAM.CREATE.A", &stream).await.map(drop),
     )
@@ -101,7 +96,6 @@ async fn replicas_change_in_place_but_for_old_servers_which_forget_the_position(
             }
         }
         eventually(
-            FORMED,
             "the durable has a leader and its old position",
             async || {
                 let info = bench

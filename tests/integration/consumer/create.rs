@@ -118,18 +118,14 @@ async fn the_daemon_creates_one_that_starts_where_the_file_says() {
         bench.client.publish_many("a.a", small(2)).await;
         let mut daemon = Daemon::start(&settings, &[]);
         daemon.ready().await;
-        eventually(
-            std::time::Duration::from_secs(30),
-            "messages 3 to 5 are settled",
-            async || {
-                let info = bench.client.consumer_info("A", "w").await;
-                if info["ack_floor"]["stream_seq"] == 5 {
-                    Ok(())
-                } else {
-                    Err(info.to_string())
-                }
-            },
-        )
+        eventually("messages 3 to 5 are settled", async || {
+            let info = bench.client.consumer_info("A", "w").await;
+            if info["ack_floor"]["stream_seq"] == 5 {
+                Ok(())
+            } else {
+                Err(info.to_string())
+            }
+        })
         .await;
         daemon.stop().await;
         assert_eq!(sequences(&bench.sink()), [3, 4, 5]);

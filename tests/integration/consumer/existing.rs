@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::harness::{Daemon, Rig, RigPlan, SOON, ServerKind, on_both, small};
+use crate::harness::{Daemon, Rig, RigPlan, ServerKind, on_both, small};
 
 const BOTH: [ServerKind; 2] = [ServerKind::New, ServerKind::Old];
 
@@ -34,7 +34,7 @@ async fn every_field_that_differs_is_named_with_both_values_and_nothing_is_chang
             "9",
             "ack_wait",
             "45s",
-            "2s",
+            "600s",
             "filter_subjects",
             "src.a",
             "src.b",
@@ -91,7 +91,7 @@ async fn what_the_file_does_not_say_is_the_operators_own_business() {
     rig.client.publish_many("src.b", small(2)).await;
     let mut daemon = rig.daemon();
     daemon.ready().await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
     assert_eq!(config(&rig).await, before);
     assert_eq!(crate::harness::sequences(&rig.sink()), [1, 2]);

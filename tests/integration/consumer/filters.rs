@@ -27,7 +27,7 @@ async fn is_refused(bench: &Bench, settings: &Settings, words: &str) {
 }
 
 async fn sink_holds(bench: &Bench, expected: &[u64]) {
-    eventually(SOON, "the sink has the messages", async || {
+    eventually("the sink has the messages", async || {
         let found = sequences(&bench.sink());
         if found == expected {
             Ok(())

@@ -13,7 +13,7 @@ mod start;
 
 use serde_json::{Value, json};
 
-use crate::harness::{Ran, SOON, ServerKind, Settings, eventually, small};
+use crate::harness::{Ran, ServerKind, Settings, eventually, small};
 use crate::preflight::bench::Bench;
 
 /// A server with stream `A` (`a.>`), and the settings of durable `w` in mode `reconcile`.
@@ -34,7 +34,7 @@ async fn in_the_middle(bench: &Bench) {
     }
     bench.client.publish_many("a.a", small(4)).await;
     // The server counts them for the durable a moment later.
-    eventually(SOON, "four messages wait", async || {
+    eventually("four messages wait", async || {
         let pending = &bench.client.consumer_info("A", "w").await["num_pending"];
         if *pending == 4 {
             Ok(())
@@ -48,7 +48,7 @@ async fn in_the_middle(bench: &Bench) {
 /// Pulls until `count` messages have come. In a cluster a pull can end empty while the durable's server still catches up.
 async fn pull_exactly(bench: &Bench, count: usize, settlement: Option<&'static str>) {
     let mut pulled = 0;
-    eventually(SOON, "the durable delivers the messages", async || {
+    eventually("the durable delivers the messages", async || {
         pulled += bench.pull("A", "w", settlement).await;
         if pulled >= count {
             Ok(())

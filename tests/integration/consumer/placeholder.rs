@@ -8,7 +8,7 @@ use futures_util::StreamExt as _;
 use serde_json::{Value, json};
 
 use super::{answered, pull_exactly};
-use crate::harness::{Client, SOON, Server, ServerPlan, eventually, small};
+use crate::harness::{Client, Server, ServerPlan, eventually, small};
 use crate::preflight::bench::Bench;
 
 /// The mapping has no effect on `CONSUMER.LIST`, which gives the true state.
@@ -54,7 +54,7 @@ async fn commands_see_the_position_and_not_the_placeholder() {
     bench.client.publish_many("a.a", small(3)).await;
     pull_exactly(&bench, 3, Some("+ACK")).await;
     std::fs::create_dir(bench.sink()).unwrap();
-    let state = eventually(SOON, "the acks have arrived", async || {
+    let state = eventually("the acks have arrived", async || {
         let list = bench.client.api("CONSUMER.LIST.A", &Value::Null).await;
         let state = &list["consumers"][0];
         let is_settled = state["ack_floor"]["stream_seq"] == 3;

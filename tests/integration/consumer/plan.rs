@@ -163,7 +163,7 @@ async fn the_check_says_what_the_daemon_will_change() {
     checked.says(
         "durable_differs",
         "refusal",
-        &["ack_wait", "10s", "40s", "jetsink consumer plan"],
+        &["ack_wait", "600s", "40s", "jetsink consumer plan"],
     );
     checked.says(
         "inactive_threshold",
@@ -173,7 +173,7 @@ async fn the_check_says_what_the_daemon_will_change() {
     assert_eq!(checked.code, Some(78));
     settings.set("consumer.apply", true);
     let checked = bench.check(&settings).await;
-    checked.says("durable_to_be_changed", "info", &["ack_wait: 10s -> 40s"]);
+    checked.says("durable_to_be_changed", "info", &["ack_wait: 600s -> 40s"]);
     checked.says(
         "durable_to_be_changed",
         "info",

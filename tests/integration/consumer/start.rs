@@ -1,27 +1,21 @@
 //! `consumer.mode = "reconcile"`: jetsink logs the plan when it starts, and applies it if the file allows that.
 
-use std::time::Duration;
-
 use serde_json::{Value, json};
 
 use super::{config, in_the_middle, prepared};
-use crate::harness::{Daemon, SOON, ServerKind, eventually, on_both, sequences, small};
+use crate::harness::{Daemon, ServerKind, eventually, on_both, sequences, small};
 use crate::preflight::bench::Bench;
 use crate::preflight::granted::restricted;
 
 async fn settled(bench: &Bench, last: u64) {
-    eventually(
-        Duration::from_secs(40),
-        "everything is settled",
-        async || {
-            let info = bench.client.consumer_info("A", "w").await;
-            if info["ack_floor"]["stream_seq"] == last {
-                Ok(())
-            } else {
-                Err(info.to_string())
-            }
-        },
-    )
+    eventually("everything is settled", async || {
+        let info = bench.client.consumer_info("A", "w").await;
+        if info["ack_floor"]["stream_seq"] == last {
+            Ok(())
+        } else {
+            Err(info.to_string())
+        }
+    })
     .await;
 }
 
@@ -33,7 +27,7 @@ async fn without_apply_the_plan_is_logged_and_a_difference_is_refused() {
     settings.set("consumer.ack_wait", "90s");
     let log = Daemon::start(&settings, &[]).refuses().await;
     assert!(
-        log.contains("plan for the durable: ack_wait: 10s -> 90s"),
+        log.contains("plan for the durable: ack_wait: 600s -> 90s"),
         "{log}"
     );
     assert!(log.contains("is left as it is"), "{log}");
@@ -44,12 +38,7 @@ async fn without_apply_the_plan_is_logged_and_a_difference_is_refused() {
 async fn without_apply_nothing_is_created() {
     let (bench, settings) = prepared(ServerKind::New).await;
     let mut daemon = Daemon::start(&settings, &[]);
-    assert_eq!(
-        daemon.exit_code(Duration::from_secs(30)).await,
-        Some(69),
-        "{}",
-        daemon.log()
-    );
+    assert_eq!(daemon.exit_code().await, Some(69), "{}", daemon.log());
     assert!(
         daemon.log().contains("consumer.apply = true"),
         "{}",
@@ -121,7 +110,7 @@ async fn a_durable_that_is_changed_under_a_running_daemon_loses_and_repeats_noth
             );
         }
         // The deadline is below the ack wait, so no message may wait for a redelivery.
-        bench.client.drained("A", "w", 2 * SOON).await;
+        bench.client.drained("A", "w").await;
         daemon.ready().await;
         daemon.stop().await;
         assert_eq!(sequences(&bench.sink()), published);
@@ -155,12 +144,7 @@ async fn a_refused_plan_is_not_carried_out_and_the_daemon_does_not_start() {
         .set("consumer.ack_wait", "90s")
         .set("consumer.deliver_policy", "new");
     let mut daemon = Daemon::start(&settings, &[]);
-    assert_eq!(
-        daemon.exit_code(Duration::from_secs(30)).await,
-        Some(78),
-        "{}",
-        daemon.log()
-    );
+    assert_eq!(daemon.exit_code().await, Some(78), "{}", daemon.log());
     assert!(
         daemon.log().contains(
             "plan for the durable: deliver_policy: the server has all, the file says new"
@@ -205,21 +189,15 @@ async fn what_vanished_while_the_daemon_ran_is_not_created_again() {
     let mut daemon = Daemon::start(&settings, &[]);
     daemon.ready().await;
     bench.client.api("CONSUMER.DELETE.A.w", &Value::Null).await;
-    daemon
-        .not_ready_because("consumer_gone", Duration::from_secs(30))
-        .await;
-    eventually(
-        Duration::from_secs(30),
-        "jetsink has looked for the durable again",
-        async || {
-            let log = daemon.log();
-            if log.contains("was deleted, and its position is lost") {
-                Ok(())
-            } else {
-                Err(log)
-            }
-        },
-    )
+    daemon.not_ready_because("consumer_gone").await;
+    eventually("jetsink has looked for the durable again", async || {
+        let log = daemon.log();
+        if log.contains("was deleted, and its position is lost") {
+            Ok(())
+        } else {
+            Err(log)
+        }
+    })
     .await;
     assert_eq!(
         bench.client.api("CONSUMER.NAMES.A", &Value::Null).await["total"],

@@ -6,7 +6,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 
 use rustix::fs::{CWD, Mode, OFlags, mkfifoat};
 
-use crate::harness::{Daemon, Rig, SOON, eventually, sequences, small};
+use crate::harness::{Daemon, Rig, eventually, sequences, small};
 
 #[tokio::test]
 async fn a_reader_of_the_logs_that_stands_still_holds_nothing_up() {
@@ -27,27 +27,23 @@ async fn a_reader_of_the_logs_that_stands_still_holds_nothing_up() {
     let mut daemon = Daemon::start_under(&launcher, &settings, &[]);
     daemon.ready().await;
     let mut expected = Vec::new();
-    eventually(
-        SOON,
-        "jetsink logs more than the pipe can hold",
-        async || {
-            expected.extend(rig.client.publish_many("src.a", small(200)).await);
-            let left_out = daemon
-                .metrics()
-                .await?
-                .sum("jetsink_log_lines_left_out_total", &[]);
-            if left_out > 100.0 {
-                Ok(())
-            } else {
-                Err(format!("{left_out} lines left out"))
-            }
-        },
-    )
+    eventually("jetsink logs more than the pipe can hold", async || {
+        expected.extend(rig.client.publish_many("src.a", small(200)).await);
+        let left_out = daemon
+            .metrics()
+            .await?
+            .sum("jetsink_log_lines_left_out_total", &[]);
+        if left_out > 100.0 {
+            Ok(())
+        } else {
+            Err(format!("{left_out} lines left out"))
+        }
+    })
     .await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.ready().await;
     let (mut read, mut buffer) = (String::new(), [0; 4096]);
-    eventually(SOON, "the log says that lines are missing", async || {
+    eventually("the log says that lines are missing", async || {
         while let Ok(length) = reader.read(&mut buffer) {
             read.push_str(&String::from_utf8_lossy(&buffer[..length]));
         }

@@ -64,16 +64,12 @@ impl<'a> Folder<'a> {
     }
 
     async fn has_stored(&self, durable: &str, expected: &[u64]) {
-        eventually(
-            SOON,
-            &format!("{durable} stores {expected:?}"),
-            async || {
-                let stored = stored(&self.sink(durable));
-                (stored == expected)
-                    .then_some(())
-                    .ok_or_else(|| format!("{stored:?}"))
-            },
-        )
+        eventually(&format!("{durable} stores {expected:?}"), async || {
+            let stored = stored(&self.sink(durable));
+            (stored == expected)
+                .then_some(())
+                .ok_or_else(|| format!("{stored:?}"))
+        })
         .await;
     }
 }
@@ -88,7 +84,7 @@ fn stored(directory: &Path) -> Vec<u64> {
 
 /// Waits until `/readyz?verbose` has exactly these lines, each known by its beginning.
 async fn shows(daemon: &mut Daemon, expected: &[&str]) -> String {
-    eventually(SOON, &format!("/readyz shows {expected:?}"), async || {
+    eventually(&format!("/readyz shows {expected:?}"), async || {
         let body = daemon.readiness().await?.body;
         let mut pairs = body.lines().zip(expected);
         let fits = body.lines().count() == expected.len()
@@ -226,7 +222,7 @@ async fn sighup_follows_each_file_and_keeps_a_pipeline_whose_file_turns_wrong() 
         body.contains("the pipeline broken uses the durable"),
         "{body}"
     );
-    eventually(SOON, "the transform is in use", async || {
+    eventually("the transform is in use", async || {
         let labels = ["pipeline=\"changed\"", "outcome=\"succeeded\""];
         let reloads = daemon
             .metrics()
@@ -246,7 +242,7 @@ async fn sighup_follows_each_file_and_keeps_a_pipeline_whose_file_turns_wrong() 
     for durable in ["broken", "new", "old"] {
         folder.has_stored(durable, &published).await;
     }
-    rig.settled("SRC", "changed", SOON).await;
+    rig.settled("SRC", "changed").await;
     assert_eq!(stored(&folder.sink("changed")), [0; 0]);
     let removed = rig.client.consumer_info("SRC", "removed").await;
     assert_eq!(removed["num_pending"], 2);
@@ -260,19 +256,19 @@ async fn sighup_follows_each_file_and_keeps_a_pipeline_whose_file_turns_wrong() 
     let lines = lines.into_iter().filter(|line| !line.contains("warning"));
     shows(&mut daemon, &lines.collect::<Vec<_>>()).await;
     daemon.signal(Signal::TERM);
-    assert_eq!(daemon.exit_code(SOON).await, Some(78));
+    assert_eq!(daemon.exit_code().await, Some(78));
 }
 
 #[tokio::test]
 async fn the_daemon_ends_with_its_last_pipeline_or_after_a_panic() {
-    let rig = Rig::start().await;
+    let rig = RigPlan::redelivering().start().await;
     let folder = Folder::new(&rig, "");
     folder.write("a", &folder.text("a", "MISSING"));
     let mut daemon = Daemon::start_folder(&folder.path, &[]);
-    assert_eq!(daemon.exit_code(SOON).await, Some(69));
+    assert_eq!(daemon.exit_code().await, Some(69));
     folder.write("b", "no TOML");
     let mut daemon = Daemon::start_folder(&folder.path, &[]);
-    assert_eq!(daemon.exit_code(SOON).await, Some(78));
+    assert_eq!(daemon.exit_code().await, Some(78));
 
     folder.add("a");
     folder.add("b");
@@ -280,14 +276,14 @@ async fn the_daemon_ends_with_its_last_pipeline_or_after_a_panic() {
     let mut daemon = Daemon::start_folder(&folder.path, &panics);
     daemon.ready().await;
     rig.client.publish_many("src.a", small(1)).await;
-    assert_eq!(daemon.exit_code(SOON).await, Some(70));
+    assert_eq!(daemon.exit_code().await, Some(70));
     let log = daemon.log();
     assert_eq!(log.matches("has stopped normally").count(), 1, "{log}");
 }
 
 #[tokio::test]
 async fn a_pipeline_that_hangs_blocks_neither_the_others_nor_the_stop() {
-    let rig = Rig::start().await;
+    let rig = RigPlan::redelivering().start().await;
     let folder = Folder::new(&rig, "delivery.shutdown_timeout = '3s'");
     folder.add("a");
     folder.add("b");
@@ -301,7 +297,7 @@ async fn a_pipeline_that_hangs_blocks_neither_the_others_nor_the_stop() {
     let published = rig.client.publish_many("src.a", small(3)).await;
     let mut daemon = Daemon::start_folder(&folder.path, &environment);
     let mut told = Vec::new();
-    eventually(SOON, "one stores, and systemd gets READY=1", async || {
+    eventually("one stores, and systemd gets READY=1", async || {
         take(&socket, &mut told);
         let sinks = ["a", "b"].map(|durable| stored(&folder.sink(durable)));
         let is_ready = told.iter().any(|text| text.contains("READY=1"));
@@ -312,7 +308,7 @@ async fn a_pipeline_that_hangs_blocks_neither_the_others_nor_the_stop() {
     })
     .await;
     daemon.signal(Signal::TERM);
-    assert_eq!(daemon.exit_code(SOON).await, Some(1));
+    assert_eq!(daemon.exit_code().await, Some(1));
     take(&socket, &mut told);
     assert!(told.concat().contains("STOPPING=1"), "{told:?}");
     assert!(daemon.log().contains("the pipeline does not stop"));
@@ -333,7 +329,7 @@ async fn pull_and_drop(rig: &Rig, durable: &str, count: usize) {
 #[tokio::test]
 async fn a_hung_pipeline_on_probation_does_not_stall_its_neighbour() {
     const MESSAGES: usize = 100;
-    let plan = RigPlan::patient();
+    let plan = RigPlan::redelivering();
     let rig = plan.clone().start().await;
     rig.client.publish_many("src.a", small(MESSAGES)).await;
     let hung = Endpoint::start();
@@ -359,7 +355,7 @@ async fn a_hung_pipeline_on_probation_does_not_stall_its_neighbour() {
     }
 
     let mut daemon = Daemon::start_folder(&folder.path, &[]);
-    rig.settled("SRC", "healthy", Duration::from_secs(40)).await;
+    rig.settled("SRC", "healthy").await;
     assert_eq!(daemon.log().matches("one message at a time").count(), 2);
     let requests = healthy.accepted().len();
     assert!(requests <= MESSAGES / 4, "{requests} requests");
@@ -369,7 +365,7 @@ async fn a_hung_pipeline_on_probation_does_not_stall_its_neighbour() {
 #[tokio::test]
 async fn pipelines_on_probation_never_have_messages_in_flight_together() {
     const WRITE: Duration = Duration::from_millis(200);
-    let plan = RigPlan::patient();
+    let plan = RigPlan::redelivering();
     let rig = plan.clone().start().await;
     let endpoint = Endpoint::start();
     endpoint.slow_down(WRITE);
@@ -402,7 +398,7 @@ async fn pipelines_on_probation_never_have_messages_in_flight_together() {
 
     let daemon = Daemon::start_folder(&folder.path, &[]);
     for name in ["a", "b"] {
-        rig.settled("SRC", name, SOON).await;
+        rig.settled("SRC", name).await;
     }
     assert_eq!(daemon.log().matches("one message at a time").count(), 2);
     assert_eq!(rig.dead_letters().await, [0; 0]);

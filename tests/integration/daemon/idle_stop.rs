@@ -7,7 +7,7 @@ use rustix::process::Signal;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::harness::{Daemon, Rig, RigPlan, SOON, Settings, eventually, on_both, small};
+use crate::harness::{Daemon, Rig, RigPlan, Settings, eventually, on_both, small, within};
 
 /// Far below the expiry of the pulls, and long enough for a loaded machine.
 const PROMPTLY: Duration = Duration::from_secs(10);
@@ -19,31 +19,8 @@ fn with_long_pulls(rig: &Rig) -> Settings {
 }
 
 #[tokio::test]
-async fn a_normal_start_and_stop_are_prompt_and_quiet() {
-    on_both(async |kind| {
-        let rig = RigPlan::patient().on(kind).start().await;
-        let expected = rig.client.publish_many("src.a", small(5)).await;
-        let mut settings = with_long_pulls(&rig);
-        settings
-            .set("consumer.durable", "new")
-            .set("consumer.mode", "create_if_missing");
-        let mut daemon = Daemon::start(&settings, &[]);
-        rig.sink_holds(&expected, SOON).await;
-        daemon.signal(Signal::TERM);
-        assert_eq!(daemon.exit_code(PROMPTLY).await, Some(0));
-        let log = daemon.log();
-        assert!(log.lines().count() <= 10, "{log}");
-        assert!(log.lines().all(|line| line.contains(" INFO ")), "{log}");
-        let info = rig.client.consumer_info("SRC", "new").await;
-        assert_eq!(info["delivered"]["consumer_seq"], 5, "{info}");
-        assert_eq!(info["num_ack_pending"], 0, "{info}");
-    })
-    .await;
-}
-
-#[tokio::test]
 async fn a_message_that_crosses_the_closing_of_the_pulls_is_reported_and_comes_again() {
-    let rig = RigPlan::patient().start().await;
+    let rig = RigPlan::redelivering().start().await;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("nats://{}", listener.local_addr().unwrap());
     let mut settings = with_long_pulls(&rig);
@@ -55,7 +32,7 @@ async fn a_message_that_crosses_the_closing_of_the_pulls_is_reported_and_comes_a
         rig.has_open_pull().await;
         is_stopping.store(true, Ordering::SeqCst);
         daemon.signal(Signal::TERM);
-        daemon.exit_code(SOON).await
+        daemon.exit_code().await
     };
     let (code, ()) = tokio::join!(
         stop,
@@ -67,7 +44,7 @@ async fn a_message_that_crosses_the_closing_of_the_pulls_is_reported_and_comes_a
     assert!(log.lines().any(is_report), "{log}");
 
     let _next = Daemon::start(&with_long_pulls(&rig), &[]);
-    rig.sink_holds(&[1], SOON).await;
+    rig.sink_holds(&[1]).await;
 }
 
 /// Carries one connection to the server. It holds back the first UNSUB of the stop until the server
@@ -83,7 +60,7 @@ async fn publish_before_unsubscribe(rig: &Rig, listener: &TcpListener, is_stoppi
         let unsubscribes = sent.windows(6).any(|word| word == b"UNSUB ");
         if unsubscribes && is_stopping.swap(false, Ordering::SeqCst) {
             rig.client.publish("src.a", "{}").await;
-            eventually(SOON, "the server has delivered it", async || {
+            eventually("the server has delivered it", async || {
                 let info = rig.client.consumer_info("SRC", "w").await;
                 let is_delivered = info["num_ack_pending"] == 1;
                 if is_delivered {
@@ -95,5 +72,35 @@ async fn publish_before_unsubscribe(rig: &Rig, listener: &TcpListener, is_stoppi
             .await;
         }
         to_server.write_all(sent).await.unwrap();
+    }
+}
+
+mod timing {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_normal_start_and_stop_are_prompt_and_quiet() {
+        on_both(async |kind| {
+            let rig = RigPlan::patient().on(kind).start().await;
+            let expected = rig.client.publish_many("src.a", small(5)).await;
+            let mut settings = with_long_pulls(&rig);
+            settings
+                .set("consumer.durable", "new")
+                .set("consumer.mode", "create_if_missing");
+            let mut daemon = Daemon::start(&settings, &[]);
+            rig.sink_holds(&expected).await;
+            daemon.signal(Signal::TERM);
+            assert_eq!(
+                within(PROMPTLY, "the daemon ends", daemon.exit_code()).await,
+                Some(0)
+            );
+            let log = daemon.log();
+            assert!(log.lines().count() <= 10, "{log}");
+            assert!(log.lines().all(|line| line.contains(" INFO ")), "{log}");
+            let info = rig.client.consumer_info("SRC", "new").await;
+            assert_eq!(info["delivered"]["consumer_seq"], 5, "{info}");
+            assert_eq!(info["num_ack_pending"], 0, "{info}");
+        })
+        .await;
     }
 }

@@ -70,7 +70,7 @@ async fn one_pipeline_stores_everything_while_the_sink_of_another_is_down() {
     let failing = Observed::start(&settings);
 
     let mut expected = rig.client.publish_many("src.a", small(20)).await;
-    eventually(SOON, "the second sink counts as down", async || {
+    eventually("the second sink counts as down", async || {
         let reasons = failing.health.reasons();
         if reasons
             .iter()
@@ -83,8 +83,8 @@ async fn one_pipeline_stores_everything_while_the_sink_of_another_is_down() {
     })
     .await;
     expected.extend(rig.client.publish_many("src.a", small(180)).await);
-    rig.sink_holds(&expected, SOON).await;
-    rig.drained(SOON).await;
+    rig.sink_holds(&expected).await;
+    rig.drained().await;
     assert_eq!(healthy.health.reasons(), []);
     assert_eq!(healthy.metrics.messages_committed.value(), 200);
     assert_eq!(failing.metrics.messages_committed.value(), 0);
@@ -94,7 +94,7 @@ async fn one_pipeline_stores_everything_while_the_sink_of_another_is_down() {
     healthy.stop().await;
     assert_eq!(failing.pipeline.state(), State::Running);
     endpoint.answer(|_| StatusCode::OK.into_response());
-    rig.settled("SRC", "hook", SOON).await;
+    rig.settled("SRC", "hook").await;
     failing.stop().await;
     assert_eq!(endpoint.accepted().len(), 200);
     assert_eq!(rig.dead_letters().await, [0_u64; 0]);
@@ -113,7 +113,7 @@ async fn a_pipeline_that_cannot_start_ends_alone() {
 
     assert_eq!(failing.stopped().await, Err(PipelineError::Missing));
     let expected = rig.client.publish_many("src.a", small(20)).await;
-    rig.sink_holds(&expected, SOON).await;
+    rig.sink_holds(&expected).await;
     assert_eq!(healthy.pipeline.state(), State::Running);
     healthy.stop().await;
 }

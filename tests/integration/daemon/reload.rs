@@ -2,13 +2,13 @@
 
 use rustix::process::Signal;
 
-use crate::harness::{Daemon, Rig, SOON, Settings, eventually, oversized};
+use crate::harness::{Daemon, Rig, Settings, eventually, oversized};
 
 /// Writes the configuration, sends SIGHUP, and waits until `jetsink status` has this text.
 async fn reload(daemon: &Daemon, settings: &Settings, told: &str) {
     daemon.configure(settings);
     daemon.signal(Signal::HUP);
-    eventually(SOON, told, async || {
+    eventually(told, async || {
         let (_, status) = daemon.status(&[]).await;
         if status.contains(told) {
             Ok(())
@@ -26,7 +26,7 @@ async fn a_reload_replaces_the_checks_or_nothing_and_names_what_needs_a_restart(
     let mut daemon = Daemon::start(&settings, &[]);
     daemon.ready().await;
     let refused = rig.client.publish_many("src.a", oversized(1)).await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     assert_eq!(rig.dead_letters().await, refused);
 
     settings
@@ -39,7 +39,7 @@ async fn a_reload_replaces_the_checks_or_nothing_and_names_what_needs_a_restart(
     )
     .await;
     let accepted = rig.client.publish_many("src.a", oversized(1)).await;
-    rig.sink_holds(&accepted, SOON).await;
+    rig.sink_holds(&accepted).await;
 
     settings
         .set("size_policy.max_payload_bytes", 1)
@@ -50,7 +50,7 @@ async fn a_reload_replaces_the_checks_or_nothing_and_names_what_needs_a_restart(
         rig.client.publish_many("src.a", oversized(1)).await,
     ]
     .concat();
-    rig.sink_holds(&accepted, SOON).await;
+    rig.sink_holds(&accepted).await;
     let metrics = daemon.metrics().await.unwrap();
     let failed = |name| metrics.sum(name, &["outcome=\"failed\""]);
     assert_eq!(failed("jetsink_reloads_total"), 1.0);

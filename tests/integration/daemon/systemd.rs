@@ -4,7 +4,7 @@ use std::os::unix::net::UnixDatagram;
 
 use rustix::process::Signal;
 
-use crate::harness::{Daemon, Rig, SOON, eventually};
+use crate::harness::{Daemon, Rig, eventually};
 
 /// The datagrams that have arrived.
 pub(super) fn take(socket: &UnixDatagram, told: &mut Vec<String>) {
@@ -28,7 +28,6 @@ async fn systemd_learns_that_it_is_ready_alive_and_how_long_a_stop_may_take() {
     let mut daemon = Daemon::start(&rig.settings(), &environment);
     let mut told = Vec::new();
     eventually(
-        SOON,
         "systemd gets READY=1, and WATCHDOG=1 again and again",
         async || {
             take(&socket, &mut told);
@@ -48,7 +47,6 @@ async fn systemd_learns_that_it_is_ready_alive_and_how_long_a_stop_may_take() {
     told.clear();
     daemon.signal(Signal::TERM);
     eventually(
-        SOON,
         "jetsink tells systemd how long the stop may take",
         async || {
             take(&socket, &mut told);
@@ -65,7 +63,7 @@ async fn systemd_learns_that_it_is_ready_alive_and_how_long_a_stop_may_take() {
     )
     .await;
     // From here on the socket is not read. It fills up, and jetsink must continue all the same.
-    assert_eq!(daemon.exit_code(SOON).await, Some(0));
+    assert_eq!(daemon.exit_code().await, Some(0));
 }
 
 #[test]

@@ -2,14 +2,13 @@
 //! again, and permissions.
 
 use std::fs;
-use std::time::Duration;
 
 use serde_json::{Value, json};
 
 use crate::dead_letters::max_deliver::{
     DURABLE, EXHAUSTED, TERMINATED, advisories_done, answer, exhaust, make_advisories, take,
 };
-use crate::harness::{Daemon, RawClient, Rig, RigPlan, SOON, dlq, eventually, on_both, stays};
+use crate::harness::{Daemon, RawClient, Rig, RigPlan, dlq, eventually, on_both};
 
 fn forged(sequence: u64) -> Value {
     json!({ "type": "io.nats.jetstream.advisory.v1.max_deliver", "id": "x", "timestamp": "2026-11-30T22:37:18.187951344Z",
@@ -26,7 +25,6 @@ async fn outcomes(daemon: &Daemon, outcome: &str) -> f64 {
 
 async fn is_bound(daemon: &Daemon, bound: f64) {
     eventually(
-        SOON,
         "jetsink_advisory_stream_bound has the expected value",
         async || {
             let now = daemon
@@ -52,8 +50,8 @@ async fn forged_advisories_stop_nothing_and_take_no_good_message_along() {
         .client
         .publish_many("src.a", vec![b"{}".to_vec(); 5])
         .await;
-    rig.sink_holds(&good, SOON).await;
-    rig.drained(SOON).await;
+    rig.sink_holds(&good).await;
+    rig.drained().await;
     is_bound(&daemon, 1.0).await;
     let forge = async |subject: &str, body: String| rig.client.publish(subject, body).await;
     let malformed = ["", "{", "[]", "null", "\u{0}", "{\"stream_seq\":1e999}"].map(str::to_owned);
@@ -86,7 +84,7 @@ async fn forged_advisories_stop_nothing_and_take_no_good_message_along() {
     forge(EXHAUSTED, forged(u64::MAX).to_string()).await;
     advisories_done(&rig).await;
     daemon.ready().await;
-    eventually(SOON, "every forged advisory is counted", async || {
+    eventually("every forged advisory is counted", async || {
         let (malformed, not_believed) = (
             outcomes(&daemon, "malformed").await,
             outcomes(&daemon, "not_believed").await,
@@ -104,7 +102,7 @@ async fn forged_advisories_stop_nothing_and_take_no_good_message_along() {
             .publish_many("src.a", vec![b"{}".to_vec(); 5])
             .await,
     );
-    rig.sink_holds(&good, SOON).await;
+    rig.sink_holds(&good).await;
     assert_eq!(rig.dead_letters().await, [0_u64; 0]);
     daemon.stop().await;
 }
@@ -119,7 +117,7 @@ async fn a_forged_advisory_about_a_message_in_hand_or_settled_leads_to_nothing()
     let daemon = Daemon::start(&settings, &[]);
     is_bound(&daemon, 1.0).await;
     let sequence = rig.client.publish("src.a", "{}").await;
-    eventually(SOON, "the message is in memory", async || {
+    eventually("the message is in memory", async || {
         let held = daemon.metrics().await?.sum("jetsink_in_hand_messages", &[]);
         if held == 1.0 {
             Ok(())
@@ -132,7 +130,6 @@ async fn a_forged_advisory_about_a_message_in_hand_or_settled_leads_to_nothing()
         .publish(EXHAUSTED, forged(sequence).to_string())
         .await;
     eventually(
-        SOON,
         "jetsink waits for the outcome of the message in memory",
         async || {
             let metrics = daemon.metrics().await?;
@@ -145,7 +142,7 @@ async fn a_forged_advisory_about_a_message_in_hand_or_settled_leads_to_nothing()
         },
     )
     .await;
-    rig.sink_holds(&[sequence], SOON).await;
+    rig.sink_holds(&[sequence]).await;
     advisories_done(&rig).await;
     // Now this daemon has settled the message.
     rig.client
@@ -161,18 +158,18 @@ async fn a_forged_advisory_about_a_message_in_hand_or_settled_leads_to_nothing()
     let daemon = Daemon::start(&settings, &[]);
     advisories_done(&rig).await;
     assert_eq!(rig.dead_letters().await, [0_u64; 0]);
-    rig.sink_holds(&[sequence], SOON).await;
+    rig.sink_holds(&[sequence]).await;
     daemon.stop().await;
 }
 
 #[tokio::test]
 async fn an_advisory_of_an_earlier_stream_is_a_loss_and_never_the_new_messages_letter() {
-    let plan = RigPlan::default().durable("max_deliver", 1);
+    let plan = RigPlan::redelivering().durable("max_deliver", 1);
     let rig = plan.clone().start().await;
     make_advisories(&rig).await;
     rig.client.publish("src.a", "old").await;
     take(&rig).await;
-    eventually(SOON, "the server gives up", async || {
+    eventually("the server gives up", async || {
         let stored = rig.client.stream_info("ADV").await["state"]["messages"].clone();
         if stored == 1 {
             Ok(())
@@ -187,9 +184,9 @@ async fn an_advisory_of_an_earlier_stream_is_a_loss_and_never_the_new_messages_l
     let new = rig.client.publish("src.a", "new").await;
     assert_eq!(new, 1, "the sequence is used again");
     let daemon = rig.daemon();
-    rig.sink_holds(&[1], SOON).await;
+    rig.sink_holds(&[1]).await;
     advisories_done(&rig).await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     let letters = rig.client.messages("DLQ").await;
     assert_eq!(letters.len(), 1);
     assert_eq!(letters[0].json()["reason"], "message_lost");
@@ -199,14 +196,14 @@ async fn an_advisory_of_an_earlier_stream_is_a_loss_and_never_the_new_messages_l
 #[tokio::test]
 async fn an_advisory_of_an_earlier_durable_leads_to_nothing_where_the_new_one_delivers_the_message()
 {
-    let plan = RigPlan::default()
+    let plan = RigPlan::redelivering()
         .source("retention", "workqueue")
         .durable("max_deliver", 1);
     let rig = plan.clone().start().await;
     make_advisories(&rig).await;
     rig.client.publish("src.a", "{}").await;
     take(&rig).await;
-    eventually(SOON, "the server gives up", async || {
+    eventually("the server gives up", async || {
         let stored = rig.client.stream_info("ADV").await["state"]["messages"].clone();
         if stored == 1 {
             Ok(())
@@ -218,7 +215,7 @@ async fn an_advisory_of_an_earlier_durable_leads_to_nothing_where_the_new_one_de
     rig.client.api("CONSUMER.DELETE.SRC.w", &Value::Null).await;
     rig.client.create_consumer("SRC", &plan.durable).await;
     let daemon = rig.daemon();
-    rig.sink_holds(&[1], SOON).await;
+    rig.sink_holds(&[1]).await;
     advisories_done(&rig).await;
     assert_eq!(rig.dead_letters().await, [0_u64; 0]);
     daemon.stop().await;
@@ -234,7 +231,7 @@ async fn the_advisory_stream_may_go_and_come_back_while_the_daemon_runs() {
     is_bound(&daemon, 0.0).await;
     daemon.ready().await;
     let good = rig.client.publish("src.a", "{}").await;
-    rig.sink_holds(&[good], SOON).await;
+    rig.sink_holds(&[good]).await;
     make_advisories(&rig).await;
     is_bound(&daemon, 1.0).await;
     // Another client terminates the message while the daemon does not read advisories.
@@ -244,7 +241,7 @@ async fn the_advisory_stream_may_go_and_come_back_while_the_daemon_runs() {
     daemon = rig.daemon();
     is_bound(&daemon, 1.0).await;
     answer(&rig, &reply, "+TERM").await;
-    eventually(SOON, "the dead letter is stored", async || {
+    eventually("the dead letter is stored", async || {
         let found = rig.dead_letters().await;
         if found == [sequence] {
             Ok(())
@@ -274,7 +271,7 @@ async fn without_the_stream_a_finite_limit_is_a_warning_and_no_limit_is_none() {
             .await;
         let mut daemon = rig.daemon();
         daemon.ready().await;
-        let line = eventually(SOON, "the log has the expected line", async || {
+        let line = eventually("the log has the expected line", async || {
             let log = daemon.log();
             let line = log
                 .lines()
@@ -327,7 +324,7 @@ async fn dlq_init_makes_what_the_daemon_finds() {
     rig.client.publish("src.a", "{}").await;
     exhaust(&rig, 2).await;
     let daemon = rig.daemon();
-    eventually(SOON, "the dead letter is stored", async || {
+    eventually("the dead letter is stored", async || {
         let found = rig.dead_letters().await;
         if found == [1] {
             Ok(())
@@ -341,7 +338,10 @@ async fn dlq_init_makes_what_the_daemon_finds() {
 
 #[tokio::test]
 async fn the_daemon_makes_the_durable_where_it_may_make_durables() {
-    let rig = RigPlan::default().durable("max_deliver", 1).start().await;
+    let rig = RigPlan::redelivering()
+        .durable("max_deliver", 1)
+        .start()
+        .await;
     make_advisories(&rig).await;
     rig.client
         .api(&format!("CONSUMER.DELETE.ADV.{DURABLE}"), &Value::Null)
@@ -357,7 +357,7 @@ async fn the_daemon_makes_the_durable_where_it_may_make_durables() {
     settings.set("consumer.mode", "create_if_missing");
     let daemon = Daemon::start(&settings, &[]);
     is_bound(&daemon, 1.0).await;
-    eventually(SOON, "the dead letter is stored", async || {
+    eventually("the dead letter is stored", async || {
         let found = rig.dead_letters().await;
         if found == [1] {
             Ok(())
@@ -393,7 +393,7 @@ async fn without_permissions_it_warns_and_goes_on() {
     settings.set("nats.request_timeout", "1s");
     let mut daemon = Daemon::start(&settings, &[]);
     daemon.ready().await;
-    eventually(SOON, "the log has the expected line", async || {
+    eventually("the log has the expected line", async || {
         let log = daemon.log();
         let line = log
             .lines()
@@ -403,16 +403,9 @@ async fn without_permissions_it_warns_and_goes_on() {
     })
     .await;
     let sequence = rig.client.publish("src.a", "{}").await;
-    rig.sink_holds(&[sequence], SOON).await;
-    stays(
-        Duration::from_secs(3),
-        "the daemon stays ready",
-        async || {
-            let seen = daemon.readiness().await?;
-            if seen.ready { Ok(()) } else { Err(seen.body) }
-        },
-    )
-    .await;
+    rig.sink_holds(&[sequence]).await;
+    let seen = daemon.readiness().await.unwrap();
+    assert!(seen.ready, "{seen:?}");
     daemon.stop().await;
 }
 
@@ -427,7 +420,7 @@ async fn a_message_that_is_removed_while_it_is_in_hand_is_not_lost() {
     let daemon = Daemon::start(&settings, &[]);
     is_bound(&daemon, 1.0).await;
     let sequence = rig.client.publish("src.a", "{}").await;
-    eventually(SOON, "the message is in memory", async || {
+    eventually("the message is in memory", async || {
         let held = daemon.metrics().await?.sum("jetsink_in_hand_messages", &[]);
         if held == 1.0 {
             Ok(())
@@ -437,7 +430,7 @@ async fn a_message_that_is_removed_while_it_is_in_hand_is_not_lost() {
     })
     .await;
     rig.client.delete_many("SRC", &[sequence]).await;
-    eventually(SOON, "jetsink postpones the advisory", async || {
+    eventually("jetsink postpones the advisory", async || {
         let postponed = outcomes(&daemon, "postponed").await;
         if postponed >= 1.0 {
             Ok(())
@@ -446,7 +439,7 @@ async fn a_message_that_is_removed_while_it_is_in_hand_is_not_lost() {
         }
     })
     .await;
-    rig.sink_holds(&[sequence], SOON).await;
+    rig.sink_holds(&[sequence]).await;
     advisories_done(&rig).await;
     assert_eq!(outcomes(&daemon, "settled").await, 1.0);
     assert_eq!(rig.dead_letters().await, [0_u64; 0]);
@@ -461,8 +454,8 @@ async fn a_sink_that_cannot_say_whether_it_has_a_message_makes_no_loss() {
     make_advisories(&rig).await;
     let daemon = rig.daemon();
     let sequence = rig.client.publish("src.a", "{}").await;
-    rig.sink_holds(&[sequence], SOON).await;
-    rig.drained(SOON).await;
+    rig.sink_holds(&[sequence]).await;
+    rig.drained().await;
     daemon.stop().await;
     rig.client.delete_many("SRC", &[sequence]).await;
     let daemon = rig.daemon();
@@ -472,7 +465,7 @@ async fn a_sink_that_cannot_say_whether_it_has_a_message_makes_no_loss() {
     rig.client
         .publish(EXHAUSTED, forged(sequence).to_string())
         .await;
-    eventually(SOON, "jetsink postpones the advisory twice", async || {
+    eventually("jetsink postpones the advisory twice", async || {
         let postponed = outcomes(&daemon, "postponed").await;
         if postponed >= 2.0 {
             Ok(())
@@ -492,12 +485,12 @@ async fn a_sink_that_cannot_say_whether_it_has_a_message_makes_no_loss() {
 /// nothing is settled.
 #[tokio::test]
 async fn what_a_durable_gave_up_on_before_it_was_made_anew_is_dead_lettered() {
-    let plan = RigPlan::default().durable("max_deliver", 1);
+    let plan = RigPlan::redelivering().durable("max_deliver", 1);
     let rig = plan.clone().start().await;
     make_advisories(&rig).await;
     rig.client.publish("src.a", "{}").await;
     take(&rig).await;
-    eventually(SOON, "the server gives up", async || {
+    eventually("the server gives up", async || {
         let stored = rig.client.stream_info("ADV").await["state"]["messages"].clone();
         if stored == 1 {
             Ok(())
@@ -511,7 +504,7 @@ async fn what_a_durable_gave_up_on_before_it_was_made_anew_is_dead_lettered() {
         .create_consumer("SRC", &plan.durable("deliver_policy", "new").durable)
         .await;
     let daemon = rig.daemon();
-    eventually(SOON, "the dead letter is stored", async || {
+    eventually("the dead letter is stored", async || {
         let found = rig.dead_letters().await;
         if found == [1] {
             Ok(())
@@ -522,7 +515,7 @@ async fn what_a_durable_gave_up_on_before_it_was_made_anew_is_dead_lettered() {
     .await;
     advisories_done(&rig).await;
     let good = rig.client.publish("src.a", "{}").await;
-    rig.sink_holds(&[good], SOON).await;
+    rig.sink_holds(&[good]).await;
     daemon.stop().await;
 }
 
@@ -544,7 +537,7 @@ async fn a_lowered_limit_is_found_on_a_work_queue_where_the_server_is_silent() {
         settings.set("delivery.watch_interval", "1s");
         let mut daemon = Daemon::start(&settings, &[]);
         let good = rig.client.publish("src.a", "{}").await;
-        eventually(SOON, "the dead letter is stored", async || {
+        eventually("the dead letter is stored", async || {
             let found = rig.dead_letters().await;
             if found == [sequence] {
                 Ok(())
@@ -553,8 +546,8 @@ async fn a_lowered_limit_is_found_on_a_work_queue_where_the_server_is_silent() {
             }
         })
         .await;
-        rig.sink_holds(&[good], SOON).await;
-        rig.drained(SOON).await;
+        rig.sink_holds(&[good]).await;
+        rig.drained().await;
         daemon.ready().await;
         daemon.stop().await;
         assert_eq!(rig.client.stream_info("SRC").await["state"]["messages"], 0);

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use async_nats::HeaderMap;
 use serde_json::{Value, json};
 
-use crate::harness::{Client, Daemon, Rig, RigPlan, SOON, ServerKind, oversized};
+use crate::harness::{Client, Daemon, Rig, RigPlan, ServerKind, oversized};
 
 /// Headers that a publisher may send in good faith. The server would obey them again if jetsink copied them into the dead letter.
 const COMMANDS: [(&str, &str); 9] = [
@@ -64,7 +64,7 @@ async fn no_header_acts(kind: ServerKind, permissive: bool) {
         stored.len() >= 5,
         "the source stream accepts most of the headers: {stored:?}"
     );
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
     let letters = rig.client.messages("DLQ").await;
     let (older, own): (Vec<_>, Vec<_>) = letters
@@ -145,7 +145,7 @@ async fn each_rejection_has_a_letter(kind: ServerKind) {
     headers.insert("Nats-Msg-Id", "order-1");
     for body in [oversized(1).remove(0), oversized(1).remove(0)] {
         // The source forgets the id after its window; until then it answers with the first sequence.
-        crate::harness::eventually(SOON, "the source takes the id again", async || {
+        crate::harness::eventually("the source takes the id again", async || {
             let sequence = rig
                 .client
                 .publish_with("src.bad", headers.clone(), body.clone())
@@ -159,34 +159,30 @@ async fn each_rejection_has_a_letter(kind: ServerKind) {
         .await;
     }
     sequences.insert(rig.client.publish("src.bad", oversized(1).remove(0)).await);
-    crate::harness::eventually(
-        SOON,
-        "one letter for each message and durable",
-        async || {
-            let letters = rig.client.messages("DLQ").await;
-            let mut found = letters
+    crate::harness::eventually("one letter for each message and durable", async || {
+        let letters = rig.client.messages("DLQ").await;
+        let mut found = letters
+            .iter()
+            .map(|letter| {
+                (
+                    letter.header("Jetsink-Consumer").unwrap(),
+                    letter.header("Jetsink-Stream-Sequence").unwrap(),
+                )
+            })
+            .map(|(durable, sequence)| (durable.to_owned(), sequence.parse::<u64>().unwrap()))
+            .collect::<Vec<_>>();
+        found.sort_unstable();
+        let expected = ["other", "w"].iter().flat_map(|durable| {
+            sequences
                 .iter()
-                .map(|letter| {
-                    (
-                        letter.header("Jetsink-Consumer").unwrap(),
-                        letter.header("Jetsink-Stream-Sequence").unwrap(),
-                    )
-                })
-                .map(|(durable, sequence)| (durable.to_owned(), sequence.parse::<u64>().unwrap()))
-                .collect::<Vec<_>>();
-            found.sort_unstable();
-            let expected = ["other", "w"].iter().flat_map(|durable| {
-                sequences
-                    .iter()
-                    .map(move |sequence| ((*durable).to_owned(), *sequence))
-            });
-            if found == expected.collect::<Vec<_>>() {
-                Ok(())
-            } else {
-                Err(format!("{found:?} of {sequences:?}"))
-            }
-        },
-    )
+                .map(move |sequence| ((*durable).to_owned(), *sequence))
+        });
+        if found == expected.collect::<Vec<_>>() {
+            Ok(())
+        } else {
+            Err(format!("{found:?} of {sequences:?}"))
+        }
+    })
     .await;
     let letter = rig.client.messages("DLQ").await.remove(0);
     assert_eq!(

@@ -73,12 +73,12 @@ async fn advisories(rig: &Rig) -> u64 {
 
 /// Every advisory was read and acknowledged.
 pub(crate) async fn advisories_done(rig: &Rig) {
-    rig.settled("ADV", DURABLE, SOON).await;
+    rig.settled("ADV", DURABLE).await;
 }
 
 /// Waits until exactly these messages have dead letters. Returns the letters.
 async fn letters(rig: &Rig, expected: &[u64]) -> Vec<Stored> {
-    eventually(SOON, "the dead letters are there", async || {
+    eventually("the dead letters are there", async || {
         let found = rig.dead_letters().await;
         if found == expected {
             Ok(())
@@ -124,7 +124,7 @@ async fn while_nobody_looked(kind: ServerKind, retention: &str) {
     };
     answer(&rig, &reply, word).await;
     rig.client.publish("src.a", "{}").await;
-    eventually(SOON, "both advisories are stored", async || {
+    eventually("both advisories are stored", async || {
         let stored = advisories(&rig).await;
         if stored == 2 {
             Ok(())
@@ -171,8 +171,8 @@ async fn while_nobody_looked(kind: ServerKind, retention: &str) {
             "{terminated}"
         );
     }
-    rig.drained(SOON).await;
-    rig.sink_holds(&[3], SOON).await;
+    rig.drained().await;
+    rig.sink_holds(&[3]).await;
     advisories_done(&rig).await;
     daemon.ready().await;
     if retention == "workqueue" {
@@ -224,7 +224,7 @@ async fn the_daemons_own_limit_acts_before_the_servers() {
         let letters = letters(&rig, &[sequence]).await;
         let expected = json!(["delivery", "AttemptsExhaustedError", "attempts_exhausted"]);
         assert_eq!(verdict(&letter(&letters, sequence)), expected);
-        rig.drained(SOON).await;
+        rig.drained().await;
         assert_eq!(advisories(&rig).await, 0);
         daemon.ready().await;
         daemon.stop().await;
@@ -234,7 +234,7 @@ async fn the_daemons_own_limit_acts_before_the_servers() {
 
 /// The test kills the daemon while it has the last delivery of a message in memory.
 async fn killed_during_the_last_delivery(kind: ServerKind, retention: &str) {
-    let plan = RigPlan::default()
+    let plan = RigPlan::redelivering()
         .source("retention", retention)
         .durable("max_deliver", 1);
     let rig = start(plan, kind).await;
@@ -248,18 +248,14 @@ async fn killed_during_the_last_delivery(kind: ServerKind, retention: &str) {
             .await
             .map(|metrics| metrics.sum("jetsink_retries_total", &[]))
     };
-    eventually(
-        SOON,
-        "the message is in memory and tried again",
-        async || {
-            let retries = retries(&daemon).await?;
-            if retries >= 1.0 {
-                Ok(())
-            } else {
-                Err(retries.to_string())
-            }
-        },
-    )
+    eventually("the message is in memory and tried again", async || {
+        let retries = retries(&daemon).await?;
+        if retries >= 1.0 {
+            Ok(())
+        } else {
+            Err(retries.to_string())
+        }
+    })
     .await;
     daemon.kill();
     let daemon = Daemon::start(&settings, &[]);
@@ -302,7 +298,7 @@ async fn a_lowered_limit_is_dead_lettered_where_the_server_tells() {
 
 #[tokio::test]
 async fn two_daemons_share_the_advisories_and_each_letter_is_there_once() {
-    let plan = RigPlan::default()
+    let plan = RigPlan::redelivering()
         .source("retention", "workqueue")
         .durable("max_deliver", 1);
     let rig = start(plan, ServerKind::New).await;
@@ -324,7 +320,7 @@ async fn two_daemons_share_the_advisories_and_each_letter_is_there_once() {
     );
     let daemons = [rig.daemon(), Daemon::start(&second, &[])];
     let all = (1..=60).collect::<Vec<_>>();
-    eventually(SOON, "each message has a dead letter", async || {
+    eventually("each message has a dead letter", async || {
         let mut found = rig.dead_letters().await;
         found.dedup();
         if found == all {
@@ -356,7 +352,6 @@ async fn own_terms(kind: ServerKind) {
     let sequences = rig.client.publish_many("src.a", oversized(20)).await;
     letters(&rig, &sequences).await;
     eventually(
-        SOON,
         "each term raises an advisory, one that was sent again raises two",
         async || {
             let stored = advisories(&rig).await;
@@ -368,7 +363,7 @@ async fn own_terms(kind: ServerKind) {
         },
     )
     .await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     advisories_done(&rig).await;
     assert_eq!(rig.dead_letters().await, sequences, "no second letter");
     let metrics = daemon.metrics().await.unwrap();
@@ -393,7 +388,7 @@ async fn a_term_of_our_own_leads_to_no_second_letter() {
 }
 
 async fn body_gone(kind: ServerKind) {
-    let plan = RigPlan::default()
+    let plan = RigPlan::redelivering()
         .durable("max_deliver", 1)
         .durable("filter_subject", "src.a");
     let rig = start(plan, kind).await;
@@ -401,7 +396,7 @@ async fn body_gone(kind: ServerKind) {
         .publish_many("src.a", vec![b"gone".to_vec(); 2])
         .await;
     take(&rig).await;
-    eventually(SOON, "the server gives up", async || {
+    eventually("the server gives up", async || {
         // An old server gives up only when a client pulls.
         let stored = advisories(&rig).await;
         if stored >= 1 {
@@ -419,7 +414,7 @@ async fn body_gone(kind: ServerKind) {
     .await;
     rig.client.delete_many("SRC", &[1]).await;
     let daemon = rig.daemon();
-    let letter = eventually(SOON, "the loss is recorded", async || {
+    let letter = eventually("the loss is recorded", async || {
         let letters = rig.client.messages("DLQ").await;
         let own = letters
             .iter()
@@ -462,7 +457,7 @@ async fn a_body_that_is_gone_is_recorded_as_a_loss() {
 
 #[tokio::test]
 async fn what_must_not_be_removed_stays_in_its_queue_and_has_its_letter() {
-    let plan = RigPlan::default()
+    let plan = RigPlan::redelivering()
         .source("retention", "workqueue")
         .durable("max_deliver", 1);
     let rig = start(plan, ServerKind::New).await;
@@ -480,7 +475,7 @@ async fn what_must_not_be_removed_stays_in_its_queue_and_has_its_letter() {
 /// The server gave up on messages before a stream captured advisories. jetsink counts them, and dead-letters them
 /// where nothing else is unsettled.
 async fn swept(kind: ServerKind, filter: Option<&str>) {
-    let mut plan = RigPlan::default()
+    let mut plan = RigPlan::redelivering()
         .source("retention", "workqueue")
         .durable("max_deliver", 1);
     if let Some(filter) = filter {
@@ -500,8 +495,8 @@ async fn swept(kind: ServerKind, filter: Option<&str>) {
         .set("dead_letter.remove_exhausted", false);
     let daemon = Daemon::start(&settings, &[]);
     let sequence = rig.client.publish("src.a", "{}").await;
-    rig.sink_holds(&[sequence], SOON).await;
-    eventually(SOON, "jetsink counts the three messages", async || {
+    rig.sink_holds(&[sequence]).await;
+    eventually("jetsink counts the three messages", async || {
         let count = daemon
             .metrics()
             .await?
@@ -538,7 +533,6 @@ async fn swept(kind: ServerKind, filter: Option<&str>) {
     let expected = json!(["delivery", "AttemptsExhaustedError", "deliveries_exhausted"]);
     assert_eq!(verdict(&letter(&letters, 2)), expected);
     eventually(
-        SOON,
         "the work queue is empty, and jetsink counts no message",
         async || {
             let stored = rig.client.stream_info("SRC").await["state"]["messages"].clone();
@@ -568,7 +562,7 @@ async fn what_a_work_queue_keeps_for_nobody_is_counted_and_swept() {
 
 /// jetsink is killed again and again while it dead-letters such messages. It forgets none, and publishes none twice.
 async fn killed_in_the_middle(retention: &str) {
-    let plan = RigPlan::default()
+    let plan = RigPlan::redelivering()
         .source("retention", retention)
         .durable("max_deliver", 1);
     let rig = start(plan, ServerKind::New).await;
@@ -581,20 +575,16 @@ async fn killed_in_the_middle(retention: &str) {
     let all = (1..=200).collect::<Vec<_>>();
     for step in 1..=8 {
         let mut daemon = rig.daemon();
-        eventually(
-            SOON,
-            "the next twenty dead letters are stored",
-            async || {
-                let found = rig.client.stream_info("DLQ").await["state"]["messages"]
-                    .as_u64()
-                    .unwrap();
-                if found >= step * 20 {
-                    Ok(())
-                } else {
-                    Err(found.to_string())
-                }
-            },
-        )
+        eventually("the next twenty dead letters are stored", async || {
+            let found = rig.client.stream_info("DLQ").await["state"]["messages"]
+                .as_u64()
+                .unwrap();
+            if found >= step * 20 {
+                Ok(())
+            } else {
+                Err(found.to_string())
+            }
+        })
         .await;
         daemon.kill();
     }
@@ -621,7 +611,7 @@ async fn kills_in_the_middle_cost_nothing_and_repeat_nothing() {
 /// While the dead-letter stream is gone the messages are parked, their advisories are kept, and nothing is settled.
 #[tokio::test]
 async fn without_a_dead_letter_stream_they_wait_and_the_good_ones_flow() {
-    let plan = RigPlan::default()
+    let plan = RigPlan::redelivering()
         .source("retention", "workqueue")
         .durable("max_deliver", 1);
     let rig = start(plan.clone(), ServerKind::New).await;
@@ -645,7 +635,7 @@ async fn without_a_dead_letter_stream_they_wait_and_the_good_ones_flow() {
         .client
         .publish_many("src.a", vec![b"{}".to_vec(); 5])
         .await;
-    rig.sink_holds(&good, SOON).await;
+    rig.sink_holds(&good).await;
     // Longer than three ack waits of the advisories.
     stays(Duration::from_secs(7), "nothing is settled", async || {
         let stored = rig.client.stream_info("SRC").await["state"]["messages"]
@@ -659,7 +649,7 @@ async fn without_a_dead_letter_stream_they_wait_and_the_good_ones_flow() {
     })
     .await;
     rig.client.create_stream(&plan.dead_letters).await;
-    eventually(SOON, "the queue is empty", async || {
+    eventually("the queue is empty", async || {
         let stored = rig.client.stream_info("SRC").await["state"]["messages"].clone();
         if stored == 0 {
             Ok(())

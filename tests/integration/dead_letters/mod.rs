@@ -3,7 +3,6 @@
 mod advisories;
 mod command_headers;
 pub(crate) mod max_deliver;
-pub(crate) mod reason_codes;
 mod settings;
 mod size;
 mod stream;

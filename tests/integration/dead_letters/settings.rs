@@ -5,7 +5,7 @@ use std::time::Duration;
 use async_nats::HeaderMap;
 use serde_json::json;
 
-use crate::harness::{Daemon, RigPlan, SOON, ServerKind, oversized, small, stays};
+use crate::harness::{Daemon, RigPlan, ServerKind, oversized, small, stays};
 
 async fn letters_are_filed_and_redacted(kind: ServerKind) {
     // The source stream accepts the header `Nats-Rollup` from publishers.
@@ -28,7 +28,7 @@ async fn letters_are_filed_and_redacted(kind: ServerKind) {
             .await;
         let mut daemon = Daemon::start(&settings, &[]);
         daemon.ready().await;
-        rig.drained(SOON).await;
+        rig.drained().await;
         let stored = rig.client.messages("DLQ").await;
         assert_eq!(stored.len(), letters, "{format}: nothing was rolled up");
         let letter = stored.last().unwrap();
@@ -86,7 +86,7 @@ async fn the_only_copy_of_a_body_is_not_left_out_because_nobody_asks_for_it() {
         settings.set("dead_letter.allow_body_loss", true);
         let mut daemon = Daemon::start(&settings, &[]);
         daemon.ready().await;
-        rig.drained(SOON).await;
+        rig.drained().await;
         daemon.stop().await;
         assert_eq!(rig.dead_letters().await, [1], "{retention}");
     }
@@ -142,22 +142,21 @@ async fn two_pipelines_that_read_each_others_letters_stop_soon_and_say_so() {
     second.ready().await;
     rig.client.publish_many("src.bad", oversized(1)).await;
     second
-        .not_ready_because(
-            "dead letters of durable w of stream SRC come to durable o",
-            SOON,
-        )
+        .not_ready_because("dead letters of durable w of stream SRC come to durable o")
         .await;
     let good = rig.client.publish_many("src.good", small(5)).await;
-    rig.sink_holds(&good, SOON).await;
-    stays(Duration::from_secs(2), "no letter is added", async || {
-        let stored = rig.client.stream_info("OTHER").await["state"]["messages"].clone();
-        if stored == 2 {
-            Ok(())
-        } else {
-            Err(stored.to_string())
-        }
-    })
-    .await;
+    rig.sink_holds(&good).await;
+    second
+        .counts_again(
+            "jetsink_dead_letter_publish_failures_total",
+            &["kind=\"comes_back\""],
+        )
+        .await;
+    assert_eq!(
+        rig.client.stream_info("OTHER").await["state"]["messages"],
+        2,
+        "no letter is added"
+    );
     first.stop().await;
     let metrics = second.metrics().await.unwrap();
     assert!(
@@ -170,7 +169,7 @@ async fn two_pipelines_that_read_each_others_letters_stop_soon_and_say_so() {
 }
 
 async fn a_bad_deploy_is_held(kind: ServerKind) {
-    let mut plan = RigPlan::patient();
+    let mut plan = RigPlan::redelivering();
     plan.server.kind = kind;
     let rig = plan.start().await;
     let mut settings = rig.settings_for_small();
@@ -180,8 +179,8 @@ async fn a_bad_deploy_is_held(kind: ServerKind) {
     let good = rig.client.publish_many("src.good", small(5)).await;
     rig.client.publish_many("src.bad", oversized(20)).await;
     let mut daemon = Daemon::start(&settings, &[]);
-    rig.sink_holds(&good, SOON).await;
-    daemon.not_ready_because("too_many_rejections", SOON).await;
+    rig.sink_holds(&good).await;
+    daemon.not_ready_because("too_many_rejections").await;
     stays(
         Duration::from_secs(8),
         "the breaker is open, with at most three letters",
@@ -210,7 +209,7 @@ async fn a_bad_deploy_is_held(kind: ServerKind) {
     );
     settings.unset("dead_letter.breaker");
     let mut daemon = Daemon::start(&settings, &[]);
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.ready().await;
     assert_eq!(
         rig.dead_letters().await,

@@ -10,9 +10,7 @@ use jetsink::dead_letter::{Format, Part, chain};
 use jetsink::testing::builders::envelope;
 use serde_json::json;
 
-use crate::harness::{
-    Daemon, MqttClient, MqttPublish, Rig, RigPlan, SOON, ServerKind, dlq, letter,
-};
+use crate::harness::{Daemon, MqttClient, MqttPublish, Rig, RigPlan, ServerKind, dlq, letter};
 
 const SIZES: [usize; 5] = [65_536, 65_400, 65_000, 50_000, 2_000];
 
@@ -63,8 +61,8 @@ async fn dead_letter_everything(rig: &Rig) {
     let good = rig.client.publish("src.good", "{}").await;
     let mut daemon = Daemon::start(&rig.settings_for_small(), &[]);
     daemon.ready().await;
-    rig.drained(SOON).await;
-    rig.sink_holds(&[good], SOON).await;
+    rig.drained().await;
+    rig.sink_holds(&[good]).await;
     let metrics = daemon.metrics().await.unwrap();
     assert_eq!(
         metrics.sum("jetsink_dead_letter_publish_failures_total", &[]),
@@ -175,7 +173,7 @@ async fn a_subject_that_fits_into_no_header_stands_in_no_letters_way() {
     rig.client.has_stored("SRC", 2).await;
     let mut daemon = Daemon::start(&rig.settings_for_small(), &[]);
     daemon.ready().await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
     assert_eq!(rig.client.stream_info("SRC").await["state"]["messages"], 0);
     let listed = dlq(&rig.server, &["ls", "--stream", "DLQ", "--format", "json"])
@@ -216,7 +214,7 @@ async fn what_does_not_fit_stays_and_readiness_names_the_limit_to_raise() {
     rig.client.publish("src.bad", body(50_000)).await;
     let mut daemon = Daemon::start(&rig.settings_for_small(), &[]);
     daemon
-        .not_ready_because("raise max_msg_size of stream DLQ to ", SOON)
+        .not_ready_because("raise max_msg_size of stream DLQ to ")
         .await;
     let ready = daemon.readiness().await.unwrap().body;
     let wanted = ready
@@ -229,7 +227,7 @@ async fn what_does_not_fit_stays_and_readiness_names_the_limit_to_raise() {
     config["max_msg_size"] = json!(wanted.parse::<u64>().unwrap());
     assert_eq!(rig.client.stream_info("SRC").await["state"]["messages"], 1);
     rig.client.api("STREAM.UPDATE.DLQ", &config).await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
     assert_eq!(
         carried_bodies(&rig).await.into_values().collect::<Vec<_>>(),

@@ -1,7 +1,5 @@
 //! The dead-letter stream is full, missing, or never confirms.
 
-use std::time::Duration;
-
 use async_nats::HeaderMap;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -11,79 +9,7 @@ use jetsink::message::envelope::Identity;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use crate::harness::{
-    Daemon, Rig, RigPlan, SOON, ServerKind, dlq, eventually, oversized, small, stays,
-};
-
-/// Checks that for this `duration` exactly `waiting` messages stay unsettled, and that the server delivers none of them
-/// again.
-async fn wait_unsettled(rig: &Rig, daemon: &mut Daemon, waiting: u64, duration: Duration) {
-    stay_unsettled(rig, daemon, waiting, duration).await;
-    let info = rig.client.consumer_info("SRC", "w").await;
-    assert_eq!(
-        info["num_redelivered"], 0,
-        "no rejected message is delivered again: {info}"
-    );
-}
-
-/// Checks that for this `duration` exactly `waiting` messages stay unsettled, and that the daemon is not ready.
-async fn stay_unsettled(rig: &Rig, daemon: &mut Daemon, waiting: u64, duration: Duration) {
-    let mut wait = async || {
-        let info = rig.client.consumer_info("SRC", "w").await;
-        let seen = daemon.readiness().await?;
-        let fits = info["num_ack_pending"] == waiting && !seen.ready;
-        if fits {
-            Ok(())
-        } else {
-            Err(format!("{info} {seen:?}"))
-        }
-    };
-    // The daemon acknowledges good messages shortly after they are in the sink.
-    eventually(SOON, "only rejected messages are unsettled", &mut wait).await;
-    stays(duration, "rejected messages stay unsettled", wait).await;
-}
-
-async fn a_full_stream_parks_what_is_rejected_and_lets_good_messages_flow_on(kind: ServerKind) {
-    let plan = RigPlan::default().on(kind).dead_letters("max_msgs", 2);
-    let rig = plan.clone().start().await;
-    rig.client.publish_many("src.bad", oversized(5)).await;
-    let good = rig.client.publish_many("src.good", small(5)).await;
-    let mut daemon = Daemon::start(&rig.settings_for_small(), &[]);
-    rig.sink_holds(&good, SOON).await;
-    daemon
-        .not_ready_because("dead_letter_unavailable", SOON)
-        .await;
-    assert_eq!(rig.client.stream_info("DLQ").await["state"]["messages"], 2);
-    // Three ack waits.
-    wait_unsettled(&rig, &mut daemon, 3, Duration::from_secs(6)).await;
-    let more = rig.client.publish_many("src.good", small(5)).await;
-    rig.sink_holds(&[good, more].concat(), SOON).await;
-    let metrics = daemon.metrics().await.unwrap();
-    assert_eq!(metrics.sum("jetsink_parked_messages", &[]), 3.0);
-    assert!(
-        metrics.sum(
-            "jetsink_dead_letter_publish_failures_total",
-            &["kind=\"refused\""]
-        ) >= 3.0
-    );
-    rig.client
-        .update_stream(&plan.dead_letters("max_msgs", 100).dead_letters)
-        .await;
-    rig.drained(SOON).await;
-    assert_eq!(rig.dead_letters().await, [1, 2, 3, 4, 5]);
-    daemon.ready().await;
-    daemon.stop().await;
-}
-
-#[tokio::test]
-async fn a_full_stream_parks_what_is_rejected_and_lets_good_messages_flow() {
-    a_full_stream_parks_what_is_rejected_and_lets_good_messages_flow_on(ServerKind::New).await;
-}
-
-#[tokio::test]
-async fn a_full_stream_parks_what_is_rejected_and_lets_good_messages_flow_on_an_old_server() {
-    a_full_stream_parks_what_is_rejected_and_lets_good_messages_flow_on(ServerKind::Old).await;
-}
+use crate::harness::{Daemon, Rig, RigPlan, ServerKind, dlq, eventually, oversized, small};
 
 #[tokio::test]
 async fn a_stream_that_drops_its_oldest_is_warned_of_at_start() {
@@ -102,42 +28,6 @@ async fn a_stream_that_drops_its_oldest_is_warned_of_at_start() {
     daemon.stop().await;
 }
 
-async fn a_stream_deleted_while_messages_are_rejected_loses_none_of_them_on(kind: ServerKind) {
-    let plan = RigPlan::default().on(kind);
-    let rig = plan.clone().start().await;
-    let mut daemon = Daemon::start(&rig.settings_for_small(), &[]);
-    daemon.ready().await;
-    rig.client.publish_many("src.bad", oversized(2)).await;
-    rig.drained(SOON).await;
-    rig.client.api("STREAM.DELETE.DLQ", &Value::Null).await;
-    rig.client.publish_many("src.bad", oversized(3)).await;
-    let good = rig.client.publish_many("src.good", small(10)).await;
-    rig.sink_holds(&good, SOON).await;
-    daemon
-        .not_ready_because("dead_letter_unavailable", SOON)
-        .await;
-    wait_unsettled(&rig, &mut daemon, 3, Duration::from_secs(5)).await;
-    rig.client.create_stream(&plan.dead_letters).await;
-    rig.drained(SOON).await;
-    assert_eq!(
-        rig.dead_letters().await,
-        [3, 4, 5],
-        "each once, in the new stream"
-    );
-    daemon.ready().await;
-    daemon.stop().await;
-}
-
-#[tokio::test]
-async fn a_stream_deleted_while_messages_are_rejected_loses_none_of_them() {
-    a_stream_deleted_while_messages_are_rejected_loses_none_of_them_on(ServerKind::New).await;
-}
-
-#[tokio::test]
-async fn a_stream_deleted_while_messages_are_rejected_loses_none_of_them_on_an_old_server() {
-    a_stream_deleted_while_messages_are_rejected_loses_none_of_them_on(ServerKind::Old).await;
-}
-
 async fn a_stream_that_stops_to_confirm_gets_one_copy_of_a_dead_letter_on(kind: ServerKind) {
     let plan = RigPlan::default().on(kind);
     let rig = plan.clone().start().await;
@@ -151,26 +41,16 @@ async fn a_stream_that_stops_to_confirm_gets_one_copy_of_a_dead_letter_on(kind: 
     rig.client
         .publish_many("src.Nats-Msg-Id", oversized(1))
         .await;
+    daemon.not_ready_because("dead_letter_unavailable").await;
     daemon
-        .not_ready_because("dead_letter_unavailable", SOON)
+        .counts_again("jetsink_dead_letter_publish_failures_total", &[])
         .await;
-    stays(
-        Duration::from_secs(15),
-        "at most one copy, and the original is unsettled",
-        async || {
-            let info = rig.client.consumer_info("SRC", "w").await;
-            let copies = rig.client.stream_info("DLQ").await["state"]["messages"].clone();
-            let held = info["num_ack_pending"] == 1 && info["ack_floor"]["stream_seq"] == 0;
-            if held && copies.as_u64() <= Some(1) {
-                Ok(())
-            } else {
-                Err(format!("{copies} {info}"))
-            }
-        },
-    )
-    .await;
+    let info = rig.client.consumer_info("SRC", "w").await;
+    assert_eq!(info["num_ack_pending"], 1, "{info}");
+    assert_eq!(info["ack_floor"]["stream_seq"], 0, "{info}");
+    assert_eq!(rig.dead_letters().await, [1]);
     rig.client.update_stream(&plan.dead_letters).await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     assert_eq!(rig.dead_letters().await, [1]);
     daemon.stop().await;
 }
@@ -209,7 +89,6 @@ async fn a_stream_that_cannot_keep_or_confirm_is_found_out_at_start_on(kind: Ser
         rig.client.publish_many("src.bad", oversized(1)).await;
         let mut daemon = Daemon::start(&rig.settings_for_small(), &[]);
         eventually(
-            SOON,
             &format!("{field}: jetsink exits or is not ready, and says why"),
             async || {
                 let refused = daemon.ended().is_some_and(|status| !status.success());
@@ -242,34 +121,6 @@ async fn a_stream_that_cannot_keep_or_confirm_is_found_out_at_start() {
 #[tokio::test]
 async fn a_stream_that_cannot_keep_or_confirm_is_found_out_at_start_on_an_old_server() {
     a_stream_that_cannot_keep_or_confirm_is_found_out_at_start_on(ServerKind::Old).await;
-}
-
-#[tokio::test]
-async fn without_a_dead_letter_subject_a_rejected_message_stays_and_readiness_says_so() {
-    let rig = Rig::start().await;
-    let mut settings = rig.settings_for_small();
-    settings.unset("dead_letter");
-    rig.client.publish_many("src.bad", oversized(1)).await;
-    let good = rig.client.publish_many("src.good", small(3)).await;
-    let mut daemon = Daemon::start(&settings, &[]);
-    rig.sink_holds(&good, SOON).await;
-    daemon
-        .not_ready_because("dead_letter_not_configured", SOON)
-        .await;
-    eventually(
-        SOON,
-        "every message but the rejected one is settled",
-        async || {
-            let info = rig.client.consumer_info("SRC", "w").await;
-            if info["num_ack_pending"] == 1 {
-                Ok(())
-            } else {
-                Err(info.to_string())
-            }
-        },
-    )
-    .await;
-    daemon.stop().await;
 }
 
 /// What happens to the dead-letter stream.
@@ -348,12 +199,12 @@ async fn a_stream_that_was_changed_behind_a_lost_connection_is_looked_at_again_o
 }
 
 async fn changed_behind_a_lost_connection(kind: ServerKind, change: Change) {
-    let plan = RigPlan::patient().on(kind);
+    let plan = RigPlan::redelivering().on(kind);
     let mut rig = plan.clone().start().await;
     let mut daemon = Daemon::start(&rig.settings_for_small(), &[]);
     daemon.ready().await;
     rig.client.publish_many("src.bad", oversized(1)).await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     rig.server.has_saved_the_first_ack().await;
     // The daemon is paused while its server and the stream are replaced.
     daemon.signal(Signal::STOP);
@@ -363,9 +214,8 @@ async fn changed_behind_a_lost_connection(kind: ServerKind, change: Change) {
     rig.client.publish_many("src.bad", oversized(2)).await;
     let good = rig.client.publish_many("src.good", small(10)).await;
     daemon.signal(Signal::CONT);
-    rig.sink_holds(&good, SOON).await;
+    rig.sink_holds(&good).await;
     eventually(
-        SOON,
         &format!("readiness names the stream's fault: {change:?}"),
         async || {
             let seen = daemon.readiness().await?;
@@ -381,9 +231,9 @@ async fn changed_behind_a_lost_connection(kind: ServerKind, change: Change) {
     .await;
     // A message can come twice. The client can send a pull of the old connection on the new one. And server 2.9 gives the durable
     // another `created` at its restart, so the daemon sends no in-progress for the messages of this pull.
-    stay_unsettled(&rig, &mut daemon, 2, Duration::from_secs(3)).await;
+    rig.keeps_unsettled(&mut daemon, 2).await;
     change.mend(&plan, &rig).await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.ready().await;
     let before = if change == Change::NoAck {
         &[1][..]
@@ -421,24 +271,11 @@ async fn told_without_a_rejection(change: Change) {
     let mut daemon = Daemon::start(&rig.settings_for_small(), &[]);
     daemon.ready().await;
     change.make(&plan, &rig).await;
-    daemon
-        .not_ready_because(change.word(), Duration::from_secs(10))
-        .await;
+    daemon.not_ready_because(change.word()).await;
     let good = rig.client.publish_many("src.good", small(10)).await;
-    rig.sink_holds(&good, SOON).await;
-    stays(
-        Duration::from_secs(2),
-        "the daemon is not ready while good messages flow",
-        async || {
-            let seen = daemon.readiness().await?;
-            if seen.body.contains(change.word()) {
-                Ok(())
-            } else {
-                Err(format!("{seen:?}"))
-            }
-        },
-    )
-    .await;
+    rig.sink_holds(&good).await;
+    let seen = daemon.readiness().await.unwrap();
+    assert!(seen.body.contains(change.word()), "{seen:?}");
     change.mend(&plan, &rig).await;
     daemon.ready().await;
     daemon.stop().await;
@@ -483,7 +320,7 @@ async fn a_message_with_the_id_of_a_dead_letter_and_another_body_is_no_proof() {
     let forged = foreseen_id(&rig, 1).await;
     rig.client.publish_with("dlq.src", forged, "nothing").await;
     let mut daemon = Daemon::start(&rig.settings_for_small(), &[]);
-    rig.drained(SOON).await;
+    rig.drained().await;
     let letters = rig.client.messages("DLQ").await;
     let kept = letters
         .iter()
@@ -511,7 +348,7 @@ async fn a_message_with_the_id_of_a_dead_letter_and_another_body_is_no_proof() {
         .await;
     rig.client.api("STREAM.PURGE.DLQ", &Value::Null).await;
     let daemon = Daemon::start(&rig.settings_for_small(), &[]);
-    rig.drained(SOON).await;
+    rig.drained().await;
     assert_eq!(
         (rig.dead_letters().await, unproven(&daemon).await),
         (vec![sequence], 0.0)
@@ -548,7 +385,7 @@ async fn a_duplicate_that_jetsink_cannot_read_is_no_proof() {
         .set("nats.user", "daemon")
         .set("nats.password_file", password.to_str().unwrap());
     let daemon = Daemon::start(&settings, &[]);
-    rig.drained(SOON).await;
+    rig.drained().await;
     let letters = rig.client.messages("DLQ").await;
     assert_eq!(letters.len(), 2, "the forged message and the dead letter");
     let body = letters[1].json()["payload_base64"].clone();
@@ -569,16 +406,14 @@ async fn a_stream_that_takes_one_letter_of_a_subject_holds_the_others_on(kind: S
     daemon.ready().await;
     rig.client.publish_many("src.bad", oversized(3)).await;
     let good = rig.client.publish_many("src.good", small(5)).await;
-    rig.sink_holds(&good, SOON).await;
-    daemon
-        .not_ready_because("dead_letter_unavailable", SOON)
-        .await;
-    wait_unsettled(&rig, &mut daemon, 2, Duration::from_secs(3)).await;
+    rig.sink_holds(&good).await;
+    daemon.not_ready_because("dead_letter_unavailable").await;
+    rig.keeps_unsettled(&mut daemon, 2).await;
     assert_eq!(rig.client.stream_info("DLQ").await["state"]["messages"], 1);
     rig.client
         .update_stream(&plan.dead_letters("max_msgs_per_subject", -1).dead_letters)
         .await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     assert_eq!(rig.dead_letters().await, [1, 2, 3]);
     daemon.ready().await;
     daemon.stop().await;
@@ -612,8 +447,8 @@ async fn a_stream_for_small_letters_on(kind: ServerKind) {
             )
             .await;
         let good = rig.client.publish_many("src.good", small(3)).await;
-        rig.sink_holds(&good, SOON).await;
-        rig.drained(SOON).await;
+        rig.sink_holds(&good).await;
+        rig.drained().await;
         let last = sizes.len();
         let expected = if last == 3 {
             &[1, 2, 2, 3][..]

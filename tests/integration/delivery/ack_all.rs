@@ -1,18 +1,16 @@
-//! One acknowledgement for many messages (`consumer.ack_policy = "all"`) with a real server. `tests/failpoints` crashes the daemon at each crash point.
-
-use std::time::Duration;
+//! One acknowledgement for many messages (`consumer.ack_policy = "all"`) with a real server. `daemon/crash_points.rs` crashes the daemon at each crash point.
 
 use futures_util::{FutureExt as _, StreamExt as _};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use crate::harness::{
-    Daemon, RawClient, Rig, RigPlan, SOON, ServerKind, Settings, Trace, eventually, oversized,
+    Daemon, RawClient, Rig, RigPlan, ServerKind, Settings, Trace, eventually, oversized, records,
     sequences, small, whole_records,
 };
 
 async fn rig() -> (Rig, Settings) {
-    let rig = RigPlan::patient()
+    let rig = RigPlan::redelivering()
         .durable("ack_policy", "all")
         .start()
         .await;
@@ -40,7 +38,7 @@ async fn one_acknowledgement_settles_many_messages() {
         .publish_many("src.a", [small(300), oversized(1), small(300)].concat())
         .await;
     let daemon = Daemon::start(&settings, &[]);
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
     let expected: Vec<_> = (1..=601).filter(|sequence| *sequence != 301).collect();
     assert_eq!(sequences(&rig.sink()), expected);
@@ -71,9 +69,8 @@ async fn a_dead_letter_that_waits_holds_the_acknowledgements_and_not_the_flow() 
         .await;
     let good: Vec<_> = (1..=106).filter(|sequence| *sequence != 6).collect();
     let daemon = Daemon::start(&settings, &[]);
-    rig.sink_holds(&good, SOON).await;
+    rig.sink_holds(&good).await;
     eventually(
-        SOON,
         "everything before the rejected message is acknowledged",
         async || {
             let floor = ack_floor(&rig).await;
@@ -94,7 +91,7 @@ async fn a_dead_letter_that_waits_holds_the_acknowledgements_and_not_the_flow() 
             &json!({ "name": "DLQ", "subjects": ["dlq.>"], "max_msgs": -1, "discard": "new" }),
         )
         .await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
     assert_eq!(sequences(&rig.sink()), good);
     assert_eq!(rig.client.messages("DLQ").await.len(), 2);
@@ -109,7 +106,7 @@ async fn a_stop_does_not_wait_for_a_message_that_it_no_longer_pulls() {
     let mut daemon = Daemon::start_under(slow_disk.launcher(), &settings, &[]);
     daemon.ready().await;
     rig.client.publish_many("src.a", small(1)).await;
-    rig.sink_holds(&[1], SOON).await;
+    rig.sink_holds(&[1]).await;
     rig.client
         .api(
             "CONSUMER.PAUSE.SRC.w",
@@ -119,7 +116,6 @@ async fn a_stop_does_not_wait_for_a_message_that_it_no_longer_pulls() {
     rig.server.kill();
     rig.server.restart().await;
     eventually(
-        SOON,
         "the daemon has reset the durable and pulls again",
         async || {
             let info = rig.client.consumer_info("SRC", "w").await;
@@ -136,7 +132,7 @@ async fn a_stop_does_not_wait_for_a_message_that_it_no_longer_pulls() {
     rig.client.api("CONSUMER.PAUSE.SRC.w", &json!({})).await;
     let mut daemon = Daemon::start(&settings, &[]);
     daemon.ready().await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
     assert_eq!(sequences(&rig.sink()), [1]);
 }
@@ -152,7 +148,7 @@ async fn a_server_that_is_killed_costs_nothing() {
         daemon.ready().await;
         assert!(ack_floor(&rig).await <= round * 200);
     }
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
     assert_eq!(sequences(&rig.sink()), (1..=800).collect::<Vec<_>>());
 }
@@ -180,7 +176,6 @@ async fn a_daemon_that_is_killed_loses_nothing_and_stores_nothing_twice() {
         published = floor + BACKLOG;
         let mut daemon = Daemon::start(&settings, &[]);
         eventually(
-            SOON,
             "the daemon acknowledges a part of the backlog",
             async || {
                 if ack_floor(&rig).await > floor + kills * 37 % 200 {
@@ -197,7 +192,7 @@ async fn a_daemon_that_is_killed_loses_nothing_and_stores_nothing_twice() {
     }
     let mut daemon = Daemon::start(&settings, &[]);
     daemon.ready().await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
     assert_eq!(whole_records(&rig.sink()).len() as u64, published);
     assert_eq!(sequences(&rig.sink()), (1..=published).collect::<Vec<_>>());
@@ -216,7 +211,7 @@ async fn malformed_messages_are_named_and_deleting_them_loses_no_other() {
     let mut daemon = Daemon::start(&settings, &[]);
     for (sequence, left) in [(21, "[21, 42]"), (42, "[42]")] {
         let named = format!("malformed messages at the sequences {left}");
-        daemon.not_ready_because(&named, SOON).await;
+        daemon.not_ready_because(&named).await;
         let info = rig.client.consumer_info("SRC", "w").await;
         assert!(
             info["num_ack_pending"] == 0 && info["num_waiting"] == 0,
@@ -227,7 +222,7 @@ async fn malformed_messages_are_named_and_deleting_them_loses_no_other() {
             .api("STREAM.MSG.DELETE.SRC", &json!({ "seq": sequence }))
             .await;
     }
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.ready().await;
     daemon.stop().await;
     let good: Vec<_> = (1..=62)
@@ -247,11 +242,9 @@ async fn a_second_daemon_waits_until_the_first_one_has_ended() {
         rig.folder().join("other").to_str().unwrap(),
     );
     let mut second = Daemon::start(&other, &[]);
-    second
-        .not_ready_because("consumer_unbound", Duration::from_secs(20))
-        .await;
+    second.not_ready_because("consumer_unbound").await;
     rig.client.publish_many("src.a", small(50)).await;
-    rig.sink_holds(&(1..=50).collect::<Vec<_>>(), SOON).await;
+    rig.sink_holds(&(1..=50).collect::<Vec<_>>()).await;
     first.stop().await;
     second.ready().await;
     second.stop().await;
@@ -271,7 +264,7 @@ async fn a_daemon_waits_for_another_client_that_is_busy() {
             .unwrap();
     };
     let mut daemon = Daemon::start(&settings, &[]);
-    eventually(SOON, "the daemon decides whether it can pull", async || {
+    eventually("the daemon decides whether it can pull", async || {
         pull().await;
         let log = daemon.log();
         if log.contains("another client pulls") || log.contains("has bound") {
@@ -287,7 +280,7 @@ async fn a_daemon_waits_for_another_client_that_is_busy() {
         daemon.log()
     );
     daemon.ready().await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
     assert_eq!(sequences(&rig.sink()), (1..=500).collect::<Vec<_>>());
 }
@@ -333,9 +326,7 @@ async fn a_running_daemon_pulls_nothing_while_its_stream_removes_single_messages
                 .source,
         )
         .await;
-    daemon
-        .not_ready_because("removes single messages", SOON)
-        .await;
+    daemon.not_ready_because("removes single messages").await;
     rig.client.publish_many("src.a", small(5)).await;
     let info = rig.client.consumer_info("SRC", "w").await;
     assert!(
@@ -343,7 +334,7 @@ async fn a_running_daemon_pulls_nothing_while_its_stream_removes_single_messages
         "{info}"
     );
     rig.client.update_stream(&RigPlan::default().source).await;
-    rig.sink_holds(&[1, 2, 3, 4, 5], SOON).await;
+    rig.sink_holds(&[1, 2, 3, 4, 5]).await;
     daemon.stop().await;
 }
 
@@ -355,9 +346,9 @@ async fn messages_that_a_stranger_has_taken_are_not_acknowledged() {
     let mut daemon = Daemon::start(&settings, &[]);
     daemon.ready().await;
     rig.client.publish_many("src.a", small(5)).await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.signal(Signal::STOP);
-    eventually(SOON, "the pulls of the daemon have ended", async || {
+    eventually("the pulls of the daemon have ended", async || {
         let waiting = rig.client.consumer_info("SRC", "w").await["num_waiting"].as_u64();
         if waiting == Some(0) {
             Ok(())
@@ -378,7 +369,31 @@ async fn messages_that_a_stranger_has_taken_are_not_acknowledged() {
     }
     daemon.signal(Signal::CONT);
     rig.client.publish_many("src.a", small(1)).await;
-    rig.sink_holds(&(1..=11).collect::<Vec<_>>(), SOON).await;
-    rig.drained(SOON).await;
+    rig.sink_holds(&(1..=11).collect::<Vec<_>>()).await;
+    rig.drained().await;
     daemon.stop().await;
+}
+
+#[tokio::test]
+async fn a_slow_transform_with_large_output_keeps_the_order_under_cumulative_acks() {
+    let plan = RigPlan::patient().durable("ack_policy", "all");
+    let rig = plan.start().await;
+    let bodies = (1..=900).map(|number| format!(r#"{{"n":{number},"a":[1,2,3,4]}}"#).into_bytes());
+    rig.client.publish_many("src.a", bodies.collect()).await;
+    let mut settings = rig.settings();
+    settings
+        .merge(&Settings::parse(&format!(
+            "[[transform.rules]]\nkeep = 'payload.n % 3 != 0'\npayload = 'payload.a.map(x, \"{}\")'",
+            "x".repeat(1000)
+        )))
+        .set("consumer.ack_policy", "all")
+        .set("delivery.batch_size", 300)
+        .set("delivery.batch_bytes", "128 KiB");
+    let mut daemon = Daemon::start(&settings, &[]);
+    daemon.ready().await;
+    rig.drained().await;
+    daemon.stop().await;
+    let stored = records(&rig.sink());
+    let stored = stored.iter().map(|record| record.sequence());
+    assert!(stored.eq((1..=900).filter(|sequence| sequence % 3 != 0)));
 }

@@ -1,10 +1,8 @@
 //! The daemon must follow the ack wait that the server uses. It begins when the server sends the message.
 
-use std::time::Duration;
-
 use serde_json::json;
 
-use crate::harness::{Daemon, Rig, RigPlan, SOON, ServerKind, Trace, eventually, on_both, small};
+use crate::harness::{Daemon, Rig, RigPlan, ServerKind, Trace, eventually, on_both, small};
 
 #[tokio::test]
 async fn a_backoff_that_would_replace_the_ack_wait_is_not_taken_in_silence() {
@@ -17,7 +15,6 @@ async fn a_backoff_that_would_replace_the_ack_wait_is_not_taken_in_silence() {
         .set("consumer.backoff", vec!["1s", "5s"]);
     let mut daemon = Daemon::start(&settings, &[]);
     eventually(
-        SOON,
         "jetsink refuses to start or warns, and names ack_wait and backoff",
         async || {
             let log = daemon.log();
@@ -35,7 +32,7 @@ async fn a_backoff_that_would_replace_the_ack_wait_is_not_taken_in_silence() {
 
 #[tokio::test]
 async fn without_leases_a_write_may_not_outlast_the_ack_wait_of_the_durable() {
-    let rig = Rig::start().await;
+    let rig = RigPlan::redelivering().start().await;
     let mut settings = rig.settings();
     // Less than the default ack wait of 30 s, by which jetsink checks the file, but more than the durable's 2 s.
     settings
@@ -48,54 +45,10 @@ async fn without_leases_a_write_may_not_outlast_the_ack_wait_of_the_durable() {
     );
 }
 
-#[tokio::test]
-async fn leases_follow_the_effective_ack_wait_and_not_the_written_one() {
-    on_both(leases_follow).await;
-}
-
-async fn leases_follow(kind: ServerKind) {
-    let backoff = json!([1_000_000_000_u64, 5_000_000_000_u64]);
-    let plan = RigPlan::default()
-        .durable("ack_wait", 60_000_000_000_u64)
-        .durable("backoff", backoff);
-    let rig = plan.on(kind).start().await;
-    assert_eq!(
-        rig.client.consumer_info("SRC", "w").await["config"]["ack_wait"],
-        1_000_000_000_u64
-    );
-    let expected = rig.client.publish_many("src.a", small(5)).await;
-    // Every sync takes 3 s. The effective ack wait is 1 s.
-    let trace = Trace::injecting("fdatasync:delay_exit=3000000");
-    let mut daemon = Daemon::start_under(trace.launcher(), &rig.settings(), &[]);
-    rig.sink_holds(&expected, SOON).await;
-    rig.drained(SOON).await;
-    daemon.ready().await;
-    let log = daemon.log();
-    assert!(
-        log.contains("WARN")
-            && log.contains("the durable's backoff [1s, 5s] replaces its ack wait"),
-        "{log}"
-    );
-    let info = rig.client.consumer_info("SRC", "w").await;
-    assert_eq!(
-        info["delivered"]["consumer_seq"], 5,
-        "each was delivered once: {info}"
-    );
-    assert!(
-        daemon
-            .metrics()
-            .await
-            .unwrap()
-            .sum("jetsink_leases_extended_total", &[])
-            >= 1.0
-    );
-    daemon.stop().await;
-}
-
 /// 300 messages in batches of 100, an ack wait of 2 s, and a sink that needs three seconds for a batch. The last batch is written
 /// only after nine seconds: more than four ack waits.
 async fn rig_with_a_slow_sink() -> (Rig, Trace, Daemon) {
-    let rig = Rig::start().await;
+    let rig = RigPlan::redelivering().start().await;
     rig.client.publish_many("src.a", small(300)).await;
     let trace = Trace::injecting("fdatasync:delay_exit=1500000");
     let mut settings = rig.settings();
@@ -105,23 +58,9 @@ async fn rig_with_a_slow_sink() -> (Rig, Trace, Daemon) {
 }
 
 #[tokio::test]
-async fn messages_that_wait_their_turn_are_not_delivered_twice() {
+async fn after_a_kill_the_messages_in_flight_come_again() {
     let (rig, _trace, mut daemon) = rig_with_a_slow_sink().await;
-    rig.drained(SOON).await;
-    daemon.ready().await;
-    let info = rig.client.consumer_info("SRC", "w").await;
-    assert_eq!(
-        info["delivered"]["consumer_seq"], 300,
-        "each was delivered once: {info}"
-    );
-    rig.sink_holds(&(1..=300).collect::<Vec<_>>(), SOON).await;
-    daemon.stop().await;
-}
-
-#[tokio::test]
-async fn after_a_kill_what_was_in_hand_comes_back_within_the_ack_wait() {
-    let (rig, _trace, mut daemon) = rig_with_a_slow_sink().await;
-    eventually(SOON, "more than a batch is in memory", async || {
+    eventually("more than a batch is in memory", async || {
         let info = rig.client.consumer_info("SRC", "w").await;
         if info["num_ack_pending"].as_u64() > Some(150) {
             Ok(())
@@ -132,24 +71,80 @@ async fn after_a_kill_what_was_in_hand_comes_back_within_the_ack_wait() {
     .await;
     daemon.kill();
     let mut daemon = rig.daemon();
-    // The durable's ack wait is two seconds. Without it, the server would take its default of 30.
-    eventually(
-        Duration::from_secs(25),
-        "the redeliveries have begun",
-        async || {
-            let info = rig.client.consumer_info("SRC", "w").await;
-            let has_redelivered = info["delivered"]["consumer_seq"].as_u64()
-                > info["delivered"]["stream_seq"].as_u64();
-            has_redelivered
-                .then_some(())
-                .ok_or_else(|| info.to_string())
-        },
-    )
+    eventually("the redeliveries have begun", async || {
+        let info = rig.client.consumer_info("SRC", "w").await;
+        let has_redelivered =
+            info["delivered"]["consumer_seq"].as_u64() > info["delivered"]["stream_seq"].as_u64();
+        has_redelivered
+            .then_some(())
+            .ok_or_else(|| info.to_string())
+    })
     .await;
-    // After a crash each message is pulled and synced alone, which takes long on a busy disk.
-    rig.drained(SOON * 4).await;
+    rig.drained().await;
     daemon.ready().await;
-    rig.sink_holds(&(1..=300).collect::<Vec<_>>(), SOON).await;
+    rig.sink_holds(&(1..=300).collect::<Vec<_>>()).await;
     assert_eq!(rig.dead_letters().await, [0_u64; 0]);
     daemon.stop().await;
+}
+
+mod timing {
+    use super::*;
+
+    #[tokio::test]
+    async fn leases_follow_the_effective_ack_wait_and_not_the_written_one() {
+        on_both(leases_follow).await;
+    }
+
+    async fn leases_follow(kind: ServerKind) {
+        let backoff = json!([1_000_000_000_u64, 5_000_000_000_u64]);
+        let plan = RigPlan::default()
+            .durable("ack_wait", 60_000_000_000_u64)
+            .durable("backoff", backoff);
+        let rig = plan.on(kind).start().await;
+        assert_eq!(
+            rig.client.consumer_info("SRC", "w").await["config"]["ack_wait"],
+            1_000_000_000_u64
+        );
+        let expected = rig.client.publish_many("src.a", small(5)).await;
+        // Every sync takes 3 s. The effective ack wait is 1 s.
+        let trace = Trace::injecting("fdatasync:delay_exit=3000000");
+        let mut daemon = Daemon::start_under(trace.launcher(), &rig.settings(), &[]);
+        rig.sink_holds(&expected).await;
+        rig.drained().await;
+        daemon.ready().await;
+        let log = daemon.log();
+        assert!(
+            log.contains("WARN")
+                && log.contains("the durable's backoff [1s, 5s] replaces its ack wait"),
+            "{log}"
+        );
+        let info = rig.client.consumer_info("SRC", "w").await;
+        assert_eq!(
+            info["delivered"]["consumer_seq"], 5,
+            "each was delivered once: {info}"
+        );
+        assert!(
+            daemon
+                .metrics()
+                .await
+                .unwrap()
+                .sum("jetsink_leases_extended_total", &[])
+                >= 1.0
+        );
+        daemon.stop().await;
+    }
+
+    #[tokio::test]
+    async fn messages_that_wait_their_turn_are_not_delivered_twice() {
+        let (rig, _trace, mut daemon) = rig_with_a_slow_sink().await;
+        rig.drained().await;
+        daemon.ready().await;
+        let info = rig.client.consumer_info("SRC", "w").await;
+        assert_eq!(
+            info["delivered"]["consumer_seq"], 300,
+            "each was delivered once: {info}"
+        );
+        rig.sink_holds(&(1..=300).collect::<Vec<_>>()).await;
+        daemon.stop().await;
+    }
 }

@@ -2,7 +2,7 @@
 
 use async_nats::HeaderMap;
 
-use crate::harness::{Daemon, RigPlan, SOON, ServerKind, on_both, whole_records};
+use crate::harness::{Daemon, RigPlan, ServerKind, on_both, whole_records};
 
 #[tokio::test]
 async fn a_durable_that_leaves_bodies_out_is_refused_unless_it_is_expected() {
@@ -40,7 +40,7 @@ async fn records_without_bodies(kind: ServerKind) {
     settings.set("consumer.headers_only", "expected");
     let mut daemon = Daemon::start(&settings, &[]);
     daemon.ready().await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
     let records = whole_records(&rig.sink());
     assert_eq!(records.len(), 2);
@@ -69,7 +69,7 @@ async fn forged_size_header(kind: ServerKind) {
     rig.client.publish_with("src.a", headers, "{\"a\":1}").await;
     let mut daemon = rig.daemon();
     daemon.ready().await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
     let records = whole_records(&rig.sink());
     assert_eq!(records[0].json["payload"]["_nats_sinks"]["size_bytes"], 0);

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::harness::{Daemon, RigPlan, SOON, ServerKind, on_both};
+use crate::harness::{Daemon, RigPlan, ServerKind, on_both};
 
 async fn what_came_before_is_gone(kind: ServerKind) {
     let mut plan = RigPlan::default().source("retention", "interest");
@@ -32,8 +32,8 @@ async fn what_came_before_is_gone(kind: ServerKind) {
     for _ in 0..3 {
         rig.client.publish("src.a", "{}").await;
     }
-    rig.sink_holds(&[4, 5, 6], SOON).await;
-    rig.drained(SOON).await;
+    rig.sink_holds(&[4, 5, 6]).await;
+    rig.drained().await;
     daemon.stop().await;
     // The durable stays when the daemon stops, so the stream keeps new messages for the next daemon.
     assert_eq!(
@@ -43,7 +43,7 @@ async fn what_came_before_is_gone(kind: ServerKind) {
     rig.client.publish("src.a", "{}").await;
     assert_eq!(rig.client.stream_info("SRC").await["state"]["messages"], 1);
     let daemon = Daemon::start(&settings, &[]);
-    rig.sink_holds(&[4, 5, 6, 7], SOON).await;
+    rig.sink_holds(&[4, 5, 6, 7]).await;
     assert!(
         !daemon.log().contains("new durable: earlier messages"),
         "it was there already: {}",

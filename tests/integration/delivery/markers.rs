@@ -2,7 +2,7 @@
 
 use async_nats::HeaderMap;
 
-use crate::harness::{RigPlan, SOON, eventually};
+use crate::harness::{RigPlan, eventually};
 
 fn headers(lines: &[(&'static str, &str)]) -> HeaderMap {
     let mut headers = HeaderMap::new();
@@ -28,7 +28,6 @@ async fn the_servers_own_markers_are_acknowledged_and_forged_ones_are_written() 
     daemon.ready().await;
     let brief = rig.client.publish("src.brief", "{}").await;
     eventually(
-        SOON,
         "the server leaves a marker where the message was, and it is acknowledged",
         async || {
             let seen = daemon
@@ -50,7 +49,7 @@ async fn the_servers_own_markers_are_acknowledged_and_forged_ones_are_written() 
     ] {
         written.push(rig.client.publish_with("src.a", headers(forged), "").await);
     }
-    rig.sink_holds(&written, SOON).await;
-    rig.drained(SOON).await;
+    rig.sink_holds(&written).await;
+    rig.drained().await;
     daemon.stop().await;
 }

@@ -8,4 +8,3 @@ mod markers;
 mod pinned;
 mod pull_limits;
 mod reset;
-mod skipped;

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use crate::harness::wait::stays;
 use crate::harness::{
-    Daemon, Endpoint, RawClient, Record, Rig, RigPlan, SOON, ServerKind, Settings, Tmpfs, Trace,
+    Daemon, Endpoint, RawClient, Record, Rig, RigPlan, ServerKind, Settings, Tmpfs, Trace,
     eventually, on_both, records, sequences, small,
 };
 
@@ -22,7 +22,7 @@ use crate::harness::{
 const SILENCE: Duration = Duration::from_secs(3);
 
 fn plan() -> RigPlan {
-    RigPlan::patient()
+    RigPlan::redelivering()
         .durable("priority_groups", json!(["jetsink"]))
         .durable("priority_policy", "pinned_client")
         .durable("priority_timeout", 3_000_000_000_u64)
@@ -53,7 +53,7 @@ async fn is_pinned(daemon: &Daemon) -> bool {
 /// Checks that every message is settled and stored, and that no directory has a message twice. Returns how many are in both
 /// directories.
 async fn all_once(rig: &Rig, expected: &[u64]) -> usize {
-    rig.drained(SOON).await;
+    rig.drained().await;
     let (a, b) = (sequences(&folder(rig, "a")), sequences(&folder(rig, "b")));
     for own in [&a, &b] {
         assert_eq!(
@@ -76,7 +76,7 @@ async fn all_once(rig: &Rig, expected: &[u64]) -> usize {
 async fn flow_into(rig: &Rig, directory: &Path, expected: &mut Vec<u64>) -> Duration {
     let more = rig.client.publish_many("src.a", small(20)).await;
     let began = Instant::now();
-    eventually(SOON, "the directory has the new messages", async || {
+    eventually("the directory has the new messages", async || {
         let found = sequences(directory);
         if more.iter().all(|sequence| found.contains(sequence)) {
             Ok(())
@@ -90,65 +90,20 @@ async fn flow_into(rig: &Rig, directory: &Path, expected: &mut Vec<u64>) -> Dura
 }
 
 #[tokio::test]
-async fn one_gets_everything_and_the_other_takes_over_when_it_is_killed() {
-    let rig = plan().start().await;
-    let mut expected = rig.client.publish_many("src.a", small(100)).await;
-    let mut active = daemon(&rig, "a").await;
-    rig.drained(SOON).await;
-    let mut standby = daemon(&rig, "b").await;
-    for _ in 0..10 {
-        flow_into(&rig, &folder(&rig, "a"), &mut expected).await;
-    }
-    assert!(is_pinned(&active).await && !is_pinned(&standby).await);
-    assert!(
-        standby.readiness().await.unwrap().ready,
-        "the standby daemon is ready"
-    );
-    assert_eq!(
-        sequences(&folder(&rig, "b")),
-        [0_u64; 0],
-        "the standby daemon gets no message"
-    );
-    let in_flight = rig.client.publish_many("src.a", small(200)).await;
-    active.kill();
-    expected.extend(in_flight);
-    let taken_over = flow_into(&rig, &folder(&rig, "b"), &mut expected).await;
-    let twice = all_once(&rig, &expected).await;
-    println!(
-        "taken over after {taken_over:?}; {twice} of 200 that were in flight are in both directories"
-    );
-    assert!(taken_over < SILENCE + Duration::from_secs(5));
-    assert!(is_pinned(&standby).await);
-    // The killed daemon is started again. Now it stands by.
-    let active = daemon(&rig, "a").await;
-    for _ in 0..3 {
-        flow_into(&rig, &folder(&rig, "b"), &mut expected).await;
-    }
-    assert!(!is_pinned(&active).await);
-    active.stop().await;
-    standby.stop().await;
-    all_once(&rig, &expected).await;
-}
-
-#[tokio::test]
 async fn one_that_cannot_reach_the_server_does_not_call_itself_pinned_for_ever() {
     let mut rig = plan().start().await;
     let mut expected = rig.client.publish_many("src.a", small(20)).await;
     let mut active = daemon(&rig, "a").await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     assert!(is_pinned(&active).await);
     rig.server.stop().await;
-    eventually(
-        SILENCE + Duration::from_secs(5),
-        "the daemon reports no pin",
-        async || {
-            if is_pinned(&active).await {
-                Err("pinned".into())
-            } else {
-                Ok(())
-            }
-        },
-    )
+    eventually("the daemon reports no pin", async || {
+        if is_pinned(&active).await {
+            Err("pinned".into())
+        } else {
+            Ok(())
+        }
+    })
     .await;
     rig.server.restart().await;
     flow_into(&rig, &folder(&rig, "a"), &mut expected).await;
@@ -162,30 +117,26 @@ async fn one_that_stands_still_loses_the_pin_and_wakes_as_the_one_that_stands_by
     let rig = plan().start().await;
     let mut expected = rig.client.publish_many("src.a", small(20)).await;
     let paused = daemon(&rig, "a").await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     let other = daemon(&rig, "b").await;
     flow_into(&rig, &folder(&rig, "a"), &mut expected).await;
     paused.signal(Signal::STOP);
     expected.extend(rig.client.publish_many("src.a", small(50)).await);
     let taken_over = flow_into(&rig, &folder(&rig, "b"), &mut expected).await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     paused.signal(Signal::CONT);
     for _ in 0..5 {
         flow_into(&rig, &folder(&rig, "b"), &mut expected).await;
     }
     let twice = all_once(&rig, &expected).await;
     println!("taken over after {taken_over:?}; {twice} in both directories");
-    eventually(
-        SOON,
-        "the paused daemon knows that it stands by",
-        async || {
-            if is_pinned(&paused).await {
-                Err("pinned".into())
-            } else {
-                Ok(())
-            }
-        },
-    )
+    eventually("the paused daemon knows that it stands by", async || {
+        if is_pinned(&paused).await {
+            Err("pinned".into())
+        } else {
+            Ok(())
+        }
+    })
     .await;
     assert!(is_pinned(&other).await);
     paused.stop().await;
@@ -211,13 +162,13 @@ async fn rig_with_a_slow_daemon(calls: &str) -> (Rig, Trace, Daemon) {
 async fn writes_and_pulls_that_outlast_the_timeout_keep_the_pin() {
     let (rig, _trace, active) = rig_with_a_slow_daemon("fdatasync:delay_exit=4500000").await;
     let mut expected = rig.client.publish_many("src.a", small(1)).await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     let standby = daemon(&rig, "b").await;
     expected.extend(rig.client.publish_many("src.a", small(12)).await);
     // The slow sink keeps jetsink from pulling for longer than `priority_timeout`. jetsink keeps the pin, and each
     // message is delivered once.
     let mut pins = BTreeSet::new();
-    eventually(SOON, "everything is stored", async || {
+    eventually("everything is stored", async || {
         let info = rig.client.consumer_info("SRC", "w").await;
         pins.insert(info["priority_groups"][0]["pinned_client_id"].to_string());
         if info["ack_floor"]["stream_seq"] == 13 {
@@ -261,8 +212,8 @@ async fn one_that_holds_lets_the_pin_go() {
     let mut holding = Daemon::start(&settings, &[]);
     holding.ready().await;
     rig.client.publish_many("src.a", small(1)).await;
-    rig.drained(SOON).await;
-    eventually(SOON, "the daemon has the pin", async || {
+    rig.drained().await;
+    eventually("the daemon has the pin", async || {
         if is_pinned(&holding).await {
             Ok(())
         } else {
@@ -276,27 +227,22 @@ async fn one_that_holds_lets_the_pin_go() {
         .map(|_| format!("{{\"pad\":\"{}\"}}", "x".repeat(8000)).into_bytes())
         .collect();
     let mut expected = rig.client.publish_many("src.a", large).await;
-    eventually(
-        SOON,
-        "the daemon with the full disk is not ready",
-        async || {
-            let readiness = holding.readiness().await?;
-            if readiness.ready {
-                Err("ready".into())
-            } else {
-                Ok(())
-            }
-        },
-    )
+    eventually("the daemon with the full disk is not ready", async || {
+        let readiness = holding.readiness().await?;
+        if readiness.ready {
+            Err("ready".into())
+        } else {
+            Ok(())
+        }
+    })
     .await;
     let standby = daemon(&rig, "b").await;
     let taken_over = flow_into(&rig, &folder(&rig, "b"), &mut expected).await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     println!("taken over after {taken_over:?}");
     assert_eq!(sequences(&folder(&rig, "b")).len(), expected.len());
     assert!(is_pinned(&standby).await);
     eventually(
-        SOON,
         "the daemon with the full disk knows that it has lost the pin",
         async || {
             if is_pinned(&holding).await {
@@ -320,7 +266,7 @@ async fn an_operator_can_move_the_pin_and_nothing_is_lost() {
         rig.client
             .api("CONSUMER.UNPIN.SRC.w", &json!({ "group": "jetsink" }))
             .await;
-        rig.drained(SOON).await;
+        rig.drained().await;
     }
     let twice = all_once(&rig, &expected).await;
     println!("{twice} in both directories");
@@ -338,7 +284,7 @@ async fn a_publishers_pin_id_is_data_and_does_not_disturb() {
             .await;
     }
     let daemon = daemon(&rig, "a").await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
     let directory = folder(&rig, "a");
     assert_eq!(sequences(&directory), (1..=20).collect::<Vec<_>>());
@@ -426,23 +372,23 @@ async fn a_standby_waits_for_the_messages_of_a_dead_daemon_and_stores_them_first
     let rig = plan().durable("ack_wait", 12_000_000_000_u64).start().await;
     rig.client.publish_many("src.a", small(20)).await;
     let mut active = daemon(&rig, "a").await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     let mut standby = daemon(&rig, "b").await;
     // A frozen daemon still gets deliveries, as long as one of its pulls is open.
     let mut expected = Vec::new();
     while rig.client.consumer_info("SRC", "w").await["num_ack_pending"] == 0 {
         active.signal(Signal::CONT);
         flow_into(&rig, &folder(&rig, "a"), &mut Vec::new()).await;
-        rig.drained(SOON).await;
+        rig.drained().await;
         active.signal(Signal::STOP);
         expected = rig.client.publish_many("src.a", small(50)).await;
     }
     active.kill();
     expected.extend(rig.client.publish_many("src.a", small(50)).await);
 
-    standby.not_ready_because("catching_up", SOON).await;
+    standby.not_ready_because("catching_up").await;
     standby.logs("caught up").await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     standby.ready().await;
     standby.stop().await;
     let stored = records(&folder(&rig, "b"));
@@ -468,11 +414,11 @@ async fn a_graceful_stop_gives_up_its_own_pin_and_no_other() {
     let mut second = daemon(&rig, "b").await;
     first.stop().await;
     flow_into(&rig, &folder(&rig, "b"), &mut expected).await;
-    rig.drained(SOON).await;
+    rig.drained().await;
 
     // The second daemon does not notice that its pin moves, and is stopped before it pulls again.
     second.signal(Signal::STOP);
-    eventually(SOON, "its pulls have expired", async || {
+    eventually("its pulls have expired", async || {
         let info = rig.client.consumer_info("SRC", "w").await;
         (info["num_waiting"] == 0)
             .then_some(())
@@ -487,7 +433,7 @@ async fn a_graceful_stop_gives_up_its_own_pin_and_no_other() {
     assert!(of_third.is_string());
     second.signal(Signal::TERM);
     second.signal(Signal::CONT);
-    assert_eq!(second.exit_code(SOON).await, Some(0));
+    assert_eq!(second.exit_code().await, Some(0));
     assert_eq!(pin().await, of_third);
 
     third.stop().await;
@@ -524,7 +470,7 @@ async fn a_daemon_that_was_frozen_sends_no_old_message_after_newer_ones() {
     };
     rig.client.publish_many("src.a", small(150)).await;
     let frozen = start("a");
-    eventually(SOON, "the daemon has unsent messages", async || {
+    eventually("the daemon has unsent messages", async || {
         let in_memory = frozen.metrics().await?.sum("jetsink_in_hand_messages", &[]);
         (in_memory >= 30.0)
             .then_some(())
@@ -534,42 +480,87 @@ async fn a_daemon_that_was_frozen_sends_no_old_message_after_newer_ones() {
     frozen.signal(Signal::STOP);
     endpoint.slow_down(Duration::ZERO);
     let standby = start("b");
-    rig.drained(SOON).await;
+    rig.drained().await;
     let before = requests_of("a");
 
     frozen.signal(Signal::CONT);
     frozen.logs("drops the unsent messages").await;
     standby.stop().await;
     rig.client.publish("src.a", "{}").await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     frozen.stop().await;
     // One request can have been on its way to the socket.
     let since = requests_of("a") - before;
     assert!((1..=2).contains(&since), "{since} requests");
 }
 
-#[tokio::test]
-async fn a_lone_daemon_does_not_take_the_renewal_of_its_pin_for_another_daemon() {
-    // The pulls that renew the pin follow each other without a pause.
-    let plan = plan()
-        .durable("priority_timeout", 300_000_000_u64)
-        .durable("ack_wait", 1_000_000_000_u64);
-    let rig = plan.start().await;
-    let endpoint = Endpoint::start();
-    endpoint.answer(|_| StatusCode::SERVICE_UNAVAILABLE.into_response());
-    let mut daemon = Daemon::start(&posting_to(&rig, &endpoint.url()), &[]);
-    daemon.ready().await;
-    rig.client.publish_many("src.a", small(5)).await;
-    stays(
-        Duration::from_secs(5),
-        "it keeps its messages",
-        async || {
-            let log = daemon.log();
-            (!log.contains("gives them back")).then_some(()).ok_or(log)
-        },
-    )
-    .await;
-    endpoint.answer(|_| StatusCode::NO_CONTENT.into_response());
-    rig.drained(SOON).await;
-    daemon.stop().await;
+mod timing {
+    use super::*;
+
+    #[tokio::test]
+    async fn one_gets_everything_and_the_other_takes_over_when_it_is_killed() {
+        let rig = plan().start().await;
+        let mut expected = rig.client.publish_many("src.a", small(100)).await;
+        let mut active = daemon(&rig, "a").await;
+        rig.drained().await;
+        let mut standby = daemon(&rig, "b").await;
+        for _ in 0..10 {
+            flow_into(&rig, &folder(&rig, "a"), &mut expected).await;
+        }
+        assert!(is_pinned(&active).await && !is_pinned(&standby).await);
+        assert!(
+            standby.readiness().await.unwrap().ready,
+            "the standby daemon is ready"
+        );
+        assert_eq!(
+            sequences(&folder(&rig, "b")),
+            [0_u64; 0],
+            "the standby daemon gets no message"
+        );
+        let in_flight = rig.client.publish_many("src.a", small(200)).await;
+        active.kill();
+        expected.extend(in_flight);
+        let taken_over = flow_into(&rig, &folder(&rig, "b"), &mut expected).await;
+        let twice = all_once(&rig, &expected).await;
+        println!(
+            "taken over after {taken_over:?}; {twice} of 200 that were in flight are in both directories"
+        );
+        assert!(taken_over < SILENCE + Duration::from_secs(5));
+        assert!(is_pinned(&standby).await);
+        // The killed daemon is started again. Now it stands by.
+        let active = daemon(&rig, "a").await;
+        for _ in 0..3 {
+            flow_into(&rig, &folder(&rig, "b"), &mut expected).await;
+        }
+        assert!(!is_pinned(&active).await);
+        active.stop().await;
+        standby.stop().await;
+        all_once(&rig, &expected).await;
+    }
+
+    #[tokio::test]
+    async fn a_lone_daemon_does_not_take_the_renewal_of_its_pin_for_another_daemon() {
+        // The pulls that renew the pin follow each other without a pause.
+        let plan = plan()
+            .durable("priority_timeout", 300_000_000_u64)
+            .durable("ack_wait", 1_000_000_000_u64);
+        let rig = plan.start().await;
+        let endpoint = Endpoint::start();
+        endpoint.answer(|_| StatusCode::SERVICE_UNAVAILABLE.into_response());
+        let mut daemon = Daemon::start(&posting_to(&rig, &endpoint.url()), &[]);
+        daemon.ready().await;
+        rig.client.publish_many("src.a", small(5)).await;
+        stays(
+            Duration::from_secs(5),
+            "it keeps its messages",
+            async || {
+                let log = daemon.log();
+                (!log.contains("gives them back")).then_some(()).ok_or(log)
+            },
+        )
+        .await;
+        endpoint.answer(|_| StatusCode::NO_CONTENT.into_response());
+        rig.drained().await;
+        daemon.stop().await;
+    }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use crate::harness::{Daemon, Endpoint, RigPlan, SOON, eventually};
+use crate::harness::{Daemon, Endpoint, RigPlan, eventually};
 
 const MESSAGES: u64 = 300;
 
@@ -20,7 +20,7 @@ fn numbers(endpoint: &Endpoint) -> Vec<u64> {
 
 /// Waits until the endpoint has at least so many messages. Returns their number.
 async fn stored_at_least(count: usize, endpoint: &Endpoint) -> usize {
-    eventually(SOON, "more messages are stored", async || {
+    eventually("more messages are stored", async || {
         let stored = numbers(endpoint).len();
         (stored >= count)
             .then_some(stored)
@@ -31,7 +31,7 @@ async fn stored_at_least(count: usize, endpoint: &Endpoint) -> usize {
 
 #[tokio::test]
 async fn a_reset_with_messages_in_flight_replays_the_stream() {
-    let rig = RigPlan::patient().start().await;
+    let rig = RigPlan::redelivering().start().await;
     let bodies = (1..=MESSAGES).map(|sequence| sequence.to_string().into_bytes());
     rig.client.publish_many("src.a", bodies.collect()).await;
     let endpoint = Endpoint::start();
@@ -47,7 +47,7 @@ async fn a_reset_with_messages_in_flight_replays_the_stream() {
     // With room for a pull, the durable would soon pass the messages in flight again.
     endpoint.slow_down(Duration::from_secs(1));
     let before = stored_at_least(numbers(&endpoint).len() + 11, &endpoint).await;
-    eventually(SOON, "the memory is full", async || {
+    eventually("the memory is full", async || {
         let info = rig.client.consumer_info("SRC", "w").await;
         let delivered = info["delivered"]["stream_seq"].as_u64().unwrap();
         let room_ends = (numbers(&endpoint).len() + 30) as u64;
@@ -60,7 +60,7 @@ async fn a_reset_with_messages_in_flight_replays_the_stream() {
     let reset = json!({ "seq": 10 });
     rig.client.api("CONSUMER.RESET.SRC.w", &reset).await;
     endpoint.slow_down(Duration::ZERO);
-    rig.drained(SOON).await;
+    rig.drained().await;
     let since: BTreeSet<u64> = numbers(&endpoint).into_iter().skip(before).collect();
     // A message that comes again while it is still in memory is not written twice.
     assert!(

@@ -190,7 +190,7 @@ async fn what_is_discarded_meanwhile_is_not_sent_long_after() {
     letters(&rig, 1..=300).await;
     let words = ["redrive", "--stream", "DLQ", "--yes", "--rate", "20"];
     let child = start_dlq(&rig.server, &words);
-    eventually(SOON, "the redrive is at work", async || {
+    eventually("the redrive is at work", async || {
         let sent = rig.client.stream_info("SRC").await["state"]["last_seq"]
             .as_u64()
             .unwrap();
@@ -238,7 +238,7 @@ async fn a_stream_that_runs_over_meanwhile_costs_no_other_letter() {
         "redrive", "--stream", "DLQ", "--yes", "--rate", "100", "--format", "json",
     ];
     let child = start_dlq(&rig.server, &words);
-    eventually(SOON, "the redrive is at work", async || {
+    eventually("the redrive is at work", async || {
         let sent = rig.client.stream_info("SRC").await["state"]["last_seq"]
             .as_u64()
             .unwrap();
@@ -289,7 +289,7 @@ async fn misleading_subjects_on(kind: ServerKind) {
     }
     let mut daemon = Daemon::start(&rig.settings_for_small(), &[]);
     daemon.ready().await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
     let json = dlq(&rig.server, &["ls", "--stream", "DLQ", "--format", "json"])
         .await

@@ -6,7 +6,7 @@ use jetsink::message::envelope::SourceNames;
 use jetsink::testing::builders::envelope;
 use serde_json::json;
 
-use crate::harness::{Daemon, Ran, Rig, RigPlan, SOON, ServerKind, dlq, letter, oversized};
+use crate::harness::{Daemon, Ran, Rig, RigPlan, ServerKind, dlq, letter, oversized};
 
 const SIZE: (Stage, ReasonCode) = (Stage::Size, ReasonCode::PayloadTooLarge);
 const SINK: (Stage, ReasonCode) = (Stage::Sink, ReasonCode::SinkRefused);
@@ -404,7 +404,7 @@ async fn the_daemons_own_file_names_server_and_stream() {
     let settings = rig.settings_for_small();
     let mut daemon = Daemon::start(&settings, &[]);
     daemon.ready().await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
     let file = rig.folder().join("jetsink.toml");
     std::fs::write(&file, settings.text()).unwrap();
@@ -419,4 +419,38 @@ async fn the_daemons_own_file_names_server_and_stream() {
     assert!(wrong.err.contains("--stream"), "{}", wrong.err);
     let missing = dlq(&rig.server, &["ls", "--stream", "NONE"]).await;
     assert_eq!(missing.code, Some(69));
+}
+
+#[tokio::test]
+async fn letters_of_nats_sinks_come_back_with_body_and_headers() {
+    let rig = Rig::start().await;
+    rig.client
+        .store_parts(
+            "dlq.src",
+            vec![of_nats_sinks("src.a"), of_nats_sinks("src.b")],
+        )
+        .await;
+    let words = ["redrive", "--stream", "DLQ", "--yes"];
+    let ran = dlq(&rig.server, &words).await;
+    assert!(
+        ran.err.contains("from stream OLD; --to-stream SRC"),
+        "{}",
+        ran.err
+    );
+    let ran = dlq(&rig.server, &[&words[..], &["--to-stream", "SRC"]].concat())
+        .await
+        .fine();
+    assert!(ran.text().contains("redriven 2, kept 0"), "{}", ran.text());
+    assert_eq!(rig.client.stream_info("DLQ").await["state"]["messages"], 0);
+    let stored = rig.client.messages("SRC").await;
+    let seen: Vec<_> = stored
+        .iter()
+        .map(|message| (message.subject.as_str(), &*message.payload))
+        .collect();
+    assert_eq!(seen, [("src.a", &b"hi"[..]), ("src.b", &b"hi"[..])]);
+    assert_eq!(stored[0].header("Tenant"), Some("b"));
+    assert_eq!(
+        stored[0].header("Jetsink-Original-nats-msg-id"),
+        Some("id-1")
+    );
 }

@@ -170,7 +170,7 @@ async fn redriving(rig: &Rig) -> tokio::process::Child {
         &rig.server,
         &["redrive", "--stream", "DLQ", "--yes", "--rate", "2"],
     );
-    eventually(SOON, "the redrive has begun", async || {
+    eventually("the redrive has begun", async || {
         match left(rig, "DLQ").await {
             20 => Err("20 letters".into()),
             _ => Ok(()),
@@ -482,7 +482,7 @@ async fn only_new_letters_are_followed_on_request() {
     let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
     // Nothing shows when the command has read the stream, so letters keep coming until it shows one.
     let mut sequence = 3;
-    let first = eventually(SOON, "a letter is shown", async || {
+    let first = eventually("a letter is shown", async || {
         sequence += 1;
         rig.client
             .store_parts(
@@ -502,7 +502,10 @@ async fn only_new_letters_are_followed_on_request() {
 
 #[tokio::test]
 async fn a_stream_for_dead_letters_is_made_once_and_never_altered() {
-    let rig = RigPlan::default().start().await;
+    let rig = RigPlan::default()
+        .dead_letters("duplicate_window", 120_000_000_000_u64)
+        .start()
+        .await;
     let words = [
         "init",
         "--stream",

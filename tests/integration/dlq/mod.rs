@@ -8,7 +8,6 @@ pub(crate) mod list;
 mod manage;
 mod newer_version;
 mod parts;
-mod redrive;
 mod redrive_from_source;
 mod redrive_refusals;
 mod scale;

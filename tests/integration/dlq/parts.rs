@@ -6,7 +6,7 @@ use jetsink::testing::builders::envelope;
 use serde_json::json;
 use tokio::process::Command;
 
-use crate::harness::{Daemon, Rig, RigPlan, SOON, dlq, letter, on_both};
+use crate::harness::{Daemon, Rig, RigPlan, dlq, letter, on_both};
 
 const SIZE: (Stage, ReasonCode) = (Stage::Size, ReasonCode::PayloadTooLarge);
 
@@ -38,7 +38,7 @@ async fn the_only_copy_goes_into_a_stream_of_small_messages_and_comes_back() {
         let rig = plan.dead_letters("max_msg_size", 16_384).start().await;
         rig.client.publish("src.bad", body(0)).await;
         let mut daemon = Daemon::start(&rig.settings_for_small(), &[]);
-        rig.drained(SOON).await;
+        rig.drained().await;
         daemon.ready().await;
         daemon.stop().await;
         assert_eq!((left(&rig, "SRC").await, left(&rig, "DLQ").await), (0, 4));

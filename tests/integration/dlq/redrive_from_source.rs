@@ -9,7 +9,7 @@ use jetsink::stages::authenticity::{
 use serde_json::{Value, json};
 
 use crate::harness::{
-    Daemon, Ran, Rig, RigPlan, SOON, ServerKind, Settings, dlq, eventually, oversized, records,
+    Daemon, Ran, Rig, RigPlan, ServerKind, Settings, dlq, eventually, oversized, records,
 };
 
 async fn left(rig: &Rig) -> u64 {
@@ -34,7 +34,7 @@ async fn reject(rig: &Rig, settings: &Settings, headers: HeaderMap) {
         .await;
     let mut daemon = Daemon::start(settings, &[]);
     daemon.ready().await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
     assert_eq!(rig.dead_letters().await, [sequence]);
 }
@@ -92,7 +92,7 @@ async fn a_signed_message_comes_back_on(kind: ServerKind) {
     let ran = redrive(&rig, &[]).await.fine();
     assert!(ran.text().contains("redriven 1, kept 0"), "{}", ran.text());
     assert_eq!(left(&rig).await, 0);
-    eventually(SOON, "the sink has the message", async || {
+    eventually("the sink has the message", async || {
         if records(&rig.sink()).len() == 1 {
             Ok(())
         } else {
@@ -162,7 +162,7 @@ async fn a_signed_message_of_a_work_queue_comes_back_when_its_letter_kept_the_si
     mended.merge(&rules);
     let mut daemon = Daemon::start(&mended, &[]);
     daemon.ready().await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
     assert_eq!(
         records(&rig.sink())[0].json["message_id"],

@@ -8,7 +8,7 @@ use jetsink::message::envelope::{Envelope, SourceNames};
 use jetsink::testing::builders::envelope;
 use serde_json::{Value, json};
 
-use crate::harness::{Daemon, Rig, RigPlan, SOON, dlq, eventually, letter, oversized, records};
+use crate::harness::{Daemon, Rig, RigPlan, dlq, eventually, letter, oversized, records};
 
 const POLICY: (Stage, ReasonCode) = (Stage::Size, ReasonCode::PayloadTooLarge);
 
@@ -139,7 +139,7 @@ async fn a_message_that_needs_its_header_is_not_sent_without_it() {
         };
         rejected(&rig, "src.job", headers, "{}").await;
         if name == "Nats-TTL" {
-            eventually(SOON, "the message has expired", async || {
+            eventually("the message has expired", async || {
                 let left = rig.client.stream_info("SRC").await["state"]["messages"].clone();
                 if left == 0 {
                     Ok(())
@@ -257,7 +257,7 @@ async fn whoever_waits_learns_what_the_pipeline_made_of_it() {
     let strict = rig.settings_for_small();
     let mut daemon = Daemon::start(&strict, &[]);
     daemon.ready().await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     let file = rig.folder().join("jetsink.toml");
     std::fs::write(&file, strict.text()).unwrap();
     let words = [

@@ -1,5 +1,5 @@
 //! Measures the time and the memory of `dlq ls`, `dlq stats` and a dry run. `JETSINK_DLQ_LETTERS` sets how many dead letters
-//! there are, 2,000 by default (`cargo test --release --test integration dlq::scale -- --nocapture`).
+//! there are, 2,000 by default (`cargo test -F _full-tests --release --test integration dlq::scale -- --nocapture`).
 
 use std::ops::RangeInclusive;
 use std::time::Duration;

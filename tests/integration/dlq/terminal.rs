@@ -124,7 +124,7 @@ async fn an_interrupted_discard_tells_what_it_did() {
         &rig.server,
         &[&words[..], &[audit.to_str().unwrap()]].concat(),
     );
-    eventually(SOON, "the discard has begun", async || {
+    eventually("the discard has begun", async || {
         let left = left(&rig).await;
         if left < 10_000 {
             Ok(())

@@ -7,9 +7,7 @@ use jetsink::message::envelope::{Envelope, SourceNames};
 use jetsink::testing::builders::envelope;
 use serde_json::json;
 
-use crate::harness::{
-    Daemon, Rig, SOON, Settings, dlq, letter, oversized, records, sequences, small,
-};
+use crate::harness::{Daemon, Rig, Settings, dlq, letter, oversized, records, sequences, small};
 
 fn write(rig: &Rig, name: &str, settings: &Settings) -> String {
     let file = rig.folder().join(name);
@@ -32,7 +30,7 @@ async fn rejected_messages_pass_a_mended_gate_into_the_sink_once() {
     let strict = rig.settings_for_small();
     let mut daemon = Daemon::start(&strict, &[]);
     daemon.ready().await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     assert_eq!(left(&rig).await, 5);
 
     let strict = write(&rig, "strict.toml", &strict);
@@ -117,7 +115,7 @@ async fn what_the_sink_has_already_is_only_deleted() {
     rig.client.publish_many("src.a", oversized(2)).await;
     let mut daemon = Daemon::start(&rig.settings_for_small(), &[]);
     daemon.ready().await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
     let mended = write(&rig, "mended.toml", &rig.settings());
     // Export and import make the state after a crash between the write to the sink and the deletion of the dead letters.
@@ -168,7 +166,7 @@ async fn the_result_counts_the_messages_that_came_from_the_source_stream() {
             .await;
         rig.client.publish_many("src.a", oversized(1)).await;
         let daemon = Daemon::start(&rig.settings_for_small(), &[]);
-        rig.drained(SOON).await;
+        rig.drained().await;
         daemon.stop().await;
         let file = write(&rig, "own.toml", &rig.settings());
         let redrive = async |flag| {
@@ -223,7 +221,7 @@ async fn a_forged_letter_takes_no_messages_place() {
     .await;
     let mut daemon = Daemon::start(&rig.settings(), &[]);
     daemon.ready().await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
     let written = records(&rig.sink());
     assert_eq!(
@@ -267,7 +265,7 @@ async fn facts_that_no_message_can_have_break_nothing() {
     rig.client.publish("src.a", "{\"genuine\":true}").await;
     let mut daemon = Daemon::start(&rig.settings(), &[]);
     daemon.ready().await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
     assert!(
         records(&rig.sink())

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::harness::{Daemon, RigPlan, SOON, Settings, dlq};
+use crate::harness::{Daemon, RigPlan, Settings, dlq};
 
 #[tokio::test]
 async fn letters_are_counted_by_cause_and_selected_by_error_body_and_expression() {
@@ -28,7 +28,7 @@ async fn letters_are_counted_by_cause_and_selected_by_error_body_and_expression(
         rig.client.publish("src.a", order.to_string()).await;
     }
     let daemon = Daemon::start(&settings, &[]);
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
     let file = rig.folder().join("jetsink.toml");
     std::fs::write(&file, settings.text()).unwrap();

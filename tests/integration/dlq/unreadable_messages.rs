@@ -181,7 +181,7 @@ async fn a_stored_message_that_looks_like_an_answer_hides_nothing_on_an_old_serv
 }
 
 async fn followed(kind: ServerKind) {
-    let mut rig = RigPlan::default().on(kind).start().await;
+    let mut rig = RigPlan::redelivering().on(kind).start().await;
     store(&rig, 1..=1).await;
     let mut child = start_dlq(
         &rig.server,

@@ -7,7 +7,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::{Value, json};
 
 use super::{Keys, assert_hidden, body, json, visible_content};
-use crate::harness::{Daemon, Rig, SOON, Settings};
+use crate::harness::{Daemon, Rig, Settings};
 
 const GUIDE: &str = include_str!("../../../docs/guides/encryption.md");
 /// Envelopes that nats-sinks 0.4.3 (https://pypi.org/project/nats-sinks/) has made with test keys,
@@ -55,7 +55,7 @@ async fn stored(rules: &str, messages: &[(&str, &[u8])]) -> Vec<String> {
             .await;
     }
     let daemon = Daemon::start(rig.settings().merge(&Settings::parse(rules)), &[]);
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
     let text = String::from_utf8(visible_content(&rig.sink())).unwrap();
     text.lines().map(str::to_owned).collect()

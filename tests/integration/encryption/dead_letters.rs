@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::{CANARY, Keys, assert_daemon_hides, assert_hidden, body, json, visible_content};
 use crate::dead_letters::max_deliver::{advisories_done, answer, make_advisories, take};
-use crate::harness::{Daemon, Endpoint, RawClient, Rig, RigPlan, SOON, Settings};
+use crate::harness::{Daemon, Endpoint, RawClient, Rig, RigPlan, Settings};
 
 const RULES: &str = r#"
     [message_authenticity]
@@ -112,7 +112,7 @@ async fn two_letters(plan: RigPlan) -> (Rig, Keys, [String; 2]) {
         rig.client.publish("src.a", body.clone()).await;
     }
     let daemon = Daemon::start(&keys.encrypting(&rig.settings_for_small(), &["a"]), &[]);
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
     keys.write(
         "jetsink.toml",
@@ -247,7 +247,7 @@ async fn a_letter_under_the_same_id_does_not_pass_for_the_encrypted_one() {
     let original = body(1).repeat(50);
     rig.client.publish("src.a", original.clone()).await;
     let daemon = Daemon::start(&settings, &[]);
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
     // A new durable of the same name gets the message again, as after a crash.
     rig.client.api("CONSUMER.DELETE.SRC.w", &json("{}")).await;
@@ -255,7 +255,7 @@ async fn a_letter_under_the_same_id_does_not_pass_for_the_encrypted_one() {
     rig.client.create_consumer("SRC", &durable).await;
 
     let daemon = Daemon::start(&settings, &[]);
-    rig.drained(SOON).await;
+    rig.drained().await;
 
     daemon.logs("jetsink cannot compare the two").await;
     assert_eq!(rig.dead_letters().await, [1, 1]);

@@ -6,7 +6,7 @@ use std::path::Path;
 use serde_json::json;
 
 use super::{Keys, assert_hidden, body, files_below, json, visible_content};
-use crate::harness::{Bucket, Daemon, Rig, RigPlan, SOON, Settings, eventually, skipped};
+use crate::harness::{Bucket, Daemon, Rig, RigPlan, Settings, eventually};
 
 const MESSAGES_PER_KILL: u64 = 200;
 
@@ -19,7 +19,7 @@ async fn survives_kills(rig: &Rig, settings: &Settings, folder: &Path) {
         let bodies = (1..=MESSAGES_PER_KILL).map(|number| body(before + number).into_bytes());
         rig.client.publish_many("src.a", bodies.collect()).await;
         let mut daemon = Daemon::start(&settings, &[]);
-        eventually(SOON, "the daemon is within this round", async || {
+        eventually("the daemon is within this round", async || {
             let info = rig.client.consumer_info("SRC", "w").await;
             let delivered = info["delivered"]["stream_seq"].as_u64().unwrap();
             let is_within = delivered > before + MESSAGES_PER_KILL / 3;
@@ -30,7 +30,7 @@ async fn survives_kills(rig: &Rig, settings: &Settings, folder: &Path) {
     }
     let mut daemon = Daemon::start(&settings, &[]);
     daemon.ready().await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
 
     for path in files_below(folder) {
@@ -69,16 +69,13 @@ async fn survives_kills(rig: &Rig, settings: &Settings, folder: &Path) {
 
 #[tokio::test]
 async fn into_files() {
-    let rig = RigPlan::patient().start().await;
+    let rig = RigPlan::redelivering().start().await;
     survives_kills(&rig, &rig.settings_with_usual_limits(), &rig.sink()).await;
 }
 
 #[tokio::test]
 async fn into_a_bucket() {
-    if !Bucket::is_installed() {
-        return skipped("versitygw is missing (tests/tools.sh builds it with go)");
-    }
-    let (rig, bucket) = (RigPlan::patient().start().await, Bucket::start().await);
+    let (rig, bucket) = (RigPlan::redelivering().start().await, Bucket::start().await);
     let mut settings = rig.settings_with_usual_limits();
     bucket.choose(settings.unset("sink"));
     settings

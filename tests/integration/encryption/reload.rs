@@ -5,7 +5,7 @@ use axum::response::IntoResponse as _;
 use rustix::process::Signal;
 
 use super::{Keys, assert_hidden, body, json};
-use crate::harness::{Daemon, Endpoint, Rig, RigPlan, SOON, Settings, eventually};
+use crate::harness::{Daemon, Endpoint, Rig, RigPlan, Settings, eventually};
 
 fn to_endpoint(rig: &Rig, url: &str) -> Settings {
     let mut settings = rig.settings_for_small();
@@ -38,9 +38,7 @@ async fn a_new_rule_covers_waiting_messages_and_keys_rotate() {
     rig.client.publish("src.a", body(1)).await;
     rig.client.publish("src.a", body(2).repeat(100)).await;
     daemon.logs("503").await;
-    daemon
-        .not_ready_because("dead_letter_unavailable", SOON)
-        .await;
+    daemon.not_ready_because("dead_letter_unavailable").await;
 
     reload(
         &daemon,
@@ -56,7 +54,7 @@ async fn a_new_rule_covers_waiting_messages_and_keys_rotate() {
         },
     );
     rig.client.create_stream(&letters).await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     let letter = rig.client.messages("DLQ").await.remove(0);
     assert_hidden("the dead letter", &letter.payload);
     let first = endpoint.accepted().remove(0).body;
@@ -74,7 +72,7 @@ async fn a_new_rule_covers_waiting_messages_and_keys_rotate() {
     )
     .await;
     rig.client.publish("src.a", body(3)).await;
-    let second = eventually(SOON, "the next message is stored", async || {
+    let second = eventually("the next message is stored", async || {
         let requests = endpoint.accepted();
         requests
             .get(1)

@@ -7,8 +7,8 @@ use serde_json::json;
 
 use super::{Keys, assert_daemon_hides, assert_hidden, body, files_below, json, visible_content};
 use crate::harness::{
-    Bucket, Clickhouse, Daemon, Endpoint, Mosquitto, Postgres, Rig, RigPlan, SOON, Settings,
-    Subscriber, skipped,
+    Bucket, Clickhouse, Daemon, Endpoint, Mosquitto, Postgres, Rig, RigPlan, Settings, Subscriber,
+    tool,
 };
 
 struct Bench {
@@ -45,7 +45,7 @@ impl Bench {
         let environment = [("TMPDIR", temporary.path().to_str().unwrap())];
         let mut daemon = Daemon::start_under(launcher, settings, &environment);
         daemon.ready().await;
-        self.rig.settled("SRC", durable, SOON).await;
+        self.rig.settled("SRC", durable).await;
         assert_daemon_hides(&daemon).await;
         assert_files_hide(temporary.path());
         daemon.stop().await;
@@ -172,7 +172,7 @@ async fn http_nats_and_mqtt_get_only_envelopes() {
     let durable = json!({ "durable_name": "w", "ack_policy": "explicit" });
     bench.rig.client.create_consumer("COPIES", &durable).await;
     let daemon = Daemon::start(&archive, &[]);
-    bench.rig.settled("COPIES", "w", SOON).await;
+    bench.rig.settled("COPIES", "w").await;
     daemon.stop().await;
     bench
         .assert_opens("the archive", visible_content(&bench.rig.sink()))
@@ -239,9 +239,6 @@ pub(crate) async fn elasticsearch_has_only_envelopes(api: &crate::sinks::elastic
 
 #[tokio::test]
 async fn parquet_has_only_envelopes() {
-    if !Bucket::is_installed() {
-        return skipped("versitygw is missing (tests/tools.sh builds it with go)");
-    }
     let (bench, bucket) = (Bench::start().await, Bucket::start().await);
     let mut settings = bench.settings("parquet", "sink.object_store.format = 'parquet'");
     bucket.choose(&mut settings);
@@ -252,7 +249,7 @@ async fn parquet_has_only_envelopes() {
         "COPY (FROM '{}') TO '{rows}' (FORMAT json)",
         objects.display()
     );
-    let duckdb = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/tools/duckdb");
+    let duckdb = tool("duckdb");
     let status = std::process::Command::new(duckdb)
         .args(["-c", &export])
         .status();
@@ -279,7 +276,7 @@ async fn a_delete_in_a_bucket_stays_a_delete() {
     )));
 
     let daemon = Daemon::start(&settings, &[]);
-    rig.settled("KV_b", "w", SOON).await;
+    rig.settled("KV_b", "w").await;
     daemon.stop().await;
 
     let database = rusqlite::Connection::open(&path).unwrap();

@@ -5,7 +5,7 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use super::blocks;
-use crate::harness::{Daemon, RigPlan, SOON, Settings};
+use crate::harness::{Daemon, RigPlan, Settings};
 
 const PAGE: &str = include_str!("../../../docs/guides/cloudevents.md");
 
@@ -79,7 +79,7 @@ async fn events_become_rows(mode: Mode) {
         .set("sink.sqlite.path", path.to_str().unwrap());
     let mut daemon = Daemon::start(&settings, &[]);
     daemon.ready().await;
-    rig.settled("EVENTS", "events-table", SOON).await;
+    rig.settled("EVENTS", "events-table").await;
     daemon.stop().await;
 
     assert_eq!(

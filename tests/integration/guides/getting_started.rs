@@ -12,7 +12,7 @@ use tokio::process::Command;
 use tokio::time::timeout;
 
 use crate::guides::nats_command::folder_of_nats;
-use crate::harness::{Server, ServerPlan, free_port, skipped};
+use crate::harness::{Server, ServerPlan, free_port};
 
 const README: &str = include_str!("../../../README.md");
 const GETTING_STARTED: &str = include_str!("../../../docs/getting-started.md");
@@ -172,14 +172,7 @@ fn script(page: &str) -> String {
 
 /// Runs a script in an empty folder, with a server of its own.
 async fn run(script: &str) {
-    let Some(tools) = folder_of_nats() else {
-        skipped("the nats command is not installed (tests/tools.sh brings it)");
-        return;
-    };
-    if script.contains("jq -") && Command::new("jq").arg("--version").output().await.is_err() {
-        skipped("jq is not installed");
-        return;
-    }
+    let tools = folder_of_nats();
     let server = Server::start(&ServerPlan::default()).await;
     let folder = tempfile::tempdir().unwrap();
     let script = format!("{FUNCTIONS}{script}")

@@ -11,16 +11,13 @@ use tokio::time::timeout;
 use super::blocks;
 use super::nats_command::folder_of_nats;
 use super::transform::jetsink;
-use crate::harness::{IcebergReader, SOON, Server, ServerPlan, Settings, skipped};
+use crate::harness::{IcebergReader, SOON, Server, ServerPlan, Settings};
 
 const PAGE: &str = include_str!("../../../docs/guides/iceberg-sink.md");
 
 #[tokio::test]
 async fn a_newcomer_gets_from_a_stream_to_a_query_over_typed_columns() {
-    let Some(tools) = folder_of_nats() else {
-        skipped("the nats command is not installed (tests/tools.sh brings it)");
-        return;
-    };
+    let tools = folder_of_nats();
     let server = Server::start(&ServerPlan::default()).await;
     let folder = tempfile::tempdir().unwrap();
     let programs = Path::new(env!("CARGO_BIN_EXE_jetsink")).parent().unwrap();
@@ -38,7 +35,7 @@ async fn a_newcomer_gets_from_a_stream_to_a_query_over_typed_columns() {
         .stdin(Stdio::null())
         .kill_on_drop(true)
         .output();
-    let output = timeout(SOON * 2, running).await.unwrap().unwrap();
+    let output = timeout(SOON, running).await.unwrap().unwrap();
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{errors}");
 

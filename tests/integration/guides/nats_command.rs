@@ -11,7 +11,7 @@ use serde_json::json;
 use tokio::process::Command;
 use tokio::time::timeout;
 
-use crate::harness::{Client, RigPlan, SOON, Server, ServerPlan, dlq, eventually, letter, skipped};
+use crate::harness::{Client, RigPlan, SOON, Server, ServerPlan, dlq, eventually, letter, tool};
 
 /// The beginning of each command, and a text that its output must contain.
 const SHOWS: [(&str, &str); 9] = [
@@ -38,18 +38,9 @@ const SHOWS: [(&str, &str); 9] = [
     ("nats stream rmm ORDERS_DLQ 1", ""),
 ];
 
-/// The folder of the `nats` command, if there is one.
-pub(crate) fn folder_of_nats() -> Option<PathBuf> {
-    let own = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/tools");
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    std::iter::once(own)
-        .chain(std::env::split_paths(&path))
-        .find(|folder| folder.join("nats").is_file())
-}
-
-fn is_installed(program: &str) -> bool {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    std::env::split_paths(&path).any(|folder| folder.join(program).is_file())
+/// The folder that has the nats command.
+pub(crate) fn folder_of_nats() -> PathBuf {
+    tool("nats").parent().unwrap().to_owned()
 }
 
 async fn shell(server: &Server, folder: &Path, line: &str) -> Output {
@@ -80,10 +71,7 @@ fn commands() -> Vec<&'static str> {
 
 #[tokio::test]
 async fn every_command_of_the_page_shows_what_it_promises() {
-    let Some(folder) = folder_of_nats() else {
-        skipped("the nats command is not installed (tests/tools.sh brings it)");
-        return;
-    };
+    let folder = folder_of_nats();
     let server = Server::start(&ServerPlan::default()).await;
     let client = Client::connect(&server, ConnectOptions::new()).await;
     let stream = json!({ "name": "ORDERS", "subjects": ["orders.>"], "retention": "limits", "storage": "file",
@@ -120,14 +108,10 @@ async fn every_command_of_the_page_shows_what_it_promises() {
             .iter()
             .find(|(begins, _)| line.starts_with(begins))
             .unwrap_or_else(|| panic!("{line}"));
-        if line.contains("| jq") && !is_installed("jq") {
-            skipped(&format!("jq is not installed: {line}"));
-            continue;
-        }
         let output = if line == "nats sub dlq.orders" {
             let line = format!("{line} --count 1");
             let watching = shell(&server, &folder, &line);
-            let publishing = eventually(SOON, "the nats command receives a letter", async || {
+            let publishing = eventually("the nats command receives a letter", async || {
                 number += 1;
                 client.store_parts("dlq.orders", own(number)).await;
                 Err::<(), _>(String::new())
@@ -144,10 +128,6 @@ async fn every_command_of_the_page_shows_what_it_promises() {
             output
         } else if line.starts_with("nats stream view") {
             // `nats stream view` shows pages only on a terminal.
-            if !is_installed("script") {
-                skipped(&format!("script is not installed: {line}"));
-                continue;
-            }
             shell(
                 &server,
                 &folder,
@@ -173,10 +153,7 @@ async fn every_command_of_the_page_shows_what_it_promises() {
 
 #[tokio::test]
 async fn the_printed_command_makes_the_stream_that_init_makes() {
-    let Some(folder) = folder_of_nats() else {
-        skipped("the nats command is not installed (tests/tools.sh brings it)");
-        return;
-    };
+    let folder = folder_of_nats();
     let server = Server::start(&ServerPlan::default()).await;
     let client = Client::connect(&server, ConnectOptions::new()).await;
     for flags in [
@@ -230,10 +207,7 @@ async fn the_printed_command_makes_the_stream_that_init_makes() {
 
 #[tokio::test]
 async fn the_printed_commands_make_the_stream_and_durable_of_advisories_that_init_makes() {
-    let Some(folder) = folder_of_nats() else {
-        skipped("the nats command is not installed (tests/tools.sh brings it)");
-        return;
-    };
+    let folder = folder_of_nats();
     let rig = RigPlan::default().start().await;
     let file = rig.folder().join("jetsink.toml");
     std::fs::write(&file, rig.settings().text()).unwrap();

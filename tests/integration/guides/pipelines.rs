@@ -6,16 +6,13 @@ use serde_json::{Value, json};
 
 use super::blocks;
 use crate::cli::folder::jetsink;
-use crate::harness::{Bucket, Daemon, Endpoint, Rig, SOON, skipped};
+use crate::harness::{Bucket, Daemon, Endpoint, RigPlan};
 
 const PAGE: &str = include_str!("../../../docs/guides/pipelines.md");
 
 #[tokio::test]
 async fn the_recipe_fans_out_to_a_bucket_and_a_webhook_that_is_down_at_first() {
-    if !Bucket::is_installed() {
-        return skipped("versitygw is missing (tests/tools.sh builds it with go)");
-    }
-    let (rig, bucket) = (Rig::start().await, Bucket::start().await);
+    let (rig, bucket) = (RigPlan::redelivering().start().await, Bucket::start().await);
     let mut webhook = Endpoint::start();
     webhook.kill();
     // The recipe creates its own dead-letter stream.
@@ -59,14 +56,14 @@ async fn the_recipe_fans_out_to_a_bucket_and_a_webhook_that_is_down_at_first() {
         ("JETSINK_CONSUMER__EXPIRES", "1s"),
     ];
     let mut daemon = Daemon::start_folder(&folder, &sooner);
-    daemon.not_ready_because("review: sink_down", SOON).await;
-    daemon.not_ready_because("archive: ready", SOON).await;
-    rig.settled("ORDERS", "archive", SOON).await;
-    assert_eq!(bucket.counts("ndjson.zst"), (4, 4));
+    daemon.not_ready_because("review: sink_down").await;
+    daemon.not_ready_because("archive: ready").await;
+    rig.settled("ORDERS", "archive").await;
+    assert_eq!(bucket.counts("ndjson.zst").await, (4, 4));
 
     webhook.restart();
     daemon.ready().await;
-    rig.settled("ORDERS", "review", SOON).await;
+    rig.settled("ORDERS", "review").await;
     let requests = webhook.accepted().into_iter();
     let mut bodies: Vec<_> = requests.map(|request| request.body).collect();
     bodies.sort();

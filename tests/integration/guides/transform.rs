@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use tokio::process::Command;
 
 use super::blocks;
-use crate::harness::{Daemon, RigPlan, SOON, Settings, dlq, records};
+use crate::harness::{Daemon, RigPlan, Settings, dlq, records};
 
 const PAGE: &str = include_str!("../../../docs/guides/transform.md");
 const ADDRESS: &str = "ann@example.org";
@@ -49,7 +49,7 @@ async fn the_recipe_archives_large_orders_without_the_address() {
         .set("logging.filter", "debug");
     let mut daemon = Daemon::start(&settings, &[]);
     daemon.ready().await;
-    rig.settled("ORDERS", "archive", SOON).await;
+    rig.settled("ORDERS", "archive").await;
 
     let stored = contents(&rig.sink());
     assert_eq!(records(&rig.sink()).len(), 2);

@@ -6,7 +6,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-const ANSWER: Duration = Duration::from_secs(5);
+use super::SOON;
 
 /// The answer of `/readyz`.
 #[derive(Clone, Debug)]
@@ -52,7 +52,7 @@ impl Metrics {
 
 /// Sends a GET request. Returns the status and the body.
 async fn get(port: u16, path: &str) -> Result<(u16, String), String> {
-    request(port, &format!("GET {path}"), "", ANSWER).await
+    request(port, &format!("GET {path}"), "", SOON).await
 }
 
 /// Sends a request to a server on this machine. Returns the status and the body.

@@ -122,7 +122,7 @@ impl Browser {
                 page: document.body.innerText }})",
             json!(selector)
         );
-        eventually(SOON, &format!("{selector} shows {text}"), async || {
+        eventually(&format!("{selector} shows {text}"), async || {
             let seen = self.try_evaluate(&expression).await?;
             let words = seen["text"].as_str().map(str::split_whitespace);
             let shown = words.map(|words| words.collect::<Vec<_>>().join(" "));

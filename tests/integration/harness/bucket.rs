@@ -1,7 +1,7 @@
 //! A real S3 server, versitygw, with one bucket. It keeps each object as a file, and DuckDB reads them.
 
 use std::fs::{self, File};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
 use rustix::fs::{XattrFlags, setxattr};
@@ -9,7 +9,7 @@ use serde_json::json;
 use tempfile::TempDir;
 use tokio::net::TcpStream;
 
-use super::{Proxy, SOON, Settings, eventually, free_port};
+use super::{Proxy, Settings, eventually, free_port, output_of, tool};
 
 /// The server, on a loopback port that it keeps over restarts, behind a proxy.
 #[derive(Debug)]
@@ -22,15 +22,7 @@ pub(crate) struct Bucket {
     pub(crate) proxy: Proxy,
 }
 
-fn binary() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("target/tools/versitygw")
-}
-
 impl Bucket {
-    pub(crate) fn is_installed() -> bool {
-        binary().is_file()
-    }
-
     /// Starts the server with the bucket `events`.
     pub(crate) async fn start() -> Self {
         let (directory, secret) = (tempfile::tempdir().unwrap(), "secret-of-jetsink".to_owned());
@@ -78,7 +70,7 @@ impl Bucket {
     pub(crate) async fn restart(&mut self) {
         self.kill();
         let log = File::create(self.directory.path().join("log")).unwrap();
-        let mut command = Command::new(binary());
+        let mut command = Command::new(tool("versitygw"));
         command.arg("--iam-dir").arg(self.directory.path());
         command.args(["--access", "jetsink", "--secret", &self.secret, "--port"]);
         command
@@ -90,7 +82,7 @@ impl Bucket {
             .stdout(log.try_clone().unwrap())
             .stderr(log);
         self.child = Some(command.spawn().unwrap());
-        eventually(SOON, "the S3 server accepts connections", async || {
+        eventually("the S3 server accepts connections", async || {
             TcpStream::connect(("127.0.0.1", self.port))
                 .await
                 .map(drop)
@@ -113,17 +105,19 @@ impl Bucket {
     }
 
     /// How many records the objects of this format have, and how many different messages.
-    pub(crate) fn counts(&self, format: &str) -> (u64, u64) {
-        let text = self.select(
-            "count(*), count(DISTINCT (stream_sequence, timestamp))",
-            format,
-        );
+    pub(crate) async fn counts(&self, format: &str) -> (u64, u64) {
+        let text = self
+            .select(
+                "count(*), count(DISTINCT (stream_sequence, timestamp))",
+                format,
+            )
+            .await;
         let (records, messages) = text.trim().split_once(',').unwrap();
         (records.parse().unwrap(), messages.parse().unwrap())
     }
 
     /// What DuckDB selects from the objects of this format, as sorted lines of CSV.
-    pub(crate) fn select(&self, columns: &str, format: &str) -> String {
+    pub(crate) async fn select(&self, columns: &str, format: &str) -> String {
         let reader = if format == "parquet" {
             "read_parquet"
         } else {
@@ -131,13 +125,9 @@ impl Bucket {
         };
         let files = format!("{}/archive/**/*.{format}", self.folder().display());
         let sql = format!("SELECT {columns} FROM {reader}('{files}') ORDER BY ALL");
-        let duckdb = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/tools/duckdb");
-        let output = Command::new(duckdb)
-            .args(["-csv", "-noheader", "-c", &sql])
-            .output()
-            .unwrap();
-        assert!(output.status.success(), "{output:?}");
-        String::from_utf8(output.stdout).unwrap()
+        let mut duckdb = Command::new(tool("duckdb"));
+        duckdb.args(["-csv", "-noheader", "-c", &sql]);
+        output_of(duckdb).await
     }
 
     /// Where clients connect.

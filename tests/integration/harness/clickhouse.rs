@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 
 use tempfile::TempDir;
 
-use super::{SOON, admin, eventually, free_port};
+use super::{SOON, admin, eventually, free_port, tool};
 
 /// One server, on a loopback port that it keeps over restarts.
 #[derive(Debug)]
@@ -31,12 +31,7 @@ impl Clickhouse {
     pub(crate) async fn restart(&mut self) {
         self.kill();
         let project = Path::new(env!("CARGO_MANIFEST_DIR"));
-        let runner = project.join("target/tools/clickhouse");
-        assert!(
-            runner.is_file(),
-            "{} is missing: run tests/tools.sh",
-            runner.display()
-        );
+        let runner = tool("clickhouse");
         let log = File::options()
             .create(true)
             .append(true)
@@ -52,7 +47,7 @@ impl Clickhouse {
             .stdout(log.try_clone().unwrap())
             .stderr(log);
         self.child = Some(command.spawn().unwrap());
-        eventually(SOON, "ClickHouse answers", async || {
+        eventually("ClickHouse answers", async || {
             assert!(
                 self.child.as_mut().unwrap().try_wait().unwrap().is_none(),
                 "{}",

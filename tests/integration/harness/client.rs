@@ -7,7 +7,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use futures_util::StreamExt as _;
 use serde_json::{Value, json};
-use tokio::time::timeout;
+use tokio::time::{MissedTickBehavior, interval, timeout};
+use tokio_util::sync::CancellationToken;
 
 use super::{SOON, Server, eventually};
 
@@ -83,7 +84,7 @@ impl Client {
 
     /// A JetStream API request that must succeed in the end: a server that has just started may need a moment.
     pub(crate) async fn api(&self, subject: &str, body: &Value) -> Value {
-        eventually(SOON, subject, async || self.try_api(subject, body).await).await
+        eventually(subject, async || self.try_api(subject, body).await).await
     }
 
     /// Creates a stream.
@@ -128,8 +129,8 @@ impl Client {
     }
 
     /// Waits until the durable has settled every message that the stream has confirmed so far.
-    pub(crate) async fn drained(&self, stream: &str, durable: &str, deadline: Duration) {
-        eventually(deadline, "the durable is drained", async || {
+    pub(crate) async fn drained(&self, stream: &str, durable: &str) {
+        eventually("the durable is drained", async || {
             let info = self.consumer_info(stream, durable).await;
             if info["num_pending"] != 0 || info["num_ack_pending"] != 0 {
                 return Err(info.to_string());
@@ -166,7 +167,7 @@ impl Client {
 
     /// Waits until the stream has stored this sequence, for publishers that get no confirmation.
     pub(crate) async fn has_stored(&self, stream: &str, sequence: u64) {
-        eventually(SOON, "the stream has stored the messages", async || {
+        eventually("the stream has stored the messages", async || {
             let state = &self.stream_info(stream).await["state"];
             if state["last_seq"].as_u64() >= Some(sequence) {
                 Ok(())
@@ -189,7 +190,7 @@ impl Client {
         payload: impl Into<Vec<u8>>,
     ) -> u64 {
         let payload = payload.into();
-        eventually(SOON, "the stream confirms a publish", async || {
+        eventually("the stream confirms a publish", async || {
             let sent = if headers.is_empty() {
                 self.inner
                     .request(subject.to_owned(), payload.clone().into())
@@ -242,6 +243,20 @@ impl Client {
         sequences
     }
 
+    /// Publishes steadily to `src.a` until `stop` is cancelled. Returns the number of messages.
+    pub(crate) async fn publish_until(&self, stop: &CancellationToken) -> u64 {
+        let mut tick = interval(Duration::from_millis(2));
+        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut count = 0;
+        while !stop.is_cancelled() {
+            tick.tick().await;
+            let body = format!("{{\"number\":{count},\"pad\":\"{}\"}}", "p".repeat(200));
+            self.publish("src.a", body).await;
+            count += 1;
+        }
+        count
+    }
+
     /// Deletes messages of a stream, many requests under way at once.
     pub(crate) async fn delete_many(&self, stream: &str, sequences: &[u64]) {
         let inbox = self.inner.new_inbox();
@@ -268,13 +283,19 @@ impl Client {
 
     /// One stored message; `None` if it is not there.
     pub(crate) async fn message(&self, stream: &str, sequence: u64) -> Option<Stored> {
-        let answer = self
-            .try_api(
-                &format!("STREAM.MSG.GET.{stream}"),
-                &json!({ "seq": sequence }),
-            )
-            .await
-            .ok()?;
+        let (subject, request) = (
+            format!("STREAM.MSG.GET.{stream}"),
+            json!({ "seq": sequence }),
+        );
+        // A request that times out says nothing about the message.
+        let answer = eventually(&subject, async || {
+            match self.try_api(&subject, &request).await {
+                Ok(answer) => Ok(Some(answer)),
+                Err(error) if error.contains("err_code") => Ok(None),
+                Err(error) => Err(error),
+            }
+        })
+        .await?;
         let message = &answer["message"];
         let decode = |field: &Value| STANDARD.decode(field.as_str().unwrap_or_default()).unwrap();
         Some(Stored {

@@ -1,13 +1,12 @@
 //! A real OpenTelemetry collector.
 
 use std::fs::{self, File};
-use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use tempfile::TempDir;
 use tokio::net::TcpStream;
 
-use super::{SOON, eventually, free_port};
+use super::{eventually, free_port, tool};
 
 /// A collector on a loopback port. It writes the spans that it gets into its log.
 #[derive(Debug)]
@@ -34,12 +33,7 @@ impl Collector {
 
     /// Starts the collector, and waits until it accepts connections.
     pub(crate) async fn start(&mut self) {
-        let binary = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/tools/rotel");
-        assert!(
-            binary.is_file(),
-            "{} is missing: run tests/tools.sh",
-            binary.display()
-        );
+        let binary = tool("rotel");
         let log = File::create(self.directory.path().join("log")).unwrap();
         let mut command = Command::new(binary);
         command.args(["start", "--exporter", "blackhole", "--debug-log", "traces"]);
@@ -55,7 +49,7 @@ impl Collector {
             .stdout(log.try_clone().unwrap())
             .stderr(log);
         self.child = Some(command.spawn().unwrap());
-        eventually(SOON, "the collector accepts connections", async || {
+        eventually("the collector accepts connections", async || {
             TcpStream::connect(("127.0.0.1", self.port))
                 .await
                 .map(drop)
@@ -66,7 +60,7 @@ impl Collector {
 
     /// The spans so far, as the collector writes them. Waits until there are `count`.
     pub(crate) async fn spans(&self, count: usize) -> Vec<String> {
-        eventually(SOON, "the collector has the spans", async || {
+        eventually("the collector has the spans", async || {
             let log = fs::read_to_string(self.directory.path().join("log")).unwrap();
             let spans: Vec<_> = log.split("Span #").skip(1).map(str::to_owned).collect();
             if spans.len() >= count {

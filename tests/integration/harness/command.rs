@@ -15,9 +15,8 @@ use serde_json::Value;
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
-use super::{Client, Server};
+use super::{Client, SOON, Server};
 
-const ENDS: Duration = Duration::from_secs(120);
 /// [`letter`] says that the message with sequence N was rejected N minutes after this time.
 const REJECTED: Timestamp = Timestamp(1_764_542_187_000_000_000);
 
@@ -84,7 +83,7 @@ pub(crate) fn start_dlq(server: &Server, arguments: &[&str]) -> Child {
 /// Runs `jetsink dlq …` to its end.
 pub(crate) async fn dlq(server: &Server, arguments: &[&str]) -> Ran {
     let running = start_dlq(server, arguments).wait_with_output();
-    let output: Output = timeout(ENDS, running)
+    let output: Output = timeout(SOON, running)
         .await
         .expect("the command does not end")
         .unwrap();
@@ -164,7 +163,7 @@ impl Client {
                 sent.await.unwrap();
             }
             for _ in chunk {
-                let answer = timeout(ENDS, answers.next())
+                let answer = timeout(SOON, answers.next())
                     .await
                     .expect("no confirmation in time")
                     .unwrap();

@@ -108,15 +108,14 @@ impl Daemon {
     }
 
     /// Waits until the daemon ends by itself. Returns its exit code, or `None` if a signal ended it.
-    pub(crate) async fn exit_code(&mut self, deadline: Duration) -> Option<i32> {
+    pub(crate) async fn exit_code(&mut self) -> Option<i32> {
         let end = async || self.ended().ok_or_else(|| "it still runs".to_owned());
-        eventually(deadline, "the daemon ends", end).await.code()
+        eventually("the daemon ends", end).await.code()
     }
 
     /// Waits until the daemon ends by itself with an exit code that is not 0. Returns its log.
     pub(crate) async fn refuses(mut self) -> String {
-        // A daemon that does not end within ten seconds fails the test.
-        let code = self.exit_code(Duration::from_secs(10)).await;
+        let code = self.exit_code().await;
         assert!(
             code.is_some_and(|code| code != 0),
             "the daemon must end with an exit code that is not 0: {code:?}; its log:\n{}",
@@ -134,7 +133,7 @@ impl Daemon {
     pub(crate) async fn log_after_stop(mut self) -> String {
         self.handles_termination().await;
         self.signal(Signal::TERM);
-        let code = self.exit_code(Duration::from_secs(40)).await;
+        let code = self.exit_code().await;
         assert_eq!(
             code,
             Some(0),
@@ -144,18 +143,12 @@ impl Daemon {
         self.log()
     }
 
-    /// Waits until SIGTERM no longer kills the process. If the daemon has nothing to do, a test can
-    /// reach its stop before the daemon has installed its handler.
+    /// Waits until SIGTERM no longer kills the process. The daemon installs its handler before it
+    /// opens the admin listener.
     async fn handles_termination(&mut self) {
-        let path = format!("/proc/{}/status", self.child.id());
-        eventually(SOON, "the daemon handles SIGTERM", async || {
-            let status = fs::read_to_string(&path).unwrap_or_default();
-            let caught = status.lines().find_map(|line| line.strip_prefix("SigCgt:"));
-            let caught = caught.map_or(0, |mask| u64::from_str_radix(mask.trim(), 16).unwrap());
-            let is_handled = caught & (1 << (Signal::TERM.as_raw() - 1)) != 0;
-            (is_handled || self.ended().is_some())
-                .then_some(())
-                .ok_or(status)
+        eventually("the daemon handles SIGTERM", async || match self.ended() {
+            Some(_) => Ok(()),
+            None => self.alive().await.map(drop),
         })
         .await;
     }
@@ -175,7 +168,7 @@ impl Daemon {
 
     /// Waits until it says that it is ready.
     pub(crate) async fn ready(&mut self) {
-        eventually(SOON, "the daemon is ready", async || {
+        eventually("the daemon is ready", async || {
             let seen = self.readiness().await?;
             if seen.ready { Ok(()) } else { Err(seen.body) }
         })
@@ -183,25 +176,21 @@ impl Daemon {
     }
 
     /// Waits until it says that it is not ready, for this reason among others.
-    pub(crate) async fn not_ready_because(&mut self, reason: &str, deadline: Duration) {
-        eventually(
-            deadline,
-            &format!("the daemon is not ready: {reason}"),
-            async || {
-                let seen = self.readiness().await?;
-                if !seen.ready && seen.body.contains(reason) {
-                    Ok(())
-                } else {
-                    Err(format!("{seen:?}"))
-                }
-            },
-        )
+    pub(crate) async fn not_ready_because(&mut self, reason: &str) {
+        eventually(&format!("the daemon is not ready: {reason}"), async || {
+            let seen = self.readiness().await?;
+            if !seen.ready && seen.body.contains(reason) {
+                Ok(())
+            } else {
+                Err(format!("{seen:?}"))
+            }
+        })
         .await;
     }
 
     /// Waits until `/readyz?verbose` has this warning, with this text.
     pub(crate) async fn warns(&mut self, warning: &str, text: &str) {
-        eventually(SOON, &format!("{warning} says {text:?}"), async || {
+        eventually(&format!("{warning} says {text:?}"), async || {
             let body = self.readiness().await?.body;
             let fits = |line: &str| line.contains(warning) && line.contains(text);
             if body.lines().any(fits) {
@@ -242,6 +231,17 @@ impl Daemon {
         response.unwrap()
     }
 
+    /// Waits until a counter with these labels has grown. This shows that the daemon has had
+    /// another opportunity to do what it must not do.
+    pub(crate) async fn counts_again(&self, name: &str, labels: &[&str]) {
+        let before = self.metrics().await.unwrap().sum(name, labels);
+        eventually(&format!("{name} grows"), async || {
+            let now = self.metrics().await?.sum(name, labels);
+            (now > before).then_some(()).ok_or_else(|| now.to_string())
+        })
+        .await;
+    }
+
     /// Its metrics now.
     pub(crate) async fn metrics(&self) -> Result<Metrics, String> {
         admin::metrics(self.admin_port).await
@@ -259,7 +259,7 @@ impl Daemon {
 
     /// Waits until its log has this text. `/readyz` shows a reason a moment before the log does.
     pub(crate) async fn logs(&self, text: &str) {
-        eventually(SOON, &format!("the log has {text:?}"), async || {
+        eventually(&format!("the log has {text:?}"), async || {
             let log = self.log();
             if log.contains(text) { Ok(()) } else { Err(log) }
         })

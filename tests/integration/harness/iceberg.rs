@@ -1,14 +1,14 @@
 //! Iceberg's reference REST catalog, and the engines that read and write its tables.
 
 use std::fs::{self, File};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::time::timeout;
 
-use super::{Bucket, SOON, Settings, admin, eventually, free_port};
+use super::{Bucket, SOON, Settings, admin, eventually, free_port, tool};
 
 const QUERY_PROGRAM: &str = include_str!("iceberg_query.py");
 
@@ -39,7 +39,7 @@ impl IcebergCatalog {
             port,
             child,
         };
-        eventually(SOON * 3, "the catalog responds", async || {
+        eventually("the catalog responds", async || {
             let ended = catalog.child.try_wait().unwrap();
             assert!(ended.is_none(), "{:?}", fs::read_to_string(&log_path));
             match admin::request(port, "GET /v1/config", "", SOON).await? {
@@ -129,19 +129,8 @@ async fn python(program: &str, source_and_arguments: &[&str]) -> String {
         .stdin(Stdio::null())
         .kill_on_drop(true)
         .output();
-    let output = timeout(SOON * 3, running).await.unwrap().unwrap();
+    let output = timeout(SOON, running).await.unwrap().unwrap();
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{program}: {errors}");
     String::from_utf8(output.stdout).unwrap()
-}
-
-/// A program of tests/tools.sh.
-pub(crate) fn tool(name: &str) -> PathBuf {
-    let tools = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/tools");
-    let program = tools.join(name);
-    assert!(
-        program.is_file(),
-        "{name} is missing: run tests/tools.sh {name}"
-    );
-    program
 }

@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use rdkafka::{ClientConfig, Message as _, Offset, TopicPartitionList};
 use tempfile::TempDir;
 use tokio::time::Instant;
 
-use super::{Proxy, SOON, eventually, free_port};
+use super::{Proxy, SOON, eventually, free_port, output_of, tool};
 
 /// The password of the user `jetsink` for SASL PLAIN.
 pub(crate) const PLAIN_PASSWORD: &str = "plain-CANARY";
@@ -110,16 +110,14 @@ impl Kafka {
         );
         fs::write(kafka.file("properties"), properties).unwrap();
         let format = ["format", "-t", "AAAAAAAAAAAAAAAAAAAAAg", "-c"];
-        let formatted = kafka.java("kafka.tools.StorageTool", &format).status();
-        assert!(formatted.unwrap().success(), "{}", kafka.log());
+        output_of(kafka.java("kafka.tools.StorageTool", &format)).await;
         kafka.restart().await;
         kafka
     }
 
     /// Runs a class with these arguments and the broker's properties.
     fn java(&self, class: &str, arguments: &[&str]) -> Command {
-        let tool = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/tools/kafka");
-        assert!(tool.is_file(), "kafka is missing: run tests/tools.sh");
+        let tool = tool("kafka");
         let log = File::create(self.file("log")).unwrap();
         let mut command = Command::new(tool);
         command
@@ -137,7 +135,7 @@ impl Kafka {
     pub(crate) async fn restart(&mut self) {
         self.kill();
         self.child = Some(self.java("kafka.Kafka", &[]).spawn().unwrap());
-        eventually(SOON * 3, "Kafka has started", async || {
+        eventually("Kafka has started", async || {
             let ended = self.child.as_mut().unwrap().try_wait().unwrap();
             assert!(ended.is_none(), "Kafka has ended");
             let has_started = self.log().contains("Kafka Server started");
@@ -219,7 +217,7 @@ impl KafkaClient {
         let options = AdminOptions::new().request_timeout(Some(SOON));
         let created = admin.create_topics([&topic], &options).await.unwrap();
         assert!(created[0].is_ok(), "{created:?}");
-        eventually(SOON, "the topic has a leader", async || {
+        eventually("the topic has a leader", async || {
             let offsets = admin.inner().fetch_watermarks(name, partitions - 1, SOON);
             offsets.map(drop).map_err(|error| error.to_string())
         })
@@ -231,7 +229,7 @@ impl KafkaClient {
         let options = AdminOptions::new().request_timeout(Some(SOON));
         let deleted = admin.delete_topics(&[name], &options).await.unwrap();
         assert!(deleted[0].is_ok(), "{deleted:?}");
-        eventually(SOON, "the topic is gone", async || {
+        eventually("the topic is gone", async || {
             (!self.has_topic(name))
                 .then_some(())
                 .ok_or_else(String::new)

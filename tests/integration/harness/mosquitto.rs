@@ -1,13 +1,13 @@
 //! Real mosquitto processes.
 
 use std::fs::{self, File};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
 use tempfile::TempDir;
 use tokio::net::TcpStream;
 
-use super::{SOON, eventually, free_port};
+use super::{eventually, free_port, tool};
 
 /// One mosquitto, on a loopback port that it keeps over restarts. It stores nothing on disk.
 #[derive(Debug)]
@@ -42,12 +42,7 @@ impl Mosquitto {
     /// Kills the broker (SIGKILL) if it runs, and starts it.
     pub(crate) async fn restart(&mut self) {
         self.kill();
-        let binary = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/tools/mosquitto");
-        assert!(
-            binary.is_file(),
-            "{} is missing: run tests/tools.sh",
-            binary.display()
-        );
+        let binary = tool("mosquitto");
         let log = File::create(self.folder().join("log")).unwrap();
         let mut command = Command::new(binary);
         command.arg("-c").arg(self.folder().join("mosquitto.conf"));
@@ -56,7 +51,7 @@ impl Mosquitto {
             .stdout(log.try_clone().unwrap())
             .stderr(log);
         self.child = Some(command.spawn().unwrap());
-        eventually(SOON, "mosquitto accepts connections", async || {
+        eventually("mosquitto accepts connections", async || {
             assert!(
                 self.child.as_mut().unwrap().try_wait().unwrap().is_none(),
                 "{}",

@@ -91,7 +91,7 @@ impl MqttClient {
 
     /// Connects; `None` when the gateway closes the connection instead of answering.
     pub(crate) async fn open(port: u16, id: &str, will: Option<(&str, u8, &[u8])>) -> Option<Self> {
-        let stream = eventually(SOON, "the MQTT listener is open", async || {
+        let stream = eventually("the MQTT listener is open", async || {
             TcpStream::connect(("127.0.0.1", port))
                 .await
                 .map_err(|error| error.to_string())

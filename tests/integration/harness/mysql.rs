@@ -8,7 +8,7 @@ use mysql_async::prelude::Queryable as _;
 use mysql_async::{Conn, OptsBuilder, Row};
 use tempfile::TempDir;
 
-use super::{SOON, eventually, free_port};
+use super::{eventually, free_port, output_of};
 
 /// The password of the user `sink`, who may do everything in the database `shop`.
 const PASSWORD: &str = "of-the-tests";
@@ -32,8 +32,7 @@ impl Mysql {
             child: None,
         };
         fs::create_dir(server.path("data")).unwrap();
-        let created = server.command(&["--initialize-insecure"]).status().unwrap();
-        assert!(created.success(), "{}", server.log());
+        output_of(server.command(&["--initialize-insecure"])).await;
         server.restart().await;
         let set_up = format!(
             "CREATE DATABASE shop; CREATE USER sink IDENTIFIED BY '{PASSWORD}'; GRANT ALL ON shop.* TO sink"
@@ -64,7 +63,7 @@ impl Mysql {
             command.args(["--mysqlx=OFF", "--performance-schema=OFF"]);
         }
         self.child = Some(command.spawn().unwrap());
-        eventually(SOON, "the server accepts connections", async || {
+        eventually("the server accepts connections", async || {
             let connected = self.connect(None).await;
             connected
                 .map(drop)

@@ -1,12 +1,12 @@
 //! One node of OpenSearch, without plug-ins: it has no authentication and no TLS.
 
 use std::fs::{self, File};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
 use tempfile::TempDir;
 
-use super::{SOON, admin, eventually, free_port};
+use super::{SOON, admin, eventually, free_port, tool};
 
 /// One server, on a loopback port that it keeps over restarts. `JETSINK_OPENSEARCH` names another
 /// program that takes settings as `NAME=VALUE`.
@@ -33,15 +33,8 @@ impl OpenSearch {
     /// Kills the server (SIGKILL) if it runs, and starts it.
     pub(crate) async fn restart(&mut self) {
         self.kill();
-        let program = std::env::var_os("JETSINK_OPENSEARCH").map_or_else(
-            || Path::new(env!("CARGO_MANIFEST_DIR")).join("target/tools/opensearch"),
-            PathBuf::from,
-        );
-        assert!(
-            program.is_file(),
-            "{} is missing: run tests/tools.sh",
-            program.display()
-        );
+        let program = std::env::var_os("JETSINK_OPENSEARCH")
+            .map_or_else(|| tool("opensearch"), PathBuf::from);
         let log = File::create(self.directory.path().join("log")).unwrap();
         let mut command = Command::new(program);
         command.args([
@@ -61,7 +54,7 @@ impl OpenSearch {
             .stdout(log.try_clone().unwrap())
             .stderr(log);
         self.child = Some(command.spawn().unwrap());
-        eventually(SOON * 3, "OpenSearch has its shards", async || {
+        eventually("OpenSearch has its shards", async || {
             let ended = self.child.as_mut().unwrap().try_wait().unwrap();
             assert!(ended.is_none(), "{}", self.log());
             let health = "GET /_cluster/health?wait_for_status=yellow&timeout=5s";

@@ -9,7 +9,7 @@ use rustix::process::{Pid, Signal, kill_process_group};
 use tempfile::TempDir;
 use tokio_postgres::{Client, Config, NoTls, SimpleQueryMessage};
 
-use super::{SOON, eventually, free_port};
+use super::{eventually, free_port, output_of, tool};
 
 /// The password of the user `postgres`, as which the tests sign in.
 const PASSWORD: &str = "of-the-tests";
@@ -37,7 +37,8 @@ impl Postgres {
         let data = folder.join("data");
         let password = folder.join("password");
         fs::write(&password, PASSWORD).unwrap();
-        let made = tool("initdb")
+        let mut initdb = program("initdb");
+        initdb
             .args([
                 "--username=postgres",
                 "--auth=scram-sha-256",
@@ -46,14 +47,8 @@ impl Postgres {
             ])
             .args(["--no-sync", "--wal-segsize=1", "--pwfile"])
             .arg(&password)
-            .arg(&data)
-            .output()
-            .unwrap();
-        assert!(
-            made.status.success(),
-            "{}",
-            String::from_utf8_lossy(&made.stderr)
-        );
+            .arg(&data);
+        output_of(initdb).await;
         let mut server = Self {
             _directory: None,
             data,
@@ -67,7 +62,7 @@ impl Postgres {
     /// Kills the server if it runs, and starts it.
     pub(crate) async fn restart(&mut self) {
         self.kill();
-        eventually(SOON, "PostgreSQL accepts connections", async || {
+        eventually("PostgreSQL accepts connections", async || {
             // The processes of a killed server end a moment after it. Until then a new server refuses to start.
             if self
                 .child
@@ -90,7 +85,7 @@ impl Postgres {
             .append(true)
             .open(self.data.join("log"))
             .unwrap();
-        let mut command = tool("postgres");
+        let mut command = program("postgres");
         command.arg("-D").arg(&self.data).args([
             "-p",
             &self.port.to_string(),
@@ -205,12 +200,7 @@ impl Pooler {
             format!("\"postgres\" \"{PASSWORD}\"\n"),
         )
         .unwrap();
-        let runner = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/tools/pgbouncer");
-        assert!(
-            runner.is_file(),
-            "{} is missing: run tests/tools.sh",
-            runner.display()
-        );
+        let runner = tool("pgbouncer");
         let mut command = Command::new(runner);
         command
             .arg(directory.path().join("settings.ini"))
@@ -221,7 +211,7 @@ impl Pooler {
             port,
             child: command.spawn().unwrap(),
         };
-        eventually(SOON, "pgbouncer accepts connections", async || {
+        eventually("pgbouncer accepts connections", async || {
             let log = fs::read_to_string(pooler.directory.path().join("log")).unwrap_or_default();
             connect(port)
                 .await
@@ -259,14 +249,9 @@ pub(crate) async fn connect(port: u16) -> Result<Client, tokio_postgres::Error> 
 }
 
 /// One of PostgreSQL's programs.
-fn tool(program: &str) -> Command {
-    let runner = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/tools/postgresql");
-    assert!(
-        runner.is_file(),
-        "{} is missing: run tests/tools.sh",
-        runner.display()
-    );
+fn program(name: &str) -> Command {
+    let runner = tool("postgresql");
     let mut command = Command::new(runner);
-    command.arg(program);
+    command.arg(name);
     command
 }

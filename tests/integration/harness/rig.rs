@@ -1,12 +1,11 @@
 //! The set-up that most tests share.
 //!
 //! One server on loopback, JetStream on files, `max_payload` 65536; stream `SRC` (`src.>`, limits), stream `DLQ` (`dlq.>`,
-//! limits); durable `w` on `SRC`: explicit ack, ack wait 2 s, max deliver 4, no backoff; batches of 10, `max_attempts` 2,
+//! limits); durable `w` on `SRC`: explicit ack, ack wait 10 minutes, max deliver 4, no backoff; batches of 10, `max_attempts` 2,
 //! `crash_limit` 3; a file sink in a temp folder.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use async_nats::ConnectOptions;
 use serde_json::{Value, json};
@@ -15,6 +14,13 @@ use tempfile::TempDir;
 use super::{
     Client, Daemon, SOON, Server, ServerKind, ServerPlan, Settings, eventually, sequences,
 };
+
+/// Longer than any wait of a test. A busy machine therefore causes no redelivery, and a test that
+/// relies on one without [`RigPlan::redelivering`] always fails.
+pub(crate) const ACK_WAIT_NANOS: u64 = 600_000_000_000;
+const _: () = assert!(SOON.as_nanos() < ACK_WAIT_NANOS as u128);
+/// With a shorter window in the dead-letter stream, the daemon warns at this ack wait.
+pub(crate) const DUPLICATE_WINDOW_NANOS: u64 = 2 * ACK_WAIT_NANOS + 30_000_000_000;
 
 /// The settings of a rig that a test can change.
 #[derive(Clone, Debug)]
@@ -34,9 +40,9 @@ impl Default for RigPlan {
             source: json!({ "name": "SRC", "subjects": ["src.>"], "retention": "limits", "storage": "file",
                             "num_replicas": 1, "discard": "old" }),
             dead_letters: json!({ "name": "DLQ", "subjects": ["dlq.>"], "retention": "limits", "storage": "file",
-                                  "num_replicas": 1, "discard": "new" }),
+                                  "num_replicas": 1, "discard": "new", "duplicate_window": DUPLICATE_WINDOW_NANOS }),
             durable: json!({ "durable_name": "w", "ack_policy": "explicit", "deliver_policy": "all",
-                             "replay_policy": "instant", "ack_wait": 2_000_000_000_u64, "max_deliver": 4 }),
+                             "replay_policy": "instant", "ack_wait": ACK_WAIT_NANOS, "max_deliver": 4 }),
             login: None,
         }
     }
@@ -48,10 +54,10 @@ impl RigPlan {
         Self::default().durable("max_deliver", -1)
     }
 
-    /// For a test that a redelivery would spoil. On a busy machine, a daemon cannot always extend the
-    /// default plan's ack wait of two seconds in time.
-    pub(crate) fn without_redeliveries() -> Self {
-        Self::patient().durable("ack_wait", 60_000_000_000_u64)
+    /// For a test that needs redeliveries, as after a kill: the ack wait is two seconds. On a busy
+    /// machine any message can then come again, so the test must not count deliveries.
+    pub(crate) fn redelivering() -> Self {
+        Self::patient().durable("ack_wait", 2_000_000_000_u64)
     }
 
     /// The same on the new or the old server.
@@ -210,26 +216,22 @@ impl Rig {
     /// Returns the sequences of the good ones.
     pub(crate) async fn publish_until_dead_letters(&self, subject: &str, bad: &[u64]) -> Vec<u64> {
         let mut good = Vec::new();
-        eventually(
-            SOON,
-            "the bad messages have their dead letters",
-            async || {
-                good.push(self.client.publish(subject, "{\"n\":0}").await);
-                let letters = self.dead_letters().await;
-                if bad.iter().all(|sequence| letters.contains(sequence)) {
-                    Ok(())
-                } else {
-                    Err(format!("{letters:?}"))
-                }
-            },
-        )
+        eventually("the bad messages have their dead letters", async || {
+            good.push(self.client.publish(subject, "{\"n\":0}").await);
+            let letters = self.dead_letters().await;
+            if bad.iter().all(|sequence| letters.contains(sequence)) {
+                Ok(())
+            } else {
+                Err(format!("{letters:?}"))
+            }
+        })
         .await;
         good
     }
 
     /// Waits until a daemon pulls. A ready daemon can still run its first probe, and the end of a probe frees space on a full disk.
     pub(crate) async fn has_open_pull(&self) {
-        eventually(SOON, "a pull is open", async || {
+        eventually("a pull is open", async || {
             let info = self.client.consumer_info("SRC", "w").await;
             if info["num_waiting"] == 0 {
                 Err(info.to_string())
@@ -241,13 +243,32 @@ impl Rig {
     }
 
     /// Waits until the durable has nothing left: nothing pending, nothing unsettled.
-    pub(crate) async fn drained(&self, deadline: Duration) {
-        self.settled("SRC", "w", deadline).await;
+    pub(crate) async fn drained(&self) {
+        self.settled("SRC", "w").await;
     }
 
     /// The same for another durable.
-    pub(crate) async fn settled(&self, stream: &str, durable: &str, deadline: Duration) {
-        self.client.drained(stream, durable, deadline).await;
+    pub(crate) async fn settled(&self, stream: &str, durable: &str) {
+        self.client.drained(stream, durable).await;
+    }
+
+    /// Checks that exactly this many rejected messages are unsettled, also after the daemon has
+    /// tried again to publish a dead letter.
+    pub(crate) async fn keeps_unsettled(&self, daemon: &mut Daemon, rejected: u64) {
+        // The daemon acknowledges good messages shortly after they are in the sink.
+        eventually("only rejected messages are unsettled", async || {
+            let info = self.client.consumer_info("SRC", "w").await;
+            (info["num_ack_pending"] == rejected)
+                .then_some(())
+                .ok_or_else(|| info.to_string())
+        })
+        .await;
+        daemon
+            .counts_again("jetsink_dead_letter_publish_failures_total", &[])
+            .await;
+        let info = self.client.consumer_info("SRC", "w").await;
+        assert_eq!(info["num_ack_pending"], rejected, "{info}");
+        assert!(!daemon.readiness().await.unwrap().ready);
     }
 
     /// Every stored sequence is in the sink or in a dead letter at least once.
@@ -271,19 +292,15 @@ impl Rig {
     }
 
     /// Waits until the sink holds exactly these sequences, each once.
-    pub(crate) async fn sink_holds(&self, expected: &[u64], deadline: Duration) {
-        eventually(
-            deadline,
-            "the sink holds each expected message once",
-            async || {
-                let found = sequences(&self.sink());
-                if found == expected {
-                    Ok(())
-                } else {
-                    Err(format!("{found:?}"))
-                }
-            },
-        )
+    pub(crate) async fn sink_holds(&self, expected: &[u64]) {
+        eventually("the sink holds each expected message once", async || {
+            let found = sequences(&self.sink());
+            if found == expected {
+                Ok(())
+            } else {
+                Err(format!("{found:?}"))
+            }
+        })
         .await;
     }
 }

@@ -3,11 +3,13 @@
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::OnceLock;
 
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
+use tokio::task::spawn_blocking;
 
-use super::{SOON, eventually, free_port};
+use super::{eventually, free_port};
 
 /// Which nats-server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,28 +18,33 @@ pub(crate) enum ServerKind {
     New,
     /// The oldest one: 2.9.
     Old,
+    /// Whichever is easiest to get. The end-to-end tests must pass on every supported version.
+    Any,
 }
 
 impl ServerKind {
-    fn binary(self) -> PathBuf {
-        let (variable, name) = match self {
-            Self::New => ("JETSINK_NATS_SERVER", "nats-server"),
-            Self::Old => ("JETSINK_NATS_SERVER_OLD", "nats-server-2.9"),
-        };
-        let path = std::env::var_os(variable).map_or_else(
-            || {
-                Path::new(env!("CARGO_MANIFEST_DIR"))
-                    .join("target/tools")
-                    .join(name)
-            },
-            PathBuf::from,
-        );
-        assert!(
-            path.is_file(),
-            "{} is missing: run tests/tools.sh, which brings it, or set {variable} to a nats-server",
-            path.display()
-        );
-        path
+    /// Asks tests/nats_server.py, once in each process, which finds or fetches the program.
+    async fn binary(self) -> PathBuf {
+        static FOUND: [OnceLock<Result<PathBuf, String>>; 3] = [const { OnceLock::new() }; 3];
+        let found = spawn_blocking(move || FOUND[self as usize].get_or_init(|| self.find()));
+        found
+            .await
+            .unwrap()
+            .clone()
+            .unwrap_or_else(|error| panic!("{error}"))
+    }
+
+    fn find(self) -> Result<PathBuf, String> {
+        let output = Command::new("python3")
+            .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/nats_server.py"))
+            .arg(format!("{self:?}").to_lowercase())
+            .output()
+            .map_err(|error| format!("the tests need python3: {error}"))?;
+        if output.status.success() {
+            Ok(String::from_utf8_lossy(&output.stdout).trim_end().into())
+        } else {
+            Err(String::from_utf8_lossy(&output.stderr).into_owned())
+        }
     }
 }
 
@@ -52,7 +59,11 @@ pub(crate) struct ServerPlan {
 impl Default for ServerPlan {
     fn default() -> Self {
         Self {
-            kind: ServerKind::New,
+            kind: if env!("CARGO_CRATE_NAME") == "end_to_end" {
+                ServerKind::Any
+            } else {
+                ServerKind::New
+            },
             extra: "max_payload: 65536".into(),
         }
     }
@@ -72,7 +83,7 @@ impl Server {
     pub(crate) async fn start(plan: &ServerPlan) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let mut server = Self {
-            binary: plan.kind.binary(),
+            binary: plan.kind.binary().await,
             directory,
             port: free_port(),
             child: None,
@@ -111,7 +122,7 @@ impl Server {
             .unwrap();
         let id = child.id();
         self.child = Some(child);
-        eventually(SOON, "the server writes its ports file", async || {
+        eventually("the server writes its ports file", async || {
             self.listens(id)
         })
         .await;
@@ -161,7 +172,7 @@ impl Server {
     pub(crate) async fn end_by(&mut self, signal: Signal) {
         self.signal(signal);
         let mut child = self.child.take().unwrap();
-        eventually(SOON, "the server stops", async || {
+        eventually("the server stops", async || {
             match child.try_wait().unwrap() {
                 Some(_) => Ok(()),
                 None => Err("it still runs".into()),
@@ -179,15 +190,13 @@ impl Server {
     /// The same for this many deliveries, at most 127.
     pub(crate) async fn has_saved_the_ack_floor(&self, deliveries: u8) {
         let state = self.store().join("jetstream/$G/streams/SRC/obs/w/o.dat");
-        eventually(
-            SOON,
-            "the server saves the ack floor",
-            async || match fs::read(&state).as_deref() {
+        eventually("the server saves the ack floor", async || {
+            match fs::read(&state).as_deref() {
                 // Two bytes of header, then the ack floor.
                 Ok([_, _, floor, ..]) if *floor == deliveries => Ok(()),
                 other => Err(format!("{other:?}")),
-            },
-        )
+            }
+        })
         .await;
     }
 

@@ -6,7 +6,7 @@ use serde_json::Value;
 use tokio::runtime::Handle;
 use tokio::task::{AbortHandle, block_in_place};
 
-use super::{MqttClient, MqttPublish, SOON, eventually};
+use super::{MqttClient, MqttPublish, eventually};
 
 /// A message that a subscriber has heard.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -82,7 +82,7 @@ impl Subscriber {
         };
         let mut client = MqttClient::connect(self.port, "marker").await;
         client.publish(&MqttPublish::new(&marker, 1, b"")).await;
-        eventually(SOON, "the subscriber hears its marker", async || {
+        eventually("the subscriber hears its marker", async || {
             let mut heard = self.so_far();
             if !heard.iter().any(|own| own.topic == marker) {
                 return Err(format!("{} messages", heard.len()));

@@ -83,7 +83,7 @@ impl Terminal {
 
     /// Waits until the command has written this text.
     pub(crate) async fn shows(&self, text: &str) {
-        eventually(SOON, text, async || {
+        eventually(text, async || {
             let shown = self.text();
             if shown.contains(text) {
                 Ok(())

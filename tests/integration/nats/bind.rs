@@ -67,47 +67,51 @@ async fn an_old_server_that_knows_no_list_of_filters_gets_no_durable_without_the
     assert_eq!((config.max_deliver, config.max_ack_pending), (-1, 1000));
 }
 
-#[tokio::test]
-async fn a_user_who_may_do_only_what_is_needed_can_work_and_leave() {
-    let permissions = "publish: [\"$JS.API.CONSUMER.MSG.NEXT.SRC.w\", \"$JS.API.CONSUMER.INFO.SRC.w\", \
+mod timing {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_user_who_may_do_only_what_is_needed_can_work_and_leave() {
+        let permissions = "publish: [\"$JS.API.CONSUMER.MSG.NEXT.SRC.w\", \"$JS.API.CONSUMER.INFO.SRC.w\", \
                        \"$JS.ACK.SRC.w.>\"], subscribe: [\"_INBOX_run.>\"]";
-    let users = format!(
-        "authorization {{ users: [ {{ user: \"admin\", password: \"admin\" }}, \
+        let users = format!(
+            "authorization {{ users: [ {{ user: \"admin\", password: \"admin\" }}, \
          {{ user: \"run\", password: \"run\", permissions: {{ {permissions} }} }} ] }}"
-    );
-    let mut plan = RigPlan::default().server(&users);
-    plan.login = Some(("admin", "admin"));
-    let rig = plan.start().await;
-    rig.client.publish_many("src.a", small(10)).await;
-    let mut settings = connection_settings(&rig.server);
-    settings.sign_in = SignIn::UserPassword {
-        user: "run".into(),
-        password: SecretSource::Inline(Secret::new("run".into())),
-    };
-    settings.inbox_prefix = Some("_INBOX_run".into());
-    settings.request_timeout = Duration::from_secs(2);
-    let connection = connect(&settings).await;
-    let bound = bind_with(&connection, &consumer_settings(BindMode::Bind))
-        .await
-        .unwrap();
-    assert_eq!(bound.stream, None, "the user may not read the stream");
-    assert!(
-        bound
-            .warnings
-            .iter()
-            .any(|warning| warning.contains("cannot be read"))
-    );
-    let (received, _) = pull_until(&mut source(&bound, 10, 1 << 20).await, 10, SOON).await;
-    let naks = received
-        .into_iter()
-        .map(|one| one.release(Some(Duration::from_secs(60))))
-        .collect();
-    let settled = NatsAcker::new(&bound).settle(naks, Confirm::Every).await;
-    assert!(matches!(settled, Settled::Done), "{settled:?}");
-    let began = Instant::now();
-    connection.close(SOON).await;
-    assert!(
-        began.elapsed() < Duration::from_secs(1),
-        "closing the connection waits for no denied request"
-    );
+        );
+        let mut plan = RigPlan::default().server(&users);
+        plan.login = Some(("admin", "admin"));
+        let rig = plan.start().await;
+        rig.client.publish_many("src.a", small(10)).await;
+        let mut settings = connection_settings(&rig.server);
+        settings.sign_in = SignIn::UserPassword {
+            user: "run".into(),
+            password: SecretSource::Inline(Secret::new("run".into())),
+        };
+        settings.inbox_prefix = Some("_INBOX_run".into());
+        settings.request_timeout = Duration::from_secs(2);
+        let connection = connect(&settings).await;
+        let bound = bind_with(&connection, &consumer_settings(BindMode::Bind))
+            .await
+            .unwrap();
+        assert_eq!(bound.stream, None, "the user may not read the stream");
+        assert!(
+            bound
+                .warnings
+                .iter()
+                .any(|warning| warning.contains("cannot be read"))
+        );
+        let (received, _) = pull_until(&mut source(&bound, 10, 1 << 20).await, 10).await;
+        let naks = received
+            .into_iter()
+            .map(|one| one.release(Some(Duration::from_secs(60))))
+            .collect();
+        let settled = NatsAcker::new(&bound).settle(naks, Confirm::Every).await;
+        assert!(matches!(settled, Settled::Done), "{settled:?}");
+        let began = Instant::now();
+        connection.close(SOON).await;
+        assert!(
+            began.elapsed() < Duration::from_secs(1),
+            "closing the connection waits for no denied request"
+        );
+    }
 }

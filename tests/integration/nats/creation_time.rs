@@ -5,7 +5,7 @@ use std::time::Duration;
 use async_nats::Request;
 use serde_json::{Value, json};
 
-use crate::harness::{Daemon, Rig, RigPlan, SOON, ServerKind, eventually, small, stays};
+use crate::harness::{Daemon, Rig, RigPlan, ServerKind, eventually, small, stays};
 
 async fn change_created(rig: &mut Rig) {
     let before = rig.client.stream_info("SRC").await;
@@ -26,13 +26,13 @@ async fn change_created(rig: &mut Rig) {
 
 #[tokio::test]
 async fn a_running_daemon_goes_on_and_reports_no_loss() {
-    let mut rig = RigPlan::patient().on(ServerKind::Old).start().await;
+    let mut rig = RigPlan::redelivering().on(ServerKind::Old).start().await;
     let mut daemon = Daemon::start(&rig.settings_with_usual_limits(), &[]);
     rig.client.publish_many("src.a", small(3)).await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     change_created(&mut rig).await;
     rig.client.publish_many("src.a", small(2)).await;
-    rig.sink_holds(&[1, 2, 3, 4, 5], SOON).await;
+    rig.sink_holds(&[1, 2, 3, 4, 5]).await;
     daemon.ready().await;
     daemon.stop().await;
     let mut daemon = rig.daemon();
@@ -49,12 +49,12 @@ async fn a_running_daemon_goes_on_and_reports_no_loss() {
 
 #[tokio::test]
 async fn a_deleted_durable_is_still_not_created_again() {
-    let mut rig = RigPlan::patient().on(ServerKind::Old).start().await;
+    let mut rig = RigPlan::redelivering().on(ServerKind::Old).start().await;
     let mut settings = rig.settings();
     settings.set("consumer.mode", "create_if_missing");
     let daemon = Daemon::start(&settings, &[]);
     rig.client.publish_many("src.a", small(3)).await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
     change_created(&mut rig).await;
     rig.client.api("CONSUMER.DELETE.SRC.w", &Value::Null).await;
@@ -74,7 +74,7 @@ async fn a_message_that_the_server_gave_up_on_before_is_not_reported_as_lost() {
         json!({ "name": "ADVISORIES", "subjects": ["$JS.EVENT.ADVISORY.CONSUMER.*.SRC.w"] });
     rig.client.create_stream(&advisories).await;
     rig.client.publish_many("src.a", small(1)).await;
-    eventually(SOON, "the server gives up", async || {
+    eventually("the server gives up", async || {
         let pull = json!({ "batch": 1, "expires": 200_000_000 }).to_string();
         let request = Request::new()
             .payload(pull.into())
@@ -114,7 +114,7 @@ async fn a_message_that_the_server_gave_up_on_before_is_not_reported_as_lost() {
             .ok_or_else(|| "none".to_owned())
     };
     assert_eq!(
-        eventually(SOON, "a dead letter", letter).await.json()["reason"],
+        eventually("a dead letter", letter).await.json()["reason"],
         "deliveries_exhausted"
     );
 }

@@ -10,7 +10,7 @@ use jetsink::nats::{
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 
-use crate::harness::Server;
+use crate::harness::{SOON, Server};
 
 pub(crate) const PLENTY: Budget = Budget {
     messages: 10_000,
@@ -90,9 +90,8 @@ pub(crate) async fn source(
 pub(crate) async fn pull_until(
     source: &mut IsolatingSource,
     count: usize,
-    deadline: Duration,
 ) -> (Vec<Received>, Vec<SourceError>) {
-    let end = Instant::now() + deadline;
+    let end = Instant::now() + SOON;
     let (mut received, mut refused) = (Vec::new(), Vec::new());
     while received.len() < count {
         let pulled = timeout_at(end, source.pull(PLENTY)).await;
@@ -106,11 +105,8 @@ pub(crate) async fn pull_until(
 }
 
 /// Pulls until it fails for good.
-pub(crate) async fn pull_until_it_ends(
-    source: &mut IsolatingSource,
-    deadline: Duration,
-) -> SourceError {
-    let end = Instant::now() + deadline;
+pub(crate) async fn pull_until_it_ends(source: &mut IsolatingSource) -> SourceError {
+    let end = Instant::now() + SOON;
     loop {
         match timeout_at(end, source.pull(PLENTY))
             .await

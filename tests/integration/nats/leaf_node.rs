@@ -6,7 +6,7 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use crate::harness::{
-    Client, Daemon, RawClient, Rig, RigPlan, SOON, Server, ServerPlan, Settings, dlq, eventually,
+    Client, Daemon, RawClient, Rig, RigPlan, Server, ServerPlan, Settings, dlq, eventually,
     free_port,
 };
 use crate::nats::fixture::{connect, connection_settings};
@@ -38,7 +38,7 @@ impl Site {
         })
         .await;
         let client = Client::connect(&leaf, ConnectOptions::new()).await;
-        eventually(SOON, "the leaf sees the hub", async || {
+        eventually("the leaf sees the hub", async || {
             let response = client.core().request("$JS.hub.API.INFO", "".into()).await;
             response.map(drop).map_err(|error| error.to_string())
         })
@@ -157,7 +157,7 @@ async fn daemon_and_commands_handle_large_and_malformed_messages() {
     let mut settings_of_daemon = settings.clone();
     settings_of_daemon.unset("delivery.crash_limit");
     let daemon = Daemon::start(&settings_of_daemon, &[]);
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
     rig.all_accounted_for().await;
     let file = rig.folder().join("jetsink.toml");

@@ -5,8 +5,8 @@ use jetsink::message::envelope::subject_to_topic;
 use serde_json::{Value, json};
 
 use crate::harness::{
-    Client, Daemon, MqttClient, MqttPublish, Rig, RigPlan, SOON, Server, ServerPlan, Stored,
-    eventually, whole_records,
+    Client, Daemon, MqttClient, MqttPublish, Rig, RigPlan, Server, ServerPlan, Stored, eventually,
+    whole_records,
 };
 
 /// Topics with unusual characters or empty levels.
@@ -53,7 +53,7 @@ async fn start(plan: RigPlan) -> (Rig, u16) {
 
 /// The messages of the stream once it has this many. The gateway confirms a message before the stream has stored it.
 async fn stored_messages(rig: &Rig, count: usize) -> Vec<Stored> {
-    eventually(SOON, "the stream has all messages", async || {
+    eventually("the stream has all messages", async || {
         let stored = rig.client.messages("SRC").await;
         if stored.len() == count {
             Ok(stored)
@@ -68,7 +68,7 @@ async fn stored_messages(rig: &Rig, count: usize) -> Vec<Stored> {
 async fn recorded(rig: &Rig) -> Vec<Value> {
     let mut daemon = rig.daemon();
     daemon.ready().await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
     let mut records = whole_records(&rig.sink());
     records.sort_by_key(|record| record.sequence());
@@ -228,7 +228,7 @@ async fn retain_dup_and_will_in_a_stream() {
     MqttClient::connect_with_will(port, "mortal", will)
         .await
         .break_off();
-    eventually(SOON, "the will is published", async || {
+    eventually("the will is published", async || {
         let state = rig.client.stream_info("SRC").await["state"].clone();
         if state["messages"] == 6 {
             Ok(())
@@ -348,7 +348,7 @@ async fn dead_letters_tell_topic_and_quality_of_service() {
         settings.set("dead_letter.format", format);
         let mut daemon = Daemon::start(&settings, &[]);
         daemon.ready().await;
-        rig.drained(SOON).await;
+        rig.drained().await;
         daemon.stop().await;
         let mut letters = rig.client.messages("DLQ").await;
         // The daemon publishes dead letters in any order.
@@ -396,7 +396,7 @@ async fn a_topic_of_tens_of_kilobytes_is_written_and_dead_lettered() {
         settings.set("dead_letter.format", format);
         let mut daemon = Daemon::start(&settings, &[]);
         daemon.ready().await;
-        rig.drained(SOON).await;
+        rig.drained().await;
         daemon.stop().await;
         let records = whole_records(&rig.sink());
         assert_eq!(

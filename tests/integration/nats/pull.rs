@@ -22,7 +22,7 @@ async fn a_pull_whose_bytes_are_used_up_is_followed_at_once() {
     let (connection, bound) = bound(&rig.server).await;
     // Each pull has room for three messages. Then the server ends it with "Message Size Exceeds MaxBytes".
     let mut source = source(&bound, 100, 140_000).await;
-    let (received, refused) = pull_until(&mut source, 60, Duration::from_secs(5)).await;
+    let (received, refused) = pull_until(&mut source, 60).await;
     assert_eq!(stream_sequences(&received), (1..=60).collect::<Vec<_>>());
     assert!(refused.is_empty(), "{refused:?}");
     connection.close(SOON).await;
@@ -34,12 +34,12 @@ async fn what_fits_a_smaller_limit_of_the_durable_flows() {
     rig.client.publish_many("src.a", small(50)).await;
     let (_connection, bound) = bound(&rig.server).await;
     let mut source = source(&bound, 100, 1 << 20).await;
-    let (received, _) = pull_until(&mut source, 50, SOON).await;
+    let (received, _) = pull_until(&mut source, 50).await;
     assert_eq!(stream_sequences(&received), (1..=50).collect::<Vec<_>>());
     // The message that does not fit arrives alone, for its dead letter.
     rig.client.publish("src.a", vec![b'x'; 5_000]).await;
     rig.client.publish_many("src.a", small(3)).await;
-    let (received, refused) = pull_until(&mut source, 4, SOON).await;
+    let (received, refused) = pull_until(&mut source, 4).await;
     assert!(refused.is_empty(), "{refused:?}");
     let reasons = received
         .iter()
@@ -105,7 +105,7 @@ async fn a_status_line_that_a_publisher_wrote_is_a_message() {
     rig.client.publish("src.a", "second").await;
     let (_connection, bound) = bound(&rig.server).await;
     let mut source = source(&bound, 10, 1 << 20).await;
-    let (received, refused) = pull_until(&mut source, 2, SOON).await;
+    let (received, refused) = pull_until(&mut source, 2).await;
     assert_eq!(stream_sequences(&received), [1, 2]);
     assert!(refused.is_empty(), "{refused:?}");
 }
@@ -124,55 +124,55 @@ async fn a_deleted_durable_ends_pulling() {
         .is_err()
     );
     rig.client.api("CONSUMER.DELETE.SRC.w", &Value::Null).await;
-    let error = pull_until_it_ends(&mut source, SOON).await;
+    let error = pull_until_it_ends(&mut source).await;
     assert!(matches!(error, SourceError::Gone { .. }), "{error}");
 }
 
 #[tokio::test]
 async fn a_durable_made_anew_while_the_server_was_away_ends_pulling() {
-    let plan = RigPlan::default();
+    let plan = RigPlan::redelivering();
     let mut rig = plan.clone().start().await;
     rig.client.publish_many("src.a", small(3)).await;
     let (_connection, bound) = bound(&rig.server).await;
     let mut source = source(&bound, 10, 1 << 20).await;
-    pull_until(&mut source, 3, SOON).await;
+    pull_until(&mut source, 3).await;
     rig.client.api("CONSUMER.DELETE.SRC.w", &Value::Null).await;
     rig.client.create_consumer("SRC", &plan.durable).await;
     rig.server.kill();
     rig.server.restart().await;
-    let error = pull_until_it_ends(&mut source, SOON).await;
+    let error = pull_until_it_ends(&mut source).await;
     assert!(matches!(error, SourceError::Gone { .. }), "{error}");
 }
 
 #[tokio::test]
 async fn a_durable_that_comes_back_behind_needs_a_new_client_and_is_not_gone() {
-    let mut rig = Rig::start().await;
+    let mut rig = RigPlan::redelivering().start().await;
     rig.server.stop().await;
     let saved = rig.server.saved("");
     rig.server.restart().await;
     rig.client.publish_many("src.a", small(3)).await;
     let (_connection, bound) = bound(&rig.server).await;
     let mut source = source(&bound, 10, 1 << 20).await;
-    pull_until(&mut source, 3, SOON).await;
+    pull_until(&mut source, 3).await;
     rig.server.kill();
     rig.server.set_back("", &saved);
     rig.server.restart().await;
-    let error = pull_until_it_ends(&mut source, SOON).await;
+    let error = pull_until_it_ends(&mut source).await;
     assert!(matches!(error, SourceError::Disconnected { .. }), "{error}");
 }
 
 #[tokio::test]
 async fn pulling_goes_on_after_an_orderly_restart_of_the_server() {
-    let mut rig = Rig::start().await;
+    let mut rig = RigPlan::redelivering().start().await;
     rig.client.publish_many("src.a", small(3)).await;
     let (_connection, bound) = bound(&rig.server).await;
     let mut source = source(&bound, 10, 1 << 20).await;
-    pull_until(&mut source, 3, SOON).await;
+    pull_until(&mut source, 3).await;
     rig.server.stop().await;
     rig.server.restart().await;
     // After their ack wait the server delivers the first three again, beside the new ones.
     rig.client.publish_many("src.b", small(3)).await;
-    let (received, _) = pull_until(&mut source, 6, SOON).await;
+    let (received, _) = pull_until(&mut source, 6).await;
     let mut sequences = stream_sequences(&received);
     sequences.sort_unstable();
     assert_eq!(sequences, [1, 2, 3, 4, 5, 6]);
@@ -189,7 +189,7 @@ async fn a_publishers_own_pin_id_is_data() {
     headers.insert("Nats-Pin-Id", "mine");
     let sequence = rig.client.publish_with("src.a", headers, "{}").await;
     let daemon = rig.daemon();
-    rig.sink_holds(&[sequence], SOON).await;
+    rig.sink_holds(&[sequence]).await;
     assert_eq!(
         crate::harness::records(&rig.sink())[0].json["headers"]["Nats-Pin-Id"],
         "mine"
@@ -212,25 +212,21 @@ async fn what_no_client_can_be_handed_outlives_a_pull_that_is_dropped() {
     let (_connection, bound) = bound(&rig.server).await;
     let mut source = source(&bound, 100, 1 << 20).await;
     let mut found = Vec::new();
-    eventually(
-        SOON,
-        "the source returns each of the 70 messages",
-        async || {
-            for _ in 0..80 {
-                consume_budget().await;
-            }
-            match poll!(source.pull(crate::nats::fixture::PLENTY)) {
-                Poll::Ready(Ok(received)) => found.extend(stream_sequences(&received)),
-                Poll::Ready(Err(SourceError::Again { .. })) | Poll::Pending => {}
-                Poll::Ready(Err(error)) => panic!("{error}"),
-            }
-            if found.len() == 70 {
-                Ok(())
-            } else {
-                Err(format!("{found:?}"))
-            }
-        },
-    )
+    eventually("the source returns each of the 70 messages", async || {
+        for _ in 0..80 {
+            consume_budget().await;
+        }
+        match poll!(source.pull(crate::nats::fixture::PLENTY)) {
+            Poll::Ready(Ok(received)) => found.extend(stream_sequences(&received)),
+            Poll::Ready(Err(SourceError::Again { .. })) | Poll::Pending => {}
+            Poll::Ready(Err(error)) => panic!("{error}"),
+        }
+        if found.len() == 70 {
+            Ok(())
+        } else {
+            Err(format!("{found:?}"))
+        }
+    })
     .await;
     found.sort_unstable();
     assert_eq!(found, (1..=70).collect::<Vec<_>>());

@@ -3,14 +3,14 @@
 
 use serde_json::{Value, json};
 
-use crate::harness::{Client, Daemon, RigPlan, SOON, dlq, eventually, oversized, small};
+use crate::harness::{Client, Daemon, RigPlan, dlq, eventually, oversized, small};
 
 fn republish(prefix: &str) -> Value {
     json!({ "src": format!("{prefix}.>"), "dest": format!("audit.{prefix}.>") })
 }
 
 async fn audited(client: &Client, expected: &[(&str, usize)]) {
-    eventually(SOON, "the audit stream has every message", async || {
+    eventually("the audit stream has every message", async || {
         let stored = client.messages("AUDIT").await;
         let count = |prefix| {
             stored
@@ -85,10 +85,10 @@ async fn copies_dead_letters_imports_and_redrives_are_republished() {
 
 #[tokio::test]
 async fn a_dead_letter_stays_when_another_stream_confirms_its_redrive() {
-    let rig = RigPlan::patient().start().await;
+    let rig = RigPlan::redelivering().start().await;
     rig.client.publish_many("src.bad", oversized(1)).await;
     let daemon = Daemon::start(&rig.settings_for_small(), &[]);
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
     rig.client
         .create_stream(&json!({ "name": "OTHER", "subjects": ["other.>"] }))

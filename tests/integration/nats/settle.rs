@@ -44,7 +44,6 @@ async fn ack_pending(rig: &Rig) -> Value {
 async fn settled(acker: &NatsAcker, settlements: Vec<Settlement>) -> Settled {
     let mut rest = Some(settlements);
     eventually(
-        SOON,
         "the server confirms, or the durable is another one",
         async || match acker.settle(rest.take().unwrap(), Confirm::Last).await {
             Settled::Unconfirmed(unsettled) => {
@@ -69,7 +68,7 @@ async fn every_way_to_confirm_settles_all() {
     let acker = NatsAcker::new(&bound);
     for confirm in [Confirm::Last, Confirm::Every] {
         publish_markers(&rig, 300).await;
-        let (received, _) = pull_until(&mut source, 300, SOON).await;
+        let (received, _) = pull_until(&mut source, 300).await;
         let settled = acker.settle(acks(received), confirm).await;
         assert!(matches!(settled, Settled::Done), "{settled:?}");
         assert_eq!(ack_pending(&rig).await, 0, "{confirm:?}");
@@ -82,7 +81,7 @@ async fn an_ack_to_a_deleted_durable_is_not_confirmed_but_gone() {
         let rig = Rig::start().await;
         publish_markers(&rig, 5).await;
         let (_connection, bound) = bound(&rig.server).await;
-        let (received, _) = pull_until(&mut source(&bound, 5, 1 << 20).await, 5, SOON).await;
+        let (received, _) = pull_until(&mut source(&bound, 5, 1 << 20).await, 5).await;
         rig.client.api("CONSUMER.DELETE.SRC.w", &Value::Null).await;
         let settled = NatsAcker::new(&bound).settle(acks(received), confirm).await;
         assert!(
@@ -94,12 +93,12 @@ async fn an_ack_to_a_deleted_durable_is_not_confirmed_but_gone() {
 
 #[tokio::test]
 async fn no_ack_of_an_earlier_life_reaches_the_next_one() {
-    let plan = RigPlan::default();
+    let plan = RigPlan::redelivering();
     let mut rig = plan.clone().start().await;
     publish_markers(&rig, 5).await;
     let (_connection, bound) = bound(&rig.server).await;
     let mut source = source(&bound, 5, 1 << 20).await;
-    let (received, _) = pull_until(&mut source, 5, SOON).await;
+    let (received, _) = pull_until(&mut source, 5).await;
     rig.client.api("STREAM.DELETE.SRC", &Value::Null).await;
     plan_again(&rig, &plan).await;
     rig.server.kill();
@@ -126,7 +125,7 @@ async fn a_server_that_is_away_leaves_everything_unconfirmed_and_takes_it_later(
     let mut rig = plan.start().await;
     publish_markers(&rig, 20).await;
     let (_connection, bound) = bound(&rig.server).await;
-    let (received, _) = pull_until(&mut source(&bound, 20, 1 << 20).await, 20, SOON).await;
+    let (received, _) = pull_until(&mut source(&bound, 20, 1 << 20).await, 20).await;
     let acker = NatsAcker::new(&bound);
     rig.server.stop().await;
     let Settled::Unconfirmed(rest) = acker.settle(acks(received), Confirm::Last).await else {
@@ -158,7 +157,7 @@ async fn an_answer_on_a_new_connection_confirms_nothing_that_went_down_with_the_
     let bound = bind_with(&connection, &consumer_settings(BindMode::Bind))
         .await
         .unwrap();
-    let (received, _) = pull_until(&mut source(&bound, 300, 1 << 20).await, 300, SOON).await;
+    let (received, _) = pull_until(&mut source(&bound, 300, 1 << 20).await, 300).await;
     let acker = NatsAcker::new(&bound);
     proxy.silence();
     let others_get_on = async || {
@@ -175,7 +174,7 @@ async fn an_answer_on_a_new_connection_confirms_nothing_that_went_down_with_the_
     // The client writes what it has, and the network loses it.
     others_get_on().await;
     proxy.refuse();
-    eventually(SOON, "the connection is lost", async || {
+    eventually("the connection is lost", async || {
         if connection.is_connected() {
             Err("it is there".into())
         } else {
@@ -208,7 +207,7 @@ async fn reused(folder: &str) -> (Rig, BoundConsumer, Vec<Settlement>) {
     rig.server.restart().await;
     publish_markers(&rig, 5).await;
     let (_connection, bound) = bound(&rig.server).await;
-    let (mut received, _) = pull_until(&mut source(&bound, 10, 1 << 20).await, 10, SOON).await;
+    let (mut received, _) = pull_until(&mut source(&bound, 10, 1 << 20).await, 10).await;
     let in_hand = received.split_off(8);
     let settled = NatsAcker::new(&bound)
         .settle(acks(received), Confirm::Last)
@@ -248,7 +247,7 @@ async fn another_daemon_does_not_hide_that_the_server_has_lost_messages() {
         let (rig, before, in_hand) = reused(folder).await;
         let (_connection, bound) = bound(&rig.server).await;
         let left = if folder.is_empty() { 10 } else { 5 };
-        pull_until(&mut source(&bound, left, 1 << 20).await, left, SOON).await;
+        pull_until(&mut source(&bound, left, 1 << 20).await, left).await;
         let settled = settled(&NatsAcker::new(&before), in_hand).await;
         assert!(
             matches!(settled, Settled::Gone(_)),
@@ -269,7 +268,7 @@ async fn a_closing_connection_loses_no_ack() {
     publish_markers(&rig, 500).await;
     let (connection, bound) = bound(&rig.server).await;
     let mut source = source(&bound, 500, 1 << 20).await;
-    let (received, _) = pull_until(&mut source, 500, SOON).await;
+    let (received, _) = pull_until(&mut source, 500).await;
     // The socket has unread data now. If the client closes it without a round trip, the kernel resets the connection and drops
     // acks.
     rig.client.publish_many("src.unread", small(200)).await;
@@ -279,7 +278,7 @@ async fn a_closing_connection_loses_no_ack() {
     assert!(matches!(settled, Settled::Done), "{settled:?}");
     connection.close(SOON).await;
     drop(source);
-    eventually(SOON, "the server has every ack", async || {
+    eventually("the server has every ack", async || {
         let info = rig.client.consumer_info("SRC", "w").await;
         if info["ack_floor"]["stream_seq"] == 500 {
             Ok(())
@@ -290,79 +289,83 @@ async fn a_closing_connection_loses_no_ack() {
     .await;
 }
 
-#[tokio::test]
-async fn a_delayed_nak_waits_as_asked_on_a_durable_with_back_off() {
-    let steps = json!([1_000_000_000_u64, 3_000_000_000_u64, 3_000_000_000_u64]);
-    let rig = RigPlan::default().durable("backoff", steps).start().await;
-    rig.client.publish_many("src.a", small(1)).await;
-    let (_connection, bound) = bound(&rig.server).await;
-    assert_eq!(bound.info.config.shortest_wait(), 1_000_000_000);
-    let mut source = source(&bound, 10, 1 << 20).await;
-    let acker = NatsAcker::new(&bound);
-    let mut waits = Vec::new();
-    for delay in [500, 2_500] {
-        let (received, _) = pull_until(&mut source, 1, SOON).await;
+mod timing {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_delayed_nak_waits_as_asked_on_a_durable_with_back_off() {
+        let steps = json!([1_000_000_000_u64, 3_000_000_000_u64, 3_000_000_000_u64]);
+        let rig = RigPlan::default().durable("backoff", steps).start().await;
+        rig.client.publish_many("src.a", small(1)).await;
+        let (_connection, bound) = bound(&rig.server).await;
+        assert_eq!(bound.info.config.shortest_wait(), 1_000_000_000);
+        let mut source = source(&bound, 10, 1 << 20).await;
+        let acker = NatsAcker::new(&bound);
+        let mut waits = Vec::new();
+        for delay in [500, 2_500] {
+            let (received, _) = pull_until(&mut source, 1).await;
+            let naks = received
+                .into_iter()
+                .map(|one| one.release(Some(Duration::from_millis(delay))))
+                .collect();
+            let began = Instant::now();
+            assert!(matches!(
+                acker.settle(naks, Confirm::Last).await,
+                Settled::Done
+            ));
+            let (again, _) = pull_until(&mut source, 1).await;
+            waits.push(began.elapsed());
+            let naks = again.into_iter().map(|one| one.release(None)).collect();
+            assert!(matches!(
+                acker.settle(naks, Confirm::Last).await,
+                Settled::Done
+            ));
+        }
+        // The second delay is for the third delivery. There the server adds two seconds, which jetsink must subtract.
+        for (wait, asked) in waits.iter().zip([500, 2_500]) {
+            let asked = Duration::from_millis(asked);
+            assert!(
+                *wait > asked.mul_f64(0.8) && *wait < asked + Duration::from_millis(900),
+                "{waits:?}"
+            );
+        }
+    }
+
+    #[tokio::test]
+    async fn a_lease_that_is_extended_keeps_the_delivery_ours() {
+        let rig = RigPlan::redelivering().start().await;
+        rig.client.publish_many("src.a", small(3)).await;
+        let (_connection, bound) = bound(&rig.server).await;
+        let (received, _) = pull_until(&mut source(&bound, 3, 1 << 20).await, 3).await;
+        let acker = NatsAcker::new(&bound);
+        let mut redelivered_to_another = source(&bound, 3, 1 << 20).await;
+        stays(
+            Duration::from_secs(5),
+            "nothing is delivered again (ack wait 2 s)",
+            async || {
+                let leases = received.iter().map(Received::lease).collect();
+                assert!(
+                    acker.extend(leases, Confirm::Last).await,
+                    "the server confirms"
+                );
+                let pull = jetsink::delivery::Source::pull(
+                    &mut redelivered_to_another,
+                    crate::nats::fixture::PLENTY,
+                );
+                match tokio::time::timeout(Duration::from_millis(200), pull).await {
+                    Ok(Ok(again)) if !again.is_empty() => Err(format!("{again:?}")),
+                    Ok(_) | Err(_) => Ok(()),
+                }
+            },
+        )
+        .await;
         let naks = received
             .into_iter()
-            .map(|one| one.release(Some(Duration::from_millis(delay))))
+            .map(|delivery| delivery.release(Some(MINUTE)))
             .collect();
-        let began = Instant::now();
         assert!(matches!(
-            acker.settle(naks, Confirm::Last).await,
-            Settled::Done
-        ));
-        let (again, _) = pull_until(&mut source, 1, SOON).await;
-        waits.push(began.elapsed());
-        let naks = again.into_iter().map(|one| one.release(None)).collect();
-        assert!(matches!(
-            acker.settle(naks, Confirm::Last).await,
+            acker.settle(naks, Confirm::Every).await,
             Settled::Done
         ));
     }
-    // The second delay is for the third delivery. There the server adds two seconds, which jetsink must subtract.
-    for (wait, asked) in waits.iter().zip([500, 2_500]) {
-        let asked = Duration::from_millis(asked);
-        assert!(
-            *wait > asked.mul_f64(0.8) && *wait < asked + Duration::from_millis(900),
-            "{waits:?}"
-        );
-    }
-}
-
-#[tokio::test]
-async fn a_lease_that_is_extended_keeps_the_delivery_ours() {
-    let rig = Rig::start().await;
-    rig.client.publish_many("src.a", small(3)).await;
-    let (_connection, bound) = bound(&rig.server).await;
-    let (received, _) = pull_until(&mut source(&bound, 3, 1 << 20).await, 3, SOON).await;
-    let acker = NatsAcker::new(&bound);
-    let mut redelivered_to_another = source(&bound, 3, 1 << 20).await;
-    stays(
-        Duration::from_secs(5),
-        "nothing is delivered again (ack wait 2 s)",
-        async || {
-            let leases = received.iter().map(Received::lease).collect();
-            assert!(
-                acker.extend(leases, Confirm::Last).await,
-                "the server confirms"
-            );
-            let pull = jetsink::delivery::Source::pull(
-                &mut redelivered_to_another,
-                crate::nats::fixture::PLENTY,
-            );
-            match tokio::time::timeout(Duration::from_millis(200), pull).await {
-                Ok(Ok(again)) if !again.is_empty() => Err(format!("{again:?}")),
-                Ok(_) | Err(_) => Ok(()),
-            }
-        },
-    )
-    .await;
-    let naks = received
-        .into_iter()
-        .map(|delivery| delivery.release(Some(MINUTE)))
-        .collect();
-    assert!(matches!(
-        acker.settle(naks, Confirm::Every).await,
-        Settled::Done
-    ));
 }

@@ -6,7 +6,7 @@ use crate::nats::unreadable_messages::isolated;
 /// Without headers, the client splits the line of a delivery at spaces only.
 #[tokio::test]
 async fn white_space_in_a_subject_is_malformed_only_with_headers() {
-    let rig = RigPlan::patient().start().await;
+    let rig = RigPlan::redelivering().start().await;
     let mut raw = RawClient::connect(&rig.server).await;
     raw.publish_with_block("src.a\u{a0}b", b"NATS/1.0\r\nA: 1\r\n\r\n", b"{}")
         .await;
@@ -23,13 +23,13 @@ async fn white_space_in_a_subject_is_malformed_only_with_headers() {
 
 #[tokio::test]
 async fn white_space_in_a_subject_is_malformed_if_the_server_adds_a_header() {
-    let pinned = RigPlan::patient()
+    let pinned = RigPlan::redelivering()
         .durable("priority_groups", vec!["jetsink"])
         .durable("priority_policy", "pinned_client")
         .durable("priority_timeout", 3_000_000_000_u64);
     for (plan, key, value) in [
         (
-            RigPlan::patient().durable("headers_only", true),
+            RigPlan::redelivering().durable("headers_only", true),
             "consumer.headers_only",
             "expected",
         ),

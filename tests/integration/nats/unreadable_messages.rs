@@ -9,8 +9,8 @@ use futures_util::StreamExt as _;
 use serde_json::Value;
 
 use crate::harness::{
-    Daemon, RawClient, Rig, RigPlan, SOON, ServerKind, Stored, eventually, oversized, records,
-    sequences, stays,
+    Daemon, RawClient, Rig, RigPlan, ServerKind, Stored, eventually, oversized, records, sequences,
+    stays,
 };
 
 const NOT_UTF8: &[u8] = b"NATS/1.0\r\nX: \xff\xfe\r\n\r\n";
@@ -52,12 +52,12 @@ fn bytes(letter: &Value, field: &str) -> Vec<u8> {
 
 /// Everything is settled, these sequences are dead-lettered and all others up to `last` are in the sink, each once.
 pub(crate) async fn isolated(rig: &Rig, poisons: &[u64], last: u64) {
-    rig.drained(SOON).await;
+    rig.drained().await;
     assert_eq!(rig.dead_letters().await, poisons);
     let good = (1..=last)
         .filter(|sequence| !poisons.contains(sequence))
         .collect::<Vec<_>>();
-    rig.sink_holds(&good, SOON).await;
+    rig.sink_holds(&good).await;
     let info = rig.client.consumer_info("SRC", "w").await;
     assert_eq!(
         info["ack_floor"]["stream_seq"], last,
@@ -67,7 +67,7 @@ pub(crate) async fn isolated(rig: &Rig, poisons: &[u64], last: u64) {
 
 #[tokio::test]
 async fn a_malformed_header_is_dead_lettered_as_raw_bytes_and_the_flow_goes_on() {
-    let rig = Rig::start().await;
+    let rig = RigPlan::redelivering().start().await;
     rig.client.publish("src.a", "{}").await;
     let mut raw = RawClient::connect(&rig.server).await;
     raw.publish_with_block("src.a", NOT_UTF8, BODY).await;
@@ -103,7 +103,7 @@ async fn six_good_ones_survive(
     max_deliver: i64,
     kind: ServerKind,
 ) {
-    let mut plan = RigPlan::default().durable("max_deliver", max_deliver);
+    let mut plan = RigPlan::redelivering().durable("max_deliver", max_deliver);
     plan.server.kind = kind;
     let rig = plan.start().await;
     rig.client.publish("src.a", "{}").await;
@@ -159,7 +159,7 @@ async fn the_old_server_has_the_same_trouble_and_the_same_cure() {
 
 #[tokio::test]
 async fn what_the_client_can_read_is_written() {
-    let rig = Rig::start().await;
+    let rig = RigPlan::redelivering().start().await;
     let mut raw = RawClient::connect(&rig.server).await;
     raw.publish_with_block("src.a", b"NATS/1.0\r\nA: one\r\n two\r\n\r\n", b"{}")
         .await;
@@ -197,7 +197,7 @@ async fn what_the_client_can_read_is_written() {
 
 #[tokio::test]
 async fn a_subject_that_is_not_utf8_is_isolated_as_well() {
-    let rig = Rig::start().await;
+    let rig = RigPlan::redelivering().start().await;
     rig.client.publish("src.a", "{}").await;
     let mut raw = RawClient::connect(&rig.server).await;
     raw.publish_bytes(b"src.\xff\xfe", None, BODY).await;
@@ -220,7 +220,7 @@ async fn a_subject_that_is_not_utf8_is_isolated_as_well() {
 
 #[tokio::test]
 async fn twenty_in_a_row_do_not_stop_the_flow() {
-    let rig = Rig::start().await;
+    let rig = RigPlan::redelivering().start().await;
     let mut raw = RawClient::connect(&rig.server).await;
     rig.client
         .publish_many("src.a", vec![b"{}".to_vec(); 5])
@@ -241,7 +241,7 @@ async fn twenty_in_a_row_do_not_stop_the_flow() {
 /// To isolate each message alone would take half a second. jetsink must find many at once.
 #[tokio::test]
 async fn hundreds_at_once_cost_few_connections_and_readiness_names_them_until_they_end() {
-    let rig = Rig::start().await;
+    let rig = RigPlan::redelivering().start().await;
     let mut settings = rig.settings_with_usual_limits();
     settings.unset("delivery.batch_size");
     let mut daemon = Daemon::start(&settings, &[]);
@@ -253,10 +253,8 @@ async fn hundreds_at_once_cost_few_connections_and_readiness_names_them_until_th
     rig.client
         .publish_many("src.a", vec![b"{}".to_vec(); 20])
         .await;
-    daemon
-        .not_ready_because("undeliverable_message", SOON)
-        .await;
-    eventually(SOON, "all are settled", async || {
+    daemon.not_ready_because("undeliverable_message").await;
+    eventually("all are settled", async || {
         let seen = daemon.readiness().await?;
         let info = rig.client.consumer_info("SRC", "w").await;
         let settled = info["ack_floor"]["stream_seq"].as_u64();
@@ -285,7 +283,7 @@ async fn hundreds_at_once_cost_few_connections_and_readiness_names_them_until_th
 #[tokio::test]
 async fn a_daemon_that_is_killed_in_the_middle_of_it_goes_on_after_its_start() {
     // Each kill and each lost connection costs a delivery.
-    let rig = RigPlan::patient().start().await;
+    let rig = RigPlan::redelivering().start().await;
     let mut raw = RawClient::connect(&rig.server).await;
     let mut poisons = Vec::new();
     for number in 0..30_u64 {
@@ -299,7 +297,7 @@ async fn a_daemon_that_is_killed_in_the_middle_of_it_goes_on_after_its_start() {
     let settings = rig.settings_with_usual_limits();
     for letters in [1, 4] {
         let mut daemon = Daemon::start(&settings, &[]);
-        eventually(SOON, "some messages have dead letters", async || {
+        eventually("some messages have dead letters", async || {
             let found = rig.dead_letters().await.len();
             if found >= letters {
                 Ok(())
@@ -318,7 +316,7 @@ async fn a_daemon_that_is_killed_in_the_middle_of_it_goes_on_after_its_start() {
 #[tokio::test]
 async fn one_whose_settlement_the_server_has_lost_is_settled_again() {
     let positions = "jetstream/$G/streams/SRC/obs";
-    let mut rig = RigPlan::patient().start().await;
+    let mut rig = RigPlan::redelivering().start().await;
     rig.server.stop().await;
     let saved = rig.server.saved(positions);
     rig.server.restart().await;
@@ -331,18 +329,14 @@ async fn one_whose_settlement_the_server_has_lost_is_settled_again() {
     rig.server.stop().await;
     rig.server.set_back(positions, &saved);
     rig.server.restart().await;
-    eventually(
-        SOON,
-        "the server has delivered all messages again",
-        async || {
-            let info = rig.client.consumer_info("SRC", "w").await;
-            if info["delivered"]["stream_seq"] == 3 {
-                Ok(())
-            } else {
-                Err(info.to_string())
-            }
-        },
-    )
+    eventually("the server has delivered all messages again", async || {
+        let info = rig.client.consumer_info("SRC", "w").await;
+        if info["delivered"]["stream_seq"] == 3 {
+            Ok(())
+        } else {
+            Err(info.to_string())
+        }
+    })
     .await;
     isolated(&rig, &[2], 3).await;
     daemon.ready().await;
@@ -351,7 +345,7 @@ async fn one_whose_settlement_the_server_has_lost_is_settled_again() {
 
 #[tokio::test]
 async fn on_a_work_queue_the_raw_message_leaves_its_stream_only_for_its_dead_letter() {
-    let rig = RigPlan::default()
+    let rig = RigPlan::redelivering()
         .source("retention", "workqueue")
         .start()
         .await;
@@ -360,7 +354,7 @@ async fn on_a_work_queue_the_raw_message_leaves_its_stream_only_for_its_dead_let
     raw.publish_with_block("src.a", NOT_UTF8, &body).await;
     rig.client.publish("src.a", "{}").await;
     let daemon = rig.daemon();
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
     assert_eq!(sequences(&rig.sink()), [2]);
     assert_eq!(rig.client.stream_info("SRC").await["state"]["messages"], 0);
@@ -389,7 +383,7 @@ authorization {
 /// Without the permission to read the stream, good messages are stored. The malformed one stays on its stream,
 /// readiness names it, and it ends no further connection.
 async fn held_back_where_it_cannot_be_read(block: &'static [u8], max_deliver: i64) {
-    let mut plan = RigPlan::default()
+    let mut plan = RigPlan::redelivering()
         .server(USERS)
         .durable("max_deliver", max_deliver);
     plan.login = Some(("admin", "secret-of-admin"));
@@ -407,29 +401,23 @@ async fn held_back_where_it_cannot_be_read(block: &'static [u8], max_deliver: i6
         .set("nats.user", "daemon")
         .set("nats.password_file", password.to_str().unwrap());
     let mut daemon = Daemon::start(&settings, &[]);
-    rig.sink_holds(&[1, 3, 4, 5, 6, 7, 8], SOON).await;
+    rig.sink_holds(&[1, 3, 4, 5, 6, 7, 8]).await;
     let held = async |daemon: &Daemon| {
         daemon
             .metrics()
             .await
             .map(|metrics| metrics.sum("jetsink_undeliverable_held_messages", &[]))
     };
-    eventually(
-        SOON,
-        "jetsink holds the malformed message back",
-        async || {
-            let held = held(&daemon).await?;
-            if held == 1.0 {
-                Ok(())
-            } else {
-                Err(held.to_string())
-            }
-        },
-    )
+    eventually("jetsink holds the malformed message back", async || {
+        let held = held(&daemon).await?;
+        if held == 1.0 {
+            Ok(())
+        } else {
+            Err(held.to_string())
+        }
+    })
     .await;
-    daemon
-        .not_ready_because("undeliverable_message", SOON)
-        .await;
+    daemon.not_ready_because("undeliverable_message").await;
     daemon.logs("$JS.API.STREAM.MSG.GET.SRC").await;
     daemon.logs("stream_sequence=2").await;
     let connects = async |daemon: &Daemon| {
@@ -453,9 +441,8 @@ async fn held_back_where_it_cannot_be_read(block: &'static [u8], max_deliver: i6
     )
     .await;
     let sequence = rig.client.publish("src.a", "{}").await;
-    rig.sink_holds(&[1, 3, 4, 5, 6, 7, 8, sequence], SOON).await;
+    rig.sink_holds(&[1, 3, 4, 5, 6, 7, 8, sequence]).await;
     eventually(
-        SOON,
         "every message but the malformed one is settled",
         async || {
             let info = rig.client.consumer_info("SRC", "w").await;
@@ -493,55 +480,8 @@ async fn without_the_permission_to_read_it_is_named_and_held_back() {
 }
 
 #[tokio::test]
-async fn while_the_dead_letter_stream_is_gone_the_good_ones_flow_and_nothing_is_lost() {
-    let plan = RigPlan::default();
-    let rig = plan.clone().start().await;
-    let mut daemon = rig.daemon();
-    daemon.ready().await;
-    rig.client.api("STREAM.DELETE.DLQ", &Value::Null).await;
-    let mut raw = RawClient::connect(&rig.server).await;
-    raw.publish_with_block("src.a", NOT_UTF8, BODY).await;
-    rig.client
-        .publish_many("src.a", vec![b"{}".to_vec(); 5])
-        .await;
-    rig.sink_holds(&[2, 3, 4, 5, 6], SOON).await;
-    daemon
-        .not_ready_because("dead_letter_unavailable", SOON)
-        .await;
-    let only_one_is_pending = async || {
-        let info = rig.client.consumer_info("SRC", "w").await;
-        if info["num_ack_pending"] == 1 {
-            Ok(())
-        } else {
-            Err(info.to_string())
-        }
-    };
-    eventually(SOON, "the good messages are settled", only_one_is_pending).await;
-    // Longer than four ack waits: without in-progress answers the server would have given up on the malformed message.
-    stays(
-        Duration::from_secs(10),
-        "the malformed message is parked and not settled",
-        only_one_is_pending,
-    )
-    .await;
-    rig.client.create_stream(&plan.dead_letters).await;
-    isolated(&rig, &[1], 6).await;
-    let deaths = daemon
-        .metrics()
-        .await
-        .unwrap()
-        .sum("jetsink_client_deaths_total", &[]);
-    assert!(
-        deaths <= 2.0,
-        "the malformed message was delivered again: {deaths} deaths of the client"
-    );
-    daemon.ready().await;
-    daemon.stop().await;
-}
-
-#[tokio::test]
 async fn a_window_above_ten_thousand_is_read_from_its_top() {
-    let plan = RigPlan::patient()
+    let plan = RigPlan::redelivering()
         .durable("max_ack_pending", 2000)
         .durable("filter_subject", "src.a");
     let rig = plan.clone().start().await;
@@ -560,7 +500,7 @@ async fn a_window_above_ten_thousand_is_read_from_its_top() {
     rig.client
         .publish_many("src.a", vec![b"{}".to_vec(); 10_500])
         .await;
-    eventually(SOON, "the good messages are written", async || {
+    eventually("the good messages are written", async || {
         let found = sequences(&rig.sink()).len();
         if found == 10_500 {
             Ok(())
@@ -572,21 +512,17 @@ async fn a_window_above_ten_thousand_is_read_from_its_top() {
     let mut raw = RawClient::connect(&rig.server).await;
     raw.publish_with_block("src.a", NOT_UTF8, BODY).await;
     raw.publish_with_block("src.other", NOT_UTF8, BODY).await;
-    eventually(
-        SOON,
-        "jetsink has found the malformed message",
-        async || {
-            let found = daemon
-                .metrics()
-                .await?
-                .sum("jetsink_undeliverable_messages_total", &[]);
-            if found == 1.0 {
-                Ok(())
-            } else {
-                Err(found.to_string())
-            }
-        },
-    )
+    eventually("jetsink has found the malformed message", async || {
+        let found = daemon
+            .metrics()
+            .await?
+            .sum("jetsink_undeliverable_messages_total", &[]);
+        if found == 1.0 {
+            Ok(())
+        } else {
+            Err(found.to_string())
+        }
+    })
     .await;
     let deaths = daemon
         .metrics()
@@ -598,7 +534,7 @@ async fn a_window_above_ten_thousand_is_read_from_its_top() {
         "jetsink must search the last deliveries first: {deaths} deaths of the client"
     );
     rig.client.create_stream(&plan.dead_letters).await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     assert_eq!(
         rig.dead_letters().await,
         [1, 11_002],
@@ -643,12 +579,12 @@ async fn no_secret_comes_into_a_letter(kind: ServerKind) {
         "s3cret".repeat(20),
         "q".repeat(32_000)
     );
-    let rig = RigPlan::default().on(kind).start().await;
+    let rig = RigPlan::redelivering().on(kind).start().await;
     let mut raw = RawClient::connect(&rig.server).await;
     raw.publish_with_block("src.a", large.as_bytes(), b"{}")
         .await;
     let daemon = rig.daemon();
-    rig.drained(SOON).await;
+    rig.drained().await;
     let letters = rig.client.messages("DLQ").await;
     let all: String = letters.iter().map(said).collect();
     assert!(
@@ -665,13 +601,13 @@ async fn no_secret_comes_into_a_letter(kind: ServerKind) {
         ("original", BODY.to_vec()),
         ("original", vec![b'x'; 65_536 - block.len()]),
     ] {
-        let rig = RigPlan::default().on(kind).start().await;
+        let rig = RigPlan::redelivering().on(kind).start().await;
         let mut raw = RawClient::connect(&rig.server).await;
         raw.publish_with_block("src.a", block, &body).await;
         let mut settings = rig.settings();
         settings.set("dead_letter.format", format);
         let daemon = Daemon::start(&settings, &[]);
-        rig.drained(SOON).await;
+        rig.drained().await;
         let letters = rig.client.messages("DLQ").await;
         assert_eq!(
             letters.len(),
@@ -687,5 +623,54 @@ async fn no_secret_comes_into_a_letter(kind: ServerKind) {
         let log = daemon.log();
         daemon.stop().await;
         assert!(!log.contains("s3cret"));
+    }
+}
+
+mod timing {
+    use super::*;
+
+    #[tokio::test]
+    async fn while_the_dead_letter_stream_is_gone_the_good_ones_flow_and_nothing_is_lost() {
+        let plan = RigPlan::redelivering().durable("max_deliver", 4);
+        let rig = plan.clone().start().await;
+        let mut daemon = rig.daemon();
+        daemon.ready().await;
+        rig.client.api("STREAM.DELETE.DLQ", &Value::Null).await;
+        let mut raw = RawClient::connect(&rig.server).await;
+        raw.publish_with_block("src.a", NOT_UTF8, BODY).await;
+        rig.client
+            .publish_many("src.a", vec![b"{}".to_vec(); 5])
+            .await;
+        rig.sink_holds(&[2, 3, 4, 5, 6]).await;
+        daemon.not_ready_because("dead_letter_unavailable").await;
+        let only_one_is_pending = async || {
+            let info = rig.client.consumer_info("SRC", "w").await;
+            if info["num_ack_pending"] == 1 {
+                Ok(())
+            } else {
+                Err(info.to_string())
+            }
+        };
+        eventually("the good messages are settled", only_one_is_pending).await;
+        // Longer than four ack waits: without in-progress answers the server would have given up on the malformed message.
+        stays(
+            Duration::from_secs(10),
+            "the malformed message is parked and not settled",
+            only_one_is_pending,
+        )
+        .await;
+        rig.client.create_stream(&plan.dead_letters).await;
+        isolated(&rig, &[1], 6).await;
+        let deaths = daemon
+            .metrics()
+            .await
+            .unwrap()
+            .sum("jetsink_client_deaths_total", &[]);
+        assert!(
+            deaths <= 2.0,
+            "the malformed message was delivered again: {deaths} deaths of the client"
+        );
+        daemon.ready().await;
+        daemon.stop().await;
     }
 }

@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
 
-use crate::harness::{Daemon, Rig, RigPlan, SOON, eventually, oversized, small};
+use crate::harness::{Daemon, Rig, RigPlan, eventually, oversized, small, tool};
 
 fn project() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).to_owned()
@@ -18,12 +18,7 @@ fn read(path: &str) -> String {
 
 /// Runs promtool in the folder of the alerts. It must find nothing to complain about.
 fn promtool(arguments: &[&str], input: &str) {
-    let tool = project().join("target/tools/promtool");
-    assert!(
-        tool.is_file(),
-        "{} is missing: run tests/tools.sh",
-        tool.display()
-    );
+    let tool = tool("promtool");
     let mut command = Command::new(tool);
     command
         .args(arguments)
@@ -210,7 +205,7 @@ async fn each_step_of_a_batch_is_timed() {
         .publish_many("src.a", [small(1), oversized(1)].concat())
         .await;
     for step in ["check", "write", "ack", "dead_letter"] {
-        eventually(SOON, step, async || {
+        eventually(step, async || {
             let count = daemon
                 .metrics()
                 .await?

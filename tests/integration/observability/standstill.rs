@@ -31,7 +31,7 @@ async fn deliveries_that_somebody_else_keeps_are_named_until_they_are_settled() 
         kept.push(timeout(SOON, taken.next()).await.unwrap().unwrap());
     }
     let mut daemon = rig.daemon();
-    daemon.not_ready_because("no_progress", SOON).await;
+    daemon.not_ready_because("no_progress").await;
     let said = daemon.readiness().await.unwrap();
     let text = format!("{said:?}");
     assert!(
@@ -44,7 +44,7 @@ async fn deliveries_that_somebody_else_keeps_are_named_until_they_are_settled() 
             .unwrap();
     }
     daemon.ready().await;
-    rig.sink_holds(&expected, SOON).await;
+    rig.sink_holds(&expected).await;
     stays(
         Duration::from_secs(3),
         "an idle daemon is ready",

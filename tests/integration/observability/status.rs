@@ -6,7 +6,7 @@ use serde_json::Value;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use crate::harness::{Daemon, Rig, SOON, Tmpfs, eventually, oversized, small};
+use crate::harness::{Daemon, Rig, Tmpfs, eventually, oversized, small};
 
 #[tokio::test]
 async fn the_state_of_a_daemon_is_told_with_its_cause_and_its_remedy() {
@@ -20,8 +20,8 @@ async fn the_state_of_a_daemon_is_told_with_its_cause_and_its_remedy() {
     daemon.ready().await;
     rig.client.publish_many("src.a", small(20)).await;
     rig.client.publish_many("src.a", oversized(2)).await;
-    rig.drained(SOON).await;
-    let status = eventually(SOON, "the status knows the server's view", async || {
+    rig.drained().await;
+    let status = eventually("the status knows the server's view", async || {
         let (code, text) = daemon.status(&["--format", "json"]).await;
         assert_eq!(code, Some(0), "{text}");
         let status: Value = serde_json::from_str(&text).unwrap();
@@ -42,7 +42,7 @@ async fn the_state_of_a_daemon_is_told_with_its_cause_and_its_remedy() {
     );
     let totals = ["received", "rejected", "stored"].map(|stage| &status["totals"][stage]);
     assert_eq!(totals, [22, 2, 20], "{status}");
-    eventually(SOON, "the dead letters are counted", async || {
+    eventually("the dead letters are counted", async || {
         let (_, text) = daemon.status(&[]).await;
         let is_counted = text.contains("dead letters  2 in the dead-letter stream");
         if is_counted { Ok(()) } else { Err(text) }
@@ -67,7 +67,7 @@ async fn the_state_of_a_daemon_is_told_with_its_cause_and_its_remedy() {
 
     let ballast = mount.fill();
     rig.client.publish_many("src.a", small(20)).await;
-    daemon.not_ready_because("sink_down", SOON).await;
+    daemon.not_ready_because("sink_down").await;
     let (code, text) = daemon.status(&[]).await;
     assert_eq!(code, Some(1), "{text}");
     let first = text.lines().next().unwrap();

@@ -73,7 +73,7 @@ fn screen(output: &str) -> String {
 }
 
 async fn displays(terminal: &Terminal, texts: &[&str]) {
-    eventually(SOON, &format!("the screen has {texts:?}"), async || {
+    eventually(&format!("the screen has {texts:?}"), async || {
         let screen = screen(&terminal.text());
         let has_all = texts.iter().all(|text| screen.contains(text));
         if has_all { Ok(()) } else { Err(screen) }

@@ -2,7 +2,7 @@
 
 use async_nats::HeaderMap;
 
-use crate::harness::{Collector, Daemon, Endpoint, Rig, SOON, eventually, oversized, small};
+use crate::harness::{Collector, Daemon, Endpoint, Rig, eventually, oversized, small};
 
 #[tokio::test]
 async fn a_trace_leads_to_the_endpoint_and_to_the_dead_letter() {
@@ -22,13 +22,13 @@ async fn a_trace_leads_to_the_endpoint_and_to_the_dead_letter() {
             .publish_with("src.a", headers.clone(), body)
             .await;
     }
-    rig.drained(SOON).await;
+    rig.drained().await;
     let accepted = endpoint.accepted();
     assert_eq!(accepted.len(), 1);
     assert_eq!(accepted[0].headers["traceparent"], trace.as_str());
     let letters = rig.client.messages("DLQ").await;
     assert_eq!(letters[0].header("traceparent"), Some(trace.as_str()));
-    eventually(SOON, "the log names the trace", async || {
+    eventually("the log names the trace", async || {
         let log = daemon.log();
         if log.contains(&format!("trace_id=\"{ID}\"")) {
             Ok(())
@@ -57,8 +57,8 @@ async fn a_collector_gets_a_span_for_each_message_whose_trace_is_sampled() {
 
     // Without the collector only the span is missing.
     publish(trace(1, "01"), small(1).remove(0)).await;
-    rig.drained(SOON).await;
-    eventually(SOON, "the span is left out", async || {
+    rig.drained().await;
+    eventually("the span is left out", async || {
         let left_out = daemon
             .metrics()
             .await?
@@ -76,7 +76,7 @@ async fn a_collector_gets_a_span_for_each_message_whose_trace_is_sampled() {
     publish(trace(2, "01"), small(1).remove(0)).await;
     publish(trace(3, "00"), small(1).remove(0)).await;
     publish(trace(4, "01"), oversized(1).remove(0)).await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
     let spans = collector.spans(2).await;
     assert_eq!(spans.len(), 2, "{spans:?}");

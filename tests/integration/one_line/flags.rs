@@ -5,7 +5,7 @@ use rustix::process::Signal;
 use serde_json::json;
 
 use super::shell::{Shell, assert_ended, durable};
-use crate::harness::{Ran, SOON, ServerKind, eventually, sequences};
+use crate::harness::{Ran, ServerKind, eventually, sequences};
 
 #[tokio::test]
 async fn two_lines_run_side_by_side_in_the_selected_context_and_survive_sighup() {
@@ -25,7 +25,7 @@ async fn two_lines_run_side_by_side_in_the_selected_context_and_survive_sighup()
     }
     shell.publish("orders.us.new", 1).await;
     shell.publish("orders.eu.new", 1).await;
-    eventually(SOON, "both have stored", async || {
+    eventually("both have stored", async || {
         let stored = ["all", "some"].map(|name| sequences(&shell.path(name)));
         let is_done = stored == [vec![1, 2], vec![2]];
         is_done.then_some(()).ok_or_else(|| format!("{stored:?}"))

@@ -11,7 +11,7 @@ use tempfile::{NamedTempFile, TempDir};
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
-use crate::harness::{Client, Ran, SOON, Server, ServerKind, ServerPlan, eventually};
+use crate::harness::{Client, Ran, Server, ServerKind, ServerPlan, eventually};
 
 const ENDS: Duration = Duration::from_secs(90);
 
@@ -85,7 +85,7 @@ impl Job {
     }
 
     pub(super) async fn logs(&self, text: &str) {
-        eventually(SOON, text, async || {
+        eventually(text, async || {
             let log = self.log();
             if log.contains(text) { Ok(()) } else { Err(log) }
         })

@@ -5,9 +5,6 @@ use std::time::Duration;
 
 use crate::harness::{Daemon, Rig, RigPlan, ServerKind, eventually, on_both, sequences, stays};
 
-/// Readiness must report a problem within this time.
-const TRUTH: Duration = Duration::from_secs(10);
-
 const USERS: &str = r#"
 authorization {
     users: [
@@ -17,7 +14,7 @@ authorization {
 }"#;
 
 async fn rig_where_acks_are_denied(kind: ServerKind) -> (Rig, Daemon) {
-    let mut plan = RigPlan::default().server(USERS).on(kind);
+    let mut plan = RigPlan::redelivering().server(USERS).on(kind);
     plan.login = Some(("admin", "secret-of-admin"));
     let rig = plan.start().await;
     let password = rig.folder().join("password");
@@ -38,21 +35,17 @@ async fn refused_acks_stop_the_pulls_and_name_the_missing_permission() {
 async fn refused_acks_stop_the_pulls(kind: ServerKind) {
     let (rig, mut daemon) = rig_where_acks_are_denied(kind).await;
     rig.client.publish("src.a", "{}").await;
-    eventually(
-        TRUTH,
-        "the daemon says that acks do not arrive",
-        async || {
-            let seen = daemon.readiness().await?;
-            let said = ["acks_unconfirmed", "permission_denied"]
-                .iter()
-                .any(|reason| seen.body.contains(reason));
-            if !seen.ready && said {
-                Ok(())
-            } else {
-                Err(format!("{seen:?}"))
-            }
-        },
-    )
+    eventually("the daemon says that acks do not arrive", async || {
+        let seen = daemon.readiness().await?;
+        let said = ["acks_unconfirmed", "permission_denied"]
+            .iter()
+            .any(|reason| seen.body.contains(reason));
+        if !seen.ready && said {
+            Ok(())
+        } else {
+            Err(format!("{seen:?}"))
+        }
+    })
     .await;
     rig.client.publish("src.a", "{}").await;
     stays(
@@ -97,26 +90,22 @@ async fn once_the_permission_is_there_everything_is_acknowledged() {
         .client
         .publish_many("src.a", vec![b"{}".to_vec(); 3])
         .await;
-    eventually(
-        Duration::from_secs(20),
-        "the daemon is not ready",
-        async || {
-            let seen = daemon.readiness().await?;
-            if seen.ready || seen.body.contains("starting") {
-                Err(format!("{seen:?}"))
-            } else {
-                Ok(())
-            }
-        },
-    )
+    eventually("the daemon is not ready", async || {
+        let seen = daemon.readiness().await?;
+        if seen.ready || seen.body.contains("starting") {
+            Err(format!("{seen:?}"))
+        } else {
+            Ok(())
+        }
+    })
     .await;
     let allowed = USERS.replace(", permissions: { publish: { deny: [\"$JS.ACK.>\"] } }", "");
     rig.server
         .configure(&format!("max_payload: 65536\n{allowed}"));
     rig.server.reload();
-    rig.drained(Duration::from_secs(60)).await;
+    rig.drained().await;
     daemon.ready().await;
-    rig.sink_holds(&expected, Duration::from_secs(5)).await;
+    rig.sink_holds(&expected).await;
     assert_eq!(rig.dead_letters().await, [0_u64; 0]);
     daemon.stop().await;
 }

@@ -5,16 +5,13 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::harness::{
-    Daemon, Rig, RigPlan, SOON, ServerKind, eventually, on_both, records, small, stays,
+    Daemon, Rig, RigPlan, ServerKind, eventually, on_both, records, small, stays,
 };
-
-/// Readiness must report a problem within this time.
-const TRUTH: Duration = Duration::from_secs(10);
 
 /// While the durable is gone, the daemon is not ready. It does not create the durable, since a new one would start from the
 /// beginning. When an operator has created stream and durable again, the daemon binds the durable and continues.
 async fn waits_and_binds_again(rig: &Rig, plan: &RigPlan, mut daemon: Daemon, before: usize) {
-    daemon.not_ready_because("consumer_gone", TRUTH).await;
+    daemon.not_ready_because("consumer_gone").await;
     rig.client.create_stream(&plan.source).await;
     rig.client.publish_many("src.again", small(3)).await;
     stays(
@@ -37,7 +34,6 @@ async fn waits_and_binds_again(rig: &Rig, plan: &RigPlan, mut daemon: Daemon, be
     rig.client.create_consumer("SRC", &plan.durable).await;
     daemon.ready().await;
     eventually(
-        SOON,
         "the new messages with the old sequences are in the sink",
         async || {
             let found = records(&rig.sink())
@@ -52,7 +48,7 @@ async fn waits_and_binds_again(rig: &Rig, plan: &RigPlan, mut daemon: Daemon, be
         },
     )
     .await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     assert_eq!(records(&rig.sink()).len(), before + 3);
     daemon.stop().await;
 }
@@ -71,7 +67,7 @@ async fn deleted_during_a_waiting_pull(kind: ServerKind) {
     rig.client.publish_many("src.a", small(3)).await;
     let mut daemon = rig.daemon();
     daemon.ready().await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     rig.client.api("STREAM.DELETE.SRC", &Value::Null).await;
     waits_and_binds_again(&rig, &plan, daemon, 3).await;
 }
@@ -82,12 +78,12 @@ async fn a_memory_stream_lost_with_its_server_is_noticed_and_bound_again() {
 }
 
 async fn lost_with_its_server(kind: ServerKind) {
-    let plan = RigPlan::default().source("storage", "memory").on(kind);
+    let plan = RigPlan::redelivering().source("storage", "memory").on(kind);
     let mut rig = plan.clone().start().await;
     rig.client.publish_many("src.a", small(3)).await;
     let mut daemon = rig.daemon();
     daemon.ready().await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     rig.server.kill();
     rig.server.restart().await;
     waits_and_binds_again(&rig, &plan, daemon, 3).await;
@@ -99,7 +95,7 @@ async fn a_durable_deleted_alone_is_noticed() {
     let mut daemon = rig.daemon();
     daemon.ready().await;
     rig.client.api("CONSUMER.DELETE.SRC.w", &Value::Null).await;
-    daemon.not_ready_because("consumer_gone", TRUTH).await;
+    daemon.not_ready_because("consumer_gone").await;
     assert_eq!(
         daemon
             .metrics()
@@ -131,7 +127,6 @@ async fn a_durable_that_is_not_there_at_start_is_never_made_when_only_binding_is
     settings.set("consumer.mode", "bind");
     let mut daemon = Daemon::start(&settings, &[]);
     eventually(
-        SOON,
         "the daemon exits with an error or is not ready",
         async || match daemon.ended() {
             Some(status) if !status.success() => Ok(()),

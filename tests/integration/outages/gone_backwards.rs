@@ -4,24 +4,24 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::harness::{Daemon, RigPlan, SOON, ServerKind, eventually, records, small, stays};
+use crate::harness::{Daemon, RigPlan, ServerKind, eventually, records, small, stays};
 use crate::preflight::bench::Bench;
 
 /// Only the old server leaves the durable ahead.
 #[tokio::test]
 async fn a_durable_ahead_of_its_stream_is_reported_and_the_remedy_stores_the_skipped_messages() {
     const MESSAGES: &str = "jetstream/$G/streams/SRC/msgs";
-    let mut rig = RigPlan::patient().on(ServerKind::Old).start().await;
+    let mut rig = RigPlan::redelivering().on(ServerKind::Old).start().await;
     let mut settings = rig.settings_with_usual_limits();
     settings.set("delivery.watch_interval", "1s");
     let mut daemon = Daemon::start(&settings, &[]);
     rig.client.publish_many("src.a", small(5)).await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     rig.server.stop().await;
     let saved = rig.server.saved(MESSAGES);
     rig.server.restart().await;
     rig.client.publish_many("src.a", small(20)).await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     rig.server.has_saved_the_ack_floor(25).await;
     rig.server.stop().await;
     rig.server.set_back(MESSAGES, &saved);
@@ -29,7 +29,7 @@ async fn a_durable_ahead_of_its_stream_is_reported_and_the_remedy_stores_the_ski
     let restarted_at = jiff::Timestamp::now().to_string();
     rig.client.publish_many("src.new", small(3)).await;
 
-    daemon.not_ready_because("durable_ahead", SOON).await;
+    daemon.not_ready_because("durable_ahead").await;
     daemon.stop().await;
     let sink = rig.sink();
     let bench = Bench::on(rig.server, rig.client);
@@ -44,7 +44,7 @@ async fn a_durable_ahead_of_its_stream_is_reported_and_the_remedy_stores_the_ski
 
     // The warning outlasts the reason, since the skipped messages are still not stored.
     let mut daemon = Daemon::start(&settings, &[]);
-    daemon.not_ready_because("durable_ahead", SOON).await;
+    daemon.not_ready_because("durable_ahead").await;
     bench.client.publish_many("src.new", small(19)).await;
     daemon.ready().await;
     daemon.warns("new_messages_skipped", "ended at 8").await;
@@ -89,7 +89,7 @@ async fn neither_a_steady_flow_nor_a_purge_looks_like_a_durable_that_is_ahead() 
 #[tokio::test]
 async fn the_file_sink_warns_when_messages_that_it_has_forgotten_come_again() {
     const DURABLE: &str = "jetstream/$G/streams/SRC/obs/w";
-    let mut rig = RigPlan::patient().start().await;
+    let mut rig = RigPlan::redelivering().start().await;
     rig.server.stop().await;
     let unused = rig.server.saved(DURABLE);
     rig.server.restart().await;
@@ -100,12 +100,12 @@ async fn the_file_sink_warns_when_messages_that_it_has_forgotten_come_again() {
         .set("sink.file.dedup_horizon", "1s");
     rig.client.publish_many("src.a", small(5)).await;
     let daemon = Daemon::start(&settings, &[]);
-    eventually(SOON, "the sink forgets the messages", async || {
+    eventually("the sink forgets the messages", async || {
         std::fs::metadata(rig.sink().join(".jetsink/forgotten")).map_err(|error| error.to_string())
     })
     .await;
     rig.client.publish_many("src.a", small(5)).await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     let log = daemon.log_after_stop().await;
     assert!(!log.contains("sink_needs_attention"), "{log}");
 
@@ -114,6 +114,6 @@ async fn the_file_sink_warns_when_messages_that_it_has_forgotten_come_again() {
     rig.server.restart().await;
     let mut daemon = Daemon::start(&settings, &[]);
     daemon.warns("sink_needs_attention", "dedup_horizon").await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     assert!(records(&rig.sink()).len() >= 15);
 }

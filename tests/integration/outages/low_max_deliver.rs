@@ -2,7 +2,7 @@
 
 use tokio_util::sync::CancellationToken;
 
-use crate::harness::{Client, Daemon, Rig, RigPlan, SOON, Settings, eventually, sequences, small};
+use crate::harness::{Client, Daemon, Rig, RigPlan, Settings, eventually, sequences, small};
 
 /// Publishes until `stop` is cancelled.
 async fn publish_on(client: &Client, stop: &CancellationToken) -> Vec<u64> {
@@ -22,7 +22,7 @@ fn settings(rig: &Rig) -> Settings {
 }
 
 async fn costs_nothing(rig: &Rig, published: &[u64], daemon: Daemon) {
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
     assert_eq!(rig.dead_letters().await, [0_u64; 0]);
     assert_eq!(sequences(&rig.sink()), published, "each once");
@@ -30,11 +30,14 @@ async fn costs_nothing(rig: &Rig, published: &[u64], daemon: Daemon) {
 
 #[tokio::test]
 async fn one_kill_dead_letters_nothing() {
-    let rig = RigPlan::default().durable("max_deliver", 3).start().await;
+    let rig = RigPlan::redelivering()
+        .durable("max_deliver", 3)
+        .start()
+        .await;
     let stop = CancellationToken::new();
     let (published, daemon) = tokio::join!(publish_on(&rig.client, &stop), async {
         let mut killed = Daemon::start(&settings(&rig), &[]);
-        eventually(SOON, "the daemon has 50 messages in memory", async || {
+        eventually("the daemon has 50 messages in memory", async || {
             let info = rig.client.consumer_info("SRC", "w").await;
             if info["num_ack_pending"].as_u64() >= Some(50) {
                 Ok(())
@@ -52,7 +55,7 @@ async fn one_kill_dead_letters_nothing() {
 
 #[tokio::test]
 async fn a_limit_of_pulls_that_is_set_meanwhile_dead_letters_nothing() {
-    let plan = RigPlan::default().durable("max_deliver", 3);
+    let plan = RigPlan::redelivering().durable("max_deliver", 3);
     let rig = plan.clone().start().await;
     let stop = CancellationToken::new();
     let mut daemon = Daemon::start(&settings(&rig), &[]);
@@ -66,7 +69,7 @@ async fn a_limit_of_pulls_that_is_set_meanwhile_dead_letters_nothing() {
             rig.client
                 .create_consumer("SRC", &plan.clone().durable("max_batch", limit).durable)
                 .await;
-            eventually(SOON, "jetsink checks the durable again", async || {
+            eventually("jetsink checks the durable again", async || {
                 let now = daemon
                     .log()
                     .matches("jetsink has bound the durable")

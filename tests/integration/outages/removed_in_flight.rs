@@ -8,7 +8,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 
 use crate::harness::{
-    Daemon, RawClient, Rig, RigPlan, SOON, Tmpfs, eventually, records, sequences, small,
+    Daemon, RawClient, Rig, RigPlan, Tmpfs, eventually, records, sequences, small,
 };
 
 /// Starts a daemon whose batches wait in memory for this time before the sink writes them.
@@ -23,7 +23,7 @@ async fn lingering(rig: &Rig, linger: &str) -> Daemon {
 }
 
 async fn in_memory(rig: &Rig, count: u64) {
-    eventually(SOON, "the daemon has all messages in memory", async || {
+    eventually("the daemon has all messages in memory", async || {
         let info = rig.client.consumer_info("SRC", "w").await;
         if info["num_ack_pending"] == count {
             Ok(())
@@ -51,7 +51,7 @@ async fn a_deleted_durable_of_an_interest_stream_costs_no_message_in_memory() {
         "the stream removed them"
     );
     rig.client.create_consumer("SRC", &plan.durable).await;
-    rig.sink_holds(&published, SOON).await;
+    rig.sink_holds(&published).await;
     daemon.ready().await;
     daemon.stop().await;
 }
@@ -76,8 +76,8 @@ async fn a_lost_connection_costs_no_value_that_was_replaced_meanwhile() {
     let mut raw = RawClient::connect(&rig.server).await;
     raw.publish_with_block("src.poison", b"NATS/1.0\r\nX: \xff\r\n\r\n", b"{}")
         .await;
-    rig.sink_holds(&(1..=20).collect::<Vec<_>>(), SOON).await;
-    rig.drained(SOON).await;
+    rig.sink_holds(&(1..=20).collect::<Vec<_>>()).await;
+    rig.drained().await;
     assert_eq!(rig.dead_letters().await, [21]);
     daemon.stop().await;
 }
@@ -110,21 +110,17 @@ async fn a_stream_that_was_set_back_loses_no_message_in_memory() {
             .map(|own| own.sequence())
             .collect::<Vec<_>>()
     };
-    eventually(
-        SOON,
-        "both messages of each sequence are stored",
-        async || {
-            let (lost, new) = (stored("src.lost"), stored("src.new"));
-            let all = (1..=10).collect::<Vec<u64>>();
-            if lost == all && new == all {
-                Ok(())
-            } else {
-                Err(format!("{lost:?} {new:?}"))
-            }
-        },
-    )
+    eventually("both messages of each sequence are stored", async || {
+        let (lost, new) = (stored("src.lost"), stored("src.new"));
+        let all = (1..=10).collect::<Vec<u64>>();
+        if lost == all && new == all {
+            Ok(())
+        } else {
+            Err(format!("{lost:?} {new:?}"))
+        }
+    })
     .await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.ready().await;
     daemon.stop().await;
 }
@@ -161,26 +157,22 @@ async fn a_stop_on_a_full_disk_keeps_what_the_stream_has_removed_and_names_what_
             rig.client.delete_many("SRC", &[1]).await;
         }
         daemon.signal(Signal::TERM);
-        eventually(
-            SOON,
-            "the daemon gives back what the stream has",
-            async || {
-                let metrics = daemon.metrics().await?;
-                let naks = metrics.sum("jetsink_naks_sent_total", &[]);
-                if naks >= 1.0 {
-                    Ok(())
-                } else {
-                    Err(format!("{naks} naks"))
-                }
-            },
-        )
+        eventually("the daemon gives back what the stream has", async || {
+            let metrics = daemon.metrics().await?;
+            let naks = metrics.sum("jetsink_naks_sent_total", &[]);
+            if naks >= 1.0 {
+                Ok(())
+            } else {
+                Err(format!("{naks} naks"))
+            }
+        })
         .await;
         if is_mended {
             fs::remove_file(ballast).unwrap();
-            assert_eq!(daemon.exit_code(SOON).await, Some(0), "{}", daemon.log());
+            assert_eq!(daemon.exit_code().await, Some(0), "{}", daemon.log());
             assert_eq!(sequences(&directory), [1]);
         } else {
-            assert_eq!(daemon.exit_code(SOON).await, Some(1));
+            assert_eq!(daemon.exit_code().await, Some(1));
             let log = daemon.log();
             let lost = log
                 .lines()

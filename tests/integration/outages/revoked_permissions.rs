@@ -4,10 +4,8 @@
 use std::fs;
 use std::time::Duration;
 
-use crate::harness::{Daemon, Rig, RigPlan, SOON, ServerKind, eventually, on_both, small, stays};
+use crate::harness::{Daemon, Rig, RigPlan, ServerKind, eventually, on_both, small, stays};
 
-/// Readiness must report a problem within this time.
-const TRUTH: Duration = Duration::from_secs(10);
 /// Longer than a pull stays open.
 const LASTS: Duration = Duration::from_secs(7);
 
@@ -30,7 +28,7 @@ fn users_who_may_not(publish: &str, subscribe: &str) -> String {
 }
 
 async fn started(kind: ServerKind) -> (Rig, Daemon) {
-    let mut plan = RigPlan::patient().server(
+    let mut plan = RigPlan::redelivering().server(
         users("\"nothing\"")
             .replace("max_payload: 65536", "")
             .trim(),
@@ -66,7 +64,7 @@ async fn denied_and_permitted(kind: ServerKind) {
     rig.server.configure(&users(&format!("\"{subject}\"")));
     rig.server.reload();
     let expected = rig.client.publish_many("src.a", small(50)).await;
-    eventually(TRUTH, "readiness names the denied subject", async || {
+    eventually("readiness names the denied subject", async || {
         let seen = daemon.readiness().await?;
         let is_named = seen.body.contains("permission_denied") && seen.body.contains(subject);
         if !seen.ready && is_named {
@@ -100,10 +98,10 @@ async fn denied_and_permitted(kind: ServerKind) {
     );
     rig.server.configure(&users("\"nothing\""));
     rig.server.reload();
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.ready().await;
     daemon.stop().await;
-    rig.sink_holds(&expected, SOON).await;
+    rig.sink_holds(&expected).await;
 }
 
 /// The server removes the subscriptions of a client, and does not restore them with the permission. So jetsink needs
@@ -116,11 +114,11 @@ async fn reply_subjects_that_are_taken_away_are_named_until_they_are_permitted()
 async fn without_replies(kind: ServerKind) {
     let (rig, mut daemon) = started(kind).await;
     let before = rig.client.publish_many("src.a", small(10)).await;
-    rig.sink_holds(&before, SOON).await;
+    rig.sink_holds(&before).await;
     rig.server
         .configure(&users_who_may_not("\"nothing\"", "\"_INBOX.>\""));
     rig.server.reload();
-    eventually(TRUTH, "readiness names the denied subject", async || {
+    eventually("readiness names the denied subject", async || {
         let seen = daemon.readiness().await?;
         let is_named = seen.body.contains("permission_denied") && seen.body.contains("_INBOX.");
         if !seen.ready && is_named {
@@ -146,8 +144,8 @@ async fn without_replies(kind: ServerKind) {
     .await;
     rig.server.configure(&users("\"nothing\""));
     rig.server.reload();
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.ready().await;
     daemon.stop().await;
-    rig.sink_holds(&[before, expected].concat(), SOON).await;
+    rig.sink_holds(&[before, expected].concat()).await;
 }

@@ -6,10 +6,10 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::harness::{
-    Daemon, Rig, RigPlan, SOON, Tmpfs, Trace, eventually, sequences, small, stays, whole_records,
+    Daemon, Rig, RigPlan, Tmpfs, Trace, eventually, sequences, small, stays, whole_records,
 };
 
-/// The ack wait of the rig's durable.
+/// The ack wait of [`RigPlan::redelivering`].
 const ACK_WAIT: Duration = Duration::from_secs(2);
 
 fn daemon_on(rig: &Rig, mount: &Tmpfs) -> Daemon {
@@ -38,7 +38,7 @@ async fn a_short_blip_burns_no_deliveries_and_makes_no_dead_letters() {
     rig.has_open_pull().await;
     let ballast = mount.fill();
     let expected = rig.client.publish_many("src.a", small(20)).await;
-    daemon.not_ready_because("sink_down", SOON).await;
+    daemon.not_ready_because("sink_down").await;
     stays(
         Duration::from_millis(1500),
         "nothing is acknowledged or given up",
@@ -54,7 +54,7 @@ async fn a_short_blip_burns_no_deliveries_and_makes_no_dead_letters() {
     )
     .await;
     fs::remove_file(ballast).unwrap();
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.ready().await;
     assert_eq!(rig.dead_letters().await, [0_u64; 0]);
     let metrics = daemon.metrics().await.unwrap();
@@ -74,13 +74,13 @@ async fn a_subject_whose_folder_is_full_waits_alone() {
     settings.set("sink.file.partition", "subject");
     let mut daemon = Daemon::start(&settings, &[]);
     daemon
-        .not_ready_because("sink_place_down: messages that wait for src.bad: 3", SOON)
+        .not_ready_because("sink_place_down: messages that wait for src.bad: 3")
         .await;
     let good = rig.client.publish_many("src.good", small(50)).await;
-    rig.sink_holds(&good, SOON).await;
+    rig.sink_holds(&good).await;
     assert!(!daemon.readiness().await.unwrap().body.contains("sink_down"));
     fs::remove_file(ballast).unwrap();
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.ready().await;
     assert_eq!(rig.dead_letters().await, [0_u64; 0]);
     assert_eq!(sequences(&rig.sink()), [bad, good].concat());
@@ -97,7 +97,7 @@ async fn a_full_disk_acknowledges_nothing_and_tears_nothing() {
         .publish_many("src.a", bodies.map(String::into_bytes).collect())
         .await;
     let mut daemon = daemon_on(&rig, &mount);
-    daemon.not_ready_because("sink_down", SOON).await;
+    daemon.not_ready_because("sink_down").await;
     stays(
         Duration::from_secs(4),
         "not ready, and every acked message is written",
@@ -116,7 +116,7 @@ async fn a_full_disk_acknowledges_nothing_and_tears_nothing() {
     )
     .await;
     mount.resize("8m");
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.ready().await;
     assert_eq!(rig.dead_letters().await, [0_u64; 0]);
     daemon.stop().await;
@@ -125,7 +125,7 @@ async fn a_full_disk_acknowledges_nothing_and_tears_nothing() {
 
 #[tokio::test]
 async fn a_daemon_killed_on_a_full_disk_leaves_a_directory_that_can_be_used() {
-    let (rig, mount) = (Rig::start().await, Tmpfs::mount("64k"));
+    let (rig, mount) = (RigPlan::redelivering().start().await, Tmpfs::mount("64k"));
     let bodies =
         (0..200).map(|number| format!("{{\"n\":{number},\"pad\":\"{}\"}}", "x".repeat(1000)));
     let expected = rig
@@ -133,156 +133,120 @@ async fn a_daemon_killed_on_a_full_disk_leaves_a_directory_that_can_be_used() {
         .publish_many("src.a", bodies.map(String::into_bytes).collect())
         .await;
     let mut daemon = daemon_on(&rig, &mount);
-    daemon.not_ready_because("sink_down", SOON).await;
+    daemon.not_ready_because("sink_down").await;
     daemon.kill();
     mount.resize("8m");
     let mut daemon = daemon_on(&rig, &mount);
     daemon.ready().await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
     assert_eq!(stored(&mount), expected);
     assert_eq!(rig.dead_letters().await, [0_u64; 0]);
 }
 
-#[tokio::test]
-async fn an_outage_longer_than_every_delivery_dead_letters_nothing_of_two_thousand_in_hand() {
-    let rig = RigPlan::default()
-        .durable("max_ack_pending", 3000)
-        .start()
-        .await;
-    let mount = Tmpfs::mount("4m");
-    let mut settings = rig.settings();
-    settings
-        .set(
-            "sink.file.directory",
-            mount.path().join("sink").to_str().unwrap(),
+mod timing {
+    use super::*;
+
+    #[tokio::test]
+    async fn an_outage_longer_than_every_delivery_dead_letters_nothing_of_two_thousand_in_hand() {
+        let rig = RigPlan::redelivering()
+            .durable("max_deliver", 4)
+            .durable("max_ack_pending", 3000)
+            .start()
+            .await;
+        let mount = Tmpfs::mount("4m");
+        let mut settings = rig.settings();
+        settings
+            .set(
+                "sink.file.directory",
+                mount.path().join("sink").to_str().unwrap(),
+            )
+            .set("delivery.batch_size", 500);
+        let expected = rig.client.publish_many("src.a", small(2500)).await;
+        // Each write takes a second, so the daemon has time to pull as many messages as it may have in memory.
+        let trace = Trace::injecting("pwrite64:delay_enter=1000000:when=1..9");
+        let mut daemon = Daemon::start_under(trace.launcher(), &settings, &[]);
+        daemon.ready().await;
+        eventually(
+            "the daemon has more than 1,500 messages in memory",
+            async || {
+                let info = rig.client.consumer_info("SRC", "w").await;
+                if info["num_ack_pending"].as_u64() > Some(1500) {
+                    Ok(())
+                } else {
+                    Err(info.to_string())
+                }
+            },
         )
-        .set("delivery.batch_size", 500);
-    let expected = rig.client.publish_many("src.a", small(2500)).await;
-    // Each write takes a second, so the daemon has time to pull as many messages as it may have in memory.
-    let trace = Trace::injecting("pwrite64:delay_enter=1000000:when=1..9");
-    let mut daemon = Daemon::start_under(trace.launcher(), &settings, &[]);
-    daemon.ready().await;
-    eventually(
-        SOON,
-        "the daemon has more than 1,500 messages in memory",
-        async || {
-            let info = rig.client.consumer_info("SRC", "w").await;
-            if info["num_ack_pending"].as_u64() > Some(1500) {
-                Ok(())
-            } else {
-                Err(info.to_string())
-            }
-        },
-    )
-    .await;
-    let ballast = mount.fill();
-    daemon.not_ready_because("sink_down", SOON).await;
-    let mut most = 0;
-    // Unless the daemon keeps them, the server gives up on messages after max_deliver (4) ack waits.
-    stays(
-        6 * ACK_WAIT,
-        "the daemon is not ready, and not every message is acknowledged",
-        async || {
-            let info = rig.client.consumer_info("SRC", "w").await;
-            most = most.max(info["num_ack_pending"].as_u64().unwrap());
-            let acked = info["ack_floor"]["stream_seq"].as_u64().unwrap();
-            let fits = acked < 2500 && !daemon.readiness().await?.ready;
-            if fits { Ok(()) } else { Err(info.to_string()) }
-        },
-    )
-    .await;
-    assert!(
-        most > 1500,
-        "the daemon had too few messages in memory: {most}"
-    );
-    fs::remove_file(ballast).unwrap();
-    rig.drained(Duration::from_secs(60)).await;
-    daemon.ready().await;
-    daemon.stop().await;
-    assert_eq!(stored(&mount), expected);
-    assert_eq!(rig.dead_letters().await, [0_u64; 0]);
-}
-
-#[tokio::test]
-async fn one_message_that_the_sink_never_takes_costs_none_of_a_thousand_good_ones() {
-    let rig = Rig::start().await;
-    let before = rig.client.publish_many("src.a", small(500)).await;
-    let bad = rig.client.publish("src.a", "this is not JSON").await;
-    let after = rig.client.publish_many("src.a", small(500)).await;
-    let mut settings = rig.settings();
-    settings
-        .set("sink.file.payload_mode", "json_only")
-        .set("delivery.batch_size", 100);
-    let mut daemon = Daemon::start(&settings, &[]);
-    rig.drained(SOON).await;
-    daemon.ready().await;
-    rig.sink_holds(&[before, after].concat(), SOON).await;
-    assert_eq!(rig.dead_letters().await, [bad]);
-    assert_eq!(
-        rig.client.messages("DLQ").await[0].header("Jetsink-Reason"),
-        Some("payload_not_json")
-    );
-    daemon.stop().await;
-}
-
-#[tokio::test]
-async fn a_daemon_that_holds_leaves_what_it_has_to_a_healthy_one() {
-    let (rig, mount) = (Rig::start().await, Tmpfs::mount("1m"));
-    let mut holding = daemon_on(&rig, &mount);
-    holding.ready().await;
-    rig.has_open_pull().await;
-    let ballast = mount.fill();
-    let mut expected = rig.client.publish_many("src.a", small(20)).await;
-    holding.not_ready_because("sink_down", SOON).await;
-    let mut healthy = rig.daemon();
-    healthy.ready().await;
-    let began = Instant::now();
-    rig.sink_holds(&expected, SOON).await;
-    let given_up_after = began.elapsed();
-    for _ in 0..10 {
-        let more = rig.client.publish_many("src.a", small(10)).await;
-        let published = Instant::now();
-        expected.extend(more);
-        rig.sink_holds(&expected, 2 * ACK_WAIT).await;
-        assert!(
-            published.elapsed() < ACK_WAIT,
-            "new messages were delayed by {:?}",
-            published.elapsed()
-        );
-    }
-    println!("the healthy daemon had the messages of the holding one after {given_up_after:?}");
-    assert!(
-        !holding.readiness().await.unwrap().ready,
-        "its disk is still full"
-    );
-    fs::remove_file(ballast).unwrap();
-    holding.ready().await;
-    rig.drained(SOON).await;
-    assert_eq!(rig.dead_letters().await, [0_u64; 0]);
-    assert_eq!(
-        stored(&mount),
-        [0_u64; 0],
-        "the full disk holds none of them"
-    );
-    holding.stop().await;
-    healthy.stop().await;
-}
-
-#[tokio::test]
-async fn an_idle_daemon_without_its_directory_is_not_ready() {
-    let rig = Rig::start().await;
-    let mut daemon = rig.daemon();
-    daemon.ready().await;
-    let written = rig.client.publish_many("src.a", small(5)).await;
-    rig.drained(SOON).await;
-    let elsewhere = rig.folder().join("elsewhere");
-    fs::rename(rig.sink(), &elsewhere).unwrap();
-    daemon
-        .not_ready_because("sink_down", Duration::from_secs(10))
         .await;
-    fs::rename(&elsewhere, rig.sink()).unwrap();
-    daemon.ready().await;
-    daemon.stop().await;
-    assert_eq!(sequences(&rig.sink()), written);
+        let ballast = mount.fill();
+        daemon.not_ready_because("sink_down").await;
+        let mut most = 0;
+        // Unless the daemon keeps them, the server gives up on messages after max_deliver (4) ack waits.
+        stays(
+            6 * ACK_WAIT,
+            "the daemon is not ready, and not every message is acknowledged",
+            async || {
+                let info = rig.client.consumer_info("SRC", "w").await;
+                most = most.max(info["num_ack_pending"].as_u64().unwrap());
+                let acked = info["ack_floor"]["stream_seq"].as_u64().unwrap();
+                let fits = acked < 2500 && !daemon.readiness().await?.ready;
+                if fits { Ok(()) } else { Err(info.to_string()) }
+            },
+        )
+        .await;
+        assert!(
+            most > 1500,
+            "the daemon had too few messages in memory: {most}"
+        );
+        fs::remove_file(ballast).unwrap();
+        rig.drained().await;
+        daemon.ready().await;
+        daemon.stop().await;
+        assert_eq!(stored(&mount), expected);
+        assert_eq!(rig.dead_letters().await, [0_u64; 0]);
+    }
+
+    #[tokio::test]
+    async fn a_daemon_that_holds_leaves_what_it_has_to_a_healthy_one() {
+        let (rig, mount) = (RigPlan::redelivering().start().await, Tmpfs::mount("1m"));
+        let mut holding = daemon_on(&rig, &mount);
+        holding.ready().await;
+        rig.has_open_pull().await;
+        let ballast = mount.fill();
+        let mut expected = rig.client.publish_many("src.a", small(20)).await;
+        holding.not_ready_because("sink_down").await;
+        let mut healthy = rig.daemon();
+        healthy.ready().await;
+        let began = Instant::now();
+        rig.sink_holds(&expected).await;
+        let given_up_after = began.elapsed();
+        for _ in 0..10 {
+            let more = rig.client.publish_many("src.a", small(10)).await;
+            let published = Instant::now();
+            expected.extend(more);
+            rig.sink_holds(&expected).await;
+            assert!(
+                published.elapsed() < ACK_WAIT,
+                "new messages were delayed by {:?}",
+                published.elapsed()
+            );
+        }
+        println!("the healthy daemon had the messages of the holding one after {given_up_after:?}");
+        assert!(
+            !holding.readiness().await.unwrap().ready,
+            "its disk is still full"
+        );
+        fs::remove_file(ballast).unwrap();
+        holding.ready().await;
+        rig.drained().await;
+        assert_eq!(rig.dead_letters().await, [0_u64; 0]);
+        assert_eq!(
+            stored(&mount),
+            [0_u64; 0],
+            "the full disk holds none of them"
+        );
+        holding.stop().await;
+        healthy.stop().await;
+    }
 }

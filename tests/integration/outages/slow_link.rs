@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::harness::{
-    Daemon, Proxy, Rig, RigPlan, SOON, ServerKind, eventually, on_both, sequences, stays,
+    Daemon, Proxy, Rig, RigPlan, ServerKind, eventually, on_both, sequences, stays,
 };
 
 /// 1 Mbit/s.
@@ -76,7 +76,7 @@ async fn a_message_that_takes_longer_than_every_timeout_is_no_failure() {
     let mut daemon = daemon(&rig, &proxy).await;
     rig.client.publish("src.a", vec![b'x'; 900_000]).await;
     stays_ready(&mut daemon, Duration::from_secs(8)).await;
-    rig.sink_holds(&[1], SOON).await;
+    rig.sink_holds(&[1]).await;
     assert_eq!(
         daemon
             .metrics()
@@ -99,7 +99,7 @@ async fn a_connection_that_is_lost_on_a_congested_link_is_blamed_on_the_link() {
     let daemon = daemon(&rig, &proxy).await;
     proxy.limit_rate(RATE);
     rig.client.publish("src.a", vec![b'x'; 1_000_000]).await;
-    eventually(SOON, "half of the message has passed", async || {
+    eventually("half of the message has passed", async || {
         if proxy.carried() > 500_000 {
             Ok(())
         } else {
@@ -110,6 +110,6 @@ async fn a_connection_that_is_lost_on_a_congested_link_is_blamed_on_the_link() {
     // The server closes a slow consumer without a word, too.
     proxy.cut();
     daemon.logs("Slow Consumer Detected").await;
-    rig.sink_holds(&[1], SOON).await;
+    rig.sink_holds(&[1]).await;
     assert!(!daemon.log().contains("malformed"), "{}", daemon.log());
 }

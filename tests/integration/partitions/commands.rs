@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{KEYS, daemon, jetsink, publish, rig, settings, settled, stream};
-use crate::audit::{audit, counts, edit_records, finds_and_repairs};
+use crate::harness::audit::{audit, counts, edit_records, finds_and_repairs};
 use crate::harness::{Daemon, Ran, Rig, RigPlan, Settings, records};
 
 #[track_caller]

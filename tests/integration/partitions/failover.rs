@@ -9,7 +9,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 
 use super::{daemon, has_roles, publish, rig, settings, settled, status};
-use crate::harness::{Daemon, Endpoint, SOON, eventually, records, stays};
+use crate::harness::{Daemon, Endpoint, eventually, records, stays};
 
 /// How often the daemon has stepped in for a partition.
 fn steps_in(daemon: &Daemon) -> usize {
@@ -33,7 +33,7 @@ async fn guests_run_the_partitions_of_a_missing_home_and_give_them_back() {
 
     // The guest has the lock of the directory, and messages keep coming.
     let mut second = daemon(&settings, 1);
-    eventually(SOON, "the partitions return home", async || {
+    eventually("the partitions return home", async || {
         expected.push(rig.client.publish("src.k1", "{}").await);
         let (code, text) = second.status(&[]).await;
         if code == Some(0) { Ok(()) } else { Err(text) }
@@ -137,9 +137,7 @@ async fn a_home_whose_writes_fail_leaves_its_partition_to_the_guest() {
     )
     .await;
     has_roles(&working, &["home", "guest"]).await;
-    failing
-        .not_ready_because("partition 1: sink_down", SOON)
-        .await;
+    failing.not_ready_because("partition 1: sink_down").await;
 
     // It need not wait for the end of its rest when the guest goes.
     endpoints[1].answer(|_| StatusCode::NO_CONTENT.into_response());

@@ -19,7 +19,7 @@ const KEYS: usize = 24;
 fn stream(count: u32) -> Value {
     let destination = format!("{{{{partition({count},1)}}}}.src.{{{{wildcard(1)}}}}");
     let transform = json!({ "src": "src.*", "dest": destination });
-    let plan = RigPlan::default().source("subjects", json!(["src.*"]));
+    let plan = RigPlan::redelivering().source("subjects", json!(["src.*"]));
     plan.source("subject_transform", transform).source
 }
 
@@ -60,7 +60,7 @@ async fn publish(rig: &Rig, body: &str) -> Vec<u64> {
 
 async fn settled(rig: &Rig, count: u32) {
     for partition in 0..count {
-        rig.settled("SRC", &format!("p-{partition}"), SOON).await;
+        rig.settled("SRC", &format!("p-{partition}")).await;
     }
 }
 
@@ -71,7 +71,7 @@ async fn status(daemon: &Daemon) -> Result<Value, String> {
 
 /// Waits until the daemon has these roles, for the partitions in their order.
 async fn has_roles(daemon: &Daemon, expected: &[&str]) {
-    eventually(SOON, &format!("the roles {expected:?}"), async || {
+    eventually(&format!("the roles {expected:?}"), async || {
         let status = status(daemon).await?;
         let role = |partition: usize| &status["partitions"][partition.to_string()]["role"];
         let roles: Vec<_> = (0..expected.len()).map(role).collect();

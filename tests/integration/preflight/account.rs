@@ -1,13 +1,11 @@
 //! JetStream that is off, and limits of the account.
 
-use std::time::Duration;
-
 use async_nats::ConnectOptions;
 use serde_json::json;
 
 use super::bench::Bench;
 use super::granted::restricted;
-use crate::harness::{Client, Daemon, SOON, Server, ServerKind, ServerPlan, eventually, on_both};
+use crate::harness::{Client, Daemon, Server, ServerKind, ServerPlan, eventually, on_both};
 
 fn accounts(jetstream: &str) -> String {
     format!(
@@ -56,9 +54,7 @@ async fn jetstream_that_nobody_answers_for_is_waited_for() {
         );
         assert_eq!(checked.code, Some(78));
         let mut daemon = Daemon::start(&elsewhere, &[]);
-        daemon
-            .not_ready_because("consumer_unbound", Duration::from_secs(10))
-            .await;
+        daemon.not_ready_because("consumer_unbound").await;
         let body = daemon.readiness().await.unwrap().body;
         assert!(body.contains("nats.domain"), "{body}");
         daemon.stop().await;
@@ -76,7 +72,7 @@ async fn small_account(kind: ServerKind) -> Bench {
     .await;
     let client = Client::connect(&server, ConnectOptions::new()).await;
     let bench = Bench::on(server, client);
-    bench.stream("DLQ", json!({ "discard": "new" })).await;
+    bench.make_dead_letter_stream().await;
     bench.stream("A", json!({})).await;
     bench.durable("A", "w", json!({})).await;
     bench
@@ -120,25 +116,21 @@ async fn a_running_daemon_announces_that_the_account_will_be_full() {
             .client
             .publish_many("a.x", vec![vec![b'x'; 10_000]; 9])
             .await;
-        eventually(
-            SOON,
-            "metrics and log say how full the account is",
-            async || {
-                let metrics = daemon.metrics().await?;
-                let fill = metrics.sum(
-                    "jetsink_stream_limit_fill_ratio",
-                    &["limit=\"account_bytes\""],
-                );
-                let warns = metrics.sum("jetsink_warning", &["warning=\"limit_fill\""]);
-                let log = daemon.log();
-                let is_said = log.contains("the account is 8") && log.contains("of max_storage");
-                if fill >= 0.8 && warns == 1.0 && is_said {
-                    Ok(())
-                } else {
-                    Err(format!("{fill} {warns} {log}"))
-                }
-            },
-        )
+        eventually("metrics and log say how full the account is", async || {
+            let metrics = daemon.metrics().await?;
+            let fill = metrics.sum(
+                "jetsink_stream_limit_fill_ratio",
+                &["limit=\"account_bytes\""],
+            );
+            let warns = metrics.sum("jetsink_warning", &["warning=\"limit_fill\""]);
+            let log = daemon.log();
+            let is_said = log.contains("the account is 8") && log.contains("of max_storage");
+            if fill >= 0.8 && warns == 1.0 && is_said {
+                Ok(())
+            } else {
+                Err(format!("{fill} {warns} {log}"))
+            }
+        })
         .await;
         daemon.stop().await;
     })
@@ -162,7 +154,7 @@ async fn a_user_who_may_not_ask_about_the_account_misses_only_its_limits() {
         daemon.ready().await;
         for count in 1..=2_u32 {
             bench.client.publish("a.x", "{}").await;
-            eventually(SOON, "the stream is still watched", async || {
+            eventually("the stream is still watched", async || {
                 let seen = daemon.metrics().await?.sum("jetsink_stream_messages", &[]);
                 if seen >= f64::from(count) {
                     Ok(())

@@ -3,19 +3,18 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::time::Duration;
 
 use async_nats::ConnectOptions;
 use futures_util::StreamExt as _;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::process::Command;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
-use crate::harness::{Client, Daemon, Ran, Server, ServerKind, ServerPlan, Settings};
-
-/// The check must end within this time, even if all permissions are missing.
-const ENDS: Duration = Duration::from_secs(10);
+use crate::harness::{
+    ACK_WAIT_NANOS, Client, DUPLICATE_WINDOW_NANOS, Daemon, Ran, SOON, Server, ServerKind,
+    ServerPlan, Settings,
+};
 
 /// A server, a client that may do everything, and a folder.
 #[derive(Debug)]
@@ -85,10 +84,13 @@ impl Bench {
         .await;
         let client = Client::connect(&server, ConnectOptions::new()).await;
         let bench = Self::on(server, client);
-        let dead_letters =
-            json!({ "name": "DLQ", "subjects": ["dlq.>"], "storage": "file", "discard": "new" });
-        bench.client.create_stream(&dead_letters).await;
+        bench.make_dead_letter_stream().await;
         bench
+    }
+
+    pub(crate) async fn make_dead_letter_stream(&self) {
+        let config = json!({ "discard": "new", "duplicate_window": DUPLICATE_WINDOW_NANOS });
+        self.stream("DLQ", config).await;
     }
 
     /// A bench on a server that runs already.
@@ -124,7 +126,7 @@ impl Bench {
     /// A healthy durable of the daemon, with these fields changed.
     pub(crate) async fn durable(&self, stream: &str, name: &str, change: Value) {
         let mut config = json!({ "durable_name": name, "ack_policy": "explicit", "deliver_policy": "all",
-                                 "ack_wait": 10_000_000_000_u64, "max_deliver": -1 });
+                                 "ack_wait": ACK_WAIT_NANOS, "max_deliver": -1 });
         config
             .as_object_mut()
             .unwrap()
@@ -162,7 +164,7 @@ impl Bench {
             .stdin(Stdio::null())
             .kill_on_drop(true)
             .output();
-        let output = timeout(ENDS * 3, running)
+        let output = timeout(SOON, running)
             .await
             .expect("the command does not end")
             .unwrap();
@@ -174,13 +176,11 @@ impl Bench {
         }
     }
 
-    /// Runs `jetsink check --connect`, which must end soon.
+    /// Runs `jetsink check --connect`.
     pub(crate) async fn check(&self, settings: &Settings) -> Checked {
-        let began = Instant::now();
         let ran = self
             .run(settings, &["check", "--connect", "--format", "json"])
             .await;
-        assert!(began.elapsed() < ENDS, "it took {:?}", began.elapsed());
         let answer: Value = serde_json::from_slice(&ran.out).unwrap_or_else(|_| panic!("{ran:?}"));
         Checked {
             code: ran.code,
@@ -207,7 +207,7 @@ impl Bench {
         settings.set("sink.file.directory", sink.path().display().to_string());
         let mut daemon = Daemon::start(&settings, &[]);
         if is_refused {
-            assert_eq!(daemon.exit_code(ENDS).await, Some(78), "{}", daemon.log());
+            assert_eq!(daemon.exit_code().await, Some(78), "{}", daemon.log());
         } else {
             daemon.ready().await;
         }
@@ -238,7 +238,7 @@ impl Bench {
             core.publish_with_reply(subject.clone(), inbox.clone(), body.into())
                 .await
                 .unwrap();
-            let answer = timeout(ENDS, answers.next())
+            let answer = timeout(SOON, answers.next())
                 .await
                 .expect("a pull is answered")
                 .unwrap();

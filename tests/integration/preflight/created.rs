@@ -7,8 +7,7 @@ use serde_json::{Value, json};
 use super::bench::Bench;
 use super::granted::restricted;
 use crate::harness::{
-    Client, Daemon, SOON, Server, ServerKind, ServerPlan, Settings, eventually, on_both, sequences,
-    small,
+    Client, Daemon, Server, ServerKind, ServerPlan, Settings, eventually, on_both, sequences, small,
 };
 
 fn creating(bench: &Bench, stream: &str) -> Settings {
@@ -147,7 +146,7 @@ async fn a_durable_that_the_server_refuses_ends_the_daemon_though_nobody_foresaw
             "permissions { publish { deny: [\"$JS.API.STREAM.INFO.Q\", \"$JS.API.CONSUMER.LIST.Q\"] } }";
         restricted(&mut bench, &mut late, blind).await;
         let mut daemon = Daemon::start(&late, &[]);
-        assert_eq!(daemon.exit_code(SOON).await, Some(78), "{}", daemon.log());
+        assert_eq!(daemon.exit_code().await, Some(78), "{}", daemon.log());
         assert!(daemon.log().contains("10101"), "{}", daemon.log());
     })
     .await;
@@ -166,7 +165,7 @@ async fn nothing_is_created_where_the_daemon_would_not_run() {
             .await
             .says("dead_letter_stream_missing", "refusal", &["letters.w"]);
         let mut daemon = Daemon::start(&nowhere, &[]);
-        assert_eq!(daemon.exit_code(SOON).await, Some(69), "{}", daemon.log());
+        assert_eq!(daemon.exit_code().await, Some(69), "{}", daemon.log());
         assert!(
             daemon.log().contains("jetsink dlq init"),
             "{}",
@@ -279,7 +278,7 @@ async fn a_durable_that_vanished_is_replaced_where_that_repeats_nothing() {
             let mut daemon = Daemon::start(&settings, &[]);
             daemon.ready().await;
             written += bench.client.publish_many("a.x", small(5)).await.len();
-            eventually(SOON, "the sink has every message once", async || {
+            eventually("the sink has every message once", async || {
                 let found = sequences(&bench.sink()).len();
                 if found == written {
                     Ok(())
@@ -306,7 +305,7 @@ async fn not_replaced(kind: ServerKind) {
         said.contains("5 of 5 messages that stream A holds will be delivered"),
         "{said}"
     );
-    eventually(SOON, "all are settled", async || {
+    eventually("all are settled", async || {
         let info = bench.client.consumer_info("A", "w").await;
         if info["ack_floor"]["stream_seq"] == 5 {
             Ok(())

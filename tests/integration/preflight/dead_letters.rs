@@ -20,7 +20,7 @@ async fn a_stream_that_forgets_repeats_or_is_not_there() {
         let mut settings = bench.settings("A");
         settings.set("dead_letter.subject", "d.letters");
         let checked = bench.check(&settings).await;
-        checked.says("dead_letter_duplicate_window", "warning", &["5s", "50s"]);
+        checked.says("dead_letter_duplicate_window", "warning", &["5s", "1230s"]);
         checked.says("dead_letter_discarded", "warning", &["max_msgs 100"]);
         settings.set("dead_letter.subject", "nowhere.letters");
         let checked = bench.check(&settings).await;

@@ -5,8 +5,7 @@ use serde_json::{Value, json};
 
 use super::bench::Bench;
 use crate::harness::{
-    Client, Daemon, SOON, Server, ServerKind, ServerPlan, Settings, eventually, on_both, sequences,
-    small,
+    Client, Daemon, Server, ServerKind, ServerPlan, Settings, eventually, on_both, sequences, small,
 };
 
 /// A server with these lines in its configuration, and stream `A` with these fields changed.
@@ -18,7 +17,7 @@ async fn limited(kind: ServerKind, lines: &str, stream: Value) -> Bench {
     .await;
     let client = Client::connect(&server, ConnectOptions::new()).await;
     let bench = Bench::on(server, client);
-    bench.stream("DLQ", json!({ "discard": "new" })).await;
+    bench.make_dead_letter_stream().await;
     bench.stream("A", stream).await;
     bench
 }
@@ -51,7 +50,7 @@ async fn durables(bench: &Bench) -> Value {
 async fn stores(bench: &Bench, settings: &Settings, expected: &[u64]) {
     let mut daemon = Daemon::start(settings, &[]);
     daemon.ready().await;
-    eventually(SOON, "the sink has the messages", async || {
+    eventually("the sink has the messages", async || {
         let found = sequences(&bench.sink());
         if found == expected {
             Ok(())

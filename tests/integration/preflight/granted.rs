@@ -58,7 +58,7 @@ async fn prepared(kind: ServerKind, whom: &str) -> (Bench, Settings) {
 }
 
 async fn drained(bench: &Bench) {
-    bench.client.drained("A", "w", SOON).await;
+    bench.client.drained("A", "w").await;
 }
 
 #[tokio::test]
@@ -301,7 +301,6 @@ async fn reads_advisories(kind: ServerKind, is_named: bool) {
     let mut daemon = Daemon::start(&settings, &[]);
     daemon.ready().await;
     eventually(
-        SOON,
         "the message gets a dead letter, and the advisory is settled",
         async || {
             let letters = bench.client.messages("DLQ").await.len();

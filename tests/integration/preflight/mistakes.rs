@@ -6,7 +6,7 @@ use serde_json::json;
 use toml::Value;
 
 use super::bench::Bench;
-use crate::harness::{Daemon, SOON, ServerKind, Settings, eventually, on_both, sequences, small};
+use crate::harness::{Daemon, ServerKind, Settings, eventually, on_both, sequences, small};
 
 #[tokio::test]
 async fn every_mistake_is_told_with_its_place_and_its_remedy() {
@@ -96,7 +96,7 @@ async fn a_new_durable_must_be_asked_for_where_the_sink_remembers_nothing() {
         .await
         .says("durable_missing", "refusal", &["mistyped", "consumer.mode"]);
     let mut daemon = Daemon::start(&settings, &[]);
-    assert_eq!(daemon.exit_code(SOON).await, Some(69), "{}", daemon.log());
+    assert_eq!(daemon.exit_code().await, Some(69), "{}", daemon.log());
     for (key, value) in [
         ("consumer.mode", "create_if_missing"),
         ("consumer.deliver_policy", "all"),
@@ -183,9 +183,9 @@ async fn a_mistyped_stream_costs_nothing_once_it_is_corrected() {
     bench.durable("A", "w", json!({})).await;
     let expected = bench.client.publish_many("a.x", small(3)).await;
     let mut daemon = Daemon::start(&bench.settings("B"), &[]);
-    assert_eq!(daemon.exit_code(SOON).await, Some(69), "{}", daemon.log());
+    assert_eq!(daemon.exit_code().await, Some(69), "{}", daemon.log());
     let daemon = Daemon::start(&bench.settings("A"), &[]);
-    eventually(SOON, "everything is written", async || {
+    eventually("everything is written", async || {
         let found = sequences(&bench.sink());
         if found == expected {
             Ok(())

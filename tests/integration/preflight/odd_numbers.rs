@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::bench::Bench;
-use crate::harness::{RigPlan, SOON, ServerKind, small};
+use crate::harness::{RigPlan, ServerKind, small};
 
 #[tokio::test]
 async fn a_negative_max_bytes_is_no_limit() {
@@ -14,7 +14,7 @@ async fn a_negative_max_bytes_is_no_limit() {
         .await;
     rig.client.publish_many("src.a", small(2)).await;
     let _daemon = rig.daemon();
-    rig.sink_holds(&[1, 2], SOON).await;
+    rig.sink_holds(&[1, 2]).await;
 }
 
 #[tokio::test]

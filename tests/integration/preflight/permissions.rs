@@ -1,10 +1,12 @@
 //! Denied permissions, each named.
 
+use std::time::Duration;
+
 use serde_json::json;
 
 use super::bench::Bench;
 use super::granted::restricted;
-use crate::harness::{ServerKind, on_both};
+use crate::harness::{ServerKind, on_both, within};
 
 #[tokio::test]
 async fn each_denied_subject_is_a_finding_that_names_it() {
@@ -54,38 +56,6 @@ async fn each_denied_subject_is_a_finding_that_names_it() {
 }
 
 #[tokio::test]
-async fn a_user_who_may_do_nothing_hears_everything_at_once() {
-    on_both(async |kind| {
-        let mut bench = Bench::start(kind).await;
-        bench.stream("A", json!({})).await;
-        let mut settings = bench.settings("A");
-        settings.set("consumer.mode", "create_if_missing");
-        let nothing = "permissions { publish { deny: \">\" }, subscribe { deny: \">\" } }";
-        restricted(&mut bench, &mut settings, nothing).await;
-        let checked = bench.check(&settings).await;
-        for subject in [
-            "$JS.API.CONSUMER.INFO.A.w",
-            "$JS.API.CONSUMER.CREATE.A.w",
-            "$JS.API.STREAM.INFO.A",
-            "dlq.w",
-            "_INBOX.>",
-        ] {
-            checked.says(
-                "permission_missing",
-                if subject.contains("STREAM") {
-                    "warning"
-                } else {
-                    "refusal"
-                },
-                &[subject],
-            );
-        }
-        assert_eq!(checked.code, Some(78));
-    })
-    .await;
-}
-
-#[tokio::test]
 async fn a_wrong_inbox_prefix_is_the_only_thing_named() {
     let mut bench = Bench::start(ServerKind::New).await;
     bench.stream("A", json!({})).await;
@@ -116,5 +86,42 @@ async fn what_may_not_be_looked_at_is_said_to_be_unseen() {
             .check(&settings)
             .await
             .says("not_seen", "warning", &[what, "cannot be read"]);
+    }
+}
+
+mod timing {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_user_who_may_do_nothing_hears_everything_at_once() {
+        on_both(async |kind| {
+            let mut bench = Bench::start(kind).await;
+            bench.stream("A", json!({})).await;
+            let mut settings = bench.settings("A");
+            settings.set("consumer.mode", "create_if_missing");
+            let nothing = "permissions { publish { deny: \">\" }, subscribe { deny: \">\" } }";
+            restricted(&mut bench, &mut settings, nothing).await;
+            let checked =
+                within(Duration::from_secs(10), "the check", bench.check(&settings)).await;
+            for subject in [
+                "$JS.API.CONSUMER.INFO.A.w",
+                "$JS.API.CONSUMER.CREATE.A.w",
+                "$JS.API.STREAM.INFO.A",
+                "dlq.w",
+                "_INBOX.>",
+            ] {
+                checked.says(
+                    "permission_missing",
+                    if subject.contains("STREAM") {
+                        "warning"
+                    } else {
+                        "refusal"
+                    },
+                    &[subject],
+                );
+            }
+            assert_eq!(checked.code, Some(78));
+        })
+        .await;
     }
 }

@@ -1,7 +1,5 @@
 //! Interest and work-queue streams.
 
-use std::time::Duration;
-
 use serde_json::json;
 
 use super::bench::Bench;
@@ -121,20 +119,16 @@ async fn messages_of_a_work_queue_that_have_exhausted_max_deliver() {
             .await;
         bench.client.publish_many("q.x", small(4)).await;
         assert_eq!(bench.pull("Q", "w", None).await, 4);
-        eventually(
-            Duration::from_secs(10),
-            "the server gives up on them",
-            async || {
-                // An old server gives up on messages only when a client pulls.
-                bench.pull("Q", "w", None).await;
-                let info = bench.client.consumer_info("Q", "w").await;
-                if info["num_ack_pending"] == 0 {
-                    Ok(())
-                } else {
-                    Err(info.to_string())
-                }
-            },
-        )
+        eventually("the server gives up on them", async || {
+            // An old server gives up on messages only when a client pulls.
+            bench.pull("Q", "w", None).await;
+            let info = bench.client.consumer_info("Q", "w").await;
+            if info["num_ack_pending"] == 0 {
+                Ok(())
+            } else {
+                Err(info.to_string())
+            }
+        })
         .await;
         let checked = bench.check(&bench.settings("Q")).await;
         checked.says(

@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::bench::Bench;
 use super::granted::restricted;
-use crate::harness::{Daemon, Rig, SOON, ServerKind, Settings, eventually};
+use crate::harness::{Daemon, Rig, ServerKind, Settings, eventually};
 
 fn with_rules(mut settings: Settings, rules: &str) -> Settings {
     settings.merge(&Settings::parse(&format!("transform.rules = [{rules}]")));
@@ -23,7 +23,7 @@ async fn bench_with(body: &str) -> Bench {
 
 /// Waits until the warning stands with this text, or for `None` until it has ended.
 async fn warning(daemon: &Daemon, name: &str, text: Option<&str>) {
-    eventually(SOON, &format!("{name} says {text:?}"), async || {
+    eventually(&format!("{name} says {text:?}"), async || {
         let metrics = daemon.metrics().await?;
         let stands = metrics.sum("jetsink_warning", &[&format!("warning=\"{name}\"")]) == 1.0;
         let (_, lines) = daemon.get("/readyz?verbose").await;

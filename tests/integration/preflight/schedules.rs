@@ -4,7 +4,7 @@ use async_nats::HeaderMap;
 use serde_json::json;
 
 use super::bench::Bench;
-use crate::harness::{Daemon, SOON, ServerKind, eventually, sequences};
+use crate::harness::{Daemon, ServerKind, eventually, sequences};
 
 /// Publishes a schedule by which the server publishes a message to `target` every second.
 async fn schedule(bench: &Bench, subject: &str, target: &str) -> u64 {
@@ -80,7 +80,7 @@ async fn schedules_beside_the_filter_fire_and_one_that_comes_in_later_is_left_al
     bench.check(&settings).await.is_healthy();
     let mut daemon = Daemon::start(&settings, &[]);
     daemon.ready().await;
-    eventually(SOON, "the schedule has fired twice", async || {
+    eventually("the schedule has fired twice", async || {
         let found = sequences(&bench.sink());
         if found.len() > 1 {
             Ok(())
@@ -91,8 +91,8 @@ async fn schedules_beside_the_filter_fire_and_one_that_comes_in_later_is_left_al
     .await;
     assert!(is_stored(&bench, "Q", beside).await);
     let within = schedule(&bench, "q.now", "q.other").await;
-    daemon.not_ready_because("is a schedule", SOON).await;
-    daemon.not_ready_because("consumer_unbound", SOON).await;
+    daemon.not_ready_because("is a schedule").await;
+    daemon.not_ready_because("consumer_unbound").await;
     assert!(is_stored(&bench, "Q", within).await && !sequences(&bench.sink()).contains(&within));
     bench.client.delete_many("Q", &[within]).await;
     daemon.ready().await;

@@ -31,7 +31,6 @@ async fn a_sibling_that_works_is_left_alone_and_one_that_never_acknowledges_is_n
         bench.client.publish_many("n.x", small(5)).await;
         bench.pull("N", "w", Some("+ACK")).await;
         eventually(
-            SOON,
             "the server delivers the same messages again and again",
             async || {
                 bench.pull("N", "deaf", None).await;
@@ -57,7 +56,7 @@ async fn a_sibling_that_works_is_left_alone_and_one_that_never_acknowledges_is_n
 
 /// Pulls until the server has given up on all delivered messages except `kept` of them.
 async fn exhaust(bench: &Bench, stream: &str, kept: u64) {
-    eventually(SOON, "the server gives up on them", async || {
+    eventually("the server gives up on them", async || {
         bench.pull(stream, "w", None).await;
         let info = bench.client.consumer_info(stream, "w").await;
         if info["num_ack_pending"] == kept {
@@ -128,7 +127,7 @@ async fn a_slow_delivery_does_not_hide_what_is_exhausted() {
     bench.pull("Q", "w", None).await;
     // A client still works on the first message, and sends in-progress for it.
     let first = "$JS.ACK.Q.w.1.1.1.1.0";
-    eventually(SOON, "the server gives up on the others", async || {
+    eventually("the server gives up on the others", async || {
         bench
             .client
             .core()

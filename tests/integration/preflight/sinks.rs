@@ -1,7 +1,5 @@
 //! Sinks that publish to the servers of jetsink.
 
-use std::time::Duration;
-
 use serde_json::json;
 
 use super::bench::Bench;
@@ -37,18 +35,14 @@ async fn the_nats_sink_works_with_the_printed_permissions_and_the_check_stores_n
         bench.client.publish_many("a.b", small(3)).await;
         let mut daemon = Daemon::start(&settings, &[]);
         daemon.ready().await;
-        eventually(
-            Duration::from_secs(20),
-            "the messages are copied",
-            async || {
-                let copied = bench.client.stream_info("COPIES").await["state"]["messages"].clone();
-                if copied == 3 {
-                    Ok(())
-                } else {
-                    Err(copied.to_string())
-                }
-            },
-        )
+        eventually("the messages are copied", async || {
+            let copied = bench.client.stream_info("COPIES").await["state"]["messages"].clone();
+            if copied == 3 {
+                Ok(())
+            } else {
+                Err(copied.to_string())
+            }
+        })
         .await;
         daemon.stop().await;
     })

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::json;
 
 use super::bench::Bench;
-use crate::harness::{Daemon, SOON, ServerKind, Settings, eventually, on_both, small, stays};
+use crate::harness::{Daemon, ServerKind, Settings, eventually, on_both, small, stays};
 
 fn settings(bench: &Bench, stream: &str) -> Settings {
     let mut settings = bench.settings(stream);
@@ -15,7 +15,7 @@ fn settings(bench: &Bench, stream: &str) -> Settings {
 
 /// Waits until the metric has reached this value, and until this line is in the log.
 async fn shows(daemon: &Daemon, metric: &str, label: &str, at_least: f64, line: &str) {
-    eventually(SOON, metric, async || {
+    eventually(metric, async || {
         let seen = daemon.metrics().await?.sum(metric, &[label]);
         let log = daemon.log();
         if seen >= at_least && log.contains(line) {
@@ -166,7 +166,7 @@ async fn a_work_queue_that_somebody_clogs_is_said() {
         .await;
     bench.client.publish_many("q.x", small(4)).await;
     assert_eq!(bench.pull("Q", "w", None).await, 4);
-    eventually(SOON, "the server gives up on them", async || {
+    eventually("the server gives up on them", async || {
         let info = bench.client.consumer_info("Q", "w").await;
         if info["num_ack_pending"] == 0 {
             Ok(())
@@ -208,7 +208,7 @@ async fn a_watch_that_may_not_look_disturbs_nothing() {
     let mut daemon = Daemon::start(&settings, &[]);
     daemon.ready().await;
     let sequences = bench.client.publish_many("a.x", small(20)).await;
-    eventually(SOON, "everything is in the sink", async || {
+    eventually("everything is in the sink", async || {
         let found = crate::harness::sequences(&bench.sink());
         if found == sequences {
             Ok(())
@@ -238,7 +238,7 @@ async fn messages_that_a_limit_removed_while_no_daemon_was_there_are_said() {
         bench.durable("R", "w", json!({})).await;
         let mut daemon = Daemon::start(&settings(&bench, "R"), &[]);
         bench.client.publish_many("r.x", small(10)).await;
-        eventually(SOON, "all is in the sink", async || {
+        eventually("all is in the sink", async || {
             let found = crate::harness::sequences(&bench.sink()).len();
             if found == 10 {
                 Ok(())
@@ -295,7 +295,7 @@ async fn a_paused_durable_is_shown_and_is_no_trouble() {
         "a daemon with a paused durable is ready"
     );
     bench.client.api("CONSUMER.PAUSE.P.w", &json!({})).await;
-    eventually(SOON, "the daemon writes the five messages", async || {
+    eventually("the daemon writes the five messages", async || {
         let found = crate::harness::sequences(&bench.sink()).len();
         if found == 5 {
             Ok(())
@@ -333,7 +333,7 @@ async fn a_durable_that_replays_at_its_pace_is_neither_stuck_nor_loses_anything(
         },
     )
     .await;
-    eventually(SOON, "all is in the sink", async || {
+    eventually("all is in the sink", async || {
         let found = crate::harness::sequences(&bench.sink()).len();
         if found == 3 {
             Ok(())

@@ -2,4 +2,3 @@
 
 mod canaries;
 mod secret_urls;
-mod signed_messages;

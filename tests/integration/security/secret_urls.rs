@@ -4,9 +4,7 @@ use std::fs;
 
 use serde_json::json;
 
-use crate::harness::{
-    Clickhouse, Daemon, Endpoint, Postgres, Rig, RigPlan, SOON, Settings, eventually,
-};
+use crate::harness::{Clickhouse, Daemon, Endpoint, Postgres, Rig, RigPlan, Settings, eventually};
 
 fn settings(rig: &Rig, sink: &str, key: &str, value: &str) -> Settings {
     let mut settings = rig.settings();
@@ -19,7 +17,7 @@ fn settings(rig: &Rig, sink: &str, key: &str, value: &str) -> Settings {
 
 async fn deliver_one(rig: &Rig) {
     rig.client.publish("src.a", "{}").await;
-    rig.drained(SOON).await;
+    rig.drained().await;
 }
 
 #[tokio::test]
@@ -29,16 +27,16 @@ async fn a_new_webhook_needs_no_restart_and_a_wrong_one_loses_nothing() {
     let settings = settings(&rig, "http", "url_file", "~/webhook");
     let mut daemon = Daemon::start(&settings, &[("HOME", rig.folder().to_str().unwrap())]);
     daemon
-        .not_ready_because("sink.http.url_file: cannot read the file", SOON)
+        .not_ready_because("sink.http.url_file: cannot read the file")
         .await;
 
     fs::write(&file, format!("\u{feff} {}/first\r\n\r\n", endpoint.url())).unwrap();
     deliver_one(&rig).await;
     fs::write(&file, "hunter2").unwrap();
     rig.client.publish("src.a", "{}").await;
-    daemon.not_ready_because("or https:// URL", SOON).await;
+    daemon.not_ready_because("or https:// URL").await;
     fs::write(&file, format!("{}/second/{{tokens[1]}}", endpoint.url())).unwrap();
-    rig.drained(SOON).await;
+    rig.drained().await;
 
     let targets: Vec<_> = endpoint
         .accepted()
@@ -59,10 +57,10 @@ async fn a_url_that_appears_later_cannot_switch_tls_off() {
     settings.set("sink.http.ca_file", authority.to_str().unwrap());
     rig.client.publish("src.a", "{}").await;
     let mut daemon = Daemon::start(&settings, &[]);
-    daemon.not_ready_because("cannot read the file", SOON).await;
+    daemon.not_ready_because("cannot read the file").await;
     fs::write(&file, endpoint.url()).unwrap();
     daemon
-        .not_ready_because("sink.http.ca_file: is for TLS", SOON)
+        .not_ready_because("sink.http.ca_file: is for TLS")
         .await;
     assert!(endpoint.accepted().is_empty());
 }
@@ -115,7 +113,7 @@ async fn mqtt_takes_its_url_from_a_variable() {
             .ok_or_else(String::new)
     };
     assert_eq!(
-        eventually(SOON, "the broker has the message", copied)
+        eventually("the broker has the message", copied)
             .await
             .json(),
         json!({})

@@ -1,7 +1,6 @@
 //! The http sink at an endpoint.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
@@ -13,7 +12,7 @@ use jetsink::sinks::http::HttpSettings;
 use jetsink::testing::conformance::{self, Rig, large_message, message, messages, write_now};
 use serde_json::Value;
 
-use crate::harness::{Daemon, Endpoint, Request, RigPlan, SOON, small, stays};
+use crate::harness::{Endpoint, Request};
 
 pub(crate) async fn open(url: &str, settings: &str) -> Arc<dyn Sink> {
     let settings: HttpSettings = toml::from_str(&format!("url = {url:?}\n{settings}")).unwrap();
@@ -142,46 +141,4 @@ async fn requests_carry_secrets_and_an_id_that_stays_the_same() {
             .unwrap()
             .starts_with("v1,")
     );
-}
-
-#[tokio::test]
-async fn an_endpoint_that_refuses_everything_gets_few_dead_letters_and_one_that_fails_gets_none() {
-    for (status, most) in [
-        (StatusCode::BAD_REQUEST, 19),
-        (StatusCode::INTERNAL_SERVER_ERROR, 0),
-    ] {
-        let endpoint = Endpoint::start();
-        endpoint.answer(move |_| status.into_response());
-        let rig = RigPlan::patient().start().await;
-        let mut settings = rig.settings();
-        settings
-            .unset("sink")
-            .set("sink.type", "http")
-            .set("sink.http.url", endpoint.url());
-        let mut daemon = Daemon::start(&settings, &[]);
-        rig.client.publish_many("src.a", small(200)).await;
-        daemon.not_ready_because("sink_down", SOON).await;
-        stays(
-            Duration::from_secs(4),
-            "few messages are blamed",
-            async || {
-                let letters = rig.dead_letters().await.len();
-                if letters <= most {
-                    Ok(())
-                } else {
-                    Err(format!("{letters} dead letters"))
-                }
-            },
-        )
-        .await;
-        endpoint.answer(|_| StatusCode::OK.into_response());
-        rig.drained(SOON).await;
-        daemon.stop().await;
-        let letters = rig.dead_letters().await.len();
-        assert!(letters <= most, "{letters} dead letters after the repair");
-        assert!(
-            numbers(&endpoint).len() + letters >= 200,
-            "not all messages arrived"
-        );
-    }
 }

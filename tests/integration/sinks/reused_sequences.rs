@@ -9,8 +9,8 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use crate::harness::{
-    Bucket, Client, Daemon, Isolation, KafkaClient, Rig, RigPlan, SOON, Server, ServerPlan,
-    Settings, eventually, skipped, small, whole_records,
+    Bucket, Client, Daemon, Isolation, KafkaClient, Rig, RigPlan, Server, ServerPlan, Settings,
+    eventually, small, whole_records,
 };
 use crate::sinks::elasticsearch::api::Api;
 
@@ -32,7 +32,7 @@ pub(super) async fn set_back(rig: &mut Rig, saved: &TempDir) {
 /// Sets the store back while the daemon runs, and again while it does not. `sink` has the settings
 /// of the sink, and `stored` counts its records.
 pub(super) async fn each_new_message_arrives(sink: &Settings, stored: impl AsyncFn() -> usize) {
-    let mut rig = RigPlan::patient().start().await;
+    let mut rig = RigPlan::redelivering().start().await;
     let mut settings = rig.settings_with_usual_limits();
     settings.unset("sink").merge(sink);
     let publish_three = async |rig: &Rig, first: u64, total: usize| {
@@ -41,8 +41,8 @@ pub(super) async fn each_new_message_arrives(sink: &Settings, stored: impl Async
             sequences.push(rig.client.publish("src.a", body).await);
         }
         assert_eq!(sequences, [first, first + 1, first + 2]);
-        rig.drained(SOON).await;
-        eventually(SOON, "each message has one record", async || {
+        rig.drained().await;
+        eventually("each message has one record", async || {
             let count = stored().await;
             let is_complete = count == total;
             is_complete
@@ -80,7 +80,7 @@ async fn new_messages_with_old_sequences_reach_the_files_sink() {
     let folder = tempfile::tempdir().unwrap();
     let directory = folder.path().join("sink");
     let sink = format!("sink = {{ type = 'files', files.directory = {directory:?} }}");
-    let stored = async || crate::audit::files_below(&directory).len();
+    let stored = async || crate::harness::audit::files_below(&directory).len();
     each_new_message_arrives(&Settings::parse(&sink), stored).await;
 }
 
@@ -100,14 +100,11 @@ async fn new_messages_with_old_sequences_reach_the_nats_sink() {
 
 #[tokio::test]
 async fn new_messages_with_old_sequences_reach_a_bucket() {
-    if !Bucket::is_installed() {
-        return skipped("versitygw is missing (tests/tools.sh builds it with go)");
-    }
     let bucket = Bucket::start().await;
     let mut sink = Settings::parse("");
     bucket.choose(&mut sink);
     sink.set("sink.object_store.format", "ndjson");
-    let stored = async || bucket.counts("ndjson").0.try_into().unwrap();
+    let stored = async || bucket.counts("ndjson").await.0.try_into().unwrap();
     each_new_message_arrives(&sink, stored).await;
 }
 

@@ -5,7 +5,7 @@ use jetsink::sinks::clickhouse::ClickhouseSettings;
 use jetsink::testing::conformance::write_now;
 
 use super::{assert_refused, finding, findings, open, order, write};
-use crate::harness::{Clickhouse, Daemon, Rig, SOON};
+use crate::harness::{Clickhouse, Daemon, Rig};
 
 const COLUMNS: &str = "stream String, stream_sequence Nullable(UInt64), timestamp DateTime64(6)";
 
@@ -196,7 +196,7 @@ async fn a_message_on_which_a_view_fails_is_a_dead_letter_and_the_views_get_all_
         .set("sink.clickhouse.columns.id", "payload.id")
         .set("sink.clickhouse.columns.n", "payload.n");
     let daemon = Daemon::start(&settings, &[]);
-    rig.drained(SOON).await;
+    rig.drained().await;
     let mut dead = rig.dead_letters().await;
     dead.sort_unstable();
     assert_eq!(dead, [30, 70]);

@@ -5,7 +5,7 @@ use std::path::Path;
 use serde_json::{Value, json};
 use tokio::process::Command;
 
-use crate::harness::{Daemon, Postgres, Rig, SOON, Settings};
+use crate::harness::{Daemon, Postgres, Rig, RigPlan, Settings};
 
 async fn jetsink(config: &Path, arguments: &[&str]) -> String {
     let mut command = Command::new(env!("CARGO_BIN_EXE_jetsink"));
@@ -43,7 +43,7 @@ fn settings(rig: &Rig, server: &Postgres) -> Settings {
 
 #[tokio::test]
 async fn proposed_columns_are_explained_and_created_in_the_order_of_the_file() {
-    let (server, rig) = (Postgres::start().await, Rig::start().await);
+    let (server, rig) = (Postgres::start().await, RigPlan::patient().start().await);
     rig.client
         .publish_many("src.orders", (1..=3).map(order).collect())
         .await;
@@ -87,7 +87,7 @@ async fn proposed_columns_are_explained_and_created_in_the_order_of_the_file() {
         .kill_on_drop(true)
         .spawn()
         .unwrap();
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.kill().await.unwrap();
     let columns = "SELECT attname, atttypid::regtype FROM pg_attribute WHERE attrelid = 'orders'::regclass AND attnum BETWEEN 1 AND 6 ORDER BY attnum";
     assert_eq!(
@@ -124,7 +124,7 @@ async fn the_log_names_a_misspelt_path_and_has_sql_that_can_be_pasted() {
     let (_, sql) = log.split_once("CREATE TABLE").unwrap();
     let (sql, _) = sql.split_once(';').unwrap();
     server.sql(&format!("CREATE TABLE {sql}")).await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon
         .logs("columns.total finds no value: payload.totl matched none of 1000 messages")
         .await;
@@ -181,7 +181,7 @@ async fn columns_are_proposed_for_rows_and_key_and_never_break_the_file() {
     );
     let settings = Settings::parse(&std::fs::read_to_string(&config).unwrap());
     let daemon = Daemon::start(&settings, &[]);
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
     let rows = super::sqlite::lines(&path, "SELECT concat(id, größe, sku) FROM t ORDER BY sku");
     assert_eq!(rows, ["12a", "12b"]);

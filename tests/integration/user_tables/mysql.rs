@@ -9,7 +9,7 @@ use jetsink::testing::conformance::{large_message, message, write_now};
 use serde_json::json;
 
 use super::{assert_refused, finding, findings, open, order, write};
-use crate::harness::{Daemon, Mysql, Rig, SOON, Settings, eventually};
+use crate::harness::{Daemon, Mysql, Rig, Settings, eventually};
 use crate::sinks::mysql::stored;
 
 pub(super) const IDENTITY: &str =
@@ -378,7 +378,7 @@ async fn two_writers_of_the_same_keys_refuse_nothing(server: &Mysql) {
             .zip(ids)
             .map(|(sequence, id)| order(sequence, body(id).as_bytes()));
         let batch: Vec<_> = batch.collect();
-        eventually(SOON, "the batch is stored", async || {
+        eventually("the batch is stored", async || {
             match write_now(&*sink, batch.clone()).await.first() {
                 None => Ok(()),
                 Some((_, busy @ Fault::Throttled { .. })) => Err(format!("{busy:?}")),
@@ -418,7 +418,7 @@ async fn the_log_names_each_column_that_loses_digits(server: &Mysql) {
             .await;
     }
     let daemon = Daemon::start(&settings, &[]);
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.logs("column cents of table").await;
     daemon.logs("column seconds of table").await;
     assert_eq!(

@@ -6,7 +6,7 @@ use jetsink::testing::conformance::write_now;
 use tokio::net::TcpListener;
 
 use super::{assert_refused, finding, findings, open, order, write};
-use crate::harness::{Daemon, Postgres, Rig, SOON};
+use crate::harness::{Daemon, Postgres, Rig};
 
 const COLUMNS: &str = "stream text, stream_sequence bigint, timestamp timestamptz";
 const IDENTITY: &str = "stream, stream_sequence, timestamp";
@@ -186,7 +186,7 @@ async fn a_silent_host_is_passed_over_and_the_password_comes_from_libpqs_variabl
     ] {
         rig.client.publish("src.a", "{}").await;
         let daemon = Daemon::start(&settings, &[variable]);
-        rig.drained(SOON).await;
+        rig.drained().await;
         daemon.stop().await;
     }
     assert_eq!(server.sql("SELECT count(*) FROM t").await, ["2"]);

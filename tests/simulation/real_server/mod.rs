@@ -20,7 +20,7 @@ use jetsink::disposition::Rng;
 
 use self::ports::free_port;
 use self::server::{Server, ServerPlan};
-use self::wait::{SOON, eventually};
+use self::wait::eventually;
 
 /// The time from one turn of a schedule to the next.
 const TURN: Duration = Duration::from_millis(400);
@@ -170,27 +170,31 @@ fn with_reset() -> Schedule {
     }
 }
 
-#[test]
-fn the_model_does_what_the_real_server_does() {
-    let schedules: Vec<_> = [by_hand(), with_reset()]
-        .into_iter()
-        .chain((1..=20).map(Schedule::seeded))
-        .collect();
-    let expected = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build()
-        .expect("a runtime")
-        .block_on(on_server::play_all(&schedules));
-    for (schedule, expected) in schedules.iter().zip(expected) {
-        let seen = tokio::runtime::Builder::new_current_thread()
-            .enable_time()
-            .start_paused(true)
+mod timing {
+    use super::*;
+
+    #[test]
+    fn the_model_does_what_the_real_server_does() {
+        let schedules: Vec<_> = [by_hand(), with_reset()]
+            .into_iter()
+            .chain((1..=20).map(Schedule::seeded))
+            .collect();
+        let expected = tokio::runtime::Builder::new_multi_thread()
+            .enable_all()
             .build()
             .expect("a runtime")
-            .block_on(on_model::play(schedule));
-        assert_eq!(
-            seen, expected,
-            "left the model, right the server: {schedule:#?}"
-        );
+            .block_on(on_server::play_all(&schedules));
+        for (schedule, expected) in schedules.iter().zip(expected) {
+            let seen = tokio::runtime::Builder::new_current_thread()
+                .enable_time()
+                .start_paused(true)
+                .build()
+                .expect("a runtime")
+                .block_on(on_model::play(schedule));
+            assert_eq!(
+                seen, expected,
+                "left the model, right the server: {schedule:#?}"
+            );
+        }
     }
 }

@@ -1,16 +1,22 @@
 //! Named scenarios: one kind of trouble each, with the exact right outcome.
 
+#[cfg(feature = "_full-tests")]
 mod blame;
 mod catch_up;
+#[cfg(feature = "_full-tests")]
 mod crashes;
+#[cfg(feature = "_full-tests")]
 mod dead_letters_down;
+#[cfg(feature = "_full-tests")]
 mod long_outages;
 mod order;
+#[cfg(feature = "_full-tests")]
 mod partial_outages;
 mod server;
 mod several_daemons;
 mod sink_trouble;
 mod stopping;
+#[cfg(feature = "_full-tests")]
 mod throttled_batches;
 mod too_many_rejections;
 mod transform;

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use self::keys::{Arrivals, PARTITIONS, Publisher, WAVE};
 use crate::harness::wait::eventually_every;
-use crate::harness::{Client, Daemon, Endpoint, SOON, Settings, eventually};
+use crate::harness::{Client, Daemon, Endpoint, Settings, eventually};
 use crate::nodes::Cluster;
 
 const DAEMONS: usize = 3;
@@ -121,7 +121,7 @@ impl Setup {
     /// partition that was published after this call. Returns the time of the second wait.
     async fn all_partitions_move(&self, publisher: &Publisher) -> Duration {
         let first = publisher.first_unsent();
-        eventually(SOON, "the stream confirms messages", async || {
+        eventually("the stream confirms messages", async || {
             let has_moved = publisher.first_unsent() > first;
             has_moved
                 .then_some(())
@@ -129,7 +129,7 @@ impl Setup {
         })
         .await;
         let began = Instant::now();
-        eventually(SOON, "every partition has a new message", async || {
+        eventually("every partition has a new message", async || {
             let newest = self.arrivals.lock().unwrap().newest;
             let has_all = newest.iter().all(|newest| *newest >= first);
             has_all
@@ -144,7 +144,7 @@ impl Setup {
         for daemon in &mut self.daemons {
             daemon.ready().await;
         }
-        eventually_every(POLL, SOON, "every partition is at home", async || {
+        eventually_every(POLL, "every partition is at home", async || {
             for (number, daemon) in self.daemons.iter().enumerate() {
                 let status: Value = serde_json::from_str(&daemon.get("/status").await.1).unwrap();
                 for partition in 0..PARTITIONS {
@@ -233,7 +233,7 @@ async fn keys_keep_their_order_while_daemons_and_servers_are_killed() {
     }
 
     let published = publisher.finish(messages).await;
-    eventually(SOON, "the endpoint has every message", async || {
+    eventually("the endpoint has every message", async || {
         let distinct = setup.arrivals.lock().unwrap().distinct;
         let has_all = distinct == published;
         has_all

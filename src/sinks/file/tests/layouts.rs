@@ -116,6 +116,7 @@ async fn many_partitions_share_a_few_open_files() {
         };
         write_ok(&*sink, batch()).await;
         write_ok(&*sink, batch()).await;
+        #[cfg(target_os = "linux")]
         if layout == Layout::Segments {
             let held = fs::read_dir("/proc/self/fd")
                 .unwrap()

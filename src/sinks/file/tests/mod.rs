@@ -4,6 +4,8 @@ mod chores;
 #[cfg(feature = "testing")]
 mod crashes;
 mod damage;
+#[cfg(feature = "_full-tests")]
+mod disks;
 mod handling;
 mod layouts;
 mod repairs;

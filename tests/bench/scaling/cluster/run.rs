@@ -12,9 +12,9 @@ use tokio::time::Instant;
 
 use super::cases::{Access, BITS_PER_SECOND, Case, PARTITIONS, ROUND_TRIP, Split};
 use super::streams::{ServerCost, Stream, Streams, microseconds_each};
-use crate::harness::{Daemon, SOON, Settings, eventually};
+use crate::harness::{Daemon, Settings, eventually};
 use crate::line::Line;
-use crate::shared::{DEADLINE, peak_rss_kib, per_second};
+use crate::shared::{peak_rss_kib, per_second};
 
 const DURABLE: &str = "bench";
 /// More than the daemons of one durable have in memory, so that it limits no case.
@@ -66,10 +66,7 @@ pub(super) async fn run(streams: &Streams, case: &Case) -> Figures {
         daemon.ready().await;
     }
     if case.split == Split::Partitions {
-        eventually(SOON, "no daemon is a guest", async || {
-            no_guests(&daemons).await
-        })
-        .await;
+        eventually("no daemon is a guest", async || no_guests(&daemons).await).await;
     }
     let figures = run.measure(&durables, &daemons).await;
     run.assert_each_stored_once(&daemons).await;
@@ -131,7 +128,7 @@ impl Run<'_> {
         let (client, stream) = (&self.streams.client, self.stream);
         let step_down = format!("CONSUMER.LEADER.STEPDOWN.{}.{durable}", stream.name);
         let placement = json!({ "placement": { "preferred": stream.leader_name } });
-        eventually(SOON, "the stream's leader leads the durable", async || {
+        eventually("the stream's leader leads the durable", async || {
             let info = client.consumer_info(&stream.name, durable).await;
             let cluster = &info["cluster"];
             if cluster["leader"] == stream.leader_name {
@@ -217,7 +214,7 @@ impl Run<'_> {
     }
 
     async fn wait_until_drained(&self, durable: &str) {
-        eventually(DEADLINE, "every message is acknowledged", async || {
+        eventually("every message is acknowledged", async || {
             let info = self
                 .streams
                 .client

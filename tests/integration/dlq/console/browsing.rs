@@ -6,39 +6,23 @@ use jetsink::base::reason::{ReasonCode, Stage};
 use jetsink::dead_letter::Format;
 use jetsink::testing::builders::envelope;
 use serde_json::json;
-use tokio::time::Instant;
 
 use super::fixture::{Console, configure, count, store_letters};
-use crate::harness::{Browser, Endpoint, Rig, RigPlan, SOON, letter, records};
+use crate::harness::{Browser, Endpoint, Rig, RigPlan, letter, records, within};
 
 const PEAK_KIB: u64 = 128 << 10;
 
 /// `JETSINK_CONSOLE_LETTERS` raises the number of dead letters.
+fn many() -> u64 {
+    std::env::var("JETSINK_CONSOLE_LETTERS").map_or(7_500, |text| text.parse().unwrap())
+}
+
 #[tokio::test]
 async fn the_letters_of_one_reason_are_found_among_many_and_redriven_into_the_sink() {
-    let total =
-        std::env::var("JETSINK_CONSOLE_LETTERS").map_or(7_500, |text| text.parse().unwrap());
+    let total = many();
     let rig = RigPlan::patient().start().await;
     store_letters(&rig, 1..=total).await;
     let config = configure(&rig, &rig.settings());
-
-    // Each console starts cold. Other tests can take the processor from some of them.
-    let mut times = Vec::new();
-    while times
-        .last()
-        .is_none_or(|time| *time >= Duration::from_secs(1))
-    {
-        assert!(times.len() < 5, "the first page took {times:?}");
-        let console = Console::start(&rig, &["-c", &config]).await;
-        let began = Instant::now();
-        let page = console.get("").await;
-        times.push(began.elapsed());
-        let digits = page.body.replace(',', "");
-        assert!(
-            digits.contains(&format!("Messages in the stream: {total}.")),
-            "{page:?}"
-        );
-    }
 
     let mut daemon = rig.daemon();
     daemon.ready().await;
@@ -77,7 +61,7 @@ async fn the_letters_of_one_reason_are_found_among_many_and_redriven_into_the_si
         "100 redriven 100 accepted"
     );
 
-    rig.sink_holds(&(1..=100).collect::<Vec<_>>(), SOON).await;
+    rig.sink_holds(&(1..=100).collect::<Vec<_>>()).await;
     let stored = records(&rig.sink());
     let numbers = stored
         .iter()
@@ -87,7 +71,7 @@ async fn the_letters_of_one_reason_are_found_among_many_and_redriven_into_the_si
     assert_eq!(numbers, (1..=100).map(|nth| nth * 50).collect::<Vec<u64>>());
     assert_eq!(count(&rig, "DLQ").await, total - 100);
     let peak = console.peak_kib();
-    println!("{total} letters: first page in {times:?}, peak {peak} KiB");
+    println!("{total} letters: peak {peak} KiB");
     assert!(peak < PEAK_KIB, "{peak} KiB");
 }
 
@@ -168,4 +152,22 @@ async fn html_in_a_message_stays_text_and_another_site_gets_nothing() {
             .collect::<Vec<_>>(),
         [2]
     );
+}
+
+mod timing {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_first_page_of_many_letters_takes_less_than_a_second() {
+        let (rig, total) = (RigPlan::patient().start().await, many());
+        store_letters(&rig, 1..=total).await;
+        let config = configure(&rig, &rig.settings());
+        let console = Console::start(&rig, &["-c", &config]).await;
+        let page = within(Duration::from_secs(1), "the first page", console.get("")).await;
+        let digits = page.body.replace(',', "");
+        assert!(
+            digits.contains(&format!("Messages in the stream: {total}.")),
+            "{page:?}"
+        );
+    }
 }

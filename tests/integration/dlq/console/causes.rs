@@ -4,7 +4,7 @@
 use async_nats::HeaderMap;
 
 use super::fixture::{Console, configure, count};
-use crate::harness::{Daemon, RigPlan, SOON, Settings, records};
+use crate::harness::{Daemon, RigPlan, Settings, records};
 
 const SCHEMA: &str =
     r#"{"properties":{"items":{"items":{"properties":{"n":{"type":"integer"}}}}}}"#;
@@ -52,7 +52,7 @@ async fn the_cause_is_marked_and_a_corrected_configuration_takes_effect() {
     headers.insert("Long", "123456789012345678901");
     rig.client.publish_with("src.a", headers, "{}").await;
     let daemon = Daemon::start(&settings, &[]);
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
 
     let console = Console::start(&rig, &["-c", &configure(&rig, &settings)]).await;

@@ -6,7 +6,7 @@ use jetsink::testing::builders::envelope;
 use serde_json::{Value, json};
 
 use super::fixture::{Console, count, store_letters};
-use crate::harness::{Rig, RigPlan, SOON, eventually, letter};
+use crate::harness::{Rig, RigPlan, eventually, letter};
 
 #[tokio::test]
 async fn a_confirmation_takes_the_letters_of_its_preview_once() {
@@ -83,7 +83,7 @@ async fn one_job_runs_at_a_time_and_a_stop_leaves_each_message_in_one_place() {
     store_letters(&rig, 1..=600).await;
     let console = Console::start(&rig, &["--stream", "DLQ"]).await;
     let sent_more_than = async |before: u64| {
-        eventually(SOON, "the redrive has begun", async || {
+        eventually("the redrive has begun", async || {
             let sent = count(&rig, "SRC").await;
             (sent > before)
                 .then_some(())

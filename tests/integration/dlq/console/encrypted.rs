@@ -2,7 +2,7 @@
 
 use super::fixture::{Console, configure, count};
 use crate::encryption::{CANARY, Keys, assert_hidden, body};
-use crate::harness::{Daemon, Rig, SOON, Settings, eventually};
+use crate::harness::{Daemon, Rig, Settings, eventually};
 
 #[tokio::test]
 async fn only_a_console_with_the_key_shows_and_redrives_the_body() {
@@ -10,7 +10,7 @@ async fn only_a_console_with_the_key_shows_and_redrives_the_body() {
     let original = body(1).repeat(50);
     rig.client.publish("src.a", original.clone()).await;
     let daemon = Daemon::start(&keys.encrypting(&rig.settings_for_small(), &["a"]), &[]);
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
     // This transform would show the message, which the source stream still has.
     let mut settings = rig.settings();
@@ -33,7 +33,7 @@ async fn only_a_console_with_the_key_shows_and_redrives_the_body() {
         .preview("action=redrive", "Redrive 1 dead letter?")
         .await;
     console.post("confirm", &id).await;
-    eventually(SOON, "the letter is redriven", async || {
+    eventually("the letter is redriven", async || {
         let left = count(&rig, "DLQ").await;
         (left == 0).then_some(()).ok_or_else(|| left.to_string())
     })

@@ -91,7 +91,7 @@ impl Console {
 
     /// Waits until a page contains a text, and returns its HTML.
     pub(super) async fn shows(&self, page: &str, text: &str) -> String {
-        eventually(SOON, text, async || {
+        eventually(text, async || {
             let html = self.get(page).await.body;
             if html.contains(text) {
                 Ok(html)

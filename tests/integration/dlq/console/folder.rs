@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::fixture::{Console, count};
 use crate::cli::folder::jetsink;
-use crate::harness::{Daemon, Endpoint, Rig, SOON, eventually, records};
+use crate::harness::{Daemon, Endpoint, Rig, eventually, records};
 
 const PIPELINES: [&str; 3] = ["files", "table", "webhook"];
 const ORDERS: u64 = 12;
@@ -83,7 +83,7 @@ async fn three_pipelines_get_each_message_once_after_a_redrive_from_the_console(
     let mut daemon = Daemon::start_folder(&folder, &[]);
     daemon.ready().await;
     for durable in PIPELINES {
-        rig.settled("SRC", durable, SOON).await;
+        rig.settled("SRC", durable).await;
     }
     assert_eq!(count(&rig, "DLQ").await, 6 + 4 + 3);
 
@@ -119,7 +119,7 @@ async fn three_pipelines_get_each_message_once_after_a_redrive_from_the_console(
 
     fs::rename(folder.join("files.toml"), folder.join("files.toml.off")).unwrap();
     daemon.signal(Signal::HUP);
-    eventually(SOON, "the pipeline of the files has stopped", async || {
+    eventually("the pipeline of the files has stopped", async || {
         let (status, body) = daemon.get("/readyz/files").await;
         (status == 404).then_some(()).ok_or(body)
     })

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::database::Database;
 use super::recipe;
-use crate::harness::{Daemon, Rig, SOON, Settings, eventually};
+use crate::harness::{Daemon, Rig, Settings, eventually};
 
 const STREAM: &str = "KV_stock";
 const SECOND: u64 = 1_000_000_000;
@@ -37,7 +37,7 @@ fn settings(rig: &Rig, database: &Database, durable: &str) -> Settings {
 
 /// The bucket expires the key, and stores its marker with this sequence.
 async fn has_marker(rig: &Rig, sequence: u64) {
-    eventually(SOON, "the key expires", async || {
+    eventually("the key expires", async || {
         let message = rig.client.message(STREAM, sequence).await;
         let marker = message.filter(|message| message.header("Nats-Marker-Reason").is_some());
         marker.map(drop).ok_or_else(|| "no marker".to_owned())
@@ -57,7 +57,7 @@ pub(super) async fn the_table_equals_the_bucket(database: &Database) {
     ] {
         publish(&rig, key, &[], &pieces(1)).await;
     }
-    rig.settled(STREAM, "table", SOON).await;
+    rig.settled(STREAM, "table").await;
     let delete = [("KV-Operation", "DEL")];
     publish(&rig, "eu.hats", &[], &pieces(2)).await;
     publish(&rig, "deleted", &delete, "").await;
@@ -72,7 +72,7 @@ pub(super) async fn the_table_equals_the_bucket(database: &Database) {
     publish(&rig, "back", &[], &pieces(3)).await;
     publish(&rig, "expired", &[("Nats-TTL", "1s")], &pieces(4)).await;
     has_marker(&rig, 13).await;
-    rig.settled(STREAM, "table", SOON).await;
+    rig.settled(STREAM, "table").await;
     daemon.stop().await;
 
     database
@@ -103,7 +103,7 @@ pub(super) async fn the_table_equals_the_bucket(database: &Database) {
         json!({ "durable_name": "again", "ack_policy": "explicit", "deliver_policy": "all" });
     rig.client.create_consumer(STREAM, &again).await;
     let daemon = Daemon::start(&settings(&rig, database, "again"), &[]);
-    rig.settled(STREAM, "again", SOON).await;
+    rig.settled(STREAM, "again").await;
     daemon.stop().await;
     assert_equal().await;
 }
@@ -137,18 +137,18 @@ async fn a_marker_passes_a_transform_and_is_acknowledged_only_after_its_row() {
     let mut daemon = Daemon::start(&settings, &[]);
     daemon.ready().await;
     publish(&rig, "hats", &[], r#"{"item":{"count":1}}"#).await;
-    rig.settled(STREAM, "table", SOON).await;
+    rig.settled(STREAM, "table").await;
     let row = "SELECT pieces, deleted FROM stock";
     assert_eq!(database.sql(row).await, ["1|0"]);
 
     database.sql("ALTER TABLE stock RENAME TO away").await;
     // The server writes this when a key expires.
     publish(&rig, "hats", &[("Nats-Marker-Reason", "MaxAge")], "").await;
-    daemon.not_ready_because("sink_down", SOON).await;
+    daemon.not_ready_because("sink_down").await;
     let durable = rig.client.consumer_info(STREAM, "table").await;
     assert_eq!(durable["ack_floor"]["stream_seq"], 1, "{durable}");
     database.sql("ALTER TABLE away RENAME TO stock").await;
-    rig.settled(STREAM, "table", SOON).await;
+    rig.settled(STREAM, "table").await;
     assert_eq!(database.sql(row).await, ["|1"]);
     daemon.stop().await;
 }

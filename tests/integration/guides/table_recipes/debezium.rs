@@ -3,9 +3,9 @@
 use serde_json::{Value, json};
 
 use super::database::Database;
-use crate::audit::{audit, counts, jetsink};
 use crate::guides::blocks;
-use crate::harness::{Daemon, Rig, RigPlan, SOON, Settings};
+use crate::harness::audit::{audit, counts, jetsink};
+use crate::harness::{Daemon, Rig, RigPlan, Settings};
 
 const PAGE: &str = include_str!("../../../../docs/guides/debezium.md");
 pub(super) const SUBJECT: &str = "src.customers";
@@ -79,7 +79,7 @@ pub(super) async fn the_table_has_the_values_of_the_source(database: &Database) 
     let settings = settings(&rig, database);
     let mut daemon = Daemon::start(&settings, &[]);
     daemon.ready().await;
-    rig.settled("SRC", "mirror", SOON).await;
+    rig.settled("SRC", "mirror").await;
     daemon.stop().await;
 
     let newest = database.newest();
@@ -138,7 +138,7 @@ async fn with_partitions_a_redriven_change_does_not_undo_a_newer_one() {
         let mut daemon = Daemon::start(settings, &[("JETSINK_INSTANCE", "test-0")]);
         daemon.ready().await;
         for durable in ["mirror-0", "mirror-1"] {
-            rig.settled("SRC", durable, SOON).await;
+            rig.settled("SRC", durable).await;
         }
         daemon.stop().await;
     };

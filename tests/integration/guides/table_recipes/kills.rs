@@ -3,7 +3,7 @@
 use super::database::Database;
 use super::items::order;
 use super::recipe;
-use crate::harness::{Daemon, Postgres, RigPlan, SOON, eventually};
+use crate::harness::{Daemon, Postgres, RigPlan, eventually};
 
 const BACKLOG: u64 = 200;
 const SKUS: [&str; 7] = ["a", "b", "c", "d", "e", "f", "g"];
@@ -17,7 +17,7 @@ fn item_count(id: u64) -> usize {
 async fn each_item_is_stored_once_and_no_message_in_part() {
     let wanted: u64 = std::env::var("JETSINK_KILLS").map_or(5, |kills| kills.parse().unwrap());
     let database = Database::Postgres(Postgres::start().await);
-    let rig = RigPlan::patient().start().await;
+    let rig = RigPlan::redelivering().start().await;
     let mut settings = rig.settings();
     settings
         .merge(&database.settings(recipe("rows = \"payload.items\"")))
@@ -49,7 +49,7 @@ async fn each_item_is_stored_once_and_no_message_in_part() {
         published += BACKLOG;
         let goal = progress().await.0 + 1 + kills * 37 % (BACKLOG / 2);
         let mut daemon = Daemon::start(&settings, &[]);
-        eventually(SOON, "the daemon works", async || {
+        eventually("the daemon works", async || {
             let (delivered, _) = progress().await;
             (delivered >= goal)
                 .then_some(())
@@ -62,7 +62,7 @@ async fn each_item_is_stored_once_and_no_message_in_part() {
         assert_eq!(database.sql(partial).await, [""; 0]);
     }
     let daemon = Daemon::start(&settings, &[]);
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
 
     assert_eq!(database.sql(partial).await, [""; 0]);

@@ -6,8 +6,8 @@ use serde_json::json;
 
 use super::database::Database;
 use super::{debezium, recipe};
-use crate::audit::audit;
-use crate::harness::{Daemon, Rig, SOON, Settings, eventually};
+use crate::harness::audit::audit;
+use crate::harness::{Daemon, Rig, RigPlan, Settings, eventually};
 
 const KILLS: u64 = 3;
 const CHANGES_PER_KILL: u64 = 80;
@@ -65,7 +65,7 @@ async fn follows_the_model(
         let sequences = rig.client.publish_many(debezium::SUBJECT, bodies).await;
         let goal = sequences[0] + numbers.below(CHANGES_PER_KILL / 2);
         let mut daemon = Daemon::start(&settings, &[]);
-        eventually(SOON, "the daemon works", async || {
+        eventually("the daemon works", async || {
             let has_begun = delivered().await? >= goal;
             has_begun.then_some(()).ok_or_else(|| daemon.log())
         })
@@ -80,7 +80,7 @@ async fn follows_the_model(
     for durable in ["mirror", "again"] {
         let mut daemon = Daemon::start(settings.set("consumer.durable", durable), &[]);
         daemon.ready().await;
-        rig.settled("SRC", durable, SOON).await;
+        rig.settled("SRC", durable).await;
         daemon.stop().await;
         let mut rows = database.sql(alive).await;
         rows.sort();
@@ -93,7 +93,7 @@ async fn follows_the_model(
 
 #[tokio::test]
 async fn a_filtered_mirror_of_debezium() {
-    let rig = Rig::start().await;
+    let rig = RigPlan::redelivering().start().await;
     let database = Database::sqlite();
     let mut settings = debezium::settings(&rig, &database);
     settings.merge(&Settings::parse(
@@ -132,7 +132,7 @@ async fn a_filtered_mirror_of_debezium() {
 
 #[tokio::test]
 async fn the_items_of_parents() {
-    let rig = Rig::start().await;
+    let rig = RigPlan::redelivering().start().await;
     let database = Database::sqlite();
     let mut settings = rig.settings_with_usual_limits();
     settings.merge(&database.settings(recipe("parent_key")));

@@ -1,14 +1,13 @@
 //! Runs docs/guides/history-in-a-bucket.md, and the rebuild of docs/guides/restore.md.
 
 use std::fs;
-use std::path::Path;
 
 use serde_json::Value;
 
 use super::write_config;
 use crate::guides::blocks;
 use crate::guides::nats_command::folder_of_nats;
-use crate::harness::{Bucket, ServerKind, skipped};
+use crate::harness::{Bucket, ServerKind, tool};
 use crate::one_line::shell::Shell;
 
 const HISTORY: &str = include_str!("../../../../docs/guides/history-in-a-bucket.md");
@@ -16,9 +15,7 @@ const RESTORING: &str = include_str!("../../../../docs/guides/restore.md");
 
 #[tokio::test]
 async fn the_history_is_archived_audited_queried_and_restored() {
-    let Some(nats) = folder_of_nats().filter(|_| Bucket::is_installed()) else {
-        return skipped("versitygw or the nats command is missing (tests/tools.sh installs them)");
-    };
+    let nats = folder_of_nats();
     let bucket = Bucket::start().await;
     let shell = Shell::new(ServerKind::New).await;
     shell.client.api("STREAM.DELETE.ORDERS", &Value::Null).await;
@@ -49,7 +46,7 @@ async fn the_history_is_archived_audited_queried_and_restored() {
     let folder = bucket.folder().display().to_string();
     let query = blocks(HISTORY, "sql")[0].replace("s3://events", &folder);
     fs::write(shell.path("query.sql"), query).unwrap();
-    let duckdb = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/tools/duckdb");
+    let duckdb = tool("duckdb");
     let query = format!("{} -csv -noheader < query.sql", duckdb.display());
     let days = shell.run(&query).await.fine().text();
     let totals = days.lines().map(|day| day.rsplit(',').next().unwrap());

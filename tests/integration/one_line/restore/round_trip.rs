@@ -5,9 +5,7 @@ use rustix::process::Signal;
 use serde_json::json;
 
 use super::write_config;
-use crate::harness::{
-    Bucket, Client, SOON, Server, ServerKind, ServerPlan, Stored, eventually, skipped,
-};
+use crate::harness::{Bucket, Client, Server, ServerKind, ServerPlan, Stored, eventually};
 use crate::one_line::shell::Shell;
 
 const MESSAGES_PER_KILL: u64 = 100;
@@ -112,7 +110,7 @@ async fn round_trip(kind: ServerKind, sink: &str) {
     for _ in 0..kills {
         let before = stored().await;
         let job = shell.start(&format!("{restore} --rate 200"));
-        eventually(SOON, "the restore continues", async || {
+        eventually("the restore continues", async || {
             let now = stored().await;
             (now > before)
                 .then_some(())
@@ -150,9 +148,6 @@ async fn round_trip(kind: ServerKind, sink: &str) {
 
 #[tokio::test]
 async fn through_parquet_in_a_bucket() {
-    if !Bucket::is_installed() {
-        return skipped("versitygw is missing (tests/tools.sh installs it)");
-    }
     let bucket = Bucket::start().await;
     let sink = format!(
         "delivery = {{ linger = '0s', batch_size = 70 }}\n[sink]\ntype = 'object_store'\n\

@@ -15,8 +15,8 @@ use serde_json::{Value, json};
 use tokio::process::Command;
 use tokio::time::timeout;
 
-use crate::dead_letters::reason_codes::gate_settings;
-use crate::harness::{Daemon, RawClient, RigPlan, SOON, Server, ServerPlan};
+use crate::harness::gate::gate_settings;
+use crate::harness::{Daemon, RawClient, RigPlan, Server, ServerPlan};
 
 const MOMENT: Duration = Duration::from_secs(2);
 const PAYLOAD: &str = "CANARY-PAYLOAD";
@@ -90,7 +90,7 @@ fn messages() -> Vec<(&'static str, String, String)> {
 
 #[tokio::test]
 async fn neither_logs_nor_metrics_nor_dead_letters_tell_what_is_secret() {
-    let rig = RigPlan::patient().start().await;
+    let rig = RigPlan::redelivering().start().await;
     let mut raw = RawClient::connect(&rig.server).await;
     for (subject, lines, body) in messages() {
         raw.publish_with_block(
@@ -106,7 +106,7 @@ async fn neither_logs_nor_metrics_nor_dead_letters_tell_what_is_secret() {
         .set("delivery.crash_limit", 10);
     let mut daemon = Daemon::start(&settings, &[("TEST_SIGNING_KEY", &STANDARD.encode(KEY))]);
     daemon.ready().await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     assert_eq!(
         rig.dead_letters().await,
         (1..16).collect::<Vec<_>>(),

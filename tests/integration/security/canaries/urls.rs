@@ -8,7 +8,7 @@ use axum::response::IntoResponse as _;
 use futures_util::future::join_all;
 use tokio::process::Command;
 
-use crate::harness::{Daemon, Endpoint, Rig, SOON, Settings, eventually, free_port};
+use crate::harness::{Daemon, Endpoint, Rig, Settings, eventually, free_port};
 
 const CANARY: &str = "CANARY";
 const WEBHOOK: &str = "/services/T0/CANARY-IN-PATH?key=a@CANARY-IN-QUERY";
@@ -115,7 +115,7 @@ async fn assert_silent_while_down(address: &str) {
         rig.client.publish("src.a", "{}").await;
         let settings = settings(&rig, sink, &url);
         let mut daemon = start(&settings);
-        daemon.not_ready_because("sink_down", SOON).await;
+        daemon.not_ready_because("sink_down").await;
         assert_silent(&mut daemon, &settings).await;
     };
     join_all(urls(address).into_iter().map(one)).await;
@@ -160,7 +160,7 @@ async fn an_endpoint_that_quotes_its_url_in_a_refusal() {
             .pop()
             .ok_or_else(|| daemon.log())
     };
-    let letter = eventually(SOON, "there is a dead letter", first)
+    let letter = eventually("there is a dead letter", first)
         .await
         .json()
         .to_string();

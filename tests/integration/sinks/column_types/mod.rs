@@ -14,7 +14,7 @@ use jetsink::disposition::Rng;
 use self::queries::Engine;
 use self::values::{Kind, Sample};
 use crate::harness::iceberg::pyiceberg;
-use crate::harness::{Bucket, Daemon, IcebergReader, Rig, RigPlan, SOON, Settings, skipped};
+use crate::harness::{Bucket, Daemon, IcebergReader, Rig, RigPlan, Settings};
 
 const MESSAGES: usize = 30;
 
@@ -196,7 +196,7 @@ async fn deliver(rig: &Rig, settings: &mut Settings, sink: &str, columns: &[Colu
         rig.client.publish("src.a", body).await;
     }
     let daemon = Daemon::start(settings, &[]);
-    rig.drained(SOON * 3).await;
+    rig.drained().await;
     let log = daemon.log_after_stop().await;
     assert_eq!(rig.dead_letters().await, [0_u64; 0], "{log}");
 }
@@ -214,9 +214,6 @@ async fn differences(columns: &[Column], functions: [&str; 2], files: &Path) -> 
 
 #[tokio::test]
 async fn parquet_objects_return_what_was_sent() {
-    if !Bucket::is_installed() {
-        return skipped("versitygw is missing (tests/tools.sh installs it)");
-    }
     for seed in seeds() {
         let (rig, mut settings) = start().await;
         let bucket = Bucket::start().await;

@@ -6,7 +6,7 @@ use std::fs;
 use serde_json::Value;
 
 use super::{Database, settings};
-use crate::harness::{Clickhouse, Daemon, Mysql, Postgres, Rig, RigPlan, SOON, Settings, dlq};
+use crate::harness::{Clickhouse, Daemon, Mysql, Postgres, Rig, RigPlan, Settings, dlq};
 use crate::sinks::object_store::upgrade::{server_with_changed_creation_time, written};
 
 impl Database {
@@ -74,7 +74,7 @@ impl Database {
 /// Runs a daemon until it has settled everything.
 async fn run(rig: &Rig, settings: &Settings) {
     let mut daemon = Daemon::start(settings, &[]);
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.kill();
 }
 
@@ -101,7 +101,7 @@ async fn keeps_the_newest_rows(database: &Database) {
     rig.client.delete_many("SRC", &[6]).await;
     rig.client.api("CONSUMER.DELETE.SRC.w", &Value::Null).await;
     rig.client
-        .create_consumer("SRC", &RigPlan::patient().durable)
+        .create_consumer("SRC", &RigPlan::redelivering().durable)
         .await;
     run(&rig, &settings).await;
     assert_eq!(
@@ -111,7 +111,7 @@ async fn keeps_the_newest_rows(database: &Database) {
     );
 
     rig.client.api("STREAM.DELETE.SRC", &Value::Null).await;
-    RigPlan::patient().make(&rig.client).await;
+    RigPlan::redelivering().make(&rig.client).await;
     rig.client.publish("src._a", "{\"n\":7}").await;
     rig.client.publish("src._b", "{\"n\":8}").await;
     run(&rig, &settings).await;
@@ -185,7 +185,7 @@ async fn a_directory_still_shows_that_the_durable_of_its_stream_was_deleted() {
     let mut settings = rig.settings();
     settings.set("consumer.mode", "create_if_missing");
     let mut daemon = Daemon::start(&settings, &[]);
-    assert_ne!(daemon.exit_code(SOON).await, Some(0));
+    assert_ne!(daemon.exit_code().await, Some(0));
     assert!(
         rig.client
             .try_api("CONSUMER.INFO.SRC.w", &Value::Null)

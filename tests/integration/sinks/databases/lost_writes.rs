@@ -11,9 +11,9 @@ use jetsink::message::envelope::SourceNames;
 use serde_json::{Value, json};
 
 use super::{Database, histories, load_settings, open};
-use crate::audit::{audit, finds_and_repairs};
+use crate::harness::audit::{audit, finds_and_repairs};
 use crate::harness::{
-    Clickhouse, Client, Daemon, Mysql, Postgres, Rig, RigPlan, SOON, Server, ServerPlan, Settings,
+    Clickhouse, Client, Daemon, Mysql, Postgres, Rig, RigPlan, Server, ServerPlan, Settings,
 };
 use crate::sinks::reused_sequences::{each_new_message_arrives, set_back, snapshot};
 
@@ -37,32 +37,32 @@ async fn publish(rig: &Rig, state: &str, ids: &[u64]) {
 /// Runs a daemon until it has settled everything.
 async fn run(rig: &Rig, settings: &Settings) {
     let mut daemon = Daemon::start(settings, &[]);
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.kill();
 }
 
 /// Replaces the durable by one that begins at this sequence.
 async fn start_durable_at(rig: &Rig, sequence: u64) {
     rig.client.api("CONSUMER.DELETE.SRC.w", &Value::Null).await;
-    let plan = RigPlan::patient()
+    let plan = RigPlan::redelivering()
         .durable("deliver_policy", "by_start_sequence")
         .durable("opt_start_seq", sequence);
     rig.client.create_consumer("SRC", &plan.durable).await;
 }
 
 async fn new_messages_replace_the_rows_of_lost_ones(database: &Database) {
-    let mut rig = RigPlan::patient().start().await;
+    let mut rig = RigPlan::redelivering().start().await;
     let settings = settings(&rig, database, &format!("table = 'stock'\n{KEYED}"));
     let mut daemon = Daemon::start(&settings, &[]);
     publish(&rig, "old", &[1, 2, 3]).await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     let saved = snapshot(&mut rig).await;
     publish(&rig, "lost", &[1, 2, 3, 1, 2, 3]).await;
-    rig.drained(SOON).await;
+    rig.drained().await;
 
     set_back(&mut rig, &saved).await;
     publish(&rig, "new", &[3, 2, 1]).await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     assert_eq!(database.states("stock").await, ["new"; 3]);
     daemon.logs("uses their sequences again").await;
     assert_eq!(audit(&settings, &[]).await["clean"], true);
@@ -82,7 +82,7 @@ async fn new_messages_replace_the_rows_of_lost_ones(database: &Database) {
 /// The new messages are acknowledged without a row, as by a version that dropped them. With a time
 /// column that shows even when the stream is as long as before, and has the same keys again.
 async fn a_repair_mends_rows_that_were_hit(database: &Database, has_time: bool) {
-    let mut rig = RigPlan::patient().start().await;
+    let mut rig = RigPlan::redelivering().start().await;
     let (table, time) = if has_time {
         ("timed", "columns.stored_at = 'timestamp'")
     } else {
@@ -104,14 +104,14 @@ async fn a_repair_mends_rows_that_were_hit(database: &Database, has_time: bool) 
     };
     publish(&rig, "new", ids).await;
     for _ in ids {
-        crate::audit::lose_next(&rig.client, "SRC").await;
+        crate::harness::audit::lose_next(&rig.client, "SRC").await;
     }
     finds_and_repairs(&settings, &[missing]).await;
     assert_eq!(database.states(table).await, ["new"; 2]);
 }
 
 async fn the_printed_statement_ends_the_rows_of_an_earlier_bucket(database: &Database) {
-    let rig = RigPlan::patient().start().await;
+    let rig = RigPlan::redelivering().start().await;
     let lines = "table = 'mirror'\nkey = ['id']
         columns.id = { from = 'kv_key', type = 'text' }
         columns.state = { from = 'payload.state', type = 'text' }";
@@ -121,14 +121,14 @@ async fn the_printed_statement_ends_the_rows_of_an_earlier_bucket(database: &Dat
         let bucket =
             json!({ "name": "KV_stock", "subjects": ["$KV.stock.>"], "max_msgs_per_subject": 1 });
         rig.client.create_stream(&bucket).await;
-        let durable = RigPlan::patient().durable;
+        let durable = RigPlan::redelivering().durable;
         rig.client.create_consumer("KV_stock", &durable).await;
         for key in keys {
             let body = json!({ "state": state }).to_string();
             rig.client.publish(&format!("$KV.stock.{key}"), body).await;
         }
         let daemon = Daemon::start(&settings, &[]);
-        rig.settled("KV_stock", "w", SOON).await;
+        rig.settled("KV_stock", "w").await;
         daemon
     };
     let warning = "has rows of an earlier bucket";
@@ -160,7 +160,7 @@ async fn a_table_of_release_d1fd5cf_is_continued(database: &Database) {
     server.set_back("", written.join("server"));
     server.restart().await;
     let client = Client::connect(&server, ConnectOptions::new()).await;
-    let plan = RigPlan::patient();
+    let plan = RigPlan::redelivering();
     client.create_stream(&plan.dead_letters).await;
     client.create_consumer("SRC", &plan.durable).await;
     let rig = Rig::on(server, client);

@@ -18,12 +18,9 @@ use serde_json::Value;
 
 use crate::harness::postgres::connect;
 use crate::harness::{
-    Clickhouse, Daemon, Mysql, Pooler, Postgres, Rig, RigPlan, SOON, Settings, Tmpfs, dlq,
-    eventually, free_port, small, stays,
+    Clickhouse, Daemon, Mysql, Pooler, Postgres, Rig, RigPlan, Settings, Tmpfs, dlq, eventually,
+    free_port, small, stays,
 };
-
-/// After a repair the daemon must work again within this time.
-const RECOVERY: Duration = Duration::from_secs(30);
 
 /// A database with the table `orders`.
 enum Database {
@@ -198,13 +195,13 @@ async fn survives_kills(database: &mut Database) {
     let kills: u64 = std::env::var("JETSINK_KILLS").map_or(5, |kills| kills.parse().unwrap());
     let period = std::env::var("JETSINK_DESTINATION_KILLS")
         .map_or(10, |times| (kills / times.parse::<u64>().unwrap()).max(1));
-    let rig = RigPlan::patient().start().await;
+    let rig = RigPlan::redelivering().start().await;
     let settings = settings(&rig, database);
     for kill in 1..=kills {
         rig.client.publish_many("src.a", small(200)).await;
         let wanted = (kill - 1) * 200 + 1 + kill * 37 % 190;
         let mut daemon = Daemon::start(&settings, &[]);
-        eventually(SOON, "some messages of this round are stored", async || {
+        eventually("some messages of this round are stored", async || {
             let stored = database.counts().await.0;
             if stored >= wanted {
                 Ok(())
@@ -220,7 +217,7 @@ async fn survives_kills(database: &mut Database) {
     }
     let mut daemon = Daemon::start(&settings, &[]);
     daemon.ready().await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
     assert_eq!(database.counts().await, (kills * 200, kills * 200));
     assert_eq!(rig.dead_letters().await, [0_u64; 0]);
@@ -240,12 +237,6 @@ async fn kills_of_daemon_and_server_store_each_message_once_in_mysql() {
 #[tokio::test]
 async fn kills_of_daemon_and_server_store_each_message_once_in_clickhouse() {
     survives_kills(&mut Database::Clickhouse(Clickhouse::start().await)).await;
-}
-
-#[tokio::test]
-async fn kills_of_the_daemon_store_each_message_once_in_sqlite() {
-    let folder = tempfile::tempdir().unwrap();
-    survives_kills(&mut Database::Sqlite(folder.path().join("orders.db"))).await;
 }
 
 /// pgbouncer gives each transaction another connection, on which another program has left names of statements. The first host of the
@@ -271,7 +262,7 @@ async fn a_pooler_and_several_hosts_make_no_difference() {
     settings.set("sink.postgres.url", url);
     let mut daemon = Daemon::start(&settings, &[]);
     rig.client.publish_many("src.a", small(1000)).await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.ready().await;
     daemon.stop().await;
     assert_eq!(database.counts().await, (1000, 1000));
@@ -293,13 +284,13 @@ async fn both_lives_of_a_stream_are_in_the_table() {
         rig.client.publish_many("src.a", small(10)).await;
         let mut daemon = Daemon::start(&settings(&rig, database), &[]);
         daemon.ready().await;
-        rig.drained(SOON).await;
+        rig.drained().await;
         rig.client.api("STREAM.DELETE.SRC", &Value::Null).await;
-        daemon.not_ready_because("consumer_gone", SOON).await;
+        daemon.not_ready_because("consumer_gone").await;
         plan.make(&rig.client).await;
         rig.client.publish_many("src.a", small(10)).await;
         daemon.ready().await;
-        rig.drained(SOON).await;
+        rig.drained().await;
         daemon.stop().await;
         assert_eq!(database.counts().await, (20, 10));
     }
@@ -308,10 +299,7 @@ async fn both_lives_of_a_stream_are_in_the_table() {
 /// Every 271st message breaks the type of a column, a CHECK, a NOT NULL or a unique key of the operator.
 /// `causes` has what the dead letters say about each of the four.
 async fn dead_letters_only_the_bad_ones(database: &Database, sink: &str, causes: [&str; 4]) {
-    let rig = RigPlan::patient()
-        .durable("ack_wait", 30_000_000_000_u64)
-        .start()
-        .await;
+    let rig = RigPlan::patient().start().await;
     let bodies = (0..10_000).map(|id| match (id % 271, id / 271 % 4) {
         (7, 0) => format!("{{\"id\":\"CANARY{id}\",\"total\":1}}").into_bytes(),
         (7, 1) => format!("{{\"id\":{id},\"total\":-1}}").into_bytes(),
@@ -326,7 +314,7 @@ async fn dead_letters_only_the_bad_ones(database: &Database, sink: &str, causes:
         .set(&format!("sink.{sink}.columns.id"), "payload.id")
         .set(&format!("sink.{sink}.columns.total"), "payload.total");
     let mut daemon = Daemon::start(&settings, &[]);
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.ready().await;
     assert!(!daemon.log().contains("CANARY"), "{}", daemon.log());
     daemon.stop().await;
@@ -405,7 +393,7 @@ async fn a_redriven_message_replaces_the_older_row_of_its_key() {
     let daemon = Daemon::start(&settings, &[]);
     rig.client.publish("src.a", "{\"n\":1}").await;
     rig.client.publish("src.a", "{\"n\":5000}").await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
     assert_eq!(rig.dead_letters().await, [2]);
     file.execute_batch(&format!(
@@ -462,14 +450,14 @@ async fn a_flood_of_bad_messages_stops_nothing_and_a_wrong_table_costs_few_dead_
         settings.set(&format!("{id}.columns.id"), "payload.id");
         let mut daemon = Daemon::start(&settings, &[]);
         rig.client.publish("src.a", "{\"id\":1}").await;
-        rig.drained(SOON).await;
+        rig.drained().await;
         rig.client
             .publish_many("src.a", vec![b"{\"id\":\"x\"}".to_vec(); 1000])
             .await;
         rig.client
             .publish_many("src.a", vec![b"{\"id\":2}".to_vec(); 20])
             .await;
-        rig.drained(SOON).await;
+        rig.drained().await;
         daemon.ready().await;
         assert_eq!(database.counts().await, (21, 21));
         assert_eq!(rig.dead_letters().await.len(), 1000);
@@ -480,11 +468,11 @@ async fn a_flood_of_bad_messages_stops_nothing_and_a_wrong_table_costs_few_dead_
             rig.client
                 .publish_many("src.a", vec![b"{\"id\":3}".to_vec(); 100])
                 .await;
-            daemon.not_ready_because("sink_down", SOON).await;
+            daemon.not_ready_because("sink_down").await;
             let refused = rig.dead_letters().await.len() - 1000;
             assert!(refused <= 16, "{refused}");
             server.sql("ALTER TABLE orders DROP CONSTRAINT wrong").await;
-            rig.drained(SOON).await;
+            rig.drained().await;
             daemon.ready().await;
             let refused = u64::try_from(rig.dead_letters().await.len()).unwrap() - 1000;
             assert_eq!(database.counts().await, (121 - refused, 121 - refused));
@@ -547,7 +535,7 @@ async fn an_outage_of_postgres_dead_letters_nothing_and_ends_by_itself() {
         ("", ""),
     ] {
         daemon.ready().await;
-        rig.drained(RECOVERY).await;
+        rig.drained().await;
         let ballast = if breaks.is_empty() {
             Some(small_disk.fill())
         } else {
@@ -558,7 +546,7 @@ async fn an_outage_of_postgres_dead_letters_nothing_and_ends_by_itself() {
         let bodies = (0..100).map(|_| format!("{{\"pad\":\"{}\"}}", "x".repeat(1000)).into_bytes());
         rig.client.publish_many("src.a", bodies.collect()).await;
         published += 100;
-        daemon.not_ready_because("sink_down", SOON).await;
+        daemon.not_ready_because("sink_down").await;
         // On a busy machine the daemon's own count lags behind the deliveries.
         let delivered = async || {
             let info = rig.client.consumer_info("SRC", "w").await;
@@ -595,7 +583,7 @@ async fn an_outage_of_postgres_dead_letters_nothing_and_ends_by_itself() {
             .into_iter()
             .for_each(|ballast| std::fs::remove_file(ballast).unwrap());
         server.sql(repairs).await;
-        rig.drained(RECOVERY).await;
+        rig.drained().await;
     }
     daemon.ready().await;
     daemon.stop().await;

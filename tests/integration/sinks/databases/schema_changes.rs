@@ -3,10 +3,8 @@
 use serde_json::{Value, json};
 
 use super::Database;
-use crate::audit::jetsink;
-use crate::harness::{
-    Clickhouse, Daemon, Mysql, Postgres, Rig, RigPlan, SOON, Settings, eventually,
-};
+use crate::harness::audit::jetsink;
+use crate::harness::{Clickhouse, Daemon, Mysql, Postgres, Rig, RigPlan, Settings, eventually};
 
 const ID: &str = "id = { from = 'payload.id', type = 'integer' }";
 const HOSTILE: &str = r#"a'b"c\'; -- ü"#;
@@ -25,7 +23,7 @@ async fn publish(rig: &Rig, bodies: &[Value]) {
 async fn store(rig: &Rig, settings: &Settings) {
     let mut daemon = Daemon::start(settings, &[]);
     daemon.ready().await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
 }
 
@@ -54,9 +52,9 @@ async fn follows_the_guide(database: &Database) {
         json!({ "id": 3, "customer": "eve", "coupon": "x" }),
     ];
     publish(&rig, &bodies).await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     let line = r#"coupon = { from = "payload.coupon", type = "text" }"#;
-    eventually(SOON, "the status has both fields", async || {
+    eventually("the status has both fields", async || {
         let (_, text) = daemon.status(&[]).await;
         let has_both = text.contains(line) && text.contains("payload.customer");
         has_both.then_some(()).ok_or(text)

@@ -5,13 +5,13 @@ use serde_json::{Value, json};
 use super::api::Api;
 use super::gateway::Gateway;
 use super::{CANARY, daemon_settings};
-use crate::audit::{audit, counts, finds_and_repairs};
-use crate::harness::{Daemon, RigPlan, SOON};
+use crate::harness::audit::{audit, counts, finds_and_repairs};
+use crate::harness::{Daemon, RigPlan};
 
 const MESSAGES: u64 = 10_000;
 
 pub(super) async fn bad_messages_throttling_and_the_audit(api: &Api) {
-    let plan = RigPlan::without_redeliveries();
+    let plan = RigPlan::patient();
     let (rig, gateway) = (plan.start().await, Gateway::start(api).await);
     let bad: Vec<u64> = (1..=37).map(|number| number * 270).collect();
     let body = |sequence| {
@@ -32,7 +32,7 @@ pub(super) async fn bad_messages_throttling_and_the_audit(api: &Api) {
         .set("logging.filter", "debug");
     let mut daemon = Daemon::start(&settings, &[]);
     daemon.ready().await;
-    rig.drained(SOON * 2).await;
+    rig.drained().await;
     assert!(!daemon.log().contains(CANARY));
     daemon.stop().await;
     assert_eq!(gateway.rules().busy_requests, 0);

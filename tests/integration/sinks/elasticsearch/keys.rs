@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 
 use super::api::Api;
 use super::{CANARY, assert_faults, daemon_settings, open, with_body};
-use crate::audit::{audit, counts, finds_and_repairs};
-use crate::harness::{Daemon, Rig, SOON};
+use crate::harness::audit::{audit, counts, finds_and_repairs};
+use crate::harness::{Daemon, RigPlan};
 
 /// The payload of each key, or `"deleted"`.
 async fn values(api: &Api, index: &str) -> Value {
@@ -88,7 +88,7 @@ pub(super) async fn the_newest_message_wins(api: &Api) {
 }
 
 pub(super) async fn a_bucket_is_mirrored_and_audited(api: &Api) {
-    let rig = Rig::start().await;
+    let rig = RigPlan::patient().start().await;
     let stream = json!({ "name": "KV_prices", "subjects": ["$KV.prices.>"], "max_msgs_per_subject": 5,
                          "allow_msg_ttl": true, "subject_delete_marker_ttl": 3_600_000_000_000_u64 });
     rig.client.create_stream(&stream).await;
@@ -113,7 +113,7 @@ pub(super) async fn a_bucket_is_mirrored_and_audited(api: &Api) {
     settings.set("consumer.stream", "KV_prices");
     let mut daemon = Daemon::start(&settings, &[]);
     daemon.ready().await;
-    rig.settled("KV_prices", "w", SOON).await;
+    rig.settled("KV_prices", "w").await;
     daemon.stop().await;
     let expected = json!({ "eu.hats": 2, "removed": "deleted", "expired": "deleted" });
     assert_eq!(values(api, "prices").await, expected);

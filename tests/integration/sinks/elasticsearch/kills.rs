@@ -4,8 +4,8 @@ use serde_json::json;
 
 use super::api::Api;
 use super::daemon_settings;
-use crate::audit::{audit, counts};
-use crate::harness::{Daemon, OpenSearch, RigPlan, SOON, eventually, small};
+use crate::harness::audit::{audit, counts};
+use crate::harness::{Daemon, OpenSearch, RigPlan, eventually, small};
 
 const MESSAGES_PER_KILL: u64 = 100;
 
@@ -18,14 +18,14 @@ fn number(variable: &str, default: u64) -> u64 {
 pub(super) async fn store_each_message_once(server: &mut OpenSearch, api: &Api) {
     let kills = number("JETSINK_KILLS", 3);
     let server_kills = number("JETSINK_DESTINATION_KILLS", 1).min(kills);
-    let rig = RigPlan::patient().start().await;
+    let rig = RigPlan::redelivering().start().await;
     let settings = daemon_settings(&rig, &api.url, "index = 'killed'");
     for round in 0..kills {
         let bodies = small(MESSAGES_PER_KILL.try_into().unwrap());
         rig.client.publish_many("src.a", bodies).await;
         let wanted = round * MESSAGES_PER_KILL + 1 + round * 37 % (MESSAGES_PER_KILL / 2);
         let mut daemon = Daemon::start(&settings, &[]);
-        eventually(SOON, "some messages of this round are stored", async || {
+        eventually("some messages of this round are stored", async || {
             // Unlike a count, this needs no refresh, which would delay the kill.
             let info = rig.client.consumer_info("SRC", "w").await;
             let floor = info["ack_floor"]["stream_seq"].as_u64().unwrap();
@@ -43,7 +43,7 @@ pub(super) async fn store_each_message_once(server: &mut OpenSearch, api: &Api) 
     }
     let mut daemon = Daemon::start(&settings, &[]);
     daemon.ready().await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
     let messages = kills * MESSAGES_PER_KILL;
     assert_eq!(api.count("killed", "*").await, messages);

@@ -1,7 +1,7 @@
 //! Mistakes in the settings, which need no server.
 
-use crate::audit::jetsink;
 use crate::harness::Settings;
+use crate::harness::audit::jetsink;
 
 #[tokio::test]
 async fn mistakes_are_refused_with_their_key() {

@@ -11,7 +11,7 @@ use jetsink::testing::conformance::{self, large_message, message};
 use serde_json::{Value, json};
 
 use super::{Plugin, settings};
-use crate::harness::{Daemon, RigPlan, SOON};
+use crate::harness::{Daemon, RigPlan};
 
 async fn rig(plugin: Arc<Plugin>, command: Vec<String>) -> conformance::Rig {
     let settings = json!({ "command": command, "start_timeout": "2m" });
@@ -76,7 +76,7 @@ async fn of_10000_messages_the_37_bad_ones_become_dead_letters() {
     let mut settings = settings(&rig, plugin.example());
     settings.unset("delivery.batch_size");
     let daemon = Daemon::start(&settings, &[]);
-    rig.drained(SOON).await;
+    rig.drained().await;
     assert!(!daemon.log().contains("CANARY"), "{}", daemon.log());
     daemon.stop().await;
 

@@ -3,7 +3,7 @@
 use std::fs;
 
 use super::{Plugin, all_end, settings};
-use crate::harness::{Daemon, Rig, RigPlan, SOON};
+use crate::harness::{Daemon, Rig, RigPlan};
 
 const BODY: &str = r#"{"n":"CANARY"}"#;
 
@@ -11,13 +11,13 @@ const BODY: &str = r#"{"n":"CANARY"}"#;
 async fn meet(rig: &Rig, plugin: &Plugin, fault: &str) -> u64 {
     plugin.set("once", fault);
     let sequences = rig.client.publish_many("src.a", vec![BODY.into(); 5]).await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     *sequences.last().unwrap()
 }
 
 #[tokio::test]
 async fn each_fault_is_named_and_loses_nothing() {
-    let (rig, plugin) = (RigPlan::patient().start().await, Plugin::new());
+    let (rig, plugin) = (RigPlan::redelivering().start().await, Plugin::new());
     let mut settings = settings(&rig, plugin.unreliable(None));
     settings
         .set("logging.filter", "debug")
@@ -72,7 +72,7 @@ async fn a_message_that_crashes_the_plug_in_becomes_a_dead_letter() {
     settings.set("delivery.give_up_after", "2s");
     let daemon = Daemon::start(&settings, &[]);
     let good = rig.publish_until_dead_letters("src.a", &[3]).await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.logs("the plug-in ended (signal: 9").await;
     daemon.stop().await;
     plugin.assert_holds([1, 2, 4].into_iter().chain(good));
@@ -103,10 +103,10 @@ async fn the_plug_in_gets_only_its_variables_and_a_rotated_secret() {
     plugin.set("always", "password new-CANARY");
     let last = rig.client.publish("src.a", BODY).await;
     let cause = "wrong password [redacted] for nothing";
-    daemon.not_ready_because(cause, SOON).await;
+    daemon.not_ready_because(cause).await;
     daemon.logs(cause).await;
     plugin.set("password", "new-CANARY");
-    rig.drained(SOON).await;
+    rig.drained().await;
     assert!(!daemon.log().contains("CANARY"), "{}", daemon.log());
     daemon.stop().await;
     plugin.assert_holds(1..=last);

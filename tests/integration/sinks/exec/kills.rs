@@ -1,7 +1,7 @@
 //! Kills and stops: no message is lost or doubled, and no plug-in outlives its daemon.
 
 use super::{Plugin, all_end, settings};
-use crate::harness::{Daemon, Rig, RigPlan, SOON, eventually, small};
+use crate::harness::{Daemon, Rig, RigPlan, eventually, small};
 
 const MESSAGES_PER_KILL: usize = 200;
 
@@ -13,7 +13,7 @@ fn count(variable: &str, default: usize) -> usize {
 async fn begin_round(rig: &Rig, daemon: &Daemon) -> u64 {
     let bodies = small(MESSAGES_PER_KILL);
     let sequences = rig.client.publish_many("src.a", bodies).await;
-    eventually(SOON, "the daemon is within this round", async || {
+    eventually("the daemon is within this round", async || {
         let info = rig.client.consumer_info("SRC", "w").await;
         let delivered = info["delivered"]["stream_seq"].as_u64().unwrap();
         let is_within = delivered > sequences[MESSAGES_PER_KILL / 3];
@@ -26,7 +26,7 @@ async fn begin_round(rig: &Rig, daemon: &Daemon) -> u64 {
 /// `JETSINK_KILLS` and `JETSINK_DESTINATION_KILLS` set how often each is killed.
 #[tokio::test]
 async fn kills_of_daemon_and_plug_in_lose_and_double_nothing() {
-    let (rig, plugin) = (RigPlan::patient().start().await, Plugin::new());
+    let (rig, plugin) = (RigPlan::redelivering().start().await, Plugin::new());
     let settings = settings(&rig, plugin.unreliable(None));
     for _ in 0..count("JETSINK_KILLS", 3) {
         let mut daemon = Daemon::start(&settings, &[]);
@@ -39,7 +39,7 @@ async fn kills_of_daemon_and_plug_in_lose_and_double_nothing() {
         plugin.kill().await;
     }
     let last = begin_round(&rig, &daemon).await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
     plugin.assert_holds(1..=last);
     assert_eq!(rig.dead_letters().await, [0; 0]);
@@ -48,7 +48,7 @@ async fn kills_of_daemon_and_plug_in_lose_and_double_nothing() {
 
 #[tokio::test]
 async fn a_hanging_plug_in_ends_with_a_daemon_that_is_killed() {
-    let (rig, plugin) = (RigPlan::patient().start().await, Plugin::new());
+    let (rig, plugin) = (RigPlan::redelivering().start().await, Plugin::new());
     plugin.set("once", "hang");
     rig.client.publish("src.a", "{}").await;
     let mut daemon = Daemon::start(&settings(&rig, plugin.unreliable(None)), &[]);
@@ -62,7 +62,7 @@ async fn a_plug_in_cannot_block_a_stop() {
     let (rig, plugin) = (RigPlan::patient().start().await, Plugin::new());
     rig.client.publish("src.a", "{}").await;
     let daemon = Daemon::start(&settings(&rig, plugin.unreliable(Some("stay"))), &[]);
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
     all_end(&[plugin.pids("pid"), plugin.hanging().await].concat()).await;
     plugin.assert_holds([1]);
@@ -70,7 +70,7 @@ async fn a_plug_in_cannot_block_a_stop() {
     // Its greeting never arrives, and `start_timeout` is longer than a stop may take.
     let silent = Plugin::new();
     let daemon = Daemon::start(&settings(&rig, silent.unreliable(Some("no flush"))), &[]);
-    eventually(SOON, "the plug-in runs", async || {
+    eventually("the plug-in runs", async || {
         silent.pids("pid").pop().ok_or_else(|| daemon.log())
     })
     .await;

@@ -109,7 +109,7 @@ impl Plugin {
 
     /// Waits until the plug-in has hung, and returns its processes.
     async fn hanging(&self) -> Vec<i32> {
-        eventually(SOON, "the plug-in hangs", async || {
+        eventually("the plug-in hangs", async || {
             let pids = self.pids("hung");
             (!pids.is_empty()).then_some(pids).ok_or_else(String::new)
         })
@@ -117,7 +117,7 @@ impl Plugin {
     }
 
     async fn kill(&self) {
-        let pid = eventually(SOON, "the plug-in runs", async || {
+        let pid = eventually("the plug-in runs", async || {
             let running = self.pids("pid").into_iter().find(|pid| runs(*pid));
             running.ok_or_else(String::new)
         })
@@ -132,7 +132,7 @@ fn runs(pid: i32) -> bool {
 }
 
 async fn all_end(pids: &[i32]) {
-    eventually(SOON, "the processes of the plug-in end", async || {
+    eventually("the processes of the plug-in end", async || {
         let running = pids.iter().find(|pid| runs(**pid));
         running.map_or(Ok(()), |pid| Err(format!("{pid} runs")))
     })

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::harness::{Daemon, Rig, SOON, Trace, eventually, sequences, small};
+use crate::harness::{Daemon, Rig, RigPlan, Trace, eventually, sequences, small};
 
 fn with_ending(directory: &Path, ending: &str) -> Vec<PathBuf> {
     let entries = fs::read_dir(directory)
@@ -32,12 +32,12 @@ fn gzip(arguments: &[&str], file: &Path) {
 #[tokio::test]
 async fn a_host_that_dies_while_segments_are_compressed_loses_nothing() {
     for compression in ["none", "gzip"] {
-        let rig = Rig::start().await;
+        let rig = RigPlan::redelivering().start().await;
         let mut settings = rig.settings();
         settings.set("sink.file.rotate_bytes", "64 KiB");
         let mut expected = rig.client.publish_many("src.a", small(2000)).await;
         let mut daemon = Daemon::start(&settings, &[]);
-        rig.drained(SOON).await;
+        rig.drained().await;
         daemon.kill();
         // gzip has finished the first segment and written half of the second. One bit in the index of the open segment is wrong.
         let closed = with_ending(&rig.sink(), "ndjson");
@@ -64,7 +64,7 @@ async fn a_host_that_dies_while_segments_are_compressed_loses_nothing() {
         let mut daemon = Daemon::start(&settings, &[]);
         daemon.ready().await;
         expected.extend(rig.client.publish_many("src.a", small(100)).await);
-        rig.drained(SOON).await;
+        rig.drained().await;
         let log = daemon.log();
         assert!(
             log.contains(
@@ -112,14 +112,14 @@ async fn segments_that_are_rotated_or_compressed_while_they_are_written_lose_not
                 // The copy of an open segment can end in the middle of a line, so it keeps the ending of one.
                 2 if fs::copy(&open, rotated.with_extension("ndjson.open")).is_ok() => {
                     expected.extend(rig.client.publish_many("src.a", small(50)).await);
-                    rig.drained(SOON).await;
+                    rig.drained().await;
                     let _gone = fs::remove_file(open);
                 }
                 _ => {}
             }
         }
     }
-    rig.drained(SOON).await;
+    rig.drained().await;
     assert_eq!(rig.dead_letters().await, [0_u64; 0]);
     daemon.stop().await;
     let mut all = [sequences(&rig.sink()), sequences(archive.path())].concat();
@@ -140,7 +140,7 @@ async fn a_directory_without_its_disk_is_named_at_the_start() {
         let mut daemon = rig.daemon();
         daemon.ready().await;
         rig.client.publish_many("src.a", small(5)).await;
-        rig.drained(SOON).await;
+        rig.drained().await;
         let log = daemon.log();
         let said = format!(
             "settled messages up to 10, and nothing was ever written to {}",
@@ -163,12 +163,12 @@ async fn a_segment_that_is_truncated_costs_no_batch_that_is_being_written() {
     let mut daemon = Daemon::start_under(slow.launcher(), &rig.settings(), &[]);
     daemon.ready().await;
     rig.client.publish_many("src.a", small(5)).await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     let open = with_ending(&rig.sink(), "open").pop().unwrap();
     let length = || fs::metadata(&open).unwrap().len();
     let before = length();
     let under_way = rig.client.publish_many("src.a", small(5)).await;
-    eventually(SOON, "the next batch is written", async || {
+    eventually("the next batch is written", async || {
         if length() > before {
             Ok(())
         } else {
@@ -182,7 +182,7 @@ async fn a_segment_that_is_truncated_costs_no_batch_that_is_being_written() {
         .unwrap()
         .set_len(0)
         .unwrap();
-    rig.drained(SOON).await;
+    rig.drained().await;
     let log = daemon.log();
     daemon.stop().await;
     assert_eq!(sequences(&rig.sink()), under_way);
@@ -192,7 +192,7 @@ async fn a_segment_that_is_truncated_costs_no_batch_that_is_being_written() {
 /// When the daemon starts, it must check, sync and close one segment for each subject. One after the other, that would take 50 s.
 #[tokio::test]
 async fn hundreds_of_subjects_on_a_slow_disk_are_ready_soon() {
-    let rig = Rig::start().await;
+    let rig = RigPlan::redelivering().start().await;
     let mut settings = rig.settings();
     settings
         .set("sink.file.partition", "subject")
@@ -201,7 +201,7 @@ async fn hundreds_of_subjects_on_a_slow_disk_are_ready_soon() {
     for number in 0..200 {
         rig.client.publish(&format!("src.{number}"), "{}").await;
     }
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.kill();
     settings.set("sink.file.rotate_age", "1 s");
     let slow = Trace::injecting("fsync,fdatasync:delay_exit=50000");
@@ -229,8 +229,8 @@ async fn a_process_that_may_open_few_files_writes_every_subject_all_the_same() {
                 .await,
         );
     }
-    rig.sink_holds(&expected, SOON).await;
-    rig.drained(SOON).await;
+    rig.sink_holds(&expected).await;
+    rig.drained().await;
     assert_eq!(rig.dead_letters().await, [0_u64; 0]);
     daemon.stop().await;
 }

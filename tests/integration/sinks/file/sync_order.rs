@@ -1,6 +1,6 @@
 //! The order of the system calls: jetsink writes a record, then syncs the file, then acknowledges the message.
 
-use crate::harness::{Daemon, Rig, RigPlan, SOON, Trace};
+use crate::harness::{Daemon, Rig, RigPlan, Trace};
 
 /// The index of the first call that fits.
 fn place(calls: &[String], what: &str, fits: impl Fn(&str) -> bool) -> usize {
@@ -19,7 +19,7 @@ async fn a_record_is_written_then_synced_then_acknowledged() {
     rig.client
         .publish("src.a", "{\"marker\":\"of-the-order\"}")
         .await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
     let calls = trace.calls();
     let to_segment = |call: &str| call.contains(".ndjson") && !call.contains(".jetsink");
@@ -70,7 +70,7 @@ async fn calls_to_the_index(record: &str) -> String {
     daemon.ready().await;
     for _ in 0..3 {
         rig.client.publish("src.a", "{}").await;
-        rig.drained(SOON).await;
+        rig.drained().await;
     }
     daemon.stop().await;
     let letter = |call: &String| match call.contains(".index>") {
@@ -110,8 +110,8 @@ async fn a_failed_sync_is_never_counted_as_delivered() {
     // The third and the fourth sync fail. The later ones succeed.
     let trace = Trace::injecting("fdatasync:error=EIO:when=3..4");
     let daemon = Daemon::start_under(trace.launcher(), &rig.settings(), &[]);
-    rig.drained(SOON).await;
-    rig.sink_holds(&expected, SOON).await;
+    rig.drained().await;
+    rig.sink_holds(&expected).await;
     assert_eq!(rig.dead_letters().await, [0_u64; 0]);
     daemon.stop().await;
     assert!(

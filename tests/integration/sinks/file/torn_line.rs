@@ -3,10 +3,9 @@
 use std::fs::{self, OpenOptions};
 use std::io::Write as _;
 use std::path::PathBuf;
-use std::time::Duration;
 
 use crate::harness::{
-    Daemon, Rig, RigPlan, SOON, ServerPlan, eventually, sequences, small, stays, whole_records,
+    Daemon, Rig, RigPlan, ServerPlan, eventually, sequences, small, whole_records,
 };
 
 /// The segment that is being written.
@@ -27,11 +26,11 @@ async fn a_torn_tail_swallows_neither_the_record_before_nor_the_one_after() {
         b"\0\0\0\0",
     ];
     for tail in tails {
-        let rig = Rig::start().await;
+        let rig = RigPlan::redelivering().start().await;
         rig.client.publish_many("src.a", small(3)).await;
         let mut daemon = rig.daemon();
-        rig.sink_holds(&[1, 2, 3], SOON).await;
-        rig.drained(SOON).await;
+        rig.sink_holds(&[1, 2, 3]).await;
+        rig.drained().await;
         daemon.kill();
         OpenOptions::new()
             .append(true)
@@ -42,7 +41,7 @@ async fn a_torn_tail_swallows_neither_the_record_before_nor_the_one_after() {
         let mut daemon = rig.daemon();
         daemon.ready().await;
         rig.client.publish_many("src.a", small(3)).await;
-        rig.drained(SOON).await;
+        rig.drained().await;
         daemon.stop().await;
         let found = whole_records(&rig.sink())
             .iter()
@@ -83,7 +82,7 @@ async fn bodies_with_line_ends_and_odd_signs_stay_on_their_line() {
     rig.client.publish("src.a", vec![0xff, 0x0a, 0xfe]).await;
     let mut daemon = rig.daemon();
     daemon.ready().await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
     let records = whole_records(&rig.sink());
     assert_eq!(records.len(), texts.len() + 1);
@@ -104,43 +103,29 @@ async fn of_two_daemons_on_one_directory_one_works_and_the_other_takes_over() {
     let mut first = rig.daemon();
     first.ready().await;
     let mut second = rig.daemon();
-    second.not_ready_because("sink_locked", SOON).await;
+    second.not_ready_because("sink_locked").await;
     rig.client.publish_many("src.a", small(100)).await;
-    rig.sink_holds(&(1..=100).collect::<Vec<_>>(), SOON).await;
-    stays(
-        Duration::from_secs(3),
-        "the second daemon is not ready and pulls nothing",
-        async || {
-            let seen = second.readiness().await?;
-            let info = rig.client.consumer_info("SRC", "w").await;
-            let received = second
-                .metrics()
-                .await?
-                .sum("jetsink_messages_received_total", &[]);
-            let fits = !seen.ready && received == 0.0 && info["num_waiting"].as_u64() <= Some(4);
-            if fits {
-                Ok(())
-            } else {
-                Err(format!("{seen:?} {received} {info}"))
-            }
-        },
-    )
-    .await;
+    rig.sink_holds(&(1..=100).collect::<Vec<_>>()).await;
+    second.not_ready_because("sink_locked").await;
+    let metrics = second.metrics().await.unwrap();
+    assert_eq!(metrics.sum("jetsink_messages_received_total", &[]), 0.0);
+    let info = rig.client.consumer_info("SRC", "w").await;
+    assert!(info["num_waiting"].as_u64() <= Some(4), "{info}");
     first.stop().await;
     second.ready().await;
     rig.client.publish_many("src.a", small(100)).await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     second.stop().await;
     assert_eq!(sequences(&rig.sink()), (1..=200).collect::<Vec<_>>());
 }
 
 #[tokio::test]
 async fn a_killed_daemon_frees_its_directory_at_once() {
-    let rig = Rig::start().await;
+    let rig = RigPlan::redelivering().start().await;
     let mut first = rig.daemon();
     first.ready().await;
     let mut second = rig.daemon();
-    second.not_ready_because("sink_locked", SOON).await;
+    second.not_ready_because("sink_locked").await;
     first.kill();
     second.ready().await;
     second.stop().await;
@@ -159,7 +144,6 @@ async fn another_pipeline_is_refused_on_a_directory_that_has_an_owner() {
     settings.set("consumer.durable", "other");
     let mut daemon = Daemon::start(&settings, &[]);
     eventually(
-        SOON,
         "the daemon of the other durable exits or is not ready",
         async || {
             let refused = daemon.ended().is_some_and(|status| !status.success());

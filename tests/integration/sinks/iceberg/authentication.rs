@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::gateway::{Call, Gateway};
 use super::{Expected, Pipeline, assert_each_message_once};
-use crate::harness::{Bucket, Daemon, IcebergCatalog, SOON};
+use crate::harness::{Bucket, Daemon, IcebergCatalog};
 
 fn authorization(call: &Call) -> &str {
     let header = call.headers.get("authorization");
@@ -35,10 +35,10 @@ pub(super) async fn a_token_file_can_be_renewed(catalog: &IcebergCatalog) -> Exp
 
     gateway.guard(|call| unless(authorization(call) == "Bearer second-token", 401));
     pipeline.publish(5).await;
-    daemon.not_ready_because("sink_down", SOON).await;
+    daemon.not_ready_because("sink_down").await;
     daemon.logs("check token_file").await;
     fs::write(&file, "second-token\n").unwrap();
-    pipeline.rig.drained(SOON).await;
+    pipeline.rig.drained().await;
     assert!(!daemon.log_after_stop().await.contains("first-token"));
     pipeline.audited().await
 }

@@ -4,7 +4,7 @@ use axum::http::StatusCode;
 
 use super::gateway::{CommitFault, Gateway};
 use super::{Expected, Pipeline};
-use crate::audit::jetsink;
+use crate::harness::audit::jetsink;
 use crate::harness::{Daemon, IcebergCatalog};
 
 pub(super) async fn no_outcome_of_a_commit_doubles_or_loses(catalog: &IcebergCatalog) -> Expected {

@@ -13,8 +13,7 @@ use tokio::time::timeout;
 
 use super::gateway::{CommitFault, Gateway};
 use super::{Expected, Pipeline};
-use crate::harness::iceberg::tool;
-use crate::harness::{Daemon, IcebergCatalog, SOON, eventually};
+use crate::harness::{Daemon, IcebergCatalog, SOON, eventually, tool};
 
 const MESSAGES_PER_ROUND: usize = 100;
 const FAULTS: [CommitFault; 5] = [
@@ -52,11 +51,11 @@ pub(super) async fn three_daemons_store_each_message_once(catalog: &IcebergCatal
             // The others get the messages of the frozen daemon, which later tries to commit them.
             let frozen = &daemons[(victim + 1) % daemons.len()];
             frozen.signal(Signal::STOP);
-            pipeline.rig.drained(SOON).await;
+            pipeline.rig.drained().await;
             frozen.signal(Signal::CONT);
         }
     }
-    pipeline.rig.drained(SOON * 3).await;
+    pipeline.rig.drained().await;
     for daemon in daemons {
         daemon.stop().await;
     }
@@ -83,7 +82,7 @@ pub(super) async fn three_daemons_store_each_message_once(catalog: &IcebergCatal
 /// Keeps the daemons busy, and returns while the commit with the last fault is under way.
 async fn commit_goes_wrong(pipeline: &Pipeline, gateway: &Gateway) {
     pipeline.publish(MESSAGES_PER_ROUND).await;
-    eventually(SOON, "the daemons commit", async || {
+    eventually("the daemons commit", async || {
         if gateway.faults_left() == 0 {
             return Ok(());
         }
@@ -129,7 +128,7 @@ impl Spark {
     }
 
     async fn next_line(&mut self) -> String {
-        let line = timeout(SOON * 5, self.output.next_line()).await;
+        let line = timeout(SOON, self.output.next_line()).await;
         line.unwrap().unwrap().expect("Spark has ended")
     }
 }

@@ -8,8 +8,8 @@ mod other_tools;
 
 use serde_json::json;
 
-use crate::audit::audit;
-use crate::harness::{IcebergCatalog, IcebergReader, Rig, RigPlan, SOON, Settings, small};
+use crate::harness::audit::audit;
+use crate::harness::{IcebergCatalog, IcebergReader, Rig, RigPlan, Settings, small};
 
 /// A stream, and the settings that lead it into one table.
 struct Pipeline {
@@ -26,7 +26,7 @@ struct Expected {
 
 impl Pipeline {
     async fn new(catalog: &IcebergCatalog, table: &'static str) -> Self {
-        let rig = RigPlan::patient().start().await;
+        let rig = RigPlan::redelivering().start().await;
         let mut settings = rig.settings_with_usual_limits();
         catalog.choose(&mut settings, table);
         settings
@@ -48,7 +48,7 @@ impl Pipeline {
     /// Publishes some messages, and waits until a daemon has acknowledged them.
     async fn deliver(&self) {
         self.publish(5).await;
-        self.rig.drained(SOON).await;
+        self.rig.drained().await;
     }
 
     /// Checks that `audit` finds every message of the stream in the table.
@@ -57,7 +57,10 @@ impl Pipeline {
         let messages = stream["state"]["last_seq"].as_u64().unwrap();
         let report = audit(&self.settings, &[]).await;
         assert_eq!(report["clean"], true, "{report}");
-        assert_eq!(crate::audit::counts(&report), json!({ "stored": messages }));
+        assert_eq!(
+            crate::harness::audit::counts(&report),
+            json!({ "stored": messages })
+        );
         Expected {
             table: self.table,
             messages,

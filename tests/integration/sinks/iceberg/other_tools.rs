@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::{Expected, Pipeline};
 use crate::harness::iceberg::pyiceberg;
-use crate::harness::{Daemon, IcebergCatalog, RigPlan, SOON, small};
+use crate::harness::{Daemon, IcebergCatalog, RigPlan, small};
 
 /// Arguments: the URI of a catalog, its warehouse, and the steps. Prints the rows in the end.
 const PROGRAM: &str = r#"
@@ -68,7 +68,7 @@ async fn a_sqlite_catalog_of_pyiceberg_is_continued() {
         .set("delivery.linger", "0s");
     let daemon = Daemon::start(&settings, &[]);
     rig.client.publish_many("src.a", small(3)).await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
     assert_eq!(run(&uri, warehouse, "read").await, json!([-1, 0, 1, 2]));
 }

@@ -33,7 +33,7 @@ async fn bad_messages_get_dead_letters(client: KafkaClient, transactional: bool)
     let topic = format!("bad-{transactional}");
     let limit = [("max.message.bytes", "20000")];
     client.create_topic(&topic, 3, &limit).await;
-    let plan = RigPlan::without_redeliveries();
+    let plan = RigPlan::patient();
     let rig = plan.start().await;
     let (bad, good): (Vec<u64>, Vec<u64>) = (1..=10_000).partition(|number| number % 270 == 0);
     let payloads = (1..=10_000).map(|number| match (number % 270, number % 2700) {
@@ -53,7 +53,7 @@ async fn bad_messages_get_dead_letters(client: KafkaClient, transactional: bool)
     );
     settings.unset("delivery.batch_size");
     let daemon = Daemon::start(&settings, &[]);
-    rig.drained(SOON * 2).await;
+    rig.drained().await;
     assert!(!daemon.log().contains("CANARY"));
     daemon.stop().await;
     assert_eq!((good.len(), bad.len()), (9963, 37));
@@ -90,7 +90,7 @@ async fn a_quota_makes_no_dead_letter(client: KafkaClient) {
     let daemon = Daemon::start(&settings, &[]);
     daemon.logs("and for a quota").await;
     client.set_quota("throttled", 1e9);
-    rig.drained(SOON * 2).await;
+    rig.drained().await;
     daemon.stop().await;
     assert_eq!(rig.dead_letters().await, [0; 0]);
     let mut stored = sorted(client.sequences("quota", Isolation::Uncommitted));
@@ -107,7 +107,7 @@ async fn encrypted_bodies_and_properties_stay_hidden(client: KafkaClient) {
     settings.set("logging.filter", "debug");
     let mut settings = keys.encrypting(&settings, &["a"]);
     let daemon = Daemon::start(&settings, &[]);
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.logs("client.rack = [redacted]").await;
     assert_hidden("the log", daemon.log());
     daemon.stop().await;

@@ -10,59 +10,16 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use super::{Parts, check, open, to_topic, with_sink};
-use crate::harness::{Daemon, Isolation, KafkaClient, RigPlan, SOON, small};
+use crate::harness::{Daemon, Isolation, Kafka, KafkaClient, RigPlan, small};
 
 /// Without help, librdkafka keeps the records of a deleted topic for 30 s.
 const QUICKLY: Duration = Duration::from_secs(15);
 
 pub(super) async fn run(client: KafkaClient, parts: &Parts) {
-    for transactional in [false, true] {
-        let deleted = a_deleted_topic_holds_no_other_up(client, transactional);
-        parts.run("deleted topic", deleted).await;
-    }
     let notices = only_a_first_delivery_and_an_unused_topic_get_notices(client);
     parts.run("notices of a topic", notices).await;
     let replay = a_replay_into_a_new_topic_gets_warnings(client);
     parts.run("replay into a topic", replay).await;
-}
-
-async fn a_deleted_topic_holds_no_other_up(client: KafkaClient, transactional: bool) {
-    let topic = |tenant: &str| format!("tenants-{transactional}.{tenant}");
-    let batch = |first: u64| {
-        let tenants = (first..).zip(["kept", "deleted", "kept"]);
-        let envelopes = tenants.map(|(sequence, tenant)| Envelope {
-            subject: tenant.into(),
-            ..message(sequence)
-        });
-        envelopes.collect::<Vec<_>>()
-    };
-    client.create_topic(&topic("kept"), 1, &[]).await;
-    client.create_topic(&topic("deleted"), 1, &[]).await;
-    let more = format!("transactional = {transactional}");
-    let sink = open(&to_topic(client, &topic("{subject}"), &more), "tenants").await;
-    assert_eq!(write_now(&*sink, batch(1)).await, []);
-
-    client.delete_topic(&topic("deleted")).await;
-    for first in [4, 7] {
-        let began = Instant::now();
-        let failed = write_now(&*sink, batch(first)).await;
-        println!("transactional = {transactional}: {:.1?}", began.elapsed());
-        assert!(began.elapsed() < QUICKLY, "{:?}", began.elapsed());
-        let [(sequence, Fault::PlaceDown { place, .. })] = &failed[..] else {
-            panic!("{failed:?}");
-        };
-        assert_eq!(*sequence, first + 1);
-        assert_eq!(*place, format!("topic {}", topic("deleted")));
-    }
-    let kept = client.sequences(&topic("kept"), Isolation::Settled);
-    assert_eq!(kept, [1, 3, 4, 6, 7, 9]);
-
-    client.create_topic(&topic("deleted"), 1, &[]).await;
-    let waiting = vec![batch(4).remove(1), batch(7).remove(1)];
-    assert_eq!(write_now(&*sink, waiting).await, []);
-    let recreated = client.sequences(&topic("deleted"), Isolation::Settled);
-    assert_eq!(recreated, [5, 8]);
-    assert_eq!(sink.take_notices(), []);
 }
 
 async fn only_a_first_delivery_and_an_unused_topic_get_notices(client: KafkaClient) {
@@ -94,7 +51,7 @@ async fn only_a_first_delivery_and_an_unused_topic_get_notices(client: KafkaClie
 
 async fn a_replay_into_a_new_topic_gets_warnings(client: KafkaClient) {
     client.create_topic("replay", 1, &[]).await;
-    let plan = RigPlan::without_redeliveries();
+    let plan = RigPlan::patient();
     let rig = plan.clone().start().await;
     rig.client.publish_many("src.a", small(20)).await;
     let more = "transactional = true\ntransactional_prefix = 'replay'";
@@ -103,7 +60,7 @@ async fn a_replay_into_a_new_topic_gets_warnings(client: KafkaClient) {
         &to_topic(client, "replay", more),
     );
     let daemon = Daemon::start(&settings, &[]);
-    rig.drained(SOON).await;
+    rig.drained().await;
     let log = daemon.log_after_stop().await;
     assert!(
         !log.contains("destination_new") && !log.contains("sink_skips"),
@@ -123,4 +80,55 @@ async fn a_replay_into_a_new_topic_gets_warnings(client: KafkaClient) {
         .warns("sink_skips_messages", "replay.SRC.w.journal")
         .await;
     daemon.stop().await;
+}
+
+mod timing {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_deleted_topic_delays_no_other() {
+        let kafka = Box::pin(Kafka::start()).await;
+        for transactional in [false, true] {
+            write_beside_a_deleted_topic(kafka.plain, transactional).await;
+        }
+    }
+
+    async fn write_beside_a_deleted_topic(client: KafkaClient, transactional: bool) {
+        let topic = |tenant: &str| format!("tenants-{transactional}.{tenant}");
+        let batch = |first: u64| {
+            let tenants = (first..).zip(["kept", "deleted", "kept"]);
+            let envelopes = tenants.map(|(sequence, tenant)| Envelope {
+                subject: tenant.into(),
+                ..message(sequence)
+            });
+            envelopes.collect::<Vec<_>>()
+        };
+        client.create_topic(&topic("kept"), 1, &[]).await;
+        client.create_topic(&topic("deleted"), 1, &[]).await;
+        let more = format!("transactional = {transactional}");
+        let sink = open(&to_topic(client, &topic("{subject}"), &more), "tenants").await;
+        assert_eq!(write_now(&*sink, batch(1)).await, []);
+
+        client.delete_topic(&topic("deleted")).await;
+        for first in [4, 7] {
+            let began = Instant::now();
+            let failed = write_now(&*sink, batch(first)).await;
+            println!("transactional = {transactional}: {:.1?}", began.elapsed());
+            assert!(began.elapsed() < QUICKLY, "{:?}", began.elapsed());
+            let [(sequence, Fault::PlaceDown { place, .. })] = &failed[..] else {
+                panic!("{failed:?}");
+            };
+            assert_eq!(*sequence, first + 1);
+            assert_eq!(*place, format!("topic {}", topic("deleted")));
+        }
+        let kept = client.sequences(&topic("kept"), Isolation::Settled);
+        assert_eq!(kept, [1, 3, 4, 6, 7, 9]);
+
+        client.create_topic(&topic("deleted"), 1, &[]).await;
+        let waiting = vec![batch(4).remove(1), batch(7).remove(1)];
+        assert_eq!(write_now(&*sink, waiting).await, []);
+        let recreated = client.sequences(&topic("deleted"), Isolation::Settled);
+        assert_eq!(recreated, [5, 8]);
+        assert_eq!(sink.take_notices(), []);
+    }
 }

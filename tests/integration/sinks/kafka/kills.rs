@@ -4,7 +4,7 @@
 use serde_json::json;
 
 use super::{sorted, to_topic, with_sink};
-use crate::harness::{Daemon, Isolation, Kafka, Rig, RigPlan, SOON, Settings, eventually};
+use crate::harness::{Daemon, Isolation, Kafka, Rig, RigPlan, Settings, eventually};
 
 /// Each is the name of a durable and of its topic.
 const MODES: [&str; 2] = ["idempotent", "transactional"];
@@ -19,7 +19,7 @@ pub(super) async fn run(kafka: &mut Kafka) {
         count("JETSINK_KILLS", 3),
         count("JETSINK_DESTINATION_KILLS", 1),
     );
-    let (client, rig) = (kafka.plain, RigPlan::patient().start().await);
+    let (client, rig) = (kafka.plain, RigPlan::redelivering().start().await);
     let mut all_settings = Vec::new();
     for mode in MODES {
         client.create_topic(mode, 3, &[]).await;
@@ -57,7 +57,7 @@ pub(super) async fn run(kafka: &mut Kafka) {
     }
     for (mode, mut daemon) in MODES.into_iter().zip(daemons) {
         daemon.ready().await;
-        rig.settled("SRC", mode, SOON * 2).await;
+        rig.settled("SRC", mode).await;
         daemon.stop().await;
         let mut stored = sorted(client.sequences(mode, Isolation::Settled));
         let records = stored.len();
@@ -88,7 +88,7 @@ async fn await_progress(rig: &Rig, durable: &str, published: &mut Vec<u64>) {
             rig.client.publish("src.other", "{}").await;
         }
     };
-    eventually(SOON * 2, "the daemon makes progress", async || {
+    eventually("the daemon makes progress", async || {
         let info = info().await;
         if info["ack_floor"]["stream_seq"].as_u64() > delivered {
             return Ok(());

@@ -26,7 +26,7 @@ use jetsink::sinks::{DestinationCheck, OpenError};
 use jetsink::testing::conformance::{self, large_message, message};
 
 use self::parts::{Parts, in_parallel};
-use crate::harness::{Isolation, Kafka, KafkaClient, SOON, Settings, eventually};
+use crate::harness::{Isolation, Kafka, KafkaClient, Settings, eventually};
 
 pub(crate) async fn with_a_broker() {
     let mut kafka = Box::pin(Kafka::start()).await;
@@ -46,13 +46,12 @@ pub(crate) async fn with_a_broker() {
     let oauth = |transactional| oauth::writes_outlast_their_tokens(&kafka, transactional);
     let overtaken = |transactional| order::a_refused_batch_is_not_overtaken(client, transactional);
     in_parallel!(
+        deleted::run(client, parts),
         parts.run("oauth", oauth(false)),
         parts.run("oauth with transactions", oauth(true)),
         parts.run("overtaken batch", overtaken(false)),
         parts.run("overtaken batch with transactions", overtaken(true)),
     );
-    // This part measures times, so no other part runs beside it.
-    deleted::run(client, parts).await;
     for (name, transactional) in [("proxy", false), ("proxy with transactions", true)] {
         let list = super::networked::kafka::run(&mut kafka, transactional);
         parts.run(name, list).await;
@@ -94,7 +93,7 @@ async fn try_open(lines: &str, durable: &str) -> Result<Arc<dyn Sink>, OpenError
 
 /// Retries as the daemon does: a new topic or password takes a moment to reach the broker.
 pub(super) async fn open(lines: &str, durable: &str) -> Arc<dyn Sink> {
-    eventually(SOON, "the sink opens", async || {
+    eventually("the sink opens", async || {
         let opened = try_open(lines, durable).await;
         opened.map_err(|error| error.to_string())
     })

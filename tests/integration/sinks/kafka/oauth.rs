@@ -12,7 +12,7 @@ use jetsink::testing::conformance::{messages, write_now};
 use serde_json::json;
 
 use super::{open, sorted};
-use crate::harness::{Isolation, Kafka, SOON, eventually};
+use crate::harness::{Isolation, Kafka, eventually};
 
 const TOKEN_LIFE_SECONDS: i64 = 4;
 
@@ -65,7 +65,7 @@ pub(super) async fn writes_outlast_their_tokens(kafka: &Kafka, transactional: bo
     let mut sink = open(&lines, &name).await;
     let first_token_ends = now_in_seconds() + TOKEN_LIFE_SECONDS + 1;
     let mut stored = 0;
-    eventually(SOON * 2, "a write outlasts the first token", async || {
+    eventually("a write outlasts the first token", async || {
         let is_late = now_in_seconds() > first_token_ends;
         let failed = write_now(&*sink, messages([stored + 1])).await;
         stored += u64::from(failed.is_empty());
@@ -79,7 +79,7 @@ pub(super) async fn writes_outlast_their_tokens(kafka: &Kafka, transactional: bo
 
     // A new transactional sink reads the journal, with a client of another kind.
     sink = open(&lines, &name).await;
-    eventually(SOON, "a new sink writes", async || {
+    eventually("a new sink writes", async || {
         let failed = write_now(&*sink, messages([stored + 1])).await;
         failed
             .is_empty()

@@ -12,7 +12,7 @@ use super::kills::count;
 use super::{to_topic, with_sink};
 use crate::harness::wait::eventually_every;
 use crate::harness::{
-    Daemon, Isolation, Kafka, KafkaClient, Rig, RigPlan, SOON, eventually, stream_sequence_of,
+    Daemon, Isolation, Kafka, KafkaClient, Rig, RigPlan, eventually, stream_sequence_of,
 };
 
 /// Each is the name of a durable and of its topic. Only the daemon of the last is killed.
@@ -45,7 +45,7 @@ pub(super) async fn a_refused_batch_is_not_overtaken(client: KafkaClient, transa
     let topic = format!("overtaken-{transactional}");
     let limit = [("max.message.bytes", "5000")];
     client.create_topic(&topic, 1, &limit).await;
-    let plan = RigPlan::without_redeliveries();
+    let plan = RigPlan::patient();
     let rig = plan.start().await;
     let bad = [1, 250];
     let mut rng = Rng::seeded(1);
@@ -61,7 +61,7 @@ pub(super) async fn a_refused_batch_is_not_overtaken(client: KafkaClient, transa
     );
     let lines = to_topic(client, &topic, &more);
     let daemon = Daemon::start(&with_sink(rig.settings_with_usual_limits(), &lines), &[]);
-    rig.drained(SOON * 2).await;
+    rig.drained().await;
     daemon.stop().await;
     assert_eq!(rig.dead_letters().await, bad);
     let stored = assert_first_appearances_in_order(&topic, &by_key(client, &topic));
@@ -74,7 +74,7 @@ pub(super) async fn through_restarts(kafka: &mut Kafka) {
     let kills = count("JETSINK_KILLS", 1);
     let messages = count("JETSINK_MESSAGES", 2000);
     let client = kafka.plain;
-    let rig = RigPlan::patient().start().await;
+    let rig = RigPlan::redelivering().start().await;
     let mut all_settings = Vec::new();
     for mode in MODES {
         let compacted = [("cleanup.policy", "compact")];
@@ -123,7 +123,7 @@ pub(super) async fn through_restarts(kafka: &mut Kafka) {
     }
     for (mode, mut daemon) in MODES.into_iter().zip(daemons) {
         daemon.ready().await;
-        rig.settled("SRC", mode, SOON * 4).await;
+        rig.settled("SRC", mode).await;
         daemon.stop().await;
         let keys = by_key(client, mode);
         let records: usize = keys.values().map(Vec::len).sum();
@@ -157,7 +157,7 @@ impl Updates<'_> {
     async fn trickle(&mut self, count: u64) {
         let end = self.published + count;
         let period = Duration::from_millis(200);
-        eventually_every(period, SOON * 4, "all are published", async || {
+        eventually_every(period, "all are published", async || {
             let size = count.div_ceil(25).min(end - self.published);
             self.publish(size).await;
             let is_complete = self.published == end;
@@ -168,7 +168,7 @@ impl Updates<'_> {
 }
 
 async fn await_ack_floor(rig: &Rig, durable: &str, sequence: u64) {
-    eventually(SOON * 4, "the daemon makes progress", async || {
+    eventually("the daemon makes progress", async || {
         let info = rig.client.consumer_info("SRC", durable).await;
         let has_reached = info["ack_floor"]["stream_seq"].as_u64() >= Some(sequence);
         has_reached.then_some(()).ok_or_else(|| info.to_string())

@@ -9,7 +9,7 @@ use rdkafka::Message as _;
 use rdkafka::message::Headers as _;
 
 use super::{Parts, check, open, sorted, to_topic};
-use crate::harness::{Isolation, KafkaClient, SOON, eventually};
+use crate::harness::{Isolation, KafkaClient, eventually};
 
 pub(super) async fn run(client: KafkaClient, parts: &Parts) {
     parts
@@ -175,7 +175,7 @@ async fn only_a_message_that_fails_alone_is_refused(client: KafkaClient, transac
     }
     let failed = write_now(&*sink, vec![batch[1].clone()]).await;
     assert!(matches!(failed[..], [(2, Fault::Refused(_))]), "{failed:?}");
-    eventually(SOON, "the others are stored", async || {
+    eventually("the others are stored", async || {
         let failed = write_now(&*sink, messages([1, 3])).await;
         failed
             .is_empty()

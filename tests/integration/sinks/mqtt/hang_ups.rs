@@ -7,7 +7,7 @@ use jetsink::testing::conformance::{messages, write_now};
 
 use super::scripted_broker::{Reply, ScriptedBroker};
 use super::{open, to_topic, write_all};
-use crate::harness::{Daemon, RigPlan, SOON, Server, ServerPlan, Subscriber, eventually};
+use crate::harness::{Daemon, RigPlan, Server, ServerPlan, Subscriber, eventually};
 
 fn hang_up_at(bad: &'static [u64]) -> impl FnMut(u64) -> Reply {
     |number| {
@@ -185,7 +185,7 @@ async fn the_daemon_dead_letters_a_message_at_which_the_gateway_hangs_up() {
     settings.set("sink.mqtt.topic", "out/{payload.room}");
     let mut daemon = Daemon::start(&settings, &[("JETSINK_INSTANCE", "web1.example.org")]);
     daemon.ready().await;
-    eventually(SOON, "the bad message has its dead letter", async || {
+    eventually("the bad message has its dead letter", async || {
         let letters = rig.dead_letters().await;
         if letters == [1] {
             Ok(())
@@ -194,7 +194,7 @@ async fn the_daemon_dead_letters_a_message_at_which_the_gateway_hangs_up() {
         }
     })
     .await;
-    rig.settled("SRC", &format!("to-{port}"), SOON).await;
+    rig.settled("SRC", &format!("to-{port}")).await;
     assert_eq!(
         subscriber
             .everything()

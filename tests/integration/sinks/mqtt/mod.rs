@@ -65,7 +65,7 @@ fn daemon_settings(rig: &Rig, port: u16) -> Settings {
 /// messages failed.
 async fn write_all(sink: &dyn Sink, mut left: Vec<Envelope>) -> (BTreeSet<u64>, usize) {
     let (mut refused, mut failures) = (BTreeSet::new(), 0);
-    eventually(SOON, "every message is stored or refused", async || {
+    eventually("every message is stored or refused", async || {
         let mut again = BTreeSet::new();
         let mut seen = String::new();
         for (sequence, fault) in write_now(sink, left.clone()).await {
@@ -257,7 +257,7 @@ async fn a_broker_that_is_killed_under_load_loses_nothing() {
         let sequences = part * 4000..(part + 1) * 4000;
         let heard_before = subscriber.so_far().len();
         let kill = async {
-            eventually(SOON, "the subscriber hears something", async || {
+            eventually("the subscriber hears something", async || {
                 if subscriber.so_far().len() > heard_before {
                     Ok(())
                 } else {
@@ -329,7 +329,7 @@ async fn another_client_with_the_same_id_is_named() {
         "client_id = \"twin\"\nversion = \"3.1.1\"",
     ] {
         let ours = open(broker.port(), lines).await;
-        eventually(SOON, "the fault names the client id", async || {
+        eventually("the fault names the client id", async || {
             let _theirs = open(broker.port(), lines).await;
             let failed = write_now(&*ours, messages([1])).await;
             if names_it(&failed) {
@@ -376,7 +376,7 @@ async fn an_empty_body_deletes_a_retained_message_only_on_request() {
 async fn the_status_topic_says_whether_jetsink_is_there() {
     let broker = Mosquitto::start(OPEN).await;
     let status = async |expected: &str| {
-        eventually(SOON, expected, async || {
+        eventually(expected, async || {
             let heard = Subscriber::start(broker.port()).await.everything().await;
             match &heard[..] {
                 [one]
@@ -488,7 +488,7 @@ async fn the_daemon_brings_messages_to_subscribers() {
         let mut daemon = Daemon::start(&settings, &[]);
         daemon.ready().await;
         rig.client.publish_many("src.a", small(20)).await;
-        rig.settled("SRC", &format!("to-{port}"), SOON).await;
+        rig.settled("SRC", &format!("to-{port}")).await;
         daemon.stop().await;
         let heard = subscriber.everything().await;
         let numbers: BTreeSet<_> = heard

@@ -8,7 +8,7 @@ use jetsink::testing::conformance::{message, messages, write_now};
 
 use super::scripted_broker::{EXPLANATION, OTHER_SERVER, Reply, ScriptedBroker};
 use super::{daemon_settings, open, settings, write_all};
-use crate::harness::{Daemon, Mosquitto, Rig, SOON, eventually, small};
+use crate::harness::{Daemon, Mosquitto, Rig, eventually, small};
 
 /// The level and the text of each finding of `check --connect`.
 async fn findings(port: u16, lines: &str) -> Vec<(Level, String)> {
@@ -156,7 +156,7 @@ async fn an_idle_sink_follows_server_keep_alive() {
     let broker = ScriptedBroker::start(|_| Reply::Ack(0)).await;
     broker.script().keep_alive = Some(4);
     let _sink = open(broker.port(), "").await;
-    eventually(SOON, "the sink sends a ping", async || {
+    eventually("the sink sends a ping", async || {
         if broker.script().seen.pings > 0 {
             Ok(())
         } else {
@@ -195,7 +195,7 @@ async fn a_client_whose_id_is_taken_over_backs_off() {
     let broker = ScriptedBroker::start(|_| Reply::Disconnect(0x8e)).await;
     let sink = open(broker.port(), "").await;
     let began = tokio::time::Instant::now();
-    eventually(SOON, "the sink connects for the fourth time", async || {
+    eventually("the sink connects for the fourth time", async || {
         write_now(&*sink, messages([1])).await;
         let connects = broker.script().seen.connects.len();
         if connects >= 4 {
@@ -222,8 +222,7 @@ async fn messages_without_a_subscriber_give_one_warning() {
     daemon.ready().await;
     for _ in 0..3 {
         rig.client.publish_many("src.a", small(5)).await;
-        rig.settled("SRC", &format!("to-{}", broker.port()), SOON)
-            .await;
+        rig.settled("SRC", &format!("to-{}", broker.port())).await;
     }
     daemon.logs("has no subscriber").await;
     assert_eq!(daemon.log().matches("has no subscriber").count(), 1);

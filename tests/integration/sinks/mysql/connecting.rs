@@ -6,7 +6,7 @@ use std::path::Path;
 use jetsink::testing::conformance::{messages, write_now};
 
 use super::{open, stored};
-use crate::harness::{Daemon, Mysql, Rig, SOON};
+use crate::harness::{Daemon, Mysql, Rig};
 use crate::sinks::postgres::tls::certificate;
 
 async fn assert_refused(url: &str, lines: &str, words: &str) {
@@ -95,11 +95,11 @@ async fn each_setting_of_the_connection_has_its_effect() {
         .set("sink.mysql.table", "daemon");
     let mut daemon = Daemon::start(&settings, &[("SSL_CERT_FILE", trusted.to_str().unwrap())]);
     daemon
-        .not_ready_because("refuses the user or the password", SOON)
+        .not_ready_because("refuses the user or the password")
         .await;
     fs::write(&password, "of-the-tests").unwrap();
     rig.client.publish("src.a", "{}").await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
     assert_eq!(stored(&server, "daemon").await, [1]);
 

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use crate::cli::config_import::import;
-use crate::harness::{Daemon, Mysql, Rig, SOON, Settings};
+use crate::harness::{Daemon, Mysql, Rig, Settings};
 
 const GUIDE: &str = include_str!("../../../../docs/guides/from-nats-sinks.md");
 /// The columns and the key that nats-sinks 0.4.3 creates.
@@ -47,7 +47,7 @@ async fn the_imported_configuration_fills_their_table_or_a_new_one() {
     let (mut daemon, left_out) = imported(&rig, &server, &json!({ "mode": "insert_ignore" }));
     assert_eq!(left_out, ["sink.table"]);
     daemon
-        .not_ready_because("MODIFY `STREAM_NAME` varchar(255) CHARACTER SET", SOON)
+        .not_ready_because("MODIFY `STREAM_NAME` varchar(255) CHARACTER SET")
         .await;
     let sql = GUIDE
         .split_once("```sql\n")
@@ -63,7 +63,7 @@ async fn the_imported_configuration_fills_their_table_or_a_new_one() {
     };
     server.sql(&sql.replace("0900_bin", collation)).await;
     rig.client.publish("src.a", r#"{"order":{"id":7}}"#).await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
     let rows =
         "SELECT SUBJECT, JSON_EXTRACT(PAYLOAD_JSON, '$.order.id') FROM NATS_SINK_EVENTS ORDER BY 1";
@@ -89,7 +89,7 @@ async fn the_imported_configuration_fills_their_table_or_a_new_one() {
     for body in [r#"{"order":{"id":8},"n":1}"#, r#"{"order":{"id":8},"n":2}"#] {
         rig.client.publish("src.a", body).await;
     }
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
     assert_eq!(
         server.sql("SELECT MESSAGE_ID, BODY FROM by_id").await,

@@ -5,7 +5,7 @@ use jetsink::testing::conformance::{messages, write_now};
 use mysql_async::prelude::Queryable as _;
 
 use super::{open, stored};
-use crate::harness::{Daemon, Mysql, RigPlan, SOON, small};
+use crate::harness::{Daemon, Mysql, RigPlan, small};
 
 #[tokio::test]
 async fn locks_and_outages_make_no_dead_letters_and_end_by_themselves() {
@@ -29,7 +29,7 @@ async fn locks_and_outages_make_no_dead_letters_and_end_by_themselves() {
     rig.client.publish_many("src.a", small(50)).await;
     daemon.logs("another session holds a lock").await;
     other.query_drop("ROLLBACK").await.unwrap();
-    rig.drained(SOON).await;
+    rig.drained().await;
 
     for (breaks, repairs, words) in [
         (
@@ -60,9 +60,9 @@ async fn locks_and_outages_make_no_dead_letters_and_end_by_themselves() {
             server.disconnect_sink().await;
         }
         rig.client.publish_many("src.a", small(50)).await;
-        daemon.not_ready_because(words, SOON).await;
+        daemon.not_ready_because(words).await;
         server.sql(repairs).await;
-        rig.drained(SOON).await;
+        rig.drained().await;
     }
     daemon.stop().await;
     assert_eq!(stored(&server, "orders").await, Vec::from_iter(1..=250));

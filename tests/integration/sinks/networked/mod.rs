@@ -20,7 +20,6 @@ use tokio::time::{Instant, timeout};
 
 use crate::harness::{Proxy, eventually};
 
-const PATIENCE: Duration = Duration::from_secs(60);
 /// Messages of each part.
 const COUNT: u64 = 200;
 
@@ -111,7 +110,6 @@ async fn meet(destination: &mut impl Destination, trouble: Trouble, mut sequence
             let mut answers = 0;
             let mut attempts = sequences.clone().step_by(5);
             eventually(
-                PATIENCE,
                 "the server stores records whose answers are lost",
                 async || {
                     let first = attempts.next().expect("an attempt takes two seconds");
@@ -145,7 +143,7 @@ async fn meet(destination: &mut impl Destination, trouble: Trouble, mut sequence
         }
         Trouble::SignInRefused => {
             destination.accept_sign_in(false).await;
-            eventually(PATIENCE, "the sink reports the sign-in", async || {
+            eventually("the sink reports the sign-in", async || {
                 let failed = write_now(destination.sink(), messages([sequences.start])).await;
                 match failed.as_slice() {
                     [(_, Fault::SinkDown { .. })] => Ok(()),
@@ -168,7 +166,7 @@ async fn meet(destination: &mut impl Destination, trouble: Trouble, mut sequence
 /// down.
 async fn write_all(sink: &dyn Sink, sequences: Range<u64>) {
     let mut left: Vec<u64> = sequences.collect();
-    eventually(PATIENCE, "every record is stored", async || {
+    eventually("every record is stored", async || {
         let failed = write_now(sink, messages(left.iter().copied())).await;
         let refused = failed
             .iter()

@@ -12,7 +12,7 @@ use jetsink::testing::conformance::{self, Rig, large_message, message, messages,
 use serde_json::json;
 
 use super::{Destination, run};
-use crate::harness::{Client, Daemon, Proxy, RigPlan, SOON, Server, ServerPlan, eventually};
+use crate::harness::{Client, Daemon, Proxy, RigPlan, Server, ServerPlan, eventually};
 
 /// A server with the stream `COPIES`, which captures `copy.orders.>`. The sink signs in as `sink`.
 struct Target {
@@ -223,14 +223,15 @@ async fn a_stream_that_is_changed_to_store_nothing_is_noticed_under_way() {
         json!({ "name": "COPIES", "subjects": ["copy.orders.>"], "retention": "interest" });
     target.client.update_stream(&changed).await;
     let mut sequences = 2..;
-    eventually(
-        SOON,
-        "the sink reports the retention",
-        async || match &write_now(&*sink, messages(sequences.next())).await[..] {
-            [(_, Fault::SinkDown { detail })] if detail.contains("interest") => Ok(()),
-            other => Err(format!("{other:?}")),
-        },
+    eventually("the sink reports the retention", async || match &write_now(
+        &*sink,
+        messages(sequences.next()),
     )
+    .await[..]
+    {
+        [(_, Fault::SinkDown { detail })] if detail.contains("interest") => Ok(()),
+        other => Err(format!("{other:?}")),
+    })
     .await;
 }
 
@@ -238,7 +239,7 @@ async fn a_stream_that_is_changed_to_store_nothing_is_noticed_under_way() {
 #[tokio::test]
 async fn a_killed_daemon_copies_each_message_once() {
     let kills = std::env::var("JETSINK_KILLS").map_or(5, |kills| kills.parse().unwrap());
-    let rig = RigPlan::patient().start().await;
+    let rig = RigPlan::redelivering().start().await;
     rig.client
         .create_stream(&json!({ "name": "COPIES", "subjects": ["copy.>"] }))
         .await;
@@ -262,7 +263,7 @@ async fn a_killed_daemon_copies_each_message_once() {
             .await;
         let wanted = (kill - 1) * 200 + 1 + kill * 37 % 190;
         let mut daemon = Daemon::start(&settings, &[]);
-        eventually(SOON, "some messages of this round are copied", async || {
+        eventually("some messages of this round are copied", async || {
             let copied = count().await;
             if copied >= wanted {
                 Ok(())
@@ -275,7 +276,7 @@ async fn a_killed_daemon_copies_each_message_once() {
     }
     let mut daemon = Daemon::start(&settings, &[]);
     daemon.ready().await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
     // Each original has a subject of its own in the copy, so the server counts the copies of each.
     let info = rig

@@ -6,18 +6,13 @@ mod requests;
 pub(crate) mod upgrade;
 
 use std::fs;
-use std::path::Path;
 use std::time::Duration;
 
 use rustix::process::Signal;
 use serde_json::json;
 
-use crate::harness::{
-    Bucket, Daemon, Rig, RigPlan, SOON, Settings, eventually, free_port, skipped, small,
-};
+use crate::harness::{Bucket, Daemon, Rig, RigPlan, Settings, eventually, free_port, small, tool};
 
-/// After a repair the daemon must work again within this time: the longest delay before the next try is 30 s.
-const RECOVERY: Duration = Duration::from_secs(60);
 /// The request and its answer are late by this time, so an upload takes longer than the ack wait of two seconds.
 const LATE: Duration = Duration::from_millis(1200);
 /// Where a daemon ends by itself.
@@ -26,7 +21,6 @@ const BOUNDARIES: [&str; 3] = [
     "runner.before_ack",
     "runner.after_ack",
 ];
-const WITHOUT_SERVER: &str = "versitygw is missing (tests/tools.sh builds it with go)";
 
 fn settings(rig: &Rig, bucket: &Bucket, format: &str) -> Settings {
     let mut settings = rig.settings_with_usual_limits();
@@ -43,8 +37,8 @@ async fn unsettled(rig: &Rig) -> u64 {
 }
 
 /// The sequences that are in the bucket more than once.
-fn repeated(bucket: &Bucket, format: &str) -> Vec<String> {
-    let sequences = bucket.select("stream_sequence", format);
+async fn repeated(bucket: &Bucket, format: &str) -> Vec<String> {
+    let sequences = bucket.select("stream_sequence", format).await;
     let sequences: Vec<_> = sequences.lines().collect();
     sequences
         .windows(2)
@@ -55,9 +49,6 @@ fn repeated(bucket: &Bucket, format: &str) -> Vec<String> {
 
 /// `JETSINK_KILLS` sets how often a daemon is killed; after twelve times everything begins anew.
 async fn survives_kills(format: &str) {
-    if !Bucket::is_installed() {
-        return skipped(WITHOUT_SERVER);
-    }
     let kills: u64 = std::env::var("JETSINK_KILLS").map_or(12, |kills| kills.parse().unwrap());
     for _ in 0..kills.div_ceil(12) {
         survives_twelve_kills(format).await;
@@ -67,7 +58,7 @@ async fn survives_kills(format: &str) {
 /// In each round another daemon is killed and gets another batch size. Two of the three daemons also end by themselves at a boundary. The
 /// S3 server and the NATS server are killed once, the durable is reset once, and for a while each upload takes longer than the ack wait.
 async fn survives_twelve_kills(format: &str) {
-    let (mut rig, mut bucket) = (RigPlan::patient().start().await, Bucket::start().await);
+    let (mut rig, mut bucket) = (RigPlan::redelivering().start().await, Bucket::start().await);
     let settings = settings(&rig, &bucket, format);
     let start = |number: usize| {
         let mut settings = settings.clone();
@@ -81,7 +72,7 @@ async fn survives_twelve_kills(format: &str) {
         rig.client.publish_many("src.a", small(200)).await;
         if kill == 6 {
             let before = unsettled(&rig).await;
-            eventually(SOON, "some messages are settled all the same", async || {
+            eventually("some messages are settled all the same", async || {
                 let now = unsettled(&rig).await;
                 if now < before {
                     Ok(())
@@ -94,19 +85,15 @@ async fn survives_twelve_kills(format: &str) {
         }
         // Somewhere between the first and the last message of the round.
         let wanted = (kill - 1) * 200 + kill * 37 % 190;
-        eventually(
-            SOON,
-            "some messages of this round are settled",
-            async || {
-                let info = rig.client.consumer_info("SRC", "w").await;
-                let floor = info["ack_floor"]["stream_seq"].as_u64().unwrap();
-                if floor >= wanted {
-                    Ok(())
-                } else {
-                    Err(format!("{floor} of {wanted}: {info}"))
-                }
-            },
-        )
+        eventually("some messages of this round are settled", async || {
+            let info = rig.client.consumer_info("SRC", "w").await;
+            let floor = info["ack_floor"]["stream_seq"].as_u64().unwrap();
+            if floor >= wanted {
+                Ok(())
+            } else {
+                Err(format!("{floor} of {wanted}: {info}"))
+            }
+        })
         .await;
         let number = usize::try_from(kill).unwrap();
         daemons[number % 3].kill();
@@ -127,14 +114,14 @@ async fn survives_twelve_kills(format: &str) {
         }
         daemons[number % 3] = start(number);
     }
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemons.iter_mut().for_each(Daemon::kill);
     assert_eq!(rig.dead_letters().await, [0_u64; 0]);
     assert_eq!(
-        bucket.counts(format),
+        bucket.counts(format).await,
         (2400, 2400),
         "twice: {:?}",
-        repeated(&bucket, format)
+        repeated(&bucket, format).await
     );
 }
 
@@ -165,7 +152,7 @@ async fn an_error_names_the_missing_key_or_the_address() {
             settings,
             &[("AWS_METADATA_ENDPOINT", &url), ("K", "secret")],
         );
-        daemon.not_ready_because("sink_down", SOON).await;
+        daemon.not_ready_because("sink_down").await;
         daemon.logs(text).await;
     };
     says(
@@ -181,12 +168,9 @@ async fn an_error_names_the_missing_key_or_the_address() {
 
 #[tokio::test]
 async fn an_outage_of_the_store_costs_no_message() {
-    if !Bucket::is_installed() {
-        return skipped(WITHOUT_SERVER);
-    }
-    let (rig, mut bucket) = (RigPlan::patient().start().await, Bucket::start().await);
+    let (rig, mut bucket) = (RigPlan::redelivering().start().await, Bucket::start().await);
     let clock = bucket.key().with_file_name("clock");
-    let library = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/tools/faketime");
+    let library = tool("faketime");
     fs::write(&clock, "+0").unwrap();
     let its_clock = [
         ("LD_PRELOAD", library.to_str().unwrap()),
@@ -206,33 +190,30 @@ async fn an_outage_of_the_store_costs_no_message() {
             _ => bucket.change_secret("another-secret").await,
         }
         rig.client.publish_many("src.a", small(50)).await;
-        daemon.not_ready_because("sink_down", RECOVERY).await;
+        daemon.not_ready_because("sink_down").await;
         match outage {
             0 => bucket.restart().await,
             1 => fs::rename(&aside, &folder).unwrap(),
             2 => fs::write(&clock, "+0").unwrap(),
             _ => fs::write(&key, "another-secret").unwrap(),
         }
-        rig.drained(RECOVERY).await;
+        rig.drained().await;
         daemon.ready().await;
     }
     daemon.stop().await;
-    assert_eq!(bucket.counts("parquet"), (200, 200));
+    assert_eq!(bucket.counts("parquet").await, (200, 200));
     assert_eq!(rig.dead_letters().await, [0_u64; 0]);
 }
 
 #[tokio::test]
 async fn the_guarantee_follows_from_the_key_and_never_drops_while_jetsink_runs() {
-    if !Bucket::is_installed() {
-        return skipped(WITHOUT_SERVER);
-    }
     let (rig, bucket) = (RigPlan::patient().start().await, Bucket::start().await);
     let mut settings = settings(&rig, &bucket, "parquet");
     settings.set("sink.object_store.access_key_id", "guest");
     bucket.allow_guest(&["s3:PutObject", "s3:GetObject"]);
     let mut daemon = Daemon::start(&settings, &[]);
     daemon
-        .not_ready_because("check that the credentials may list the bucket", SOON)
+        .not_ready_because("check that the credentials may list the bucket")
         .await;
 
     bucket.allow_guest(&["s3:PutObject", "s3:GetObject", "s3:ListBucket"]);
@@ -246,13 +227,13 @@ async fn the_guarantee_follows_from_the_key_and_never_drops_while_jetsink_runs()
     bucket.allow_guest(&["s3:PutObject"]);
     rig.client.publish_many("src.a", small(50)).await;
     daemon
-        .not_ready_because("to continue without deduplication", RECOVERY)
+        .not_ready_because("to continue without deduplication")
         .await;
     daemon.stop().await;
     assert_eq!(unsettled(&rig).await, 50);
 
     let daemon = Daemon::start(&settings, &[]);
-    rig.drained(RECOVERY).await;
+    rig.drained().await;
     assert!(
         daemon
             .log()
@@ -260,31 +241,23 @@ async fn the_guarantee_follows_from_the_key_and_never_drops_while_jetsink_runs()
         "{}",
         daemon.log()
     );
-    assert_eq!(bucket.counts("parquet"), (50, 50));
+    assert_eq!(bucket.counts("parquet").await, (50, 50));
 }
 
 #[tokio::test]
 async fn a_store_that_is_silent_at_the_start_is_reported_and_tried_again() {
-    if !Bucket::is_installed() {
-        return skipped(WITHOUT_SERVER);
-    }
-    let (rig, bucket) = (Rig::start().await, Bucket::start().await);
+    let (rig, bucket) = (RigPlan::redelivering().start().await, Bucket::start().await);
     bucket.proxy.silence();
     let mut daemon = Daemon::start(&settings(&rig, &bucket, "parquet"), &[]);
-    daemon
-        .not_ready_because("the store did not respond", RECOVERY)
-        .await;
+    daemon.not_ready_because("the store did not respond").await;
     bucket.proxy.open();
     rig.client.publish_many("src.a", small(5)).await;
-    rig.drained(RECOVERY).await;
-    assert_eq!(bucket.counts("parquet"), (5, 5));
+    rig.drained().await;
+    assert_eq!(bucket.counts("parquet").await, (5, 5));
 }
 
 #[tokio::test]
 async fn a_metric_says_what_closed_each_object() {
-    if !Bucket::is_installed() {
-        return skipped(WITHOUT_SERVER);
-    }
     let (rig, bucket) = (RigPlan::patient().start().await, Bucket::start().await);
     let mut settings = settings(&rig, &bucket, "parquet");
     settings
@@ -297,7 +270,7 @@ async fn a_metric_says_what_closed_each_object() {
         .publish_many("src.a", vec![vec![b'x'; 50_000]; 3])
         .await;
     let daemon = Daemon::start(&settings, &[]);
-    rig.drained(SOON).await;
+    rig.drained().await;
     let metrics = daemon.metrics().await.unwrap();
     let closed_by = |end| metrics.sum("jetsink_batches_total", &[&format!("closed_by=\"{end}\"")]);
     assert_eq!(
@@ -308,9 +281,6 @@ async fn a_metric_says_what_closed_each_object() {
 
 #[tokio::test]
 async fn a_folder_that_the_store_refuses_makes_no_dead_letters_and_no_small_objects() {
-    if !Bucket::is_installed() {
-        return skipped(WITHOUT_SERVER);
-    }
     let (rig, bucket) = (RigPlan::patient().start().await, Bucket::start().await);
     let mut settings = settings(&rig, &bucket, "parquet");
     settings
@@ -326,22 +296,19 @@ async fn a_folder_that_the_store_refuses_makes_no_dead_letters_and_no_small_obje
     rig.client.publish_many("src.b", small(50)).await;
     let mut daemon = Daemon::start(&settings, &[]);
     daemon
-        .not_ready_because("messages that wait for folder /src.a: 50", SOON)
+        .not_ready_because("messages that wait for folder /src.a: 50")
         .await;
-    assert_eq!(bucket.counts("parquet"), (50, 50));
+    assert_eq!(bucket.counts("parquet").await, (50, 50));
     fs::remove_file(&blocked).unwrap();
-    rig.drained(RECOVERY).await;
-    assert_eq!(bucket.counts("parquet"), (100, 100));
+    rig.drained().await;
+    assert_eq!(bucket.counts("parquet").await, (100, 100));
     assert_eq!(fs::read_dir(&blocked).unwrap().count(), 1);
     assert_eq!(rig.dead_letters().await, [0_u64; 0]);
 }
 
 #[tokio::test]
 async fn a_daemon_that_stood_still_uploads_no_delivery_that_waited_in_its_socket() {
-    if !Bucket::is_installed() {
-        return skipped(WITHOUT_SERVER);
-    }
-    let (rig, bucket) = (RigPlan::patient().start().await, Bucket::start().await);
+    let (rig, bucket) = (RigPlan::redelivering().start().await, Bucket::start().await);
     let mut settings = settings(&rig, &bucket, "parquet");
     settings.set("consumer.expires", "4s");
     let mut paused = Daemon::start(&settings, &[]);
@@ -351,20 +318,17 @@ async fn a_daemon_that_stood_still_uploads_no_delivery_that_waited_in_its_socket
     rig.client.publish_many("src.a", small(10)).await;
     // This daemon writes files. So the bucket does not show its messages, as during an upload.
     let other = Daemon::start(&rig.settings(), &[]);
-    rig.drained(SOON).await;
+    rig.drained().await;
     other.stop().await;
     paused.signal(Signal::CONT);
     rig.client.publish_many("src.a", small(1)).await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     paused.stop().await;
-    assert_eq!(bucket.counts("parquet"), (1, 1));
+    assert_eq!(bucket.counts("parquet").await, (1, 1));
 }
 
 #[tokio::test]
 async fn duckdb_reads_times_of_all_years_in_microseconds() {
-    if !Bucket::is_installed() {
-        return skipped(WITHOUT_SERVER);
-    }
     let (rig, bucket) = (RigPlan::patient().start().await, Bucket::start().await);
     let mut settings = settings(&rig, &bucket, "parquet");
     settings
@@ -381,12 +345,12 @@ async fn duckdb_reads_times_of_all_years_in_microseconds() {
             .await;
     }
     let _daemon = Daemon::start(&settings, &[]);
-    rig.drained(SOON).await;
+    rig.drained().await;
     assert_eq!(
         bucket.select(
             "make_timestamp(epoch_us(due)), epoch_us(timestamp) = timestamp_ns // 1000, subject",
             "parquet"
-        ),
+        ).await,
         "0001-01-01 00:00:00,true,src.a\n2026-12-24 17:00:00.123456,true,src.a\n9999-12-31 23:59:59,true,src.a\n"
     );
     assert_eq!(rig.dead_letters().await, [4], "a time needs its offset");

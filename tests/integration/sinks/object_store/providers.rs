@@ -3,7 +3,6 @@
 
 use std::cell::Cell;
 use std::env;
-use std::path::Path;
 use std::process::Stdio;
 
 use futures_util::TryStreamExt as _;
@@ -17,7 +16,7 @@ use tokio::process::Command;
 use tokio::runtime::Handle;
 use tokio::task::block_in_place;
 
-use crate::harness::{SOON, eventually, free_port, request, skipped};
+use crate::harness::{SOON, eventually, free_port, request};
 
 /// The variable with the URL of the bucket.
 const BUCKET: &str = "JETSINK_TEST_BUCKET";
@@ -35,27 +34,19 @@ async fn conforms_at(
     if let Ok(bucket) = env::var(BUCKET) {
         return conforms(&bucket).await;
     }
-    let binary = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("target/tools")
-        .join(tool);
-    if !binary.is_file() {
-        return skipped(&format!("{tool} is missing (tests/tools.sh brings it)"));
-    }
-    let mut server = Command::new(binary);
+    let mut server = Command::new(crate::harness::tool(tool));
     server
         .arg(port.to_string())
         .stdout(Stdio::null())
         .stderr(Stdio::null())
         .kill_on_drop(true);
     let _server = server.spawn().unwrap();
-    eventually(
-        SOON,
-        "the server creates a bucket",
-        async || match request(port, create, "", SOON).await? {
+    eventually("the server creates a bucket", async || {
+        match request(port, create, "", SOON).await? {
             (200 | 201, _) => Ok(()),
             other => Err(format!("{other:?}")),
-        },
-    )
+        }
+    })
     .await;
     let mut suite = Command::new(env::current_exe().unwrap());
     suite

@@ -4,7 +4,7 @@ use axum::http::Method;
 use tokio::time::Instant;
 
 use super::mock::{KEY, MockS3, Request, error};
-use crate::harness::{Daemon, Rig, RigPlan, SOON, eventually, free_port, small};
+use crate::harness::{Daemon, Rig, RigPlan, eventually, free_port, small};
 
 async fn start() -> (Rig, MockS3) {
     (RigPlan::patient().start().await, MockS3::start().await)
@@ -13,7 +13,7 @@ async fn start() -> (Rig, MockS3) {
 /// Publishes three messages, and checks that the bucket gets them.
 async fn stores_messages(rig: &Rig, bucket: &MockS3) {
     rig.client.publish_many("src.a", small(3)).await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     assert_eq!(bucket.sequences(), [1, 2, 3]);
 }
 
@@ -34,7 +34,7 @@ async fn an_idle_daemon_writes_nothing_and_keeps_its_token_which_no_proxy_sees()
     daemon.ready().await;
     stores_messages(&rig, &proxy).await;
     let (before, tokens) = (proxy.requests().len(), metadata.requests().len());
-    eventually(SOON, "the idle daemon probes the bucket", async || {
+    eventually("the idle daemon probes the bucket", async || {
         if proxy.requests().len() > before {
             Ok(())
         } else {
@@ -78,7 +78,7 @@ async fn a_proxy_that_is_down_is_named() {
     );
     let mut daemon = Daemon::start(&settings, &[KEY]);
     daemon
-        .not_ready_because("through sink.object_store.proxy", SOON)
+        .not_ready_because("through sink.object_store.proxy")
         .await;
     assert!(!daemon.log().contains("CANARY"));
 }
@@ -177,7 +177,7 @@ async fn a_busy_store_gets_its_pause_and_no_trial() {
     let mut responses = vec![error(429, "TooManyRequests", ""), slow_down];
     bucket.intercept(move |request| request.is_upload().then(|| responses.pop()).flatten());
     rig.client.publish_many("src.a", small(1)).await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     assert!(began.elapsed().as_secs() >= 2);
     assert_eq!(bucket.sequences(), [1]);
     assert!(
@@ -202,7 +202,6 @@ async fn a_message_whose_upload_fails_while_others_pass_gets_no_dead_letter() {
     let daemon = Daemon::start(&settings, &[KEY]);
     let mut last = rig.client.publish("src.a", "\"unlucky\"").await;
     eventually(
-        SOON,
         "the upload fails more often than any dead letter needs",
         async || {
             last = rig.client.publish("src.a", "{}").await;
@@ -220,7 +219,7 @@ async fn a_message_whose_upload_fails_while_others_pass_gets_no_dead_letter() {
     )
     .await;
     bucket.intercept(|_| None);
-    rig.drained(SOON).await;
+    rig.drained().await;
     assert_eq!(bucket.sequences(), (1..=last).collect::<Vec<_>>());
     assert_eq!(rig.dead_letters().await, [0_u64; 0]);
 }
@@ -249,7 +248,7 @@ async fn a_replay_over_archived_objects_names_the_remedy() {
         .await;
     let mut daemon = Daemon::start(&bucket.settings(&rig), &[KEY]);
     daemon
-        .not_ready_because("archive storage class; restore the object", SOON)
+        .not_ready_because("archive storage class; restore the object")
         .await;
 }
 

@@ -5,10 +5,8 @@ use std::path::{Path, PathBuf};
 
 use async_nats::ConnectOptions;
 
-use super::{WITHOUT_SERVER, settings};
-use crate::harness::{
-    Bucket, Client, Daemon, Rig, RigPlan, SOON, Server, ServerPlan, copy_folder, skipped,
-};
+use super::settings;
+use crate::harness::{Bucket, Client, Daemon, Rig, RigPlan, Server, ServerPlan, copy_folder};
 
 /// A file or folder of the vector.
 pub(crate) fn written(name: &str) -> PathBuf {
@@ -26,7 +24,7 @@ pub(crate) async fn server_with_changed_creation_time() -> Rig {
     let client = Client::connect(&server, ConnectOptions::new()).await;
     let created = client.stream_info("SRC").await["created"].to_string();
     assert!(created.contains("T04:03:11.89"), "{created}");
-    let plan = RigPlan::patient();
+    let plan = RigPlan::redelivering();
     client.create_stream(&plan.dead_letters).await;
     client.create_consumer("SRC", &plan.durable).await;
     Rig::on(server, client)
@@ -34,9 +32,6 @@ pub(crate) async fn server_with_changed_creation_time() -> Rig {
 
 #[tokio::test]
 async fn no_message_is_in_the_bucket_twice() {
-    if !Bucket::is_installed() {
-        return skipped(WITHOUT_SERVER);
-    }
     for (folder, format, partition) in [
         ("hours", "parquet", None),
         ("dates", "ndjson", Some("{timestamp:%Y/%m/%d}")),
@@ -56,18 +51,18 @@ async fn no_message_is_in_the_bucket_twice() {
         }
         rig.client.publish("src._a", "{\"n\":6}").await;
         let mut daemon = Daemon::start(&settings, &[]);
-        rig.drained(SOON).await;
-        assert_eq!(bucket.counts(format), (6, 6), "{folder}");
+        rig.drained().await;
+        assert_eq!(bucket.counts(format).await, (6, 6), "{folder}");
 
         // A stream that really was created again has new messages.
         daemon.kill();
         rig.client
             .api("STREAM.DELETE.SRC", &serde_json::Value::Null)
             .await;
-        RigPlan::patient().make(&rig.client).await;
+        RigPlan::redelivering().make(&rig.client).await;
         rig.client.publish("src._a", "{\"n\":1}").await;
         let _daemon = Daemon::start(&settings, &[]);
-        rig.drained(SOON).await;
-        assert_eq!(bucket.counts(format), (7, 7), "{folder}");
+        rig.drained().await;
+        assert_eq!(bucket.counts(format).await, (7, 7), "{folder}");
     }
 }

@@ -8,7 +8,7 @@ use jetsink::testing::conformance::{messages, write_now};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair, date_time_ymd};
 
 use super::{open, refusal, stored};
-use crate::harness::{Daemon, Postgres, Rig, SOON};
+use crate::harness::{Daemon, Postgres, Rig};
 
 /// Writes a self-signed certificate for `localhost` as `name.pem`, and its key as `name.key`.
 pub(crate) fn certificate(
@@ -115,9 +115,7 @@ async fn the_variables_of_libpq_take_effect_or_get_a_warning() {
             ("PGSSLROOTCERT", "/etc/ca.pem"),
         ],
     );
-    daemon
-        .not_ready_because("the server has no TLS", SOON)
-        .await;
+    daemon.not_ready_because("the server has no TLS").await;
     daemon
         .logs("does not read the variable PGSSLROOTCERT")
         .await;

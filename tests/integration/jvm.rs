@@ -1,5 +1,5 @@
-//! The two longest tests. Tests start in the order of their names, and with this name these two
-//! run beside all others instead of after them.
+//! The tests at Kafka and OpenSearch. These servers need much CPU time, so `tests/run.sh full` runs
+//! this module apart from the other tests.
 
 use crate::sinks;
 

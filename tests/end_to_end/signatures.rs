@@ -8,7 +8,7 @@ use jetsink::stages::authenticity::{
 };
 use rustix::process::Signal;
 
-use crate::harness::{Daemon, Rig, SOON, Settings, eventually};
+use crate::harness::{Daemon, Rig, Settings, eventually};
 
 const FIELDS: &[SignedField] = &[SignedField::Subject, SignedField::MessageId];
 
@@ -79,8 +79,8 @@ async fn signed_messages_pass_and_keys_are_replaced_while_the_daemon_runs() {
     let (first, one) = publish(&rig, &ed25519, "e1", "src.public.a", "m1").await;
     let (second, two) = publish(&rig, &old, "h1", "src.shared.a", "m2").await;
     let (third, three) = publish(&rig, &new, "h1", "src.shared.a", "m3").await;
-    rig.sink_holds(&[first, second], SOON).await;
-    rig.drained(SOON).await;
+    rig.sink_holds(&[first, second]).await;
+    rig.drained().await;
     assert_eq!(rig.dead_letters().await, [third]);
 
     reload(&daemon, "failed", 1.0, || {
@@ -88,7 +88,7 @@ async fn signed_messages_pass_and_keys_are_replaced_while_the_daemon_runs() {
     })
     .await;
     let (fourth, four) = publish(&rig, &old, "h1", "src.shared.a", "m4").await;
-    rig.sink_holds(&[first, second, fourth], SOON).await;
+    rig.sink_holds(&[first, second, fourth]).await;
 
     reload(&daemon, "succeeded", 1.0, || {
         std::fs::write(&shared, new.secret_text().expose()).unwrap()
@@ -96,8 +96,8 @@ async fn signed_messages_pass_and_keys_are_replaced_while_the_daemon_runs() {
     .await;
     let (fifth, five) = publish(&rig, &new, "h1", "src.shared.a", "m5").await;
     let (sixth, six) = publish(&rig, &old, "h1", "src.shared.a", "m6").await;
-    rig.sink_holds(&[first, second, fourth, fifth], SOON).await;
-    rig.drained(SOON).await;
+    rig.sink_holds(&[first, second, fourth, fifth]).await;
+    rig.drained().await;
     assert_eq!(rig.dead_letters().await, [third, sixth]);
 
     let log = daemon.log();
@@ -127,7 +127,7 @@ async fn signed_messages_pass_and_keys_are_replaced_while_the_daemon_runs() {
 async fn reload(daemon: &Daemon, outcome: &str, count: f64, change: impl FnOnce()) {
     change();
     daemon.signal(Signal::HUP);
-    eventually(SOON, "the keys are read again", async || {
+    eventually("the keys are read again", async || {
         let metrics = daemon.metrics().await?;
         let found = ["jetsink_reloads_total", "jetsink_key_reloads_total"]
             .map(|name| metrics.sum(name, &[&format!("outcome=\"{outcome}\"")]));

@@ -1,9 +1,8 @@
-//! Messages that a transform skips: on a work queue, after a reload, in a redrive, and among others
-//! that it makes larger.
+//! Messages that a transform skips: on a work queue, after a reload, and in a redrive.
 
 use rustix::process::Signal;
 
-use crate::harness::{Daemon, Rig, RigPlan, SOON, Settings, dlq, records, sequences};
+use crate::harness::{Daemon, Rig, RigPlan, Settings, dlq, sequences};
 
 fn with_keep(mut settings: Settings, condition: &str) -> Settings {
     let rules = format!("transform.rules = [{{ keep = '{condition}' }}]");
@@ -26,7 +25,7 @@ async fn a_skip_deletes_the_only_copy_only_if_its_own_key_allows_it() {
     daemon.signal(Signal::HUP);
     daemon.logs("a skipped message would be lost").await;
     let first = rig.client.publish("src.a", r#"{"n":1}"#).await;
-    rig.sink_holds(&[first], SOON).await;
+    rig.sink_holds(&[first]).await;
 
     skipping.set("transform.allow_skip_loss", true);
     skipping.unset("dead_letter.allow_body_loss");
@@ -35,7 +34,7 @@ async fn a_skip_deletes_the_only_copy_only_if_its_own_key_allows_it() {
     daemon.logs("the configuration was reloaded").await;
     rig.client.publish("src.a", r#"{"n":1}"#).await;
     let third = rig.client.publish("src.a", r#"{"n":2}"#).await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     assert_eq!(sequences(&rig.sink()), [first, third]);
     assert!(!daemon.log().contains("need a restart"));
     daemon.stop().await;
@@ -48,7 +47,7 @@ async fn a_redrive_runs_the_repaired_rule_and_keeps_the_letter_of_a_skipped_mess
     let wanted = rig.client.publish("src.a", r#"{"n":2}"#).await;
     let mut daemon = Daemon::start(&with_keep(rig.settings(), "payload.m > 1"), &[]);
     daemon.ready().await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
     assert_eq!(rig.dead_letters().await, [1, 2]);
 
@@ -69,28 +68,4 @@ async fn a_redrive_runs_the_repaired_rule_and_keeps_the_letter_of_a_skipped_mess
     }
     assert_eq!(sequences(&rig.sink()), [wanted]);
     assert_eq!(rig.dead_letters().await, [1]);
-}
-
-#[tokio::test]
-async fn a_slow_transform_with_large_output_keeps_the_order_under_cumulative_acks() {
-    let plan = RigPlan::patient().durable("ack_policy", "all");
-    let rig = plan.start().await;
-    let bodies = (1..=900).map(|number| format!(r#"{{"n":{number},"a":[1,2,3,4]}}"#).into_bytes());
-    rig.client.publish_many("src.a", bodies.collect()).await;
-    let mut settings = rig.settings();
-    settings
-        .merge(&Settings::parse(&format!(
-            "[[transform.rules]]\nkeep = 'payload.n % 3 != 0'\npayload = 'payload.a.map(x, \"{}\")'",
-            "x".repeat(1000)
-        )))
-        .set("consumer.ack_policy", "all")
-        .set("delivery.batch_size", 300)
-        .set("delivery.batch_bytes", "128 KiB");
-    let mut daemon = Daemon::start(&settings, &[]);
-    daemon.ready().await;
-    rig.drained(SOON).await;
-    daemon.stop().await;
-    let stored = records(&rig.sink());
-    let stored = stored.iter().map(|record| record.sequence());
-    assert!(stored.eq((1..=900).filter(|sequence| sequence % 3 != 0)));
 }

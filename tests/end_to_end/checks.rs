@@ -7,69 +7,9 @@ use jetsink::base::reason::ReasonCode;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
-use crate::harness::{Client, Daemon, RawClient, Rig, RigPlan, SOON, Settings, sequences};
-
-/// The rules for each subject. Every message of [`gate_cases`] breaks exactly one of them.
-const GATE: &str = r#"
-    [message_authenticity]
-    enabled = true
-    unmatched_subject_action = "reject"
-    [[message_authenticity.rules]]
-    subject = "src.signed.>"
-    algorithm = "hmac-sha256"
-    key_id = "k1"
-    key_env = "TEST_SIGNING_KEY"
-    [[message_authenticity.rules]]
-    subject = "src.open.>"
-    enabled = false
-
-    [security_labels]
-    enabled = true
-    allowed_classifications = ["open"]
-
-    [size_policy]
-    max_payload_bytes = "2000 B"
-    max_header_count = 8
-    max_header_name_bytes = "64 B"
-    max_header_value_bytes = "400 B"
-    max_headers_bytes = "1000 B"
-    max_label_count = 4
-    max_label_bytes = "30 B"
-    max_labels_bytes = "60 B"
-    max_mission_metadata_bytes = "100 B"
-    max_standard_metadata_bytes = "3800 B"
-    max_normalized_record_bytes = "4500 B"
-
-    [pre_sink_policy]
-    enabled = true
-    unmatched_subject_action = "reject"
-    [[pre_sink_policy.rules]]
-    subject = "src.open.plain"
-    max_payload_bytes = "1990 B"
-    [[pre_sink_policy.rules]]
-    subject = "src.open.priority"
-    require_priority = true
-    [[pre_sink_policy.rules]]
-    subject = "src.open.classification"
-    require_classification = true
-    [[pre_sink_policy.rules]]
-    subject = "src.open.labels"
-    required_labels = ["audit"]
-    [[pre_sink_policy.rules]]
-    subject = "src.open.mission"
-    require_mission_metadata = true
-    allowed_mission_metadata_keys = ["name"]
-    [[pre_sink_policy.rules]]
-    subject = "src.open.encrypted"
-    require_encrypted_payload = true
-    [[pre_sink_policy.rules]]
-    subject = "src.open.mqtt"
-    require_mqtt_qos = 1
-    [[pre_sink_policy.rules]]
-    subject = "src.open.schema"
-    require_json = true
-    json_schema = "@SCHEMA@"
-"#;
+use crate::destination::Destination;
+use crate::harness::gate::gate_settings;
+use crate::harness::{Client, Daemon, RawClient, RigPlan, SOON, sequences};
 
 const KEY: &str = "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=";
 
@@ -288,21 +228,6 @@ fn block(lines: &[(String, String)]) -> Vec<u8> {
     format!("NATS/1.0\r\n{}\r\n", lines.collect::<String>()).into_bytes()
 }
 
-/// The daemon's settings with the rules of [`GATE`]. The daemon needs `TEST_SIGNING_KEY` in its environment.
-pub(crate) fn gate_settings(rig: &Rig) -> Settings {
-    let schema = rig.folder().join("order.schema.json");
-    std::fs::write(
-        &schema,
-        r#"{"type":"object","properties":{"id":{"type":"integer"}},"required":["id"]}"#,
-    )
-    .unwrap();
-    let mut settings = rig.settings();
-    settings.merge(&Settings::parse(
-        &GATE.replace("@SCHEMA@", schema.to_str().unwrap()),
-    ));
-    settings
-}
-
 async fn publish(raw: &mut RawClient, case: &Case) -> u64 {
     if case.lines.is_empty() {
         raw.publish(case.subject, &case.payload).await
@@ -348,8 +273,7 @@ const BY_GATE: fn() -> Vec<Case> = || {
 };
 const BY_SINK: &[&str] = &["name_too_long", "sink_refused", "payload_not_json"];
 const BY_DELIVERY: &[&str] = &["attempts_exhausted", "suspected_crash"];
-/// Seen in `nats/unreadable_messages.rs`, `delivery/pull_limits.rs`, `max_deliver.rs`,
-/// `blame/`, `guides/transform.rs` and `decoding.rs`.
+/// Seen in tests/integration.
 const ELSEWHERE: &[&str] = &[
     "decode_failed",
     "expression_failed",
@@ -392,7 +316,7 @@ async fn every_code_of_the_gate_arrives_in_its_dead_letter() {
     let good = rig.client.publish("src.open.plain", "{}").await;
     let mut daemon = Daemon::start(&gate_settings(&rig), &[("TEST_SIGNING_KEY", KEY)]);
     daemon.ready().await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     for (sequence, case) in sent {
         let expected = json!([case.stage, case.error_type, case.reason]);
         assert_eq!(
@@ -406,9 +330,24 @@ async fn every_code_of_the_gate_arrives_in_its_dead_letter() {
 }
 
 #[tokio::test]
-async fn seven_bad_messages_of_seven_kinds_cost_none_of_the_93_others() {
+async fn only_messages_that_pass_signature_size_and_policy_reach_files() {
+    seven_bad_messages_among_93_good_ones(Destination::Files).await;
+}
+
+#[tokio::test]
+async fn only_messages_that_pass_signature_size_and_policy_reach_sqlite() {
+    seven_bad_messages_among_93_good_ones(Destination::Sqlite).await;
+}
+
+#[tokio::test]
+async fn only_messages_that_pass_signature_size_and_policy_reach_an_endpoint() {
+    seven_bad_messages_among_93_good_ones(Destination::http()).await;
+}
+
+async fn seven_bad_messages_among_93_good_ones(destination: Destination) {
     let rig = RigPlan::patient().start().await;
     let mut settings = gate_settings(&rig);
+    destination.choose(&rig, &mut settings);
     settings.set("delivery.batch_size", 100);
     let mut raw = RawClient::connect(&rig.server).await;
     let wanted = [
@@ -439,9 +378,9 @@ async fn seven_bad_messages_of_seven_kinds_cost_none_of_the_93_others() {
             .await,
     );
     let daemon = Daemon::start(&settings, &[("TEST_SIGNING_KEY", KEY)]);
-    rig.drained(SOON).await;
+    rig.drained().await;
     assert_eq!((good.len(), bad.len()), (93, 7));
-    assert_eq!(sequences(&rig.sink()), good);
+    assert_eq!(destination.sequences(&rig), good);
     assert_eq!(rig.dead_letters().await, bad);
     let metrics = daemon.metrics().await.unwrap();
     for reason in wanted {
@@ -473,7 +412,7 @@ async fn every_code_of_a_sink_arrives_in_its_dead_letter() {
     let not_json = rig.client.publish("src.text", "{").await;
     let good = rig.client.publish("src.text", "{}").await;
     let daemon = Daemon::start(&settings, &[]);
-    rig.drained(SOON).await;
+    rig.drained().await;
     assert_eq!(
         verdict(&rig.client, refused).await,
         json!(["sink", "PermanentSinkError", "sink_refused"])
@@ -509,7 +448,7 @@ async fn a_record_that_alone_fails_again_and_again_is_dead_lettered_as_exhausted
     std::fs::create_dir_all(rig.sink().join(name).join("in-the-way")).unwrap();
     let daemon = Daemon::start(&settings, &[]);
     let good = rig.publish_until_dead_letters("src.a", &[blocked]).await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     assert_eq!(
         verdict(&rig.client, blocked).await,
         json!(["delivery", "AttemptsExhaustedError", "attempts_exhausted"])
@@ -545,7 +484,7 @@ async fn a_message_that_arrived_too_often_is_dead_lettered_unread() {
     }
     let good = rig.client.publish("src.a", "{}").await;
     let daemon = rig.daemon();
-    rig.drained(SOON).await;
+    rig.drained().await;
     assert_eq!(
         verdict(&rig.client, sequence).await,
         json!(["delivery", "UndeliverableMessageError", "suspected_crash"])

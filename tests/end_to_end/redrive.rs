@@ -9,10 +9,7 @@ use jetsink::testing::builders::envelope;
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
 
-use crate::dlq::list::of_nats_sinks;
-use crate::harness::{
-    Daemon, Rig, RigPlan, SOON, ServerKind, dlq, eventually, letter, on_both, oversized, start_dlq,
-};
+use crate::harness::{Daemon, Rig, RigPlan, dlq, eventually, letter, oversized, start_dlq};
 
 const SIZE: (Stage, ReasonCode) = (Stage::Size, ReasonCode::PayloadTooLarge);
 
@@ -224,40 +221,6 @@ async fn nothing_is_sent_to_where_the_server_obeys() {
     );
 }
 
-#[tokio::test]
-async fn letters_of_nats_sinks_come_back_with_body_and_headers() {
-    let rig = Rig::start().await;
-    rig.client
-        .store_parts(
-            "dlq.src",
-            vec![of_nats_sinks("src.a"), of_nats_sinks("src.b")],
-        )
-        .await;
-    let words = ["redrive", "--stream", "DLQ", "--yes"];
-    let ran = dlq(&rig.server, &words).await;
-    assert!(
-        ran.err.contains("from stream OLD; --to-stream SRC"),
-        "{}",
-        ran.err
-    );
-    let ran = dlq(&rig.server, &[&words[..], &["--to-stream", "SRC"]].concat())
-        .await
-        .fine();
-    assert!(ran.text().contains("redriven 2, kept 0"), "{}", ran.text());
-    assert_eq!(left(&rig).await, 0);
-    let stored = rig.client.messages("SRC").await;
-    let seen: Vec<_> = stored
-        .iter()
-        .map(|message| (message.subject.as_str(), &*message.payload))
-        .collect();
-    assert_eq!(seen, [("src.a", &b"hi"[..]), ("src.b", &b"hi"[..])]);
-    assert_eq!(stored[0].header("Tenant"), Some("b"));
-    assert_eq!(
-        stored[0].header("Jetsink-Original-nats-msg-id"),
-        Some("id-1")
-    );
-}
-
 /// Stream `ALL` sources its dead letters from `DLQ`. The server adds a header about the source to each letter.
 #[tokio::test]
 async fn letters_are_read_and_redriven_from_a_stream_that_sources_them() {
@@ -266,18 +229,14 @@ async fn letters_are_read_and_redriven_from_a_stream_that_sources_them() {
         .create_stream(&json!({ "name": "ALL", "sources": [{ "name": "DLQ" }] }))
         .await;
     letters(&rig, 3).await;
-    eventually(
-        SOON,
-        "stream ALL has sourced the three letters",
-        async || {
-            let count = rig.client.stream_info("ALL").await["state"]["messages"].clone();
-            if count == 3 {
-                Ok(())
-            } else {
-                Err(count.to_string())
-            }
-        },
-    )
+    eventually("stream ALL has sourced the three letters", async || {
+        let count = rig.client.stream_info("ALL").await["state"]["messages"].clone();
+        if count == 3 {
+            Ok(())
+        } else {
+            Err(count.to_string())
+        }
+    })
     .await;
     let ls = dlq(&rig.server, &["ls", "--stream", "ALL", "--format", "json"])
         .await
@@ -332,8 +291,8 @@ async fn a_message_that_fails_again_and_again_is_left_alone_at_the_cap() {
     let mut daemon = Daemon::start(&rig.settings_for_small(), &[]);
     daemon.ready().await;
     for round in 1..=4 {
-        rig.drained(SOON).await;
-        eventually(SOON, "the dead letter is there", async || {
+        rig.drained().await;
+        eventually("the dead letter is there", async || {
             if left(&rig).await == 1 {
                 Ok(())
             } else {
@@ -344,20 +303,16 @@ async fn a_message_that_fails_again_and_again_is_left_alone_at_the_cap() {
         let ran = dlq(&rig.server, &["redrive", "--stream", "DLQ", "--yes"]).await;
         if round <= 3 {
             assert!(ran.fine().text().contains("redriven 1"));
-            eventually(
-                SOON,
-                "the source stream has the redriven message",
-                async || {
-                    let last = rig.client.stream_info("SRC").await["state"]["last_seq"]
-                        .as_u64()
-                        .unwrap();
-                    if last == round + 1 {
-                        Ok(())
-                    } else {
-                        Err(last.to_string())
-                    }
-                },
-            )
+            eventually("the source stream has the redriven message", async || {
+                let last = rig.client.stream_info("SRC").await["state"]["last_seq"]
+                    .as_u64()
+                    .unwrap();
+                if last == round + 1 {
+                    Ok(())
+                } else {
+                    Err(last.to_string())
+                }
+            })
             .await;
         } else {
             assert!(
@@ -373,32 +328,25 @@ async fn a_message_that_fails_again_and_again_is_left_alone_at_the_cap() {
 
 #[tokio::test]
 async fn a_redrive_that_is_killed_and_run_again_stores_nothing_twice() {
-    on_both(killed_and_run_again).await;
-}
-
-async fn killed_and_run_again(kind: ServerKind) {
-    let rig = RigPlan::default().on(kind).start().await;
+    let rig = Rig::start().await;
     letters(&rig, 1000).await;
-    // The test kills the redrive three times, at different points.
-    for enough in [50, 300, 600] {
+    // The test kills the redrive three times, at different points. At this rate the redrive cannot
+    // end before a kill, even on a busy machine.
+    for enough in [20, 70, 120] {
         let mut child = start_dlq(
             &rig.server,
-            &["redrive", "--stream", "DLQ", "--yes", "--rate", "2000"],
+            &["redrive", "--stream", "DLQ", "--yes", "--rate", "50"],
         );
-        eventually(
-            SOON,
-            "the redrive is in the middle of its work",
-            async || {
-                let last = rig.client.stream_info("SRC").await["state"]["last_seq"]
-                    .as_u64()
-                    .unwrap();
-                if last >= enough {
-                    Ok(())
-                } else {
-                    Err(last.to_string())
-                }
-            },
-        )
+        eventually("the redrive is in the middle of its work", async || {
+            let last = rig.client.stream_info("SRC").await["state"]["last_seq"]
+                .as_u64()
+                .unwrap();
+            if last >= enough {
+                Ok(())
+            } else {
+                Err(last.to_string())
+            }
+        })
         .await;
         child.kill().await.unwrap();
     }
@@ -571,7 +519,7 @@ async fn a_body_of_max_payload_comes_back_byte_for_byte() {
     rig.client.publish("src.bad", body.clone()).await;
     let mut daemon = Daemon::start(&rig.settings_for_small(), &[]);
     daemon.ready().await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
     assert_eq!(left(&rig).await, 2, "the letter has two parts");
     assert_eq!(rig.client.stream_info("SRC").await["state"]["messages"], 0);

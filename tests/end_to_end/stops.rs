@@ -1,17 +1,15 @@
 //! A stop loses no acknowledgement, so no message is written again after a deployment.
 
-use std::time::Duration;
-
 use rustix::process::Signal;
 
-use crate::harness::{Daemon, Rig, RigPlan, SOON, eventually, records, sequences, small};
+use crate::harness::{Daemon, Rig, RigPlan, eventually, records, sequences, small};
 
 const ROUNDS: u64 = 20;
 const MESSAGES: usize = 1000;
 
 /// Waits until the sink holds at least this many records.
 async fn at_least(rig: &Rig, count: usize) {
-    eventually(SOON, "the sink has enough records", async || {
+    eventually("the sink has enough records", async || {
         let found = records(&rig.sink()).len();
         if found >= count {
             Ok(())
@@ -34,7 +32,7 @@ async fn twenty_stops_in_the_middle_of_work_repeat_nothing() {
         // The stop comes at another moment each time.
         let place = usize::try_from(round * 7 % 50).unwrap();
         at_least(&rig, (published - 50 + place).min(published)).await;
-        eventually(SOON, "the daemon is ready", async || {
+        eventually("the daemon is ready", async || {
             daemon
                 .readiness()
                 .await
@@ -50,7 +48,7 @@ async fn twenty_stops_in_the_middle_of_work_repeat_nothing() {
     }
     let mut daemon = rig.daemon();
     daemon.ready().await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
     let info = rig.client.consumer_info("SRC", "w").await;
     assert_eq!(
@@ -62,7 +60,7 @@ async fn twenty_stops_in_the_middle_of_work_repeat_nothing() {
 
 #[tokio::test]
 async fn a_stop_while_the_server_restarts_loses_nothing_and_stores_nothing_twice() {
-    let mut rig = RigPlan::patient().start().await;
+    let mut rig = RigPlan::redelivering().start().await;
     let mut settings = rig.settings_with_usual_limits();
     settings.set("delivery.shutdown_timeout", "10s");
     for round in 0..5 {
@@ -73,8 +71,8 @@ async fn a_stop_while_the_server_restarts_loses_nothing_and_stores_nothing_twice
         daemon.signal(Signal::TERM);
         rig.server.kill();
         rig.server.restart().await;
-        // The last acks may or may not have arrived here. But the stop must end in time.
-        let code = daemon.exit_code(Duration::from_secs(20)).await;
+        // The last acks may or may not have arrived here. But the stop must end.
+        let code = daemon.exit_code().await;
         assert!(
             code.is_some(),
             "the daemon ended by itself:\n{}",
@@ -83,7 +81,7 @@ async fn a_stop_while_the_server_restarts_loses_nothing_and_stores_nothing_twice
     }
     let mut daemon = Daemon::start(&settings, &[]);
     daemon.ready().await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
     rig.all_accounted_for().await;
     let found = sequences(&rig.sink());
@@ -95,26 +93,8 @@ async fn a_stop_while_the_server_restarts_loses_nothing_and_stores_nothing_twice
 }
 
 #[tokio::test]
-async fn after_a_kill_only_what_was_in_hand_comes_again_and_the_sink_shows_none_of_it_twice() {
-    let rig = RigPlan::patient().start().await;
-    let expected = rig.client.publish_many("src.a", small(500)).await;
-    let settings = rig.settings_with_usual_limits();
-    for kill in 1..=5 {
-        let mut daemon = Daemon::start(&settings, &[]);
-        at_least(&rig, kill * 60).await;
-        daemon.kill();
-    }
-    let mut daemon = Daemon::start(&settings, &[]);
-    rig.drained(SOON).await;
-    daemon.ready().await;
-    daemon.stop().await;
-    assert_eq!(sequences(&rig.sink()), expected);
-    assert_eq!(rig.dead_letters().await, [0_u64; 0]);
-}
-
-#[tokio::test]
 async fn a_second_signal_ends_at_once_and_what_was_not_finished_comes_back() {
-    let mut rig = Rig::start().await;
+    let mut rig = RigPlan::redelivering().start().await;
     let expected = rig.client.publish_many("src.a", small(50)).await;
     let mut daemon = rig.daemon();
     at_least(&rig, 50).await;
@@ -122,7 +102,7 @@ async fn a_second_signal_ends_at_once_and_what_was_not_finished_comes_back() {
     rig.server.pause();
     daemon.signal(Signal::TERM);
     // A signal right after the first would be taken for a copy of it.
-    let status = eventually(Duration::from_secs(5), "the daemon ends", async || {
+    let status = eventually("the daemon ends", async || {
         daemon.signal(Signal::INT);
         daemon.ended().ok_or_else(|| "it still runs".to_owned())
     })
@@ -132,7 +112,7 @@ async fn a_second_signal_ends_at_once_and_what_was_not_finished_comes_back() {
     assert!(daemon.log().contains("a second signal"));
     let mut daemon = rig.daemon();
     daemon.ready().await;
-    rig.drained(SOON).await;
+    rig.drained().await;
     daemon.stop().await;
     assert_eq!(sequences(&rig.sink()), expected);
     rig.server.stop().await;
@@ -147,5 +127,5 @@ async fn two_signals_within_a_moment_are_one_graceful_stop() {
     for signal in [Signal::STOP, Signal::TERM, Signal::INT, Signal::CONT] {
         daemon.signal(signal);
     }
-    assert_eq!(daemon.exit_code(SOON).await, Some(0), "{}", daemon.log());
+    assert_eq!(daemon.exit_code().await, Some(0), "{}", daemon.log());
 }

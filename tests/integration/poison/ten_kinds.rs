@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::LazyLock;
-use std::time::Duration;
 
 use async_nats::HeaderMap;
 use futures_util::StreamExt as _;
@@ -33,7 +32,6 @@ const DEADLY: usize = 1;
 const EXHAUSTED: usize = 11;
 const TERMINATED: usize = 13;
 const POISON: usize = 100;
-const DONE: Duration = Duration::from_secs(600);
 
 fn times(count: usize) -> usize {
     count * *SCALE
@@ -119,7 +117,7 @@ async fn spend_and_terminate(rig: &Rig, poison: &Poison) {
             client.publish(reply, word.into()).await.unwrap();
         }
     }
-    eventually(SOON, "the server has given up on all of them", async || {
+    eventually("the server has given up on all of them", async || {
         // The server gives up on a message only when a client pulls.
         pull(json!({ "batch": 1, "no_wait": true })).await;
         let stored = rig.client.stream_info("ADV").await["state"]["messages"]
@@ -260,7 +258,7 @@ async fn keep_running(
     ];
     let mut daemon = Daemon::start(settings, &environment);
     let mut lives = 1;
-    eventually(DONE, "nothing is left", async || {
+    eventually("nothing is left", async || {
         if daemon.ended().is_some() {
             daemon = Daemon::start(settings, &environment);
             lives += 1;

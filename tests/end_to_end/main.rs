@@ -1,0 +1,37 @@
+//! The real daemon at a real nats-server: the way of a message, and what must survive a crash.
+//!
+//! `cargo test` runs these tests. They must pass with every server from 2.9.10 on, without root,
+//! mounts or other programs. Everything else belongs in tests/integration.
+
+#[cfg(test)]
+mod audit;
+#[cfg(test)]
+mod checks;
+#[cfg(test)]
+mod crash_points;
+#[cfg(test)]
+mod dead_letters;
+#[cfg(test)]
+mod destination;
+#[cfg(test)]
+#[path = "../integration/harness/mod.rs"]
+#[expect(
+    dead_code,
+    unused_imports,
+    reason = "the harness serves the integration tests as well"
+)]
+mod harness;
+#[cfg(test)]
+mod kills;
+#[cfg(test)]
+mod redrive;
+#[cfg(test)]
+mod server_restarts;
+#[cfg(test)]
+mod signatures;
+#[cfg(test)]
+mod sink_failures;
+#[cfg(test)]
+mod stops;
+#[cfg(test)]
+mod transform;

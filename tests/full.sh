@@ -1,0 +1,156 @@
+#!/usr/bin/env bash
+# The full suite, or a part of it. tests/run.sh calls this script, and lists its arguments.
+set -uo pipefail
+
+cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit 1
+
+LIMIT=60m
+# Some tests mount a small file system. A user who is not root may do so in a new namespace (unshare).
+mounter=()
+[ "$(id -u)" != 0 ] && unshare -rm true 2>/dev/null && mounter=(unshare -rm)
+failed=()
+session=
+
+banner() { printf '\n=== %s (%s) ===\n' "$1" "$(date -u +%H:%M:%SZ)"; }
+
+# Prints the ids of the session's processes. The session is field 6 of /proc/PID/stat: the fourth one after the name in brackets.
+members() {
+    local stat rest
+    for stat in /proc/[0-9]*/stat; do
+        rest=$(sed 's/.*) //' "$stat" 2>/dev/null) || continue
+        # shellcheck disable=SC2086
+        set -- $rest
+        [ "${4:-}" = "$session" ] && [ "${1:-}" != Z ] && basename "$(dirname "$stat")"
+    done
+}
+
+# Runs a command in a new session. Kills the processes that the command leaves behind, and counts them as a failure.
+alone() {
+    local status left pid
+    setsid "${mounter[@]}" timeout --signal=TERM --kill-after=30s "$LIMIT" "$@" &
+    session=$!
+    wait "$session"
+    status=$?
+    [ "$status" = 124 ] && printf 'not done within %s\n' "$LIMIT"
+    left=$(members)
+    for pid in $left; do
+        printf 'left behind: %s %s\n' "$pid" "$(tr '\0' ' ' <"/proc/$pid/cmdline" 2>/dev/null)"
+        kill -KILL "$pid" 2>/dev/null
+        status=1
+    done
+    session=
+    return "$status"
+}
+
+# Runs a command. If it fails, prints at the end once more what the failed tests said: many tools show only the end of an output.
+recorded() {
+    local log=target/tests.log status printer
+    mkdir -p target
+    exec 3> >(tee "$log")
+    printer=$!
+    "$@" >&3 2>&1
+    status=$?
+    exec 3>&-
+    wait "$printer"
+    [ "$status" = 0 ] && return
+    banner "what the failed tests said"
+    sed -n '/^failures:$/,/^test result:/p' "$log" | cut -c1-600 | tail -n 300
+    banner "where they failed"
+    grep -A 3 '^thread .* panicked at' "$log" | cut -c1-400 | tail -n 25
+    return "$status"
+}
+
+interrupted() {
+    [ -n "$session" ] && for pid in $(members); do kill -KILL "$pid" 2>/dev/null; done
+    exit 130
+}
+trap interrupted INT TERM
+
+stage() {
+    local name=$1 began=$SECONDS
+    shift
+    banner "$name"
+    if "$@"; then printf '=== %s passed in %d s ===\n' "$name" $((SECONDS - began))
+    else failed+=("$name"); printf '=== %s FAILED after %d s ===\n' "$name" $((SECONDS - began)); fi
+}
+
+# Sets `servers` to the tools that a sink needs besides NATS, and `filters` to parts of the names of its tests.
+choose_sink() {
+    case $1 in
+        clickhouse) servers=(clickhouse) filters=(clickhouse) ;;
+        elasticsearch) servers=(opensearch) filters=(elasticsearch opensearch) ;;
+        exec) servers=() filters=(sinks::exec) ;;
+        file | files) servers=(strace) filters=(sinks::file) ;;
+        http) servers=(nginx) filters=(sinks::http:: networked::http blame::{back_pressure,endpoints,waiting}) ;;
+        iceberg) servers=(iceberg-catalog iceberg-readers clickhouse versitygw) filters=(iceberg) ;;
+        kafka) servers=(kafka) filters=(kafka) ;;
+        mqtt) servers=(mosquitto) filters=(sinks::mqtt networked::mqtt) ;;
+        mysql) servers=(mariadb) filters=(mysql mariadb) ;;
+        nats) servers=() filters=(sinks::nats networked::nats) ;;
+        object_store) servers=(versitygw moto azurite duckdb faketime) filters=(object_store parquet) ;;
+        postgres) servers=(postgresql pgbouncer) filters=(postgres pooler) ;;
+        sqlite) servers=() filters=(sqlite) ;;
+        stdout) servers=() filters=(stdout standard_output) ;;
+        *) return 1 ;;
+    esac
+}
+
+run_tests() {
+    recorded alone cargo test --locked --features _full-tests --no-fail-fast "$@"
+}
+
+test_sink() {
+    tests/tools.sh "${install[@]}" kafka-build nats-server nats-server-2.9 "${servers[@]}" &&
+        run_tests --lib --test end_to_end --test integration -- --skip timing:: "${filters[@]}"
+}
+
+# The filters of the next three stages put each test into exactly one of them.
+test_timing() {
+    run_tests -- --test-threads "$(nproc)" timing::
+}
+
+test_jvm() {
+    run_tests -- jvm:: --skip timing::
+}
+
+test_ordinary() {
+    local new old status=0
+    new=$(tests/nats_server.py new) && old=$(tests/nats_server.py old) || return
+    JETSINK_NATS_SERVER=$new run_tests -- --skip timing:: --skip jvm:: || status=1
+    JETSINK_NATS_SERVER=$old run_tests --test end_to_end || status=1
+    return "$status"
+}
+
+install=()
+stages=()
+for word in "$@"; do
+    case $word in
+        --install) install=(--install) ;;
+        full) stages+=(tools manifests release timing jvm ordinary) ;;
+        tests) stages+=(timing jvm ordinary) ;;
+        tools | manifests | release | timing | jvm | ordinary) stages+=("$word") ;;
+        *)
+            choose_sink "$word" || { printf 'no such stage or sink: %s\n' "$word" >&2; exit 2; }
+            stages+=("$word")
+            ;;
+    esac
+done
+[ ${#stages[@]} -gt 0 ] || { echo "name a stage or a sink, as in: tests/run.sh full --install" >&2; exit 2; }
+
+for name in "${stages[@]}"; do
+    case $name in
+        tools) tests/tools.sh "${install[@]}" || exit 1 ;;
+        manifests) stage manifests tests/manifests.sh ;;
+        release) stage release python3 tests/release/version.py ;;
+        timing) stage timing test_timing ;;
+        jvm) stage jvm test_jvm ;;
+        ordinary) stage ordinary test_ordinary ;;
+        *) choose_sink "$name" && stage "$name" test_sink ;;
+    esac
+done
+
+if [ ${#failed[@]} -gt 0 ]; then
+    banner "FAILED: ${failed[*]}"
+    exit 1
+fi
+banner "all passed in $SECONDS s"
