@@ -13,7 +13,14 @@ tests:
     input_series:
       - { series: 'jetsink_not_ready{instance="a",reason="sink_down"}', values: '1x30' }
       - { series: 'jetsink_not_ready{instance="a",reason="starting"}', values: '1x30' }
+      - { series: 'jetsink_not_ready{instance="a",reason="no_progress"}', values: '1x30' }
+      - { series: 'process_start_time_seconds{job="jetsink",instance="a"}', values: '0x10 600+60x10' }
     alert_rule_test:
+      - eval_time: 11m
+        alertname: JetsinkRestarts
+      - eval_time: 15m
+        alertname: JetsinkRestarts
+        exp_alerts: [{ exp_labels: { instance: a, job: jetsink, severity: page }, exp_annotations: { summary: "jetsink has restarted more than twice in 15 minutes.", remedy: "Look at the end of its log before each start, and at its memory limit." } }]
       - eval_time: 10m
         alertname: JetsinkNotReady
         exp_alerts: [{ exp_labels: { instance: a, reason: sink_down, severity: page }, exp_annotations: { summary: "jetsink is not ready: sink_down.", remedy: "Run jetsink status. docs/guides/troubleshooting.md explains sink_down." } }]

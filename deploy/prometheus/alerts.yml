@@ -14,6 +14,13 @@ groups:
         annotations:
           summary: "Prometheus cannot reach jetsink."
           remedy: "Look at the service and its log."
+      # A daemon that is restarted within seconds is never down for long enough.
+      - alert: JetsinkRestarts
+        expr: 'changes(process_start_time_seconds{job="jetsink"}[15m]) > 2'
+        labels: { severity: page }
+        annotations:
+          summary: "jetsink has restarted more than twice in 15 minutes."
+          remedy: "Look at the end of its log before each start, and at its memory limit."
       # A deleted pod has no "up" series. This follows the durable, so a pod that is replaced does not count.
       # The last clause leaves a target that still exists to JetsinkDown.
       - alert: JetsinkVanished
@@ -28,8 +35,13 @@ groups:
         annotations:
           summary: "No daemon reads durable {{ $labels.durable }} of stream {{ $labels.stream }} any more."
           remedy: "Find out why its pod, target or file is gone. If that was intended, silence this alert for a day."
+      # One outage has several reasons. Each line applies only if no earlier line does, so only the cause pages.
       - alert: JetsinkNotReady
-        expr: 'jetsink_not_ready{reason!~"starting|draining"} == 1'
+        expr: |
+          jetsink_not_ready{reason="disconnected"} == 1
+          or ignoring (reason) jetsink_not_ready{reason=~"no_quorum|consumer_gone|permission_denied"} == 1
+          or ignoring (reason) jetsink_not_ready{reason=~"consumer_unbound|sink_down"} == 1
+          or ignoring (reason) jetsink_not_ready{reason!~"starting|draining"} == 1
         for: 2m
         labels: { severity: page }
         annotations:

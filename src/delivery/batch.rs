@@ -6,7 +6,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::admitted::Admitted;
 use super::in_flight::LateResult;
-use crate::disposition::backpressure::{Hindrance, Pacing};
+use crate::disposition::backpressure::{DeferReason, Pacing};
 use crate::disposition::{Destination, Fault, Quote, Refusal};
 use crate::message::envelope::Envelope;
 use crate::message::record::Record;
@@ -128,7 +128,7 @@ pub(crate) enum Origin {
     /// The record cannot be encoded, whatever the state of the destination.
     Encoding,
     /// The record was not sent, and must wait.
-    HeldBack(Hindrance),
+    HeldBack(DeferReason),
 }
 
 impl From<Origin> for Circumstances {

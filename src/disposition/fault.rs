@@ -102,6 +102,11 @@ impl Fault {
         }
     }
 
+    /// Whether the sink refuses the record, or one of its batch.
+    pub(crate) const fn is_refusal(&self) -> bool {
+        matches!(self, Self::Refused(_) | Self::RefusedSomewhere(_))
+    }
+
     /// Whether the destination asks jetsink to slow down.
     pub(crate) const fn is_throttling(&self) -> bool {
         matches!(

@@ -45,7 +45,9 @@ pub(crate) struct WaitLimits {
     pub(crate) unclear: Option<Duration>,
     /// The message or its destination keeps getting "down" or "slow down".
     pub(crate) busy: Option<Duration>,
-    /// Why the last two have no limit, whatever the setting says.
+    /// Refused messages get dead letters, a few at a time, when they leave no room for others.
+    pub(crate) refused_give_way: bool,
+    /// Why the last three have no limit, whatever the setting says.
     pub(crate) exemption: Option<Exemption>,
 }
 
@@ -93,6 +95,7 @@ impl WaitLimits {
             convicted,
             unclear: unclear.filter(|_| exemption.is_none()),
             busy: written.filter(|_| exemption.is_none()),
+            refused_give_way: or_default.is_some() && exemption.is_none(),
             exemption,
         }
     }

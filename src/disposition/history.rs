@@ -25,6 +25,8 @@ pub(crate) struct History {
     pub(crate) failures_alone: u8,
     /// One of those had a cause other than a busy or absent destination, so the record can be bad.
     pub(crate) is_isolated: bool,
+    /// The last failure was a refusal, for which the sink got the blame.
+    pub(crate) was_refused: bool,
     /// The largest batch in which the record can be written.
     pub(crate) largest_batch: usize,
     /// The record shares its next write only with records for the same destination.
@@ -65,7 +67,7 @@ pub(crate) enum Awaits {
 
 /// How far a record's failures limit its share of the requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Standing {
+pub(crate) enum RetryClass {
     /// Nothing suggests that the record will fail.
     New,
     /// It has failed alone, and other records were stored since.
@@ -86,6 +88,7 @@ impl Default for History {
             is_convicted: false,
             failures_alone: 0,
             is_isolated: false,
+            was_refused: false,
             largest_batch: usize::MAX,
             is_split_by_destination: false,
             awaits: Awaits::Witness,
@@ -135,16 +138,16 @@ impl History {
     }
 
     /// `successes`: the successful writes of the sink so far.
-    pub(crate) fn standing(&self, successes: u64) -> Standing {
+    pub(crate) fn retry_class(&self, successes: u64) -> RetryClass {
         let is_persistent = self.failures_among_successes >= 2;
         // A record that has failed in batches so far shows only now whether it is the cause.
         let is_telling = !is_persistent || self.failures_alone == 1;
         if is_telling && self.has_failed_alone() && self.has_seen_success(successes) {
-            Standing::Repeated
+            RetryClass::Repeated
         } else if is_persistent {
-            Standing::Persistent
+            RetryClass::Persistent
         } else {
-            Standing::New
+            RetryClass::New
         }
     }
 

@@ -20,7 +20,9 @@ pub(crate) use evidence::{Evidence, FirstTries};
 pub use fault::{Destination, Fault, Quote, Refusal};
 pub(crate) use give_up::{Exemption, WaitLimits};
 pub use give_up::{GiveUpAfter, PartialOutages};
-pub(crate) use history::{Awaits, Cause, History, Standing};
+pub(crate) use history::{Awaits, Cause, History, RetryClass};
 pub use left_behind::{Death, LeftBehind};
-pub(crate) use next_step::{Company, Observation, Rules, Step, next_step, step_after_hold_back};
+pub(crate) use next_step::{
+    FailureScope, Observation, Rules, Step, next_step, step_after_hold_back,
+};
 pub use retry::{Backoff, Rng};

@@ -32,7 +32,7 @@ pub(crate) struct Observation {
     pub(crate) now: Instant,
     /// The start of the process, or the end of the last total outage. No wait counts before it.
     pub(crate) clock_start: Instant,
-    pub(crate) company: Company,
+    pub(crate) scope: FailureScope,
     /// The sink has stored something since the previous try.
     pub(crate) others_pass: bool,
     /// The sink has stored something in this write, or its probe has not failed.
@@ -44,7 +44,7 @@ pub(crate) struct Observation {
 
 /// Whether other records can have had a part in a failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Company {
+pub(crate) enum FailureScope {
     /// The record was the only one in its write.
     OnlyRecord,
     /// The sink has reported the record's own result.
@@ -108,7 +108,7 @@ pub(crate) fn next_step(
         DestinationState::Unsuspected | DestinationState::Failing | DestinationState::PastLimit => {
         }
     }
-    let is_split = split(&mut history, cause, seen.company);
+    let is_split = split(&mut history, cause, seen.scope);
     let step = backoff_step(&mut history, cause, is_split, seen, rules);
     let mut due = seen.now + step.map(&mut delay_of).unwrap_or_default();
     if history.is_convicted {
@@ -168,7 +168,7 @@ fn grace_end(history: &History, fault: &Fault, rules: &Rules) -> Option<Instant>
 }
 
 /// Limits the next batch of a record that can be the cause. Returns whether its batch is halved.
-fn split(history: &mut History, cause: Cause, company: Company) -> bool {
+fn split(history: &mut History, cause: Cause, scope: FailureScope) -> bool {
     let may_be_cause = match cause {
         Cause::Unclear | Cause::SinkDown => true,
         // Smaller batches mean more requests, which a busy destination needs least.
@@ -176,14 +176,14 @@ fn split(history: &mut History, cause: Cause, company: Company) -> bool {
         Cause::PartitionDown => false,
     };
     history.is_split_by_destination =
-        cause == Cause::Throttled && matches!(company, Company::Shared(_));
-    match company {
-        Company::OnlyRecord if may_be_cause => history.largest_batch = 1,
-        Company::Shared(records) if may_be_cause => {
+        cause == Cause::Throttled && matches!(scope, FailureScope::Shared(_));
+    match scope {
+        FailureScope::OnlyRecord if may_be_cause => history.largest_batch = 1,
+        FailureScope::Shared(records) if may_be_cause => {
             history.largest_batch = history.largest_batch.min(records.div_ceil(2).max(1));
             return true;
         }
-        Company::OnlyRecord | Company::OwnResult | Company::Shared(_) => {}
+        FailureScope::OnlyRecord | FailureScope::OwnResult | FailureScope::Shared(_) => {}
     }
     false
 }

@@ -15,6 +15,7 @@ use crate::nats::{
     advisory_durable,
 };
 use crate::runner::Order;
+use crate::runner::WAITING_ROOM;
 use crate::sinks::DestinationCheck;
 use crate::stages::Gate;
 use crate::stages::authenticity::{Authenticity, SignedField};
@@ -23,8 +24,8 @@ use crate::stages::authenticity::{Authenticity, SignedField};
 /// permitted.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// `max_ack_pending` of a new durable if the file does not set it: room for the batches and for
-/// parked messages. It gives way to the limits of server, account and stream.
+/// `max_ack_pending` of a new durable if the file does not set it: room for the batches, and for
+/// parked and waiting messages. It gives way to the limits of server, account and stream.
 pub(crate) fn wanted_ack_pending(settings: &Settings) -> usize {
     let delivery = &settings.delivery;
     let wanted = delivery
@@ -39,11 +40,11 @@ pub(crate) fn wanted_ack_pending(settings: &Settings) -> usize {
         let parked = delivery.max_parked.unwrap_or(wanted / 4).max(1);
         return wanted.saturating_add(parked).max(with_parked);
     }
-    wanted
-        .saturating_mul(4)
-        .div_ceil(3)
-        .max(with_parked)
-        .max(1000)
+    let working = wanted.saturating_mul(4).div_ceil(3).max(with_parked);
+    if delivery.strict || settings.consumer.ack_policy == AckPolicy::All {
+        return working.max(1000);
+    }
+    working.saturating_add(WAITING_ROOM)
 }
 
 /// What jetsink is going to do with this configuration.

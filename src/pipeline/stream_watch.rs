@@ -12,7 +12,7 @@ use super::comparison::Comparison;
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::delivery::Sink;
 use crate::jetstream::api::{ConsumerInfo, Look, StreamInfo};
-use crate::jetstream::watch::{Report, Watch};
+use crate::jetstream::watch::{Report, Watch, may_be_overtaken};
 use crate::nats::{ApiError, BoundConsumer};
 use crate::telemetry::{Health, Metrics, StreamLimit, Warning};
 
@@ -90,8 +90,19 @@ impl StreamWatch {
                 u64::MAX
             })
         };
-        let report = self.watch.take_first(snapshot, in_sink);
+        let is_overtaken =
+            may_be_overtaken(&snapshot) && self.may_have_old_backlog(&snapshot.stream).await;
+        let mut report = self.watch.take_first(snapshot, in_sink);
+        if is_overtaken {
+            self.watch.note_overtaken(&mut report);
+        }
         self.show_changes(&report);
+    }
+
+    /// True also if the stream cannot be read.
+    async fn may_have_old_backlog(&self, stream: &StreamInfo) -> bool {
+        let response = timeout(FIRST_READ_TIMEOUT, self.bound.has_old_backlog(stream)).await;
+        !matches!(response, Ok(Ok(false)))
     }
 
     /// Runs until it is dropped.
@@ -165,7 +176,11 @@ impl StreamWatch {
     async fn read(&self) -> Result<Look, ApiError> {
         let snapshot = self
             .bound
-            .look(self.watch.deleted_before(), self.began.elapsed())
+            .look_after(
+                self.watch.last(),
+                self.watch.deleted_before(),
+                self.began.elapsed(),
+            )
             .await?;
         self.show(&snapshot.stream, &snapshot.durable);
         Ok(snapshot)

@@ -5,12 +5,13 @@ use std::sync::Arc;
 use tokio::time::Instant;
 use tracing::{debug, info};
 
-use super::dead_letters::{DeadLetters, TRIAL};
-use super::in_hand::InHand;
+use super::dead_letters::DeadLetters;
 use super::intake::Intake;
 use super::monitor::Monitor;
-use super::output::{Output, Witnesses};
+use super::output::Output;
+use super::retry::{Breaker, TRIAL, Witnesses};
 use super::settlement::Settler;
+use super::unacked::UnackedMessages;
 use crate::delivery::Budget;
 use crate::telemetry::{Health, Metrics, NotReady, Pause};
 
@@ -37,10 +38,11 @@ pub(super) struct FlowControl {
 pub(super) struct View<'a> {
     pub(super) intake: &'a Intake,
     pub(super) output: &'a Output,
+    pub(super) breaker: &'a Breaker,
     pub(super) dead_letters: &'a DeadLetters,
     pub(super) settler: &'a Settler,
     pub(super) monitor: &'a Monitor,
-    pub(super) in_hand: &'a InHand,
+    pub(super) unacked: &'a UnackedMessages,
 }
 
 impl FlowControl {
@@ -93,7 +95,7 @@ impl FlowControl {
         if self.pause.is_some() {
             return Budget::default();
         }
-        let free = view.in_hand.free();
+        let free = view.unacked.free();
         if let Some(wanted) = view.intake.catch_up().wanted(self.updated_at) {
             return self.budget_for_catch_up(wanted, free);
         }
@@ -160,10 +162,10 @@ impl FlowControl {
             return false;
         }
         match view.output.wanted_witnesses() {
-            _ if view.intake.catch_up().is_waiting() => view.in_hand.has_reserve(),
+            _ if view.intake.catch_up().is_waiting() => view.unacked.has_reserve(),
             Witnesses::None => false,
-            Witnesses::Useful => view.in_hand.has_half_the_reserve(),
-            Witnesses::Needed => view.in_hand.has_reserve(),
+            Witnesses::Useful => view.unacked.has_half_the_reserve(),
+            Witnesses::Needed => view.unacked.has_reserve(),
         }
     }
 
@@ -172,12 +174,13 @@ impl FlowControl {
         let View {
             intake,
             output,
+            breaker,
             dead_letters,
             ..
         } = view;
-        let waits_for_trial = dead_letters.is_waiting_for_trial(output.is_writing());
+        let waits_for_trial = breaker.is_waiting_for_trial(output.is_writing());
         let is_lane_full = output.subject_over_share(intake.permits()).is_some();
-        let free = view.in_hand.free();
+        let free = view.unacked.free();
         let is_memory_full = free.messages == 0 && !self.uses_reserve(view, free);
         let causes = [
             (output.is_testing_sink(), Pause::ProbingSink),
@@ -199,10 +202,11 @@ impl FlowControl {
     fn reasons(&self, view: &View<'_>) -> Vec<(NotReady, Arc<str>)> {
         let View {
             output,
+            breaker,
             dead_letters,
             ..
         } = view;
-        let partitions_down = view.in_hand.places_in_words().map(Into::into);
+        let partitions_down = view.unacked.places_in_words().map(Into::into);
         let unconfirmed = view
             .settler
             .has_unconfirmed()
@@ -212,7 +216,7 @@ impl FlowControl {
             (NotReady::SinkDown, output.sink_down()),
             (NotReady::MessagesWaiting, output.waiting_messages()),
             (NotReady::SinkPlaceDown, partitions_down),
-            (NotReady::TooManyRejections, dead_letters.breaker_detail()),
+            (NotReady::TooManyRejections, breaker.detail()),
             (NotReady::AcksUnconfirmed, unconfirmed),
             (NotReady::CatchingUp, view.intake.catch_up().detail()),
             (NotReady::NoProgress, no_progress),
@@ -229,13 +233,22 @@ impl FlowControl {
 /// crashing the process, or the trial of an open breaker, allow only a few.
 fn room(view: &View<'_>, free: usize) -> usize {
     let cap = view.intake.cap();
-    if view.dead_letters.is_breaker_open() {
+    if view.breaker.is_open() {
         // Messages that the breaker withholds hold permits too. Only those of the trial count.
         return cap.min(TRIAL);
     }
-    let is_tight = cap < view.intake.permits() || free == 0;
-    let tried = if is_tight { view.output.tried() } else { 0 };
-    view.intake.room(tried)
+    let is_doubtful = cap < view.intake.permits();
+    let tried = if is_doubtful || free == 0 {
+        view.output.tried()
+    } else {
+        0
+    };
+    let beyond_permits = if is_doubtful {
+        0
+    } else {
+        view.unacked.waiting_room_in_use()
+    };
+    view.intake.room(tried.max(beyond_permits))
 }
 
 #[cfg(test)]

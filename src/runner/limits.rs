@@ -2,9 +2,33 @@
 
 use tracing::{info, warn};
 
-use super::in_hand::Load;
 use super::settings::DeliverySettings;
+use super::unacked::{Load, WaitingLimit};
 use crate::delivery::Budget;
+
+/// How many messages can wait for a retry without using the permits of the batches.
+pub(crate) const WAITING_ROOM: usize = 5_000;
+
+/// What `max_ack_pending` leaves beside the batches and the parked messages. There is no room if a
+/// waiting message `is_blocking` the others or their acknowledgements anyway.
+pub(super) fn fit_waiting_room(
+    bounds: Load,
+    max_ack_pending: Option<usize>,
+    is_blocking: bool,
+) -> WaitingLimit {
+    if is_blocking {
+        return WaitingLimit::default();
+    }
+    let used = bounds.batches.messages + bounds.parked.messages;
+    let limit = max_ack_pending.filter(|limit| *limit > 0);
+    let messages = limit.map_or(WAITING_ROOM, |limit| {
+        limit.saturating_sub(used).min(WAITING_ROOM)
+    });
+    WaitingLimit {
+        messages,
+        needed_ack_pending: (messages < WAITING_ROOM).then_some(used + WAITING_ROOM),
+    }
+}
 
 /// The batch size and the limits of memory, lowered to what the durable allows. All messages in
 /// memory, with the parked ones, must stay below its `max_ack_pending`. Otherwise the server would

@@ -6,9 +6,9 @@
 //!            └─────────┴──▶ dead letters ─────┘
 //! ```
 //!
-//! Each part owns its state, and calls only those after it in this order: intake, output, dead
-//! letters, settlement. One task, the [`Runner`] in `event_loop/`, waits for the events of all
-//! parts and never for a single message. Rounds, probes and requests run as tasks of the part that
+//! Each part owns its state, and calls only those after it in this order: intake, output,
+//! retry, dead letters, settlement. One task, the [`Runner`] in `event_loop/`, waits for the events
+//! of all parts and never for a single message. Rounds, probes and requests run as tasks of the part that
 //! starts them.
 //!
 //! A runner outlives its bindings. When a connection or a durable ends, the messages in memory stay
@@ -23,7 +23,6 @@ mod delivery_count;
 mod event_loop;
 mod flow_control;
 mod freeze;
-mod in_hand;
 mod intake;
 mod limits;
 mod monitor;
@@ -31,17 +30,22 @@ mod outcome;
 mod output;
 mod parts;
 mod ports;
+mod queues;
 mod replay;
+mod retry;
 mod settings;
 mod settlement;
 mod standstill;
 mod turns;
+mod unacked;
 mod unfinished;
 mod waiting;
 mod work;
+mod writer;
 
 pub use self::binding::{Binding, Durable};
 pub use self::event_loop::Runner;
+pub(crate) use self::limits::WAITING_ROOM;
 pub use self::outcome::{Ended, RunError};
 pub use self::ports::Ports;
 pub(crate) use self::replay::{Added, Replay};

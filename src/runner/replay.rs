@@ -12,12 +12,12 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::dead_letters::DeadLetters;
-use super::in_hand::InHand;
 use super::output::Rounds;
 use super::parts::Parts;
 use super::ports::Ports;
 use super::settings::DeliverySettings;
-use super::work::Tried;
+use super::unacked::UnackedMessages;
+use super::work::PendingRetry;
 use crate::delivery::{Admitted, Committed, Recalled, Received, Rejected, Sink};
 use crate::disposition::{Cause, Destination};
 use crate::message::envelope::{Envelope, Identity};
@@ -41,7 +41,7 @@ pub(crate) struct Replay {
     sink: Arc<dyn Sink>,
     rounds: Arc<Rounds>,
     dead_letters: DeadLetters,
-    in_hand: Arc<InHand>,
+    unacked: Arc<UnackedMessages>,
     /// The destinations that have failed, with their errors. `None`: the first failure ends the
     /// replay.
     failing: Option<BTreeMap<Destination, Arc<str>>>,
@@ -102,7 +102,7 @@ impl Replay {
             sink: ports.sink,
             rounds: parts.output.into_rounds(),
             dead_letters: parts.dead_letters,
-            in_hand: parts.in_hand,
+            unacked: parts.unacked,
             failing: None,
         }
     }
@@ -195,15 +195,19 @@ impl Replay {
     }
 
     /// Runs one round. Returns the records that are neither stored nor refused, with their errors.
-    async fn round(&self, records: Vec<Admitted>, flushed: &mut Flushed) -> Vec<(Tried, Arc<str>)> {
+    async fn round(
+        &self,
+        records: Vec<Admitted>,
+        flushed: &mut Flushed,
+    ) -> Vec<(PendingRetry, Arc<str>)> {
         let identities: Vec<_> = records.iter().map(Admitted::identity).collect();
         let (stored, failed) = self.rounds.replay(records).await;
         flushed.stored.extend(stored);
         flushed
             .refused
             .extend(self.dead_letters.take_rejected().map(|rejected| *rejected));
-        self.in_hand.with_waiting(|waiting| {
-            let with_error = |tried: Tried| {
+        self.unacked.with_waiting(|waiting| {
+            let with_error = |tried: PendingRetry| {
                 let error = waiting.error_of(&tried.record.identity());
                 (tried, error.unwrap_or_default())
             };
@@ -301,7 +305,7 @@ mod tests {
             assert!(!replay.has_room_for(&builders::envelope(sequence).build()));
         }
         let flushed = replay.flush().await;
-        assert_eq!(replay.in_hand.with_waiting(|waiting| waiting.len()), 0);
+        assert_eq!(replay.unacked.with_waiting(|waiting| waiting.len()), 0);
         let writes = *sink.writes.lock();
         (flushed, writes)
     }

@@ -40,7 +40,8 @@ pub struct DeliverySettings {
     /// How long messages wait before they become dead letters, if their destination (such as one
     /// URL or table) keeps failing while other messages are stored. Not set: 10 minutes for unclear
     /// errors such as 404 or 502, and no limit if the destination is down or throttles requests, or
-    /// for Kafka with a `key`. See docs/internals/guarantees.md#giving-up. Example: `"30m"`.
+    /// for Kafka with a `key`. If it is set, it also ends the wait for a sink that refuses nearly
+    /// every message. See docs/internals/guarantees.md#giving-up. Example: `"30m"`.
     pub give_up_after: Option<GiveUpAfter>,
     /// To give up on messages that keep failing, list their stream sequences here and send SIGHUP.
     /// The messages become dead letters without further attempts.

@@ -6,7 +6,7 @@ use tokio::time::timeout;
 use tracing::{error, warn};
 
 use super::binding::CurrentBinding;
-use super::in_hand::InHand;
+use super::unacked::UnackedMessages;
 use crate::delivery::Presence;
 use crate::message::envelope::Identity;
 use crate::telemetry::Metrics;
@@ -17,8 +17,12 @@ pub(super) struct Unfinished(Vec<(Identity, Presence)>);
 
 impl Unfinished {
     /// Asks the stream about them, for `limit` at the most.
-    pub(super) async fn find(in_hand: &InHand, binding: &CurrentBinding, limit: Duration) -> Self {
-        let messages = in_hand.not_stored();
+    pub(super) async fn find(
+        unacked: &UnackedMessages,
+        binding: &CurrentBinding,
+        limit: Duration,
+    ) -> Self {
+        let messages = unacked.not_stored();
         let presence = timeout(limit, binding.presence(&messages)).await;
         let presence = presence.unwrap_or_else(|_| vec![Presence::Unknown; messages.len()]);
         Self(messages.into_iter().zip(presence).collect())

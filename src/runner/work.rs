@@ -15,19 +15,19 @@ pub(super) enum Work {
     New(Received),
     /// The message passed the checks, and an earlier round did not store it.
     /// Boxed, since the queues move far more new messages.
-    Again(Box<Tried>),
+    Again(Box<PendingRetry>),
 }
 
 /// A record that waits for its next try.
 #[derive(Debug)]
-pub(super) struct Tried {
+pub(super) struct PendingRetry {
     pub(super) record: Admitted,
     pub(super) history: History,
     /// The earliest time of the next try.
     pub(super) due: Instant,
 }
 
-impl Tried {
+impl PendingRetry {
     /// When the record last failed; `None` if it has only failed together with others.
     pub(super) fn tried_alone_at(&self) -> Option<Instant> {
         let history = &self.history;
@@ -36,8 +36,8 @@ impl Tried {
     }
 }
 
-impl From<Tried> for Work {
-    fn from(tried: Tried) -> Self {
+impl From<PendingRetry> for Work {
+    fn from(tried: PendingRetry) -> Self {
         Self::Again(Box::new(tried))
     }
 }
@@ -51,7 +51,7 @@ impl Work {
     }
 
     /// The record, if it has been in a round before.
-    pub(super) fn tried(&self) -> Option<&Tried> {
+    pub(super) fn tried(&self) -> Option<&PendingRetry> {
         match self {
             Self::New(_) => None,
             Self::Again(tried) => Some(tried),
@@ -59,7 +59,7 @@ impl Work {
     }
 
     /// See [`tried`](Self::tried).
-    pub(super) fn into_tried(self) -> Option<Tried> {
+    pub(super) fn into_tried(self) -> Option<PendingRetry> {
         match self {
             Self::New(_) => None,
             Self::Again(tried) => Some(*tried),

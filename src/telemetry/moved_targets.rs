@@ -2,7 +2,7 @@
 //! lines now.
 
 /// Each earlier target below `jetsink::`, with the present ones.
-const MOVED: [(&str, &[&str]); 21] = [
+const MOVED: &[(&str, &[&str])] = &[
     ("app", &["daemon", "pipeline"]),
     (
         "app::binding_loop",
@@ -13,14 +13,32 @@ const MOVED: [(&str, &[&str]); 21] = [
     ("app::signals", &["daemon::reload", "daemon::systemd"]),
     ("app::stream_watch", &["pipeline::stream_watch"]),
     ("app::traces", &["daemon::traces"]),
-    ("runner::abandon", &["runner::output::wait_report"]),
+    ("runner::abandon", &["runner::retry::wait_report"]),
     ("runner::binding", &["runner::limits", "runner::event_loop"]),
-    ("runner::blame", &["runner::output::blame"]),
-    ("runner::breaker", &["runner::dead_letters"]),
+    ("runner::blame", &["runner::retry::failure_attribution"]),
+    ("runner::breaker", &["runner::retry::breaker"]),
+    ("runner::dead_letters", &["runner::retry::breaker"]),
     ("runner::drain", &["runner::unfinished"]),
-    ("runner::experiment", &["runner::output::experiment"]),
-    ("runner::hold", &["runner::output::hold"]),
+    ("runner::experiment", &["runner::retry::scheduler"]),
+    ("runner::hold", &["runner::retry::hold"]),
     ("runner::notices", &["runner::dead_letters::notices"]),
+    (
+        "runner::intake::suspicion",
+        &["runner::intake::crash_loop_guard"],
+    ),
+    ("runner::output", &["runner::retry"]),
+    (
+        "runner::output::blame",
+        &["runner::retry::failure_attribution"],
+    ),
+    ("runner::output::experiment", &["runner::retry::scheduler"]),
+    ("runner::output::hold", &["runner::retry::hold"]),
+    ("runner::output::refusals", &["runner::retry::refusals"]),
+    ("runner::output::verdicts", &["runner::retry::verdicts"]),
+    (
+        "runner::output::wait_report",
+        &["runner::retry::wait_report"],
+    ),
     (
         "runner::publish_queue",
         &["runner::dead_letters::publish_queue"],
@@ -29,10 +47,10 @@ const MOVED: [(&str, &[&str]); 21] = [
         "runner::pulling",
         &["runner::flow_control", "runner::monitor"],
     ),
-    ("runner::refusals", &["runner::output::refusals"]),
+    ("runner::refusals", &["runner::retry::refusals"]),
     ("runner::settle", &["runner::settlement"]),
     ("runner::suspicion", &["runner::intake"]),
-    ("runner::waiting", &["runner::output::wait_report"]),
+    ("runner::waiting", &["runner::retry::wait_report"]),
 ];
 
 /// The directives that give today's targets the level of this directive.

@@ -69,6 +69,16 @@ async fn an_endpoint_that_refuses_everything_gets_few_dead_letters_and_one_that_
         let mut daemon = Daemon::start(&settings, &[]);
         rig.client.publish_many("src.a", small(200)).await;
         daemon.not_ready_because("sink_down").await;
+        // A refusal that arrives after the repair would count against its message.
+        eventually("the first batches have ended", async || {
+            let metrics = daemon.metrics().await?;
+            let begun = metrics.sum("jetsink_batch_records_count", &[]);
+            let ended = metrics.sum("jetsink_write_seconds_count", &[]);
+            (begun == ended)
+                .then_some(())
+                .ok_or_else(|| format!("{ended} of {begun}"))
+        })
+        .await;
         let before = requests.load(Ordering::SeqCst);
         eventually("the daemon tries again", async || {
             let now = requests.load(Ordering::SeqCst);

@@ -12,6 +12,8 @@
 #[cfg(test)]
 mod blame;
 #[cfg(test)]
+mod bursts;
+#[cfg(test)]
 mod destinations;
 #[cfg(test)]
 mod invariants;
@@ -35,7 +37,7 @@ mod seeds {
     use std::sync::{Mutex, PoisonError};
 
     use crate::workload::{Case, Failure};
-    use crate::{blame, destinations, keys};
+    use crate::{blame, bursts, destinations, keys};
 
     fn runtime() -> tokio::runtime::Runtime {
         tokio::runtime::Builder::new_current_thread()
@@ -153,6 +155,12 @@ mod seeds {
     fn seeded_runs_keep_the_order_of_each_key() {
         let seeds = seeds(40);
         run_all(&seeds, |seed| runtime().block_on(keys::run(seed)));
+    }
+
+    #[test]
+    fn seeded_runs_store_the_messages_behind_a_refused_burst() {
+        let seeds = seeds(100);
+        run_all(&seeds, |seed| runtime().block_on(bursts::run(seed)));
     }
 
     /// In 95 the witnesses used up their room. The others have long pauses, and restarts.

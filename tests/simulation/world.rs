@@ -204,6 +204,8 @@ pub(crate) struct World {
     pub(crate) restart_at: Vec<Option<Instant>>,
     /// The daemons send a request for each message, and its subject is its destination.
     pub(crate) has_destinations: bool,
+    /// Those requests go to a single destination instead.
+    pub(crate) has_one_url: bool,
     /// The daemons send a request for each batch, which passes this gateway.
     pub(crate) gateway: Option<Arc<Gateway>>,
     pub(crate) crashes: usize,
@@ -241,6 +243,7 @@ impl World {
             skipped: Mutex::default(),
             restart_at: vec![None; setup.daemons],
             has_destinations: false,
+            has_one_url: false,
             gateway: None,
             crashes: 0,
             failures: Vec::new(),
@@ -317,7 +320,7 @@ impl World {
         let ports = Ports {
             gate: Arc::new(gate),
             sink: if self.has_destinations {
-                Arc::new(SimulatedHttp::per_message(endpoint(&sink)))
+                Arc::new(SimulatedHttp::per_message(endpoint(&sink)).with_one_url(self.has_one_url))
             } else if let Some(gateway) = self.gateway.clone() {
                 Arc::new(SimulatedHttp::per_batch(gateway, endpoint(&sink)))
             } else {
@@ -373,7 +376,7 @@ impl World {
         }
     }
 
-    /// How many messages one daemon may have in memory: those of its batches, and parked ones.
+    /// How many messages one daemon may have in memory: those of its batches, and parked and waiting ones.
     fn in_hand_limit(&self) -> usize {
         let delivery = &self.setup.delivery;
         let limit = self.setup.durable.max_ack_pending;
@@ -382,7 +385,13 @@ impl World {
             .max_parked
             .unwrap_or_else(|| (limit / 4).min(wanted / 4))
             .clamp(1, limit.div_ceil(2));
-        wanted.min(limit.saturating_sub(parked)).max(1) + parked
+        let working = wanted.min(limit.saturating_sub(parked)).max(1) + parked;
+        let waiting = if delivery.strict {
+            0
+        } else {
+            limit.saturating_sub(working).min(5_000)
+        };
+        working + waiting
     }
 
     /// Kills the daemon of this slot; it is started again after `pause`.

@@ -98,9 +98,9 @@ fn path(text: &str) -> Module {
 fn imports_are_found_in_each_form() {
     let graph = import_graph("src/runner");
     for (importer, imported) in [
-        ("runner::output", "runner::output::hold"),
-        ("runner::output::hold", "runner::output::writer"),
-        ("runner::output::hold", "runner::delays"),
+        ("runner::retry", "runner::retry::hold"),
+        ("runner::retry::hold", "runner::retry::circuit"),
+        ("runner::retry::hold", "runner::delays"),
     ] {
         assert!(
             graph[&path(importer)].contains(&path(imported)),

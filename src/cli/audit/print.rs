@@ -224,6 +224,9 @@ impl Printer<'_> {
         if tally.missing.is_empty() {
             let verdict = if tally.is_complete() {
                 "Nothing is missing or doubled."
+            } else if !tally.untraced.is_empty() {
+                "The audit is not complete. Of the messages that can be checked, none is missing or doubled. \
+                 To leave out messages that were removed on purpose, begin after them with --sequence N.."
             } else {
                 "The audit is not complete. Of the messages that can be checked, none is missing or doubled."
             };

@@ -176,7 +176,7 @@ impl Summary<'_> {
                 counted(count, "message")
             )),
             Removed::Possibly => Some(
-                "The export may lack messages: the stream removed its oldest messages faster than \
+                "The export may lack messages: the stream removed or replaced messages while \
                  they were read."
                     .into(),
             ),

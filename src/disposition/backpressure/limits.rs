@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::rate_test::{Change, RateTest};
-use crate::disposition::Standing;
+use super::rate_test::{Change, LOW_RATE, RateTest};
+use crate::disposition::RetryClass;
 
 /// Requests per second below which jetsink does not go by itself. Slower destinations send `Retry-After`, or the backoff of
 /// the failed messages applies.
@@ -18,6 +18,10 @@ const SMALL_DECREASE: f64 = 0.85;
 /// The factor for the limits while more than [`FAR_ABOVE`] of the requests are throttled.
 const LARGE_DECREASE: f64 = 0.5;
 const FAR_ABOVE: f64 = 1.0 / 3.0;
+/// Up to this share of throttled requests, a real limit lies above a quarter of the rate.
+const MOSTLY_THROTTLED: f64 = 0.7;
+/// Where the rate is not the cause of throttling, the limit rises to this many times the rate.
+const HEADROOM: f64 = 8.0;
 /// The share of throttled requests is an average over about this many responses.
 const RESPONSES: f64 = 32.0;
 /// Growth of the rate for each accepted request. With [`SMALL_DECREASE`] about 3 % of the requests are throttled.
@@ -94,7 +98,7 @@ struct Adapted {
     has_accepted: bool,
     /// The last throttled request cost a pause, so probing for a higher rate is expensive.
     is_costly: bool,
-    /// The rate before the present series of small decreases.
+    /// The rate before the present series of decreases.
     peak: f64,
 }
 
@@ -183,20 +187,20 @@ impl Limits {
     pub(super) fn adapt(
         &mut self,
         mut feedback: Feedback,
-        standing: Standing,
+        retry_class: RetryClass,
         epoch: u64,
         now: Instant,
     ) {
         if feedback.accepted > 0 {
             self.last_accepted = Some(now);
         }
-        if standing == Standing::Repeated {
+        if retry_class == RetryClass::Repeated {
             self.note_retry(feedback, now);
         }
-        self.follow_rate_test(feedback, standing, now);
+        self.follow_rate_test(feedback, retry_class, now);
         let are_messages_stuck = self.are_messages_stuck(now);
-        let is_explained = standing == Standing::Persistent
-            || (are_messages_stuck && (standing == Standing::Repeated || feedback.is_batch));
+        let is_explained = retry_class == RetryClass::Persistent
+            || (are_messages_stuck && (retry_class == RetryClass::Repeated || feedback.is_batch));
         if !is_explained || (feedback.throttled == 0 && are_messages_stuck) {
             self.throttled_share = average(self.throttled_share, feedback, RESPONSES);
         }
@@ -218,7 +222,7 @@ impl Limits {
             adapted.rate = adapted.rate.min(self.ceiling.unwrap_or(f64::MAX));
         }
         if feedback.throttled > 0 && self.adapted.is_none_or(|adapted| adapted.has_accepted) {
-            self.decrease(feedback.retry_after.is_some(), now);
+            self.decrease(feedback, now);
         }
     }
 
@@ -227,9 +231,9 @@ impl Limits {
         self.stuck = (average(self.stuck.0, feedback, RETRIES), now);
     }
 
-    fn follow_rate_test(&mut self, feedback: Feedback, standing: Standing, now: Instant) {
+    fn follow_rate_test(&mut self, feedback: Feedback, retry_class: RetryClass, now: Instant) {
         let rate = self.adapted.map(|adapted| adapted.rate);
-        match self.rate_test.note(feedback, standing, rate, now) {
+        match self.rate_test.note(feedback, retry_class, rate, now) {
             Some(Change::LiftLimit) => {
                 self.stuck = (1.0, now);
                 self.throttled_share = 0.0;
@@ -253,7 +257,8 @@ impl Limits {
         share > STUCK && is_recent && others_pass && !self.rate_test.has_confirmed_limit()
     }
 
-    fn decrease(&mut self, is_costly: bool, now: Instant) {
+    fn decrease(&mut self, feedback: Feedback, now: Instant) {
+        let is_costly = feedback.retry_after.is_some();
         let is_far_above = self.is_far_above();
         let factor = if is_far_above {
             LARGE_DECREASE
@@ -263,16 +268,20 @@ impl Limits {
         let refused_rate = self
             .adapted
             .map_or_else(|| self.sent.per_second(now), |adapted| adapted.rate);
-        let earlier_peak = self
-            .adapted
-            .filter(|_| !is_far_above && !is_costly)
-            .map(|adapted| adapted.peak);
-        let peak = earlier_peak.unwrap_or_default().max(refused_rate);
+        let earlier_peak = self.adapted.map_or(0.0, |adapted| adapted.peak);
+        let is_new_series = is_costly || self.throttled_share > MOSTLY_THROTTLED;
+        let mut peak = if is_new_series {
+            refused_rate
+        } else {
+            earlier_peak.max(refused_rate)
+        };
         let mut rate = refused_rate * factor;
         let mut concurrency = to_float(self.in_flight) * factor;
-        if rate < peak / 4.0 {
-            // A quarter of the rate gets as few refusals as the whole rate, so the rate is not their cause. Perhaps one
+        // Batches at a low rate still carry many messages, and `rate_test.rs` looks after them.
+        if refused_rate < peak / 4.0 && (peak >= LOW_RATE || !feedback.is_batch) {
+            // A quarter of the rate is still throttled, so the rate is not the cause. Perhaps one
             // server behind a load balancer fails.
+            peak = peak.max(HEADROOM * self.sent.per_second(now));
             rate = peak;
             concurrency = f64::INFINITY;
         }

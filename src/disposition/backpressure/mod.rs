@@ -13,9 +13,9 @@ use std::time::Duration;
 
 pub(crate) use limits::Feedback;
 pub(crate) use pacer::{Pacer, Permit};
-pub(crate) use shares::{Hindrance, Route};
+pub(crate) use shares::{DeferReason, Route};
 
-use super::{Destination, Standing};
+use super::{Destination, RetryClass};
 
 /// The conditions under which a sink sends the requests of one write.
 #[derive(Debug)]
@@ -34,7 +34,7 @@ pub(crate) struct Pacing {
 #[derive(Debug, Default)]
 pub(crate) struct Isolation {
     /// Of each record of the batch; empty if all are new.
-    pub(crate) standings: Vec<Standing>,
+    pub(crate) retry_classes: Vec<RetryClass>,
     /// Destinations that store nothing. Their responses say nothing about the rate of the sink.
     pub(crate) failing: Option<Arc<BTreeSet<Destination>>>,
     /// A request can be held back while later ones are sent.

@@ -8,7 +8,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::limits::{Feedback, to_count};
-use super::shares::{Hindrance, Route, Shares, Slot, Ticket};
+use super::shares::{DeferReason, Route, Shares, Slot, Ticket};
 
 /// How long a call waits for a slot of its share before it is held back.
 const SLOT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -58,7 +58,7 @@ impl Pacer {
         route: Route,
         wanted: usize,
         concurrency: usize,
-    ) -> Result<Permit, Hindrance> {
+    ) -> Result<Permit, DeferReason> {
         let now = Instant::now();
         let start = self.shares.lock().reserve(route, now)?;
         if start > now {
@@ -74,7 +74,7 @@ impl Pacer {
                 return Ok(Permit { pacer, ticket });
             }
             if waiting_since.get_or_insert_with(Instant::now).elapsed() > SLOT_TIMEOUT {
-                return Err(Hindrance::Share(SLOT_CHECK));
+                return Err(DeferReason::Share(SLOT_CHECK));
             }
             let _timed_out = timeout(SLOT_CHECK, self.share_freed.notified()).await;
         }
@@ -87,7 +87,7 @@ impl Pacer {
         route: Route,
         wanted: usize,
         concurrency: usize,
-    ) -> Result<Option<Ticket>, Hindrance> {
+    ) -> Result<Option<Ticket>, DeferReason> {
         let _first = self.queue.lock().await;
         loop {
             let begun = {
@@ -96,7 +96,7 @@ impl Pacer {
                 match shares.slot(route, concurrency, now) {
                     Slot::Allowed => shares.begin(route, wanted, concurrency, now),
                     Slot::WhenFree => return Ok(None),
-                    Slot::Denied(hindrance) => return Err(hindrance),
+                    Slot::Denied(defer_reason) => return Err(defer_reason),
                 }
             };
             match begun {

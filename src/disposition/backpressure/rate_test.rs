@@ -9,10 +9,10 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::limits::{Feedback, to_count};
-use crate::disposition::Standing;
+use crate::disposition::RetryClass;
 
 /// Requests per second below which a test is worth its burst of requests.
-const LOW_RATE: f64 = 8.0;
+pub(super) const LOW_RATE: f64 = 8.0;
 /// A test begins when no new batch is accepted at a low rate, although this many batches were sent
 /// and [`ACCEPTED_PARTS`] smaller requests have passed.
 const THROTTLED_BATCHES: usize = 8;
@@ -63,7 +63,7 @@ impl RateTest {
     pub(super) fn note(
         &mut self,
         feedback: Feedback,
-        standing: Standing,
+        retry_class: RetryClass,
         rate: Option<f64>,
         now: Instant,
     ) -> Option<Change> {
@@ -79,7 +79,7 @@ impl RateTest {
             Self::Watching {
                 throttled_batches: throttled_batches @ 1..,
                 accepted_parts,
-            } if !feedback.is_batch || standing != Standing::New => {
+            } if !feedback.is_batch || retry_class != RetryClass::New => {
                 *accepted_parts += 1;
                 if *throttled_batches >= THROTTLED_BATCHES
                     && *accepted_parts >= ACCEPTED_PARTS

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::limits::{Admission, Feedback, Limits};
-use crate::disposition::{Destination, Standing};
+use crate::disposition::{Destination, RetryClass};
 
 /// Retries get one in this many slots, and persistent failures the same share of a limited rate.
 const RETRY_SHARE: u8 = 4;
@@ -41,7 +41,7 @@ const MOST_DESTINATIONS: usize = 4096;
 pub(crate) struct Route {
     /// The default if only the limits of the whole sink apply.
     pub(crate) destination: Destination,
-    pub(crate) standing: Standing,
+    pub(crate) retry_class: RetryClass,
     /// The call is one of many small requests, so it competes with others for slots.
     pub(crate) shares_slots: bool,
     /// A call that cannot begin by this time because of its share is held back, so that its batch
@@ -51,7 +51,7 @@ pub(crate) struct Route {
 
 /// Why a call is held back. Its messages have not failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Hindrance {
+pub(crate) enum DeferReason {
     /// Its share of the rate or of the slots is used up for about this time.
     Share(Duration),
     /// Its destination has asked for a pause, of which this time is left.
@@ -66,7 +66,7 @@ pub(super) enum Slot {
     Allowed,
     /// Not before another call has ended.
     WhenFree,
-    Denied(Hindrance),
+    Denied(DeferReason),
 }
 
 /// A call in flight.
@@ -111,7 +111,7 @@ struct Schedule {
     last_return: Instant,
 }
 
-impl Hindrance {
+impl DeferReason {
     /// When to try the call's messages again.
     pub(crate) fn delay(self) -> Duration {
         match self {
@@ -135,7 +135,7 @@ impl Shares {
     }
 
     /// Reserves a start time within the call's shares of the rate.
-    pub(super) fn reserve(&mut self, route: Route, now: Instant) -> Result<Instant, Hindrance> {
+    pub(super) fn reserve(&mut self, route: Route, now: Instant) -> Result<Instant, DeferReason> {
         let Some(latest) = route.latest_start else {
             return Ok(now);
         };
@@ -147,7 +147,7 @@ impl Shares {
                 start = entry.schedule.reserve(rate, latest, now)?;
             }
         }
-        if route.standing == Standing::Persistent
+        if route.retry_class == RetryClass::Persistent
             && let Some(rate) = self.sink.rate()
         {
             let share = rate / f64::from(RETRY_SHARE);
@@ -172,7 +172,7 @@ impl Shares {
         let slot = entry.map_or(Slot::Allowed, |entry| entry.slot(concurrency, free, now));
         let for_retries = (concurrency / usize::from(RETRY_SHARE)).max(1);
         if slot == Slot::Allowed
-            && route.standing != Standing::New
+            && route.retry_class != RetryClass::New
             && self.retries_in_flight >= for_retries
         {
             return Slot::WhenFree;
@@ -194,7 +194,7 @@ impl Shares {
             Admission::At(time) => return Err(Some(time)),
             Admission::WhenFree => return Err(None),
         };
-        self.retries_in_flight += usize::from(route.standing != Standing::New);
+        self.retries_in_flight += usize::from(route.retry_class != RetryClass::New);
         let mut epoch_of_destination = 0;
         if route.destination != Destination::default() {
             self.make_room(now);
@@ -212,13 +212,13 @@ impl Shares {
 
     /// Adapts the limits to the responses of a call.
     pub(super) fn adapt(&mut self, ticket: &Ticket, mut feedback: Feedback, now: Instant) {
-        let mut standing = ticket.route.standing;
+        let mut retry_class = ticket.route.retry_class;
         if let Some(entry) = self.destinations.get_mut(&ticket.route.destination) {
             let is_news = feedback.throttled > 0 && !entry.is_throttling(now);
             entry.adapt(ticket, feedback, now);
-            if standing == Standing::Repeated {
+            if retry_class == RetryClass::Repeated {
                 self.sink.note_retry(feedback, now);
-                standing = Standing::New;
+                retry_class = RetryClass::New;
             }
             if !is_news || !self.note_spread(now) {
                 feedback.throttled = 0;
@@ -227,13 +227,13 @@ impl Shares {
             feedback.retry_after = feedback.retry_after.filter(|_| pauses_all);
         }
         self.sink
-            .adapt(feedback, standing, ticket.epoch_of_sink, now);
+            .adapt(feedback, retry_class, ticket.epoch_of_sink, now);
     }
 
     /// A call has ended, with or without a response.
     pub(super) fn release(&mut self, ticket: &Ticket) {
         self.sink.release();
-        self.retries_in_flight -= usize::from(ticket.route.standing != Standing::New);
+        self.retries_in_flight -= usize::from(ticket.route.retry_class != RetryClass::New);
         if let Some(entry) = self.destinations.get_mut(&ticket.route.destination) {
             entry.limits.release();
         }
@@ -284,12 +284,12 @@ impl Entry {
         }
     }
 
-    fn check_pause(&self, now: Instant) -> Result<(), Hindrance> {
+    fn check_pause(&self, now: Instant) -> Result<(), DeferReason> {
         let rest = self.limits.paused_until().duration_since(now);
         if rest.is_zero() {
             Ok(())
         } else {
-            Err(Hindrance::Paused(rest))
+            Err(DeferReason::Paused(rest))
         }
     }
 
@@ -314,7 +314,7 @@ impl Entry {
             return if is_trial_due && free > few {
                 Slot::Allowed
             } else {
-                Slot::Denied(Hindrance::Unresponsive(in_flight.max(self.unanswered)))
+                Slot::Denied(DeferReason::Unresponsive(in_flight.max(self.unanswered)))
             };
         }
         if has_share {
@@ -342,9 +342,9 @@ impl Entry {
         }
         // The sink's other destinations can be why the message counts as persistent. This
         // destination's own pause applies all the same, unless it accepts other messages.
-        let standing = ticket.route.standing.min(Standing::Repeated);
+        let retry_class = ticket.route.retry_class.min(RetryClass::Repeated);
         self.limits
-            .adapt(feedback, standing, ticket.epoch_of_destination, now);
+            .adapt(feedback, retry_class, ticket.epoch_of_destination, now);
     }
 }
 
@@ -357,7 +357,12 @@ impl Schedule {
     }
 
     /// The start of the next request at `rate` per second, unless that is after `latest`.
-    fn reserve(&mut self, rate: f64, latest: Instant, now: Instant) -> Result<Instant, Hindrance> {
+    fn reserve(
+        &mut self,
+        rate: f64,
+        latest: Instant,
+        now: Instant,
+    ) -> Result<Instant, DeferReason> {
         let interval = Duration::from_secs_f64(1.0 / rate);
         let start = self.next_start.max(now);
         if start <= latest.max(now) {
@@ -367,7 +372,7 @@ impl Schedule {
         // The requests return one by one, and a little too fast, so that a rising rate is used.
         self.last_return = (self.last_return + interval / 2).max(start);
         self.last_return = self.last_return.min(now + LONGEST_HOLD);
-        Err(Hindrance::Share(self.last_return.duration_since(now)))
+        Err(DeferReason::Share(self.last_return.duration_since(now)))
     }
 }
 
@@ -389,10 +394,10 @@ mod tests {
         is_batch: false,
     };
 
-    fn route(name: &str, standing: Standing, now: Instant) -> Route {
+    fn route(name: &str, retry_class: RetryClass, now: Instant) -> Route {
         Route {
             destination: Destination::named(name),
-            standing,
+            retry_class,
             shares_slots: true,
             latest_start: Some(now),
         }
@@ -409,7 +414,7 @@ mod tests {
     }
 
     fn respond(shares: &mut Shares, name: &str, feedback: Feedback, now: Instant) {
-        let route = route(name, Standing::New, now);
+        let route = route(name, RetryClass::New, now);
         let ticket = shares.begin(route, 1, CONCURRENCY, now).unwrap();
         shares.adapt(&ticket, feedback, now);
         shares.release(&ticket);
@@ -419,15 +424,15 @@ mod tests {
     fn a_destination_that_hangs_leaves_slots_to_the_others_and_then_gets_few() {
         let start = Instant::now();
         let mut shares = Shares::new(None, start);
-        let hanging = route("a", Standing::New, start);
+        let hanging = route("a", RetryClass::New, start);
         let tickets = fill(&mut shares, hanging, start);
         assert_eq!(tickets.len(), 48);
         let later = start + STALL;
         assert_eq!(
             shares.slot(hanging, CONCURRENCY, later),
-            Slot::Denied(Hindrance::Unresponsive(48))
+            Slot::Denied(DeferReason::Unresponsive(48))
         );
-        let healthy = route("b", Standing::New, start);
+        let healthy = route("b", RetryClass::New, start);
         assert_eq!(shares.slot(healthy, CONCURRENCY, later), Slot::Allowed);
 
         // The requests run into their timeout.
@@ -442,7 +447,7 @@ mod tests {
         let retry = Route {
             destination: Destination::default(),
             latest_start: Some(now + Duration::from_millis(999)),
-            ..route("", Standing::Persistent, now)
+            ..route("", RetryClass::Persistent, now)
         };
         assert_eq!(fill(&mut Shares::new(None, now), retry, now).len(), 16);
         let mut limited = Shares::new(Some(100.0), now);
@@ -458,10 +463,13 @@ mod tests {
             respond(&mut shares, "a", PAUSE, now);
         }
         assert_eq!(
-            shares.reserve(route("a", Standing::New, now), now),
-            Err(Hindrance::Paused(Duration::from_secs(60)))
+            shares.reserve(route("a", RetryClass::New, now), now),
+            Err(DeferReason::Paused(Duration::from_secs(60)))
         );
-        assert_eq!(shares.reserve(route("b", Standing::New, now), now), Ok(now));
+        assert_eq!(
+            shares.reserve(route("b", RetryClass::New, now), now),
+            Ok(now)
+        );
         assert_eq!(
             (shares.sink.rate(), shares.sink.paused_until()),
             (None, now)

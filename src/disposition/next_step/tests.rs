@@ -40,7 +40,7 @@ fn failure(fault: Fault) -> Row {
         seen: Observation {
             now: began + 30 * SECOND,
             clock_start: began,
-            company: Company::OwnResult,
+            scope: FailureScope::OwnResult,
             others_pass: false,
             is_reachable: true,
             is_counted: false,
@@ -94,8 +94,8 @@ impl Row {
         self
     }
 
-    fn among(self, company: Company) -> Self {
-        self.with(|row| row.seen.company = company)
+    fn among(self, scope: FailureScope) -> Self {
+        self.with(|row| row.seen.scope = scope)
     }
 
     fn at(self, destination: DestinationState) -> Self {
@@ -144,7 +144,7 @@ fn clear_faults_need_no_evidence() {
 
 #[test]
 fn a_batch_is_halved_if_one_of_its_records_can_be_the_cause() {
-    let shared = Company::Shared(9);
+    let shared = FailureScope::Shared(9);
     let among_successes = |row: &mut Row| {
         row.history.failures_among_successes = 2;
         row.seen.others_pass = true;
@@ -152,7 +152,7 @@ fn a_batch_is_halved_if_one_of_its_records_can_be_the_cause() {
     check([
         (unclear().among(shared), retry(1, 5)),
         (unclear().among(shared).with(among_successes), retry(0, 5)),
-        (unclear().among(Company::OnlyRecord), retry(1, 1)),
+        (unclear().among(FailureScope::OnlyRecord), retry(1, 1)),
         (down().among(shared), retry(1, 5)),
         (throttled().among(shared), retry(1, ANY)),
         (throttled().among(shared).with(among_successes), retry(0, 5)),
@@ -162,7 +162,7 @@ fn a_batch_is_halved_if_one_of_its_records_can_be_the_cause() {
 #[test]
 fn a_throttled_batch_is_split_by_destination_at_once() {
     let is_split = |row: Row| matches!(row.step(), Step::Retry { history, .. } if history.is_split_by_destination);
-    assert!(is_split(throttled().among(Company::Shared(9))));
+    assert!(is_split(throttled().among(FailureScope::Shared(9))));
     assert!(!is_split(throttled()));
 }
 
@@ -219,7 +219,7 @@ fn down_and_slow_down_end_in_a_dead_letter_only_with_a_limit() {
 
 #[test]
 fn a_record_shares_the_fate_of_its_destination_unless_it_has_a_witness() {
-    let shared = Company::Shared(9);
+    let shared = FailureScope::Shared(9);
     check([
         (
             unclear().among(shared).at(DestinationState::Failing),

@@ -27,6 +27,9 @@ pub struct StreamInfo {
     /// The number of subjects on all pages of the answer.
     #[serde(default)]
     pub total: usize,
+    /// The time of the server at this response. Empty before version 2.10.
+    #[serde(default)]
+    pub ts: String,
 }
 
 /// The servers that hold a stream or a consumer.
@@ -126,6 +129,13 @@ pub struct StreamState {
 }
 
 impl StreamInfo {
+    /// How long ago the first message was stored, in nanoseconds.
+    pub(crate) fn age(&self) -> Option<u64> {
+        let is_known = self.state.messages > 0 && !self.ts.is_empty();
+        let age = nanoseconds(&self.ts).saturating_sub(nanoseconds(&self.state.first_ts));
+        is_known.then(|| u64::try_from(age).unwrap_or(0))
+    }
+
     /// When it was created, in nanoseconds since 1970.
     #[must_use]
     pub fn created_at(&self) -> i64 {

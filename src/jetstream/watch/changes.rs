@@ -218,7 +218,15 @@ pub(super) fn reset(before: &Look, look: &Look, reported: &mut bool, report: &mu
         && !new.config.settles_together()
         && (counts_anew || (look.reset_to > 0 && !*reported));
     *reported = is_reset;
-    if is_reset {
+    // A new leader can have missed the last deliveries of the old one.
+    let leader = |durable: &ConsumerInfo| {
+        durable
+            .cluster
+            .as_ref()
+            .map(|cluster| cluster.leader.clone())
+    };
+    let is_new_leader = leader(old) != leader(new) && look.reset_to == 0;
+    if is_reset && !is_new_leader {
         let start = if new.delivered.consumer_seq == 0 {
             new.delivered.stream_seq + 1
         } else {

@@ -1,25 +1,112 @@
 //! Messages that are gone and should not be.
+//!
+//! Positions (sequences of the stream) are exact. The counters of a replicated durable are not:
+//! a message leaves `num_pending` a moment before it appears in `delivered`. So a difference that
+//! only counters show must survive the next snapshot.
 
-use super::{Look, Report};
+use super::{Look, Notice, Report};
+use crate::jetstream::api::{StreamInfo, limit};
+use crate::jetstream::preflight::percent;
+use crate::message::envelope::bucket_of;
 use crate::telemetry::Warning;
 
 /// How many sequences one log line names at most.
 const NAMED: usize = 10;
+/// From this percentage of a limit on, the limit can be what removes messages.
+const AT_LIMIT: u64 = 90;
 
-pub(super) fn compare(before: &Look, look: &Look, vanishing: &mut bool, report: &mut Report) {
-    vanished(before, look, vanishing, report);
-    deleted_in_flight(before, look, report);
-    removed_unread(before, look, report);
+/// What the search for losses remembers between two snapshots.
+#[derive(Debug, Default)]
+pub(super) struct Losses {
+    is_vanishing: bool,
+    /// Differences of the counters at the last snapshot, which lag can still explain.
+    suspected_vanished: u64,
+    suspected_removed: u64,
+    /// The last sequence of the stream when the durable last had no backlog. A quiet filter leaves
+    /// the position of the durable far behind this one.
+    caught_up_to: u64,
+}
+
+impl Losses {
+    pub(super) fn compare(&mut self, before: &Look, look: &Look, report: &mut Report) {
+        if before.durable.num_pending == 0 {
+            self.caught_up_to = before.stream.state.last_seq;
+        }
+        vanished(before, look, self, report);
+        deleted_in_flight(before, look, report);
+        removed_unread(before, look, self, report);
+    }
+}
+
+/// The part of a `difference` of counters that is known to be lost, with that of the last snapshot.
+/// The rest becomes `suspected`. `by_positions` is the most that positions confirm.
+fn confirm(
+    difference: u64,
+    by_positions: u64,
+    suspected: &mut u64,
+    before: &Look,
+    look: &Look,
+) -> u64 {
+    let cluster = look.durable.cluster.as_ref();
+    if cluster.is_none_or(|cluster| cluster.replicas.is_empty()) {
+        return difference;
+    }
+    let newly_pending = look
+        .durable
+        .num_pending
+        .saturating_sub(before.durable.num_pending);
+    let most_in_transit = limit(look.durable.config.max_ack_pending);
+    let late = deliveries(before, look).min(most_in_transit.unwrap_or(u64::MAX)) + newly_pending;
+    let certain = difference.min(by_positions);
+    let earlier = std::mem::replace(suspected, difference - certain);
+    certain + earlier.saturating_sub(late)
+}
+
+/// The sequences that the durable has passed without delivering them.
+fn skipped(before: &Look, look: &Look) -> u64 {
+    let (old, new) = (&before.durable.delivered, &look.durable.delivered);
+    let passed = new.stream_seq.saturating_sub(old.stream_seq);
+    passed.saturating_sub(deliveries(before, look))
+}
+
+/// Warns of removed messages. In a stream that keeps the last values of each key they were
+/// overwritten, which is only logged.
+fn warn_of_removed(warning: Warning, text: String, look: &Look, report: &mut Report) {
+    let config = &look.stream.config;
+    let keeps_last_values = config.max_msgs_per_subject == 1 || bucket_of(&config.name).is_some();
+    if keeps_last_values && !is_at_limit(&look.stream) {
+        let text = format!(
+            "stream {} has replaced values of keys with newer ones before jetsink stored them",
+            config.name
+        );
+        report.notices.push(Notice::fact("keys_overwritten", text));
+    } else {
+        report.warn(warning, text, true);
+    }
+}
+
+/// Whether the size or the age of its messages makes the stream remove the oldest ones.
+fn is_at_limit(stream: &StreamInfo) -> bool {
+    let is_near = |used: u64, limit: u64| limit > 0 && percent(used, limit) >= AT_LIMIT;
+    let mut fills = stream.fills().into_iter();
+    let is_full = fills.any(|(_, limit, used)| is_near(used, limit.unwrap_or(0)));
+    // An empty stream has no age, and older servers do not say their time.
+    let max_age = stream.config.max_age;
+    let is_old = stream
+        .age()
+        .map_or(max_age > 0, |age| is_near(age, max_age));
+    is_old || (is_full && stream.config.discard != "new")
 }
 
 /// Messages that an interest stream dropped since no consumer wants them: they were published since the last look, and are
 /// neither delivered nor pending. Only for a stream with one consumer; `interest.rs` counts with several. Redeliveries make the
 /// number too low.
-fn vanished(before: &Look, look: &Look, reported: &mut bool, report: &mut Report) {
+fn vanished(before: &Look, look: &Look, losses: &mut Losses, report: &mut Report) {
     let (old, new) = (&before.stream.state, &look.stream.state);
     let published = new.last_seq.saturating_sub(old.last_seq);
     let is_interest = look.stream.config.retention == "interest";
-    if !is_interest || published == 0 || new.consumer_count > 1 {
+    if !is_interest || new.consumer_count > 1 {
+        losses.suspected_vanished = 0;
         return;
     }
     // The requests were sent in this order, so that a message published between two of them does not count as lost.
@@ -28,10 +115,12 @@ fn vanished(before: &Look, look: &Look, reported: &mut bool, report: &mut Report
         .delivered
         .consumer_seq
         .saturating_sub(before.delivered_before);
-    report.vanished = published.saturating_sub(delivered + look.durable.num_pending);
+    let difference = published.saturating_sub(delivered + look.durable.num_pending);
+    let suspected = &mut losses.suspected_vanished;
+    report.vanished = confirm(difference, skipped(before, look), suspected, before, look);
     if report.vanished > 0 {
         let text = format!(
-            "interest stream {} discarded {} of {published} new messages (up to sequence {}): the filter of durable {} does not \
+            "interest stream {} discarded {} new messages (up to sequence {}): the filter of durable {} does not \
              match them, and no other consumer wants them; {} consumers. If you need these messages, change the filter",
             look.stream.config.name,
             report.vanished,
@@ -39,9 +128,11 @@ fn vanished(before: &Look, look: &Look, reported: &mut bool, report: &mut Report
             look.durable.name,
             new.consumer_count
         );
-        report.warn(Warning::PublishesVanish, text, !*reported);
+        report.warn(Warning::PublishesVanish, text, !losses.is_vanishing);
     }
-    *reported = report.vanished > 0;
+    if published > 0 || report.vanished > 0 {
+        losses.is_vanishing = report.vanished > 0;
+    }
 }
 
 /// Messages that were deleted while they were delivered and not settled. A limits stream keeps settled messages, so every message
@@ -89,23 +180,91 @@ fn deleted_in_flight(before: &Look, look: &Look, report: &mut Report) {
         look.stream.config.name,
         named.join(", ")
     );
-    report.warn(Warning::DeletedInFlight, text, true);
+    warn_of_removed(Warning::DeletedInFlight, text, look, report);
 }
 
 /// Messages that were removed before the durable delivered them: by a limit, by `max_age`, or by a person.
-fn removed_unread(before: &Look, look: &Look, report: &mut Report) {
+fn removed_unread(before: &Look, look: &Look, losses: &mut Losses, report: &mut Report) {
     if before.durable.created != look.durable.created
         || before.durable.config != look.durable.config
     {
+        losses.suspected_removed = 0;
         return;
     }
+    let (old, new) = (&before.stream.state, &look.stream.state);
     // A reset of the durable can lower `num_pending` too. So jetsink reports a loss only if the stream has removed messages.
-    let gone = |look: &Look| (look.stream.state.first_seq, look.stream.state.num_deleted);
-    if gone(before) == gone(look) {
-        return;
+    let has_removed = (old.first_seq, old.num_deleted) != (new.first_seq, new.num_deleted);
+    let difference = if has_removed {
+        no_longer_pending(before, look)
+    } else {
+        0
+    };
+    let overtaken = overtaken(before, look, losses.caught_up_to);
+    let by_positions = if look.stream.config.keeps_what_is_settled() {
+        overtaken + new.num_deleted.saturating_sub(old.num_deleted)
+    } else if is_handed_all(look) {
+        skipped(before, look)
+    } else {
+        0
+    };
+    let by_counters = confirm(
+        difference,
+        by_positions,
+        &mut losses.suspected_removed,
+        before,
+        look,
+    );
+    let passed_over = if is_handed_all(look) { overtaken } else { 0 };
+    report_removed(passed_over.max(by_counters), before, look, report);
+    if report.removed_unread == 0 && overtaken > 0 && was_backlog_overtaken(before, look) {
+        may_be_lost(
+            before.durable.delivered.stream_seq.max(losses.caught_up_to),
+            look,
+            report,
+        );
     }
-    let removed = passed_over(before, look).max(no_longer_pending(before, look));
-    report_removed(removed, before, look, report);
+}
+
+/// Whether the stream has removed its oldest messages while the durable was working off a backlog.
+fn was_backlog_overtaken(before: &Look, look: &Look) -> bool {
+    let backlog = before.durable.num_pending;
+    let is_left = backlog > deliveries(before, look);
+    let is_behind = is_behind_front(look);
+    if look.stream.config.keeps_what_is_settled() {
+        is_left || (backlog > 0 && is_behind)
+    } else {
+        // Acknowledgements move the front of such a stream too.
+        backlog > 0 && is_behind && is_at_limit(&look.stream)
+    }
+}
+
+/// Whether the durable has a backlog, and the stream begins after its position.
+fn is_behind_front(look: &Look) -> bool {
+    let durable = &look.durable;
+    durable.num_pending > 0 && look.stream.state.first_seq > durable.delivered.stream_seq + 1
+}
+
+/// Whether limits can have removed messages of a filtered durable while no daemon ran. A filter
+/// that was quiet for a long time looks the same, and only its next message tells them apart.
+pub(crate) fn may_be_overtaken(look: &Look) -> bool {
+    let can_be_limit = look.stream.config.keeps_what_is_settled() || is_at_limit(&look.stream);
+    look.durable.delivered.consumer_seq > 0
+        && !is_handed_all(look)
+        && is_behind_front(look)
+        && can_be_limit
+}
+
+/// The server does not say which of the removed messages matched the filter of the durable.
+pub(super) fn may_be_lost(position: u64, look: &Look, report: &mut Report) {
+    let text = format!(
+        "messages of stream {} may be lost: it removed sequences {} to {} while durable {} had a backlog, and jetsink cannot \
+         know which of them matched the filter. If the sink lacks messages of that time, raise the limits of the stream",
+        look.stream.config.name,
+        position + 1,
+        look.stream.state.first_seq.saturating_sub(1),
+        look.durable.name
+    );
+    warn_of_removed(Warning::RemovedUnread, text, look, report);
 }
 
 /// Finds messages that were removed while no daemon ran: the stream begins after the position of the durable. A durable that has
@@ -129,22 +288,24 @@ fn report_removed(removed: u64, before: &Look, look: &Look, report: &mut Report)
             look.stream.state.first_seq,
             before.durable.delivered.stream_seq
         );
-        report.warn(Warning::RemovedUnread, text, true);
+        warn_of_removed(Warning::RemovedUnread, text, look, report);
     }
 }
 
-/// For a durable without filters: the messages that went from the front of the stream, less those that were delivered since the
-/// last look. Redeliveries make the number too low.
-fn passed_over(before: &Look, look: &Look) -> u64 {
-    if !is_handed_all(look) {
-        return 0;
-    }
+/// The sequences that went from the front of the stream ahead of the durable, less the deliveries since the last look.
+/// Redeliveries make the number too low.
+fn overtaken(before: &Look, look: &Look, caught_up_to: u64) -> u64 {
     let first = look.stream.state.first_seq;
     let read_before = before
         .durable
         .delivered
         .stream_seq
         .max(before.stream.state.first_seq.saturating_sub(1));
+    let read_before = if is_handed_all(look) {
+        read_before
+    } else {
+        read_before.max(caught_up_to)
+    };
     let went = first.saturating_sub(1).saturating_sub(read_before);
     went.saturating_sub(deliveries(before, look))
 }

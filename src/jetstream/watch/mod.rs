@@ -10,6 +10,8 @@ mod tests;
 use std::time::Duration;
 
 pub(crate) use self::interest::Census;
+use self::lost::Losses;
+pub(crate) use self::lost::may_be_overtaken;
 // Hidden, like the re-exports in `old_paths`; it is here because this file uses the name too.
 #[doc(hidden)]
 pub use crate::jetstream::api::Look;
@@ -83,6 +85,7 @@ pub struct Watch {
     floor_since: Duration,
     first_since: Duration,
     reported: Reported,
+    losses: Losses,
 }
 
 /// What was reported and still holds.
@@ -90,7 +93,6 @@ pub struct Watch {
 struct Reported {
     fill: [u64; 3],
     at_limit: bool,
-    vanishing: bool,
     clogged: bool,
     reset: bool,
 }
@@ -115,6 +117,18 @@ impl Watch {
         report
     }
 
+    /// Adds the warning that the limits of the stream have overtaken the durable of the first look.
+    pub(crate) fn note_overtaken(&self, report: &mut Report) {
+        if let Some(look) = &self.before {
+            lost::may_be_lost(look.durable.delivered.stream_seq, look, report);
+        }
+    }
+
+    /// The last look.
+    pub(crate) const fn last(&self) -> Option<&Look> {
+        self.before.as_ref()
+    }
+
     /// Compares a look with the last one.
     pub fn take(&mut self, mut look: Look) -> Report {
         let before = self.before.take();
@@ -130,8 +144,10 @@ impl Watch {
             .as_ref()
             .filter(|before| look.stream.is_same_as(before.stream.created_at()))
         {
-            if !changes::reset(before, &look, &mut self.reported.reset, &mut report) {
-                lost::compare(before, &look, &mut self.reported.vanishing, &mut report);
+            if changes::reset(before, &look, &mut self.reported.reset, &mut report) {
+                self.losses = Losses::default();
+            } else {
+                self.losses.compare(before, &look, &mut report);
             }
             changes::compare(before, &look, &mut report);
         }

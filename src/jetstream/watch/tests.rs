@@ -419,3 +419,92 @@ fn a_reset_while_no_daemon_was_there_is_told_and_a_new_durable_is_none() {
     ];
     assert!(others.iter().all(Vec::is_empty), "{others:?}");
 }
+
+fn warnings(report: &Report) -> Vec<Warning> {
+    report
+        .warnings
+        .iter()
+        .map(|(warning, _)| *warning)
+        .collect()
+}
+
+fn replicated(retention: &str) -> Look {
+    let mut look = look(retention);
+    look.durable.cluster =
+        serde_json::from_value(json!({ "replicas": [{ "name": "b" }, { "name": "c" }] })).unwrap();
+    look.durable.config.max_ack_pending = 1000;
+    look
+}
+
+#[test]
+fn counters_of_replicas_show_a_loss_only_if_the_difference_persists() {
+    for (late_deliveries, removed) in [(900, 0), (0, 900)] {
+        let (mut watch, mut now) = (Watch::default(), replicated("workqueue"));
+        (now.stream.state.first_seq, now.durable.num_pending) = (1, 5000);
+        watch.take(now.clone());
+        (now.stream.state.first_seq, now.durable.num_pending) = (101, 4000);
+        (
+            now.durable.delivered.stream_seq,
+            now.durable.delivered.consumer_seq,
+        ) = (100, 100);
+        assert_eq!(watch.take(now.clone()).removed_unread, 0);
+        now.durable.delivered.stream_seq += late_deliveries;
+        now.durable.delivered.consumer_seq += late_deliveries;
+        assert_eq!(watch.take(now).removed_unread, removed);
+    }
+}
+
+#[test]
+fn positions_of_replicas_show_vanished_publishes_at_once() {
+    for (position, vanished) in [(100, 60), (40, 0)] {
+        let (mut watch, mut now) = (Watch::default(), replicated("interest"));
+        watch.take(now.clone());
+        now.stream.state.last_seq = 100;
+        (
+            now.durable.delivered.stream_seq,
+            now.durable.delivered.consumer_seq,
+        ) = (position, 40);
+        assert_eq!(watch.take(now).vanished, vanished);
+    }
+}
+
+#[test]
+fn a_filtered_backlog_that_limits_overtake_may_be_lost() {
+    let backlog = |look: &mut Look| {
+        look.durable.config.filter_subject = "a".into();
+        (look.stream.state.first_seq, look.stream.state.last_seq) = (1, 500);
+        (look.durable.delivered.stream_seq, look.durable.num_pending) = (10, 490);
+    };
+    let report = second("limits", backlog, |look| look.stream.state.first_seq = 2000);
+    assert_eq!(warnings(&report), [Warning::RemovedUnread]);
+    assert!(report.notices[0].text.contains("may be lost"), "{report:?}");
+    let report = second("workqueue", backlog, |look| {
+        look.stream.state.first_seq = 20
+    });
+    assert_eq!(warnings(&report), [], "other consumers have settled these");
+}
+
+#[test]
+fn a_quiet_filter_behind_the_front_of_the_stream_is_no_loss() {
+    let (mut watch, mut now) = (Watch::default(), look("limits"));
+    now.durable.config.filter_subject = "a".into();
+    now.durable.delivered.stream_seq = 10;
+    for (first, pending) in [(1000, 0), (1100, 0), (1200, 1), (1300, 1)] {
+        (now.stream.state.first_seq, now.stream.state.last_seq) = (first, first + 5000);
+        now.durable.num_pending = pending;
+        assert_eq!(warnings(&watch.take(now.clone())), []);
+    }
+}
+
+#[test]
+fn overwritten_keys_are_logged_and_expired_ones_are_a_loss() {
+    for (max_age, expected) in [(0, vec![]), (1, vec![Warning::RemovedUnread])] {
+        let bucket = |look: &mut Look| {
+            look.stream.config.name = "KV_state".into();
+            look.stream.config.max_age = max_age;
+            (look.stream.state.first_seq, look.durable.num_pending) = (1, 100);
+        };
+        let report = second("limits", bucket, |look| look.stream.state.first_seq = 31);
+        assert_eq!((warnings(&report), report.notices.len()), (expected, 1));
+    }
+}

@@ -4,7 +4,7 @@
 //! delivered it and waits for no settlement. The deletion takes a moment, so jetsink counts a message only if this was already so
 //! at the check before.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, TryStreamExt as _};
@@ -20,6 +20,9 @@ use crate::nats::reply;
 
 /// jetsink counts at most this number of messages.
 const MOST: usize = 1000;
+/// Without a `max_deliver`, only an earlier limit or a fault of the server leaves such a message.
+/// A replica that lags is more likely, so the message must stay for this many checks.
+const CHECKS_WITHOUT_LIMIT: usize = 6;
 
 impl AdvisoryReader {
     /// Counts the messages again and again, and dead-letters them where the settings allow that. Does nothing unless the stream is a
@@ -33,14 +36,21 @@ impl AdvisoryReader {
         {
             return std::future::pending().await;
         }
-        let (mut done_before, mut count_before, mut handed) = (0, 0, BTreeSet::new());
+        let checks = if self.bound.info.config.max_deliver > 0 {
+            1
+        } else {
+            CHECKS_WITHOUT_LIMIT
+        };
+        let mut done_before = VecDeque::from(vec![0; checks]);
+        let (mut count_before, mut handed) = (0, BTreeSet::new());
         loop {
             sleep(every).await;
-            let done = match self.bound.guard.ask().await {
+            let done = match self.bound.guard.recent(every).await {
                 Ok(info) if self.bound.guard.is_same(&info) => info.done_up_to(),
                 Ok(_) | Err(_) => continue,
             };
-            let up_to = std::mem::replace(&mut done_before, done).min(done);
+            done_before.push_back(done);
+            let up_to = done_before.pop_front().unwrap_or(0).min(done);
             let messages = self
                 .stored
                 .matching(self.bound.info.config.filters(), 1..=up_to)

@@ -74,6 +74,28 @@ impl NatsPublisher {
             (None, Ok(mut streams)) => streams.swap_remove(0),
             (None, Err(error)) => return Ok(unseen(&error)),
         };
+        self.verify_named(name).await
+    }
+
+    /// As [`verify`](Self::verify). While the stream of the last check passes, one request is enough.
+    pub(super) async fn verify_again(
+        &self,
+        name: Option<String>,
+    ) -> Result<DeadLetterStream, NatsError> {
+        if let Some(name) = name
+            && let Ok(stream) = self.verify_named(name).await
+        {
+            return Ok(stream);
+        }
+        self.verify().await
+    }
+
+    async fn verify_named(&self, name: String) -> Result<DeadLetterStream, NatsError> {
+        let connection = &self.bound.connection;
+        let pattern = self
+            .subject
+            .pattern()
+            .map_err(|error| refused(error.to_string()))?;
         let info = match connection.api.stream(&name).await {
             Ok(info) => info,
             Err(ApiError::StreamNotFound) => return Err(NatsError::no_stream(&name)),

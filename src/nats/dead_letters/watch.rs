@@ -13,7 +13,7 @@ use crate::nats::dead_letters::stream::Intake;
 use crate::telemetry::NotReady;
 
 /// Between two checks of a stream that accepts dead letters. Readiness changes within ten seconds, also if two checks time out.
-const EVERY: Duration = Duration::from_secs(3);
+const EVERY: Duration = Duration::from_secs(5);
 /// Deadline of one check.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 /// Between two checks of a stream that accepts none, or does not answer.
@@ -34,6 +34,7 @@ impl NatsPublisher {
         // Failed checks in a row.
         let mut failures = 0u32;
         let mut wait = EVERY;
+        let mut name = None;
         loop {
             sleep(wait).await;
             // Without a connection the daemon is not ready for another reason.
@@ -45,10 +46,13 @@ impl NatsPublisher {
                 .bound
                 .connection
                 .link
-                .timeout(CHECK_TIMEOUT, self.verify())
+                .timeout(CHECK_TIMEOUT, self.verify_again(name.take()))
                 .await
             {
-                Some(Ok(stream)) => stream.intake,
+                Some(Ok(stream)) => {
+                    name = stream.name;
+                    stream.intake
+                }
                 Some(Err(error)) => Intake::Closed(error.to_string()),
                 None => Intake::Silent(format!(
                     "the dead-letter stream does not respond within {CHECK_TIMEOUT:?}"

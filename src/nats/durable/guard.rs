@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use tokio::sync::Mutex;
-use tokio::time::{sleep, timeout};
+use tokio::sync::{Mutex, watch};
+use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 
 use crate::delivery::SourceError;
@@ -69,6 +69,13 @@ const ASK_AGAIN: Duration = Duration::from_secs(1);
 /// Changes of these fields do not matter to a daemon that runs.
 const HARMLESS: [&str; 3] = ["metadata", "num_replicas", "inactive_threshold"];
 
+/// A response to CONSUMER.INFO.
+#[derive(Clone, Debug)]
+pub(in crate::nats) struct Polled {
+    pub(in crate::nats) at: Instant,
+    pub(in crate::nats) info: Arc<ConsumerInfo>,
+}
+
 /// Knows whether the durable is still the one that was bound. The source and the acker of one binding share it.
 #[derive(Debug)]
 pub(in crate::nats) struct Guard {
@@ -85,6 +92,8 @@ pub(in crate::nats) struct Guard {
     past: parking_lot::Mutex<Past>,
     /// What the server said when the durable was verified last.
     verified: parking_lot::Mutex<Arc<ConsumerInfo>>,
+    /// The latest response about the durable, whoever asked.
+    latest: watch::Sender<Polled>,
     ended: OnceLock<Lost>,
     asking: Mutex<()>,
     /// The consumer sequence of the last delivery. It starts again when somebody resets the durable.
@@ -128,6 +137,10 @@ impl Guard {
             config: info.config.clone(),
             verified_connects: AtomicU64::new(if is_compared { connects } else { 0 }),
             past: parking_lot::Mutex::new(past),
+            latest: watch::Sender::new(Polled {
+                at: Instant::now(),
+                info: Arc::clone(&info),
+            }),
             verified: parking_lot::Mutex::new(info),
             ended: OnceLock::new(),
             asking: Mutex::default(),
@@ -189,11 +202,12 @@ impl Guard {
 
     /// Notes a delivery.
     pub(in crate::nats) fn note_delivered(&self, facts: DeliveryFacts) {
-        if self
+        // A durable that is reset counts from 1 again. A change of its leader can repeat any other
+        // number.
+        let last_count = self
             .last_count
-            .swap(facts.consumer_sequence, Ordering::AcqRel)
-            >= facts.consumer_sequence
-        {
+            .swap(facts.consumer_sequence, Ordering::AcqRel);
+        if facts.consumer_sequence == 1 && last_count > 1 {
             self.reset_to
                 .store(facts.stream_sequence, Ordering::Release);
         }
@@ -306,9 +320,33 @@ impl Guard {
                 .consumer(&self.names.stream, &self.names.consumer);
             questions.push(self.connection.link.measure(request));
             if let Ok(Some(answer)) = timeout(ASK_AGAIN, questions.next()).await {
+                if let Ok(info) = &answer {
+                    let info = Arc::new(info.clone());
+                    self.latest.send_replace(Polled {
+                        at: Instant::now(),
+                        info,
+                    });
+                }
                 return answer;
             }
         }
+    }
+
+    /// Every response to [`ask`](Self::ask). So one poll serves all that watch the durable.
+    pub(in crate::nats) fn responses(&self) -> watch::Receiver<Polled> {
+        self.latest.subscribe()
+    }
+
+    /// The latest response if it is younger than `max_age`, or else a new one.
+    pub(in crate::nats) async fn recent(
+        &self,
+        max_age: Duration,
+    ) -> Result<ConsumerInfo, ApiError> {
+        let latest = self.latest.borrow().clone();
+        if latest.at.elapsed() < max_age {
+            return Ok((*latest.info).clone());
+        }
+        self.ask().await
     }
 
     fn lose(&self, lost: Lost, detail: &str) -> Lost {

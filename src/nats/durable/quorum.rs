@@ -4,9 +4,10 @@
 //! and does not notice the loss for ten seconds or more, so an idle daemon would call itself ready. So the leader is asked when
 //! it has last seen its followers.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::time::timeout;
 
 use crate::jetstream::api::ClusterInfo;
 use crate::nats::client::alarm::Alarm;
@@ -14,14 +15,17 @@ use crate::nats::durable::bind::BoundConsumer;
 use crate::nats::error::ApiError;
 use crate::telemetry::NotReady;
 
-/// Both times together are less than ten seconds, since readiness must be correct within ten seconds.
-const EVERY: Duration = Duration::from_millis(2500);
+/// The watch asks only if nobody else has got a response for this time. An idle runner asks every
+/// five seconds. With the timeout, readiness is still correct within ten seconds.
+const SILENCE: Duration = Duration::from_millis(5500);
+/// The same while the durable does not work, so that its recovery shows soon.
+const SILENCE_OF_AN_OUTAGE: Duration = Duration::from_millis(2500);
 const ANSWER: Duration = Duration::from_secs(3);
 /// A follower that the leader has not seen for this long counts as lost. Each follower reports every second.
 const UNSEEN: Duration = Duration::from_secs(4);
 
 impl BoundConsumer {
-    /// Asks about the durable again and again, and reports problems. Runs until it is dropped.
+    /// Follows the responses about the durable, and reports problems. Runs until it is dropped.
     pub async fn watch_quorum(self) {
         let (_, is_clustered) = self.connection.server();
         let reason = if is_clustered {
@@ -30,23 +34,29 @@ impl BoundConsumer {
             NotReady::ConsumerUnbound
         };
         let mut alarm = Alarm::new(&self.connection, reason);
-        let mut ticks = interval(EVERY);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut responses = self.guard.responses();
+        responses.mark_changed();
         loop {
-            ticks.tick().await;
+            let longest = if alarm.is_raised {
+                SILENCE_OF_AN_OUTAGE
+            } else {
+                SILENCE
+            };
+            if timeout(longest, responses.changed()).await.is_ok() {
+                let info = Arc::clone(&responses.borrow_and_update().info);
+                match info.cluster.as_ref().and_then(without_quorum) {
+                    Some(detail) => alarm.raise(&detail),
+                    None => alarm.clear(),
+                }
+                continue;
+            }
             // Without a connection the daemon is not ready for another reason.
             if !self.connection.is_connected() {
                 continue;
             }
             let connects = self.connection.connects();
             let silence = match self.connection.link.timeout(ANSWER, self.guard.ask()).await {
-                Some(Ok(info)) => {
-                    match info.cluster.as_ref().and_then(without_quorum) {
-                        Some(detail) => alarm.raise(&detail),
-                        None => alarm.clear(),
-                    }
-                    continue;
-                }
+                Some(Ok(_)) => continue,
                 // Other parts of jetsink report these errors.
                 Some(Err(
                     ApiError::ConsumerNotFound

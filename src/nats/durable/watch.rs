@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use crate::delivery::{BoxFuture, ConsumerFacts, ConsumerWatch, Presence, SourceError};
 use crate::jetstream::api::{AccountInfo, ConsumerInfo, Look, StreamInfo};
 use crate::jetstream::preflight::judge_ack_all;
-use crate::message::envelope::{Identity, SourceNames};
+use crate::message::envelope::Identity;
 use crate::nats::client::api::in_memory;
 use crate::nats::client::connect::Connection;
 use crate::nats::durable::bind::BoundConsumer;
@@ -22,6 +22,8 @@ use crate::nats::streams::stored::StreamReader;
 const ANSWERS: Duration = Duration::from_secs(5);
 /// Deadline for the limits of the account.
 const ACCOUNT: Duration = Duration::from_secs(1);
+/// How often the limits of an account are read while it has none.
+const ACCOUNT_PERIOD: Duration = Duration::from_secs(60);
 /// Requests at a time. Each answer has a whole message.
 const QUESTIONS: usize = 16;
 
@@ -35,15 +37,36 @@ impl BoundConsumer {
     /// # Errors
     /// One of the two cannot be read.
     pub async fn look(&self, deleted_before: Option<u64>, at: Duration) -> Result<Look, ApiError> {
-        let (
-            api,
-            SourceNames {
-                stream: name,
-                consumer,
-            },
-        ) = (&self.connection.api, &*self.names);
-        let delivered_before = api.consumer(name, consumer).await?.delivered.consumer_seq;
-        let (stream, durable) = self.read_state().await?;
+        self.look_after(None, deleted_before, at).await
+    }
+
+    /// As [`look`](Self::look). What cannot have changed since the `last` look costs no request.
+    pub(crate) async fn look_after(
+        &self,
+        last: Option<&Look>,
+        deleted_before: Option<u64>,
+        at: Duration,
+    ) -> Result<Look, ApiError> {
+        let api = &self.connection.api;
+        let name = &self.names.stream;
+        let polled = self.guard.responses().borrow().clone();
+        let mut delivered_before = polled.info.delivered.consumer_seq;
+        // Only the count of vanished publishes needs the exact number.
+        if last.is_none_or(|last| last.stream.config.retention == "interest") {
+            delivered_before = api
+                .consumer(name, &self.names.consumer)
+                .await?
+                .delivered
+                .consumer_seq;
+        }
+        let stream = api.stream(name).await?;
+        let durable = match last.filter(|last| last.stream.state == stream.state) {
+            // That response has come after the stream got this state.
+            Some(last) if polled.at.elapsed() < at.saturating_sub(last.at).mul_f64(0.75) => {
+                (*polled.info).clone()
+            }
+            _ => api.consumer(name, &self.names.consumer).await?,
+        };
         let count = stream.state.num_deleted;
         let mut deleted = Vec::new();
         if deleted_before.is_some_and(|before| count > before) && count <= LISTED {
@@ -51,7 +74,20 @@ impl BoundConsumer {
             let details: StreamInfo = api.call(&format!("STREAM.INFO.{name}"), &asked).await?;
             deleted = details.state.deleted.unwrap_or_default();
         }
-        let (account, reset_to) = (self.account().await, self.guard.take_reset());
+        // An account without limits can get some, but rarely does.
+        let has_no_limit = |last: &Look| {
+            last.account
+                .as_ref()
+                .is_some_and(|account| account.fill_for(&stream.config).1.is_none())
+        };
+        let is_new_period = |last: &Look| {
+            last.at.as_secs() / ACCOUNT_PERIOD.as_secs() != at.as_secs() / ACCOUNT_PERIOD.as_secs()
+        };
+        let account = match last {
+            Some(last) if has_no_limit(last) && !is_new_period(last) => None,
+            _ => self.account().await,
+        };
+        let reset_to = self.guard.take_reset();
         Ok(Look {
             stream,
             durable,
@@ -61,6 +97,16 @@ impl BoundConsumer {
             account,
             at,
         })
+    }
+
+    /// Whether a message for the durable lies in the older half of the stream. Then its filter was
+    /// not quiet when the messages before the front of the stream were published.
+    pub(crate) async fn has_old_backlog(&self, stream: &StreamInfo) -> Result<bool, ApiError> {
+        let state = &stream.state;
+        let older_half = state.first_seq..=state.first_seq.midpoint(state.last_seq);
+        let reader = StreamReader::new(&self.connection, &self.names.stream);
+        let mut messages = Box::pin(reader.matching(self.info.config.filters(), older_half));
+        Ok(messages.next().await.transpose()?.is_some())
     }
 
     /// Reads the stream, and then the durable.

@@ -331,16 +331,18 @@ impl IsolatingSource {
             .connection
             .observer
             .count(&|metrics| metrics.undeliverable_held.set(held.len()));
-        self.alarm.raise(&match held.first() {
-            None => format!(
-                "the connection was lost, perhaps because of a malformed message, and {subject} gets no response"
-            ),
-            Some(first) => format!(
+        match held.first() {
+            Some(first) => self.alarm.raise(&format!(
                 "messages that end the connection are held back and cannot be dead-lettered without the permission to publish to \
                  {subject}: {} of them, the first is {first}",
                 held.len()
-            ),
-        });
+            )),
+            None if is_denied => self.alarm.raise(&format!(
+                "the connection was lost, perhaps because of a malformed message, and {subject} gets no response"
+            )),
+            // Nothing shows a malformed message, and a server that does not respond has its own reason.
+            None => {}
+        }
         self.next_lease = Instant::now();
     }
 

@@ -6,7 +6,7 @@
 //! 3. the record of its discard, or a record in the sink;
 //! 4. a redriven copy at the end of the stream, or a newer row of its key.
 
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -26,10 +26,11 @@ use super::window::{Status, Unaccounted, WINDOW_SEQUENCES, Window};
 use super::{AuditError, Request};
 use crate::base::clock::Timestamp;
 use crate::config::Settings;
+use crate::jetstream::api::nanoseconds;
 use crate::message::envelope::Identity;
 use crate::nats::{Connection, StreamPages};
 use crate::operations::progress::Progress;
-use crate::sinks::RecordVisitor;
+use crate::sinks::{RecordTime, RecordVisitor, StoredRecord};
 
 /// By default the audit includes this many sequences before the first message of the stream. A work
 /// queue has no settled messages, but its sink can still show doubled ones and gaps.
@@ -85,7 +86,7 @@ impl<'a> Auditor<'a> {
         Ok(Report::new(self, sequences, tally))
     }
 
-    async fn range(&self, request: &Request) -> Result<RoaringTreemap, AuditError> {
+    async fn range(&mut self, request: &Request) -> Result<RoaringTreemap, AuditError> {
         let named = request.sequences.clone().unwrap_or(0..=u64::MAX);
         let mut first = *named.start();
         if first == 0 {
@@ -94,7 +95,7 @@ impl<'a> Auditor<'a> {
             self.check_in_stream(first)?;
         }
         if let Some(time) = request.since {
-            first = first.max(self.first_since(time).await?);
+            first = self.first_of_period(time, first).await?;
         }
         let last = self.snapshot.stream.state.last_seq.min(*named.end());
         Ok(sequences_between(first, last))
@@ -125,6 +126,25 @@ impl<'a> Auditor<'a> {
             });
         }
         Ok(earliest.max(first_in_stream.saturating_sub(LOOKBACK_SEQUENCES)))
+    }
+
+    /// Where the period from `time` on begins, at `earliest` or later. If the stream has removed
+    /// messages of the period, it begins after the last record of the sink that is older.
+    async fn first_of_period(&mut self, time: Timestamp, earliest: u64) -> Result<u64, AuditError> {
+        let state = &self.snapshot.stream.state;
+        let is_in_stream = state.messages > 0 && nanoseconds(&state.first_ts) <= time.0;
+        if is_in_stream || state.first_seq <= earliest {
+            return Ok(earliest.max(self.first_since(time).await?));
+        }
+        let removed = earliest..=state.first_seq - 1;
+        let stream_began = self.snapshot.earliest_timestamp();
+        let mut older = LastOlderRecord {
+            period_before: stream_began..time,
+            last_removed: *removed.end(),
+            found: 0,
+        };
+        self.read_sink(removed, &mut older).await?;
+        Ok(earliest.max(older.found + 1))
     }
 
     /// A sequence shortly before the first message of this time or later.
@@ -323,4 +343,31 @@ impl<'a> Auditor<'a> {
             .read(sequences, &self.snapshot, self.progress, visitor);
         Ok(reading.await?)
     }
+}
+
+/// Finds the last removed message whose record is older than a time.
+struct LastOlderRecord {
+    /// Still older records are those of an earlier stream with this name.
+    period_before: Range<Timestamp>,
+    last_removed: u64,
+    /// Its sequence; 0 for none.
+    found: u64,
+}
+
+impl RecordVisitor for LastOlderRecord {
+    fn record(&mut self, record: StoredRecord) {
+        let is_older = match record.stored_at {
+            RecordTime::Exact(time) => self.period_before.contains(&time),
+            RecordTime::Microseconds(time) | RecordTime::NotEarlier(time) => self
+                .period_before
+                .contains(&Timestamp(time.saturating_mul(1000))),
+            RecordTime::Unrecorded => false,
+        };
+        if is_older && record.sequence <= self.last_removed {
+            self.found = self.found.max(record.sequence);
+        }
+    }
+
+    /// Unreadable data only makes the range longer. The audit itself reports it.
+    fn warn(&mut self, _warning: String) {}
 }

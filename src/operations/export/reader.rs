@@ -69,6 +69,8 @@ pub(super) struct RangeReader {
     messages_read: u64,
     /// The stream has removed its oldest messages up to a sequence that was not read yet.
     is_overtaken: bool,
+    /// A new message can have replaced one of the range before it was read.
+    may_lack_keys: bool,
 }
 
 impl RangeReader {
@@ -106,6 +108,7 @@ impl RangeReader {
             first_read: None,
             messages_read: 0,
             is_overtaken: false,
+            may_lack_keys: false,
         })
     }
 
@@ -139,7 +142,8 @@ impl RangeReader {
         let new_holes = holes.saturating_sub(deleted_sequences(&self.stream.state));
         if new_holes > 0 {
             Removed::AtLeast(new_holes)
-        } else if self.is_overtaken && (holes > 0 || self.filter.is_some()) {
+        } else if self.may_lack_keys || (self.is_overtaken && (holes > 0 || self.filter.is_some()))
+        {
             Removed::Possibly
         } else {
             Removed::NoneSeen
@@ -165,6 +169,10 @@ impl RangeReader {
                 self.first_read.get_or_insert(first.sequence);
                 return Ok(Some(batch));
             }
+        }
+        if self.stream.config.max_msgs_per_subject > 0 && self.filter.is_some() {
+            let state = Box::pin(self.verify_stream()).await?;
+            self.may_lack_keys = state.last_seq > self.stream.state.last_seq;
         }
         Ok(None)
     }

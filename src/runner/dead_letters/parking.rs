@@ -6,8 +6,8 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::breaker::Breaker;
 use super::notices::{Event, Notices};
+use super::rejections::RejectionWindow;
 use crate::delivery::{Rejected, Rejection};
 use crate::message::envelope::Envelope;
 use crate::runner::settings::BreakerSettings;
@@ -16,10 +16,10 @@ use crate::telemetry::{Metrics, NotReady};
 /// Takes rejected messages from any task, and passes them on to the task that publishes.
 #[derive(Debug)]
 pub(in crate::runner) struct Parking {
-    pub(super) breaker: Breaker,
+    pub(in crate::runner) rejections: RejectionWindow,
     pub(super) notices: Notices,
     state: Mutex<State>,
-    pub(super) wake_publisher: Notify,
+    pub(in crate::runner) wake_publisher: Notify,
     wake_loop: Arc<Notify>,
     metrics: Arc<Metrics>,
 }
@@ -62,7 +62,7 @@ impl Parking {
         wake_loop: &Arc<Notify>,
     ) -> Self {
         Self {
-            breaker: Breaker::new(breaker),
+            rejections: RejectionWindow::new(breaker),
             notices: Notices::default(),
             state: Mutex::default(),
             wake_publisher: Notify::new(),
@@ -78,21 +78,21 @@ impl Parking {
         self.metrics
             .messages_rejected
             .increment((rejection.stage, rejection.reason));
-        let was_open = self.breaker.is_open();
-        let withheld = self.breaker.note_rejected(rejection.stage);
+        let was_open = self.rejections.is_tripped();
+        let withheld = self.rejections.note_rejected(rejection.stage);
         self.state
             .lock()
             .incoming
             .push_back(Incoming { rejected, withheld });
         self.wake_publisher.notify_one();
-        if !was_open && self.breaker.is_open() {
+        if !was_open && self.rejections.is_tripped() {
             self.wake_loop();
         }
     }
 
     /// Tells the breaker that a message has passed the checks.
     pub(in crate::runner) fn note_passed(&self) {
-        self.breaker.note_passed();
+        self.rejections.note_passed();
     }
 
     /// Logs what happened to a message, at most once a second for each kind of event.
@@ -106,7 +106,7 @@ impl Parking {
         let incoming = std::mem::take(&mut state.incoming);
         let released = std::mem::take(&mut state.released);
         drop(state);
-        if self.breaker.is_open() {
+        if self.rejections.is_tripped() {
             (incoming, released)
         } else {
             (incoming, usize::MAX)
@@ -114,7 +114,7 @@ impl Parking {
     }
 
     /// Lets this many withheld messages have their dead letters although the breaker is open.
-    pub(super) fn release_withheld(&self, count: usize) {
+    pub(in crate::runner) fn release_withheld(&self, count: usize) {
         self.state.lock().released = count;
         self.wake_publisher.notify_one();
     }
@@ -144,7 +144,7 @@ impl Parking {
     }
 
     /// Makes the loop read the breaker, the backlog and the troubles again.
-    pub(super) fn wake_loop(&self) {
+    pub(in crate::runner) fn wake_loop(&self) {
         self.wake_loop.notify_one();
     }
 }

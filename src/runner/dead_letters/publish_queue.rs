@@ -24,8 +24,8 @@ use crate::delivery::{DeadLetterError, DeadLettered, Rejected};
 use crate::message::envelope::Identity;
 use crate::runner::binding::CurrentBinding;
 use crate::runner::delays::Delays;
-use crate::runner::in_hand::InHand;
 use crate::runner::settlement::Settler;
+use crate::runner::unacked::UnackedMessages;
 use crate::telemetry::{Metrics, NotReady, PublishFailure};
 
 /// How many publishes can run at once.
@@ -121,7 +121,7 @@ pub(in crate::runner) struct PublishQueue {
     is_parking_full: bool,
     parking: Arc<Parking>,
     binding: Arc<CurrentBinding>,
-    in_hand: Arc<InHand>,
+    unacked: Arc<UnackedMessages>,
     clock: Arc<dyn Clock>,
     delays: Arc<Delays>,
     metrics: Arc<Metrics>,
@@ -131,7 +131,7 @@ impl PublishQueue {
     pub(in crate::runner) fn new(
         parking: &Arc<Parking>,
         binding: &Arc<CurrentBinding>,
-        in_hand: &Arc<InHand>,
+        unacked: &Arc<UnackedMessages>,
         clock: &Arc<dyn Clock>,
         delays: &Arc<Delays>,
         metrics: &Arc<Metrics>,
@@ -153,7 +153,7 @@ impl PublishQueue {
             is_parking_full: false,
             parking: Arc::clone(parking),
             binding: Arc::clone(binding),
-            in_hand: Arc::clone(in_hand),
+            unacked: Arc::clone(unacked),
             clock: Arc::clone(clock),
             delays: Arc::clone(delays),
             metrics: Arc::clone(metrics),
@@ -210,7 +210,7 @@ impl PublishQueue {
 
     fn park(&self, rejected: Box<Rejected>, failures: u32) -> Waiting {
         let parked = self
-            .in_hand
+            .unacked
             .park(rejected.identity(), rejected.rejection().reason);
         Waiting {
             rejected,
@@ -392,13 +392,13 @@ impl PublishQueue {
             .map(|waiting| (waiting, will_wait_long));
         let withheld = self.withheld.iter_mut().map(|waiting| (waiting, true));
         for (waiting, will_wait_long) in failed.chain(new).chain(withheld) {
-            if self.in_hand.is_parking_full() {
+            if self.unacked.is_parking_full() {
                 break;
             }
             if !waiting.parked {
                 let rejected = &waiting.rejected;
                 waiting.parked = self
-                    .in_hand
+                    .unacked
                     .park(rejected.identity(), rejected.rejection().reason);
                 if will_wait_long {
                     waiting.prepare_for_long_wait();

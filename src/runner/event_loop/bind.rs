@@ -8,7 +8,7 @@ use super::Runner;
 use crate::delivery::Sink;
 use crate::runner::binding::{Binding, Bound};
 use crate::runner::dead_letters::PublishQueue;
-use crate::runner::limits::{fit_crash_limit, fit_memory};
+use crate::runner::limits::{fit_crash_limit, fit_memory, fit_waiting_room};
 
 impl Runner {
     /// Continues with this binding of the durable. Lowers limits to what the durable allows.
@@ -23,13 +23,19 @@ impl Runner {
         let now = Instant::now();
         let crash_limit = fit_crash_limit(self.settings.crash_limit, durable.max_deliver);
         let (batch_size, bounds) = fit_memory(&self.settings, durable.max_ack_pending);
-        self.in_hand
+        self.unacked
             .set_bounds(bounds, durable.settles_together, durable.max_ack_pending);
         let permits = bounds.batches.messages;
         self.intake
             .bind(source, &durable, permits, crash_limit, &mut self.output);
         self.output.bind(batch_size, durable.ack_wait, now);
         let keeps_order = self.intake.catch_up().keeps_order();
+        let is_blocking = keeps_order || durable.settles_together;
+        self.unacked.set_waiting_room(fit_waiting_room(
+            bounds,
+            durable.max_ack_pending,
+            is_blocking,
+        ));
         self.settler
             .freeze()
             .watch(keeps_order.then_some(durable.ack_wait), now);

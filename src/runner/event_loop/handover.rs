@@ -12,7 +12,7 @@ impl Runner {
     fn why_messages_wait(&self) -> Option<&'static str> {
         if self.output.is_outage() {
             Some("the sink is down")
-        } else if self.dead_letters.next_trial().is_some() {
+        } else if self.breaker.next_trial().is_some() {
             Some("too many messages are rejected")
         } else if self.output.nothing_succeeds() {
             Some("no write succeeds")
@@ -25,7 +25,7 @@ impl Runner {
         if self.why_messages_wait().is_none() || !self.output.handover().is_due(now) {
             return;
         }
-        let has_stopped = self.output.is_held() || self.dead_letters.is_breaker_open();
+        let has_stopped = self.output.is_held() || self.breaker.is_open();
         if !has_stopped && !self.output.has_work_to_hand_over() {
             self.output.handover().postpone(now);
         } else if self.intake.has_open_pulls() {

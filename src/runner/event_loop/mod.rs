@@ -19,19 +19,20 @@ use tracing::warn;
 
 use super::backfill::Backfill;
 use super::binding::CurrentBinding;
-use super::dead_letters::{DeadLetters, PublishQueue, TrialResult};
+use super::dead_letters::{DeadLetters, PublishQueue};
 use super::flow_control::{FlowControl, View};
 use super::freeze::Recovery;
-use super::in_hand::{InHand, Load};
 use super::intake::{Intake, IntakeEvent, Situation};
 use super::monitor::Monitor;
 use super::outcome::{Ended, RunError};
 use super::output::{Output, OutputEvent, RoundLimits};
 use super::parts::Parts;
 use super::ports::Ports;
+use super::retry::{Breaker, TrialResult};
 use super::settings::DeliverySettings;
 use super::settlement::Settler;
 use super::turns::{Step, Turn, Turns};
+use super::unacked::{Load, UnackedMessages};
 use crate::delivery::{Budget, Received, Sink, SourceError};
 use crate::message::envelope::Identity;
 use crate::telemetry::{Health, Metrics};
@@ -43,6 +44,7 @@ const TICK: Duration = Duration::from_secs(1);
 pub struct Runner {
     intake: Intake,
     output: Output,
+    breaker: Breaker,
     dead_letters: DeadLetters,
     settler: Arc<Settler>,
     monitor: Monitor,
@@ -55,7 +57,7 @@ pub struct Runner {
     /// Tasks that never end.
     background: JoinSet<()>,
     binding: Arc<CurrentBinding>,
-    in_hand: Arc<InHand>,
+    unacked: Arc<UnackedMessages>,
     wake_loop: Arc<Notify>,
     settings: Arc<DeliverySettings>,
     metrics: Arc<Metrics>,
@@ -76,6 +78,7 @@ impl Runner {
         Self {
             intake: parts.intake,
             output: parts.output,
+            breaker: parts.breaker,
             dead_letters: parts.dead_letters,
             settler: parts.settler,
             monitor: Monitor::new(&settings, &parts.binding, &metrics),
@@ -85,7 +88,7 @@ impl Runner {
             unstarted: Some(Box::new((parts.publish_queue, ports.sink))),
             background: JoinSet::new(),
             binding: parts.binding,
-            in_hand: parts.in_hand,
+            unacked: parts.unacked,
             wake_loop: parts.wake_loop,
             settings,
             metrics,
@@ -159,10 +162,7 @@ impl Runner {
             return;
         }
         self.output.abandon_listed();
-        if self
-            .dead_letters
-            .is_waiting_for_trial(self.output.is_writing())
-        {
+        if self.breaker.is_waiting_for_trial(self.output.is_writing()) {
             return;
         }
         let now = Instant::now();
@@ -199,7 +199,7 @@ impl Runner {
         // On probation a batch has lingered in the intake.
         let is_complete = has_all || self.intake.is_on_probation();
         RoundLimits {
-            is_breaker_open: self.dead_letters.is_breaker_open(),
+            is_breaker_open: self.breaker.is_open(),
             is_end_of_backfill: has_all,
             intake_cap: if is_complete { 0 } else { self.intake.cap() },
         }
@@ -212,7 +212,7 @@ impl Runner {
     }
 
     fn messages_in_memory(&self) -> usize {
-        let Load { batches, parked } = self.in_hand.usage();
+        let Load { batches, parked } = self.unacked.usage();
         batches.messages + parked.messages
     }
 
@@ -246,7 +246,7 @@ impl Runner {
         let budget = self.take_turn(budget);
         let wake = self.next_wake();
         let output = &self.output;
-        let can_write = output.is_routine_probe() || !(output.is_held() || output.is_narrowed());
+        let can_write = output.is_routine_probe() || !(output.is_held() || output.is_half_open());
         self.intake.stay_pinned(can_write);
         tokio::select! {
             biased;
@@ -285,13 +285,15 @@ impl Runner {
 
     /// Updates readiness, and returns how much can be pulled.
     fn update_flow(&mut self) -> Budget {
+        self.unacked.set_read_ahead(self.output.is_half_open());
         let budget = self.flow_control.update(&View {
             intake: &self.intake,
             output: &self.output,
+            breaker: &self.breaker,
             dead_letters: &self.dead_letters,
             settler: &self.settler,
             monitor: &self.monitor,
-            in_hand: &self.in_hand,
+            unacked: &self.unacked,
         });
         if self.settler.freeze().is_recovering() {
             return Budget::default();
@@ -309,7 +311,7 @@ impl Runner {
             return budget;
         }
         // A trial needs its few messages at once.
-        let is_urgent = self.dead_letters.is_breaker_open() || self.output.is_narrowed();
+        let is_urgent = self.breaker.is_open() || self.output.is_half_open();
         let workload = self.intake.workload(budget, is_urgent, &self.output);
         match self.turn.next_step(workload, Instant::now()) {
             // A catch-up limits its own pulls by the delivery counts.
@@ -330,9 +332,9 @@ impl Runner {
     /// When the loop must wake without an event.
     fn next_wake(&self) -> Instant {
         let now = Instant::now();
-        let of_output =
-            self.output
-                .next_wake(self.round_limits(), self.dead_letters.next_trial(), now);
+        let of_output = self
+            .output
+            .next_wake(self.round_limits(), self.breaker.next_trial(), now);
         let of_monitor = self.monitor.next_wake().filter(|wake| *wake > now);
         let of_backfill = self
             .backfill
@@ -367,7 +369,7 @@ impl Runner {
     fn note_round(&mut self) {
         let now = Instant::now();
         self.monitor.note_progress(now);
-        if self.dead_letters.end_trial() == Some(TrialResult::Failed) {
+        if self.breaker.end_trial(now) == Some(TrialResult::Failed) {
             self.output.handover().postpone(now);
         }
     }
@@ -385,7 +387,7 @@ impl std::fmt::Debug for Runner {
         formatter
             .debug_struct("Runner")
             .field("binding", &self.binding.get())
-            .field("in_memory", &self.in_hand.usage())
+            .field("in_memory", &self.unacked.usage())
             .finish_non_exhaustive()
     }
 }

@@ -6,8 +6,8 @@ use tokio::time::{Instant, timeout_at};
 use tracing::debug;
 
 use super::Runner;
-use crate::runner::in_hand::Load;
 use crate::runner::outcome::{Ended, RunError};
+use crate::runner::unacked::Load;
 use crate::runner::unfinished::Unfinished;
 
 /// How long the stop asks the stream whether it still has the unfinished messages. At most a
@@ -50,11 +50,11 @@ impl Runner {
         self.output.skip_routine_probe();
 
         let mut drained = self.drain(deadline, Rejections::MayStay).await?;
-        let mut unfinished = Unfinished::find(&self.in_hand, &self.binding, presence_timeout).await;
+        let mut unfinished = Unfinished::find(&self.unacked, &self.binding, presence_timeout).await;
         if drained && !unfinished.are_on_the_stream() {
             // A rejected message can be the only copy, so jetsink waits for its dead letter.
             drained = self.drain(deadline, Rejections::AreAwaited).await?;
-            unfinished = Unfinished::find(&self.in_hand, &self.binding, presence_timeout).await;
+            unfinished = Unfinished::find(&self.unacked, &self.binding, presence_timeout).await;
         }
         if !drained && unfinished.count() == 0 {
             // Everything in memory is stored, so jetsink need not ask the stream. It uses that time
@@ -62,7 +62,7 @@ impl Runner {
             drained = self
                 .drain(deadline + presence_timeout, Rejections::MayStay)
                 .await?;
-            unfinished = Unfinished::find(&self.in_hand, &self.binding, Duration::ZERO).await;
+            unfinished = Unfinished::find(&self.unacked, &self.binding, Duration::ZERO).await;
         }
         unfinished.report(&self.metrics);
         let unpinned_by = (Instant::now() + UNPIN_TIMEOUT).min(now + shutdown_timeout);
@@ -103,7 +103,7 @@ impl Runner {
         if self.binding.get().is_none() {
             return;
         }
-        if self.output.is_blocked() || self.dead_letters.is_breaker_open() {
+        if self.output.is_blocked() || self.breaker.is_open() {
             self.intake.give_back_undecided();
             self.output.give_back_all();
         } else {
@@ -112,7 +112,7 @@ impl Runner {
     }
 
     fn has_drained(&self, rejections: Rejections) -> bool {
-        let Load { batches, parked } = self.in_hand.usage();
+        let Load { batches, parked } = self.unacked.usage();
         let may_stay = match rejections {
             Rejections::MayStay => self.dead_letters.stalled(),
             Rejections::AreAwaited => 0,
@@ -121,7 +121,7 @@ impl Runner {
         if may_stay > 0 && self.binding.settles_together() && !self.output.is_writing() {
             return !self.intake.has_open_pulls()
                 && !self.output.has_batches()
-                && self.in_hand.not_stored().len() <= may_stay;
+                && self.unacked.not_stored().len() <= may_stay;
         }
         self.intake.is_idle()
             && self.output.is_idle()

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::delivery::Guarantee;
-use crate::runner::dead_letters::TRIAL;
+use crate::runner::retry::TRIAL;
 use crate::runner::settings::Order;
 use crate::stages::{Gate, GateSettings};
 use crate::telemetry::{NotReady, Pause};
@@ -30,7 +30,7 @@ fn runner(arrivals: usize) -> Runner {
     let telemetry = (Arc::new(Metrics::new().unwrap()), Health::new());
     let mut runner = Runner::new(ports, settings, telemetry, 1);
     runner.flow_control.health().clear(NotReady::Starting);
-    runner.in_hand.set_bounds(
+    runner.unacked.set_bounds(
         Load {
             batches: FREE,
             parked: Budget::default(),
@@ -96,11 +96,7 @@ async fn each_cause_stops_the_pulls_and_says_so_where_an_operator_can_help() {
             Some(NotReady::DeadLetterUnavailable),
         ),
         (
-            |runner| {
-                runner
-                    .dead_letters
-                    .pretend_breaker_open(Some(Instant::now()))
-            },
+            |runner| runner.breaker.pretend_open(Some(Instant::now())),
             Pause::TooManyRejections,
             Some(NotReady::TooManyRejections),
         ),
@@ -144,7 +140,7 @@ async fn each_cause_stops_the_pulls_and_says_so_where_an_operator_can_help() {
 #[tokio::test]
 async fn a_trial_pulls_a_few_messages_and_the_reason_stays() {
     let mut runner = runner(10);
-    runner.dead_letters.pretend_breaker_open(None);
+    runner.breaker.pretend_open(None);
     assert_eq!(runner.update_flow().messages, TRIAL);
     assert_eq!(reasons(&runner), [NotReady::TooManyRejections]);
 }

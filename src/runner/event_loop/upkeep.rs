@@ -3,10 +3,10 @@
 use tokio::time::Instant;
 
 use super::Runner;
-use crate::delivery::SourceError;
-use crate::runner::in_hand::Load;
+use crate::delivery::{ConsumerFacts, SourceError};
 use crate::runner::monitor::{Occasion, Response};
 use crate::runner::standstill::Position;
+use crate::runner::unacked::Load;
 
 impl Runner {
     pub(super) fn accept_response(&mut self, response: Response) -> Result<(), SourceError> {
@@ -18,22 +18,42 @@ impl Runner {
             return Ok(());
         };
         self.intake.note_durable(&facts, &mut self.output);
-        let gets_nothing = !self.output.has_batches() && !self.output.has_suspects();
-        let could_get = facts.pending > 0 && !facts.paused && !self.flow_control.is_held_up();
-        self.dead_letters
-            .make_room_for_trial(gets_nothing && could_get);
+        self.make_room_if_starved(&facts, now);
         self.monitor.check_progress(facts, self.position(), now);
         Ok(())
     }
 
+    /// Lets the oldest messages that a breaker keeps give way, if they leave no room for newer ones.
+    fn make_room_if_starved(&mut self, facts: &ConsumerFacts, now: Instant) {
+        let has_none_delivered = self.monitor.has_none_delivered(facts);
+        let could_get = facts.pending > 0 && !facts.paused && !self.flow_control.is_held_up();
+        if self.breaker.is_open() {
+            let has_trial = self.breaker.next_trial().is_none();
+            let gets_nothing = !self.output.has_batches() && !self.output.has_suspects();
+            if self
+                .breaker
+                .must_make_room(has_trial && gets_nothing && could_get, now)
+            {
+                self.breaker.release_withheld();
+            }
+        } else if self.output.keeps_refused() {
+            let is_starved = could_get && has_none_delivered && self.output.wants_message();
+            if self.breaker.must_make_room(is_starved, now) {
+                self.output.let_refused_give_way(self.round_limits());
+            }
+        } else {
+            self.breaker.end_starvation();
+        }
+    }
+
     fn position(&self) -> Position {
-        let usage = self.in_hand.usage();
+        let usage = self.unacked.usage();
         // A message without its dead letter holds up the acknowledgements of those after it.
         let waits_for_dead_letter = self.binding.settles_together() && usage.parked.messages > 0;
         Position {
             in_flight: usage.batches.messages,
             waits: self.flow_control.is_held_up()
-                || self.dead_letters.is_breaker_open()
+                || self.breaker.is_open()
                 || waits_for_dead_letter
                 || self.turn.is_held_up(Instant::now())
                 || self.intake.catch_up().is_waiting()
@@ -58,7 +78,7 @@ impl Runner {
     }
 
     fn measure_memory(&self) {
-        let Load { batches, parked } = self.in_hand.usage();
+        let Load { batches, parked } = self.unacked.usage();
         self.metrics
             .in_hand_messages
             .set(batches.messages + parked.messages);
@@ -75,19 +95,18 @@ impl Runner {
 
     fn follow_breaker(&mut self) {
         let now = Instant::now();
-        if self.dead_letters.notice_open_breaker() {
+        if self.breaker.open_if_tripped(now) {
             self.output.handover().postpone(now);
         }
         if !self.output.is_writing() && !self.output.is_held() && !self.flow_control.is_stopping() {
-            self.dead_letters.begin_trial_if_due(now);
+            self.breaker.begin_trial_if_due(now);
         }
     }
 
     /// Starts the probes of the sink and the requests to the server that are due.
     pub(super) fn start_due_requests(&mut self) {
         let now = Instant::now();
-        self.output
-            .start_due_probe(self.dead_letters.is_breaker_open(), now);
+        self.output.start_due_probe(self.breaker.is_open(), now);
         self.ask_whether_others_pull(now);
         self.monitor.request_if_due(now);
         self.intake.catch_up_mut().request_if_due(&self.output, now);

@@ -1,8 +1,8 @@
 //! Intake: pulls deliveries, takes them into memory, and decides where each goes.
 
 mod catch_up;
+mod crash_loop_guard;
 mod gathered;
-mod suspicion;
 mod unread;
 
 use std::sync::Arc;
@@ -13,18 +13,18 @@ use tracing::{debug, info};
 
 use self::catch_up::CatchUp;
 pub(super) use self::catch_up::Situation;
+use self::crash_loop_guard::CrashLoopGuard;
 use self::gathered::Gathered;
-use self::suspicion::Suspicion;
 pub(super) use self::unread::Unread;
 use super::binding::{CurrentBinding, Durable, Unbound};
 use super::dead_letters::Parking;
 use super::delivery_count::suspect_from;
-use super::in_hand::{Arrival, InHand};
 use super::outcome::RunError;
 use super::output::Output;
 use super::settings::DeliverySettings;
 use super::settlement::{Redelivery, Settler};
 use super::turns::{Batch, PULL_EXPIRY, Workload};
+use super::unacked::{Arrival, UnackedMessages};
 use super::work::Work;
 use crate::base::reason::ReasonCode;
 use crate::delivery::{Budget, ConsumerFacts, Marker, Received, Source, SourceError};
@@ -36,7 +36,7 @@ pub(super) struct Intake {
     source: Box<dyn Source>,
     /// Why the binding will end, once its open pulls have ended.
     ending: Option<SourceError>,
-    suspicion: Suspicion,
+    crash_loop_guard: CrashLoopGuard,
     catch_up: CatchUp,
     gathered: Gathered,
     /// How many messages the batches can have together.
@@ -50,7 +50,7 @@ pub(super) struct Intake {
     tasks: JoinSet<Option<Box<Received>>>,
     unread: Arc<Unread>,
     binding: Arc<CurrentBinding>,
-    in_hand: Arc<InHand>,
+    unacked: Arc<UnackedMessages>,
     settler: Arc<Settler>,
     parking: Arc<Parking>,
     metrics: Arc<Metrics>,
@@ -74,7 +74,7 @@ impl Intake {
         unread: Unread,
         settings: &DeliverySettings,
         binding: &Arc<CurrentBinding>,
-        in_hand: &Arc<InHand>,
+        unacked: &Arc<UnackedMessages>,
         settler: &Arc<Settler>,
         parking: &Arc<Parking>,
         metrics: &Arc<Metrics>,
@@ -82,8 +82,8 @@ impl Intake {
         Self {
             source: Box::new(Unbound),
             ending: None,
-            suspicion: Suspicion::new(0, binding.crash_limit()),
-            catch_up: CatchUp::new(settings, binding, in_hand, metrics),
+            crash_loop_guard: CrashLoopGuard::new(0, binding.crash_limit()),
+            catch_up: CatchUp::new(settings, binding, unacked, metrics),
             gathered: Gathered::new(settings),
             permits: 0,
             stream_makes_markers: false,
@@ -92,7 +92,7 @@ impl Intake {
             tasks: JoinSet::new(),
             unread: Arc::new(unread),
             binding: Arc::clone(binding),
-            in_hand: Arc::clone(in_hand),
+            unacked: Arc::clone(unacked),
             settler: Arc::clone(settler),
             parking: Arc::clone(parking),
             metrics: Arc::clone(metrics),
@@ -113,13 +113,13 @@ impl Intake {
         self.catch_up.bind(durable, crash_limit, output);
         self.permits = permits;
         self.stream_makes_markers = durable.stream_makes_markers;
-        self.suspicion = Suspicion::new(permits, crash_limit);
+        self.crash_loop_guard = CrashLoopGuard::new(permits, crash_limit);
         for left in durable
             .left_behind
             .into_iter()
             .chain(source.take_left_behind())
         {
-            self.suspicion.left_behind(left, Instant::now());
+            self.crash_loop_guard.left_behind(left, Instant::now());
         }
         self.source = source;
     }
@@ -174,10 +174,10 @@ impl Intake {
 
     fn note_failed_pull(&mut self, detail: &str) {
         debug!(detail, "the pull failed; jetsink pulls again soon");
-        self.suspicion.restart();
+        self.crash_loop_guard.restart();
         self.catch_up.note_interruption();
         if let Some(left) = self.source.take_left_behind() {
-            self.suspicion.left_behind(left, Instant::now());
+            self.crash_loop_guard.left_behind(left, Instant::now());
         }
     }
 
@@ -213,7 +213,7 @@ impl Intake {
             .map(Received::envelope)
             .filter(|envelope| envelope.consumer_sequence > 0)
             .map(|envelope| envelope.delivery_count);
-        self.suspicion
+        self.crash_loop_guard
             .arrived(counts.clone().max().unwrap_or(0), now);
         self.metrics.messages_received.add(counts.clone().count());
         let redeliveries = counts.filter(|count| *count > 1).count();
@@ -241,12 +241,12 @@ impl Intake {
     /// Takes one delivery into memory, unless a copy of the message is there already.
     fn accept_message(&mut self, received: Received, output: &mut Output, now: Instant) {
         let envelope = received.envelope();
-        if envelope.body == Body::Lost && self.in_hand.holds_sequence(envelope.stream_sequence) {
+        if envelope.body == Body::Lost && self.unacked.holds_sequence(envelope.stream_sequence) {
             // This delivery reports a message as lost that is still in memory. The server delivers
             // the advisory again, and jetsink then checks again.
             return;
         }
-        match self.in_hand.arrive(received, now) {
+        match self.unacked.arrive(received, now) {
             Arrival::First(received) => self.route(received, output, now),
             Arrival::Copy { replaced } => {
                 self.metrics.second_deliveries.increment();
@@ -274,7 +274,7 @@ impl Intake {
             let deliveries = received.envelope().delivery_count;
             if !self.is_on_probation() {
                 output.push(received, now);
-            } else if self.suspicion.is_suspect(deliveries) {
+            } else if self.crash_loop_guard.is_suspect(deliveries) {
                 self.gathered.push_suspect(received);
             } else {
                 self.gathered.push(received, now);
@@ -294,7 +294,7 @@ impl Intake {
         if is_urgent && matches!(batch, Batch::Lingering | Batch::Due) {
             batch = Batch::Full;
         }
-        let in_flight = self.in_hand.usage().batches.messages;
+        let in_flight = self.unacked.usage().batches.messages;
         let unwritten = in_flight.saturating_sub(harmless);
         Workload {
             wants_to_pull: budget.messages > 0,
@@ -365,7 +365,7 @@ impl Intake {
         let is_standing_by = self.source.is_standing_by();
         let catch_up = &mut self.catch_up;
         if let Some(left) = catch_up.accept(response, situation, is_standing_by, output) {
-            self.suspicion.left_behind(left, Instant::now());
+            self.crash_loop_guard.left_behind(left, Instant::now());
         }
     }
 
@@ -412,10 +412,11 @@ impl Intake {
         if !self.is_on_probation() {
             return;
         }
-        let here = self.in_hand.unsettled(facts.incarnation);
+        let here = self.unacked.unsettled(facts.incarnation);
         let redelivered_here = here.iter().filter(|(_, deliveries)| *deliveries > 1);
         let has_missing = facts.redelivered > redelivered_here.count();
-        self.suspicion.note_durable(facts.ack_floor, has_missing);
+        self.crash_loop_guard
+            .note_durable(facts.ack_floor, has_missing);
         if !self.is_on_probation() {
             self.release_gathered(output);
         }
@@ -423,7 +424,7 @@ impl Intake {
 
     /// Whether jetsink pulls one message at a time after crashes.
     pub(super) const fn is_on_probation(&self) -> bool {
-        self.suspicion.is_on_probation()
+        self.crash_loop_guard.is_on_probation()
     }
 
     /// How many messages the batches can have together.
@@ -433,13 +434,13 @@ impl Intake {
 
     /// How many messages can be in memory now: fewer than the permits after a start or a crash.
     pub(super) const fn cap(&self) -> usize {
-        self.suspicion.cap()
+        self.crash_loop_guard.cap()
     }
 
     /// How many more messages the cap allows, if `tried` of those in memory have been in a write.
     pub(super) fn room(&self, tried: usize) -> usize {
-        let in_flight = self.in_hand.usage().batches.messages;
-        let room = self.suspicion.room(in_flight, tried, Instant::now());
+        let in_flight = self.unacked.usage().batches.messages;
+        let room = self.crash_loop_guard.room(in_flight, tried, Instant::now());
         // New messages come with the pin, and must leave the memory to those of its last owner.
         if self.catch_up.keeps_order() && self.source.is_standing_by() {
             room.min(1)
@@ -454,9 +455,9 @@ impl Intake {
     /// An intake with these permits, after so many pulls that brought new messages.
     pub(super) fn pretend_pulls(&mut self, permits: usize, pulls: usize) {
         self.permits = permits;
-        self.suspicion = Suspicion::new(permits, 10);
+        self.crash_loop_guard = CrashLoopGuard::new(permits, 10);
         for _ in 0..pulls {
-            self.suspicion.arrived(1, Instant::now());
+            self.crash_loop_guard.arrived(1, Instant::now());
         }
     }
 }

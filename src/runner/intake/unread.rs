@@ -81,7 +81,8 @@ impl Unread {
                     reason: ReasonCode::SuspectedCrash,
                     error_type: ErrorType::UndeliverableMessage,
                     detail: format!(
-                        "delivered {deliveries} times and never settled; dead-lettered unread"
+                        "delivered {deliveries} times and never settled; dead-lettered unread. Crashes cause \
+                         this, and so do repeated restarts while the sink fails"
                     ),
                     quote: None,
                     position: None,

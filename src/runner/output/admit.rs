@@ -23,9 +23,9 @@ use crate::delivery::{Admitted, Gate, Screened, Skipped};
 use crate::disposition::History;
 use crate::message::envelope::Identity;
 use crate::runner::dead_letters::{Event, Parking};
-use crate::runner::in_hand::InHand;
 use crate::runner::settlement::Settler;
-use crate::runner::work::{Tried, Work};
+use crate::runner::unacked::UnackedMessages;
+use crate::runner::work::{PendingRetry, Work};
 use crate::telemetry::Metrics;
 
 /// How many messages one task of the blocking pool checks. This takes some milliseconds.
@@ -56,7 +56,7 @@ pub(super) enum Threads {
 enum Checked {
     New(Screened),
     /// It passed them before, and is written again.
-    Again(Box<Tried>),
+    Again(Box<PendingRetry>),
     Postponed(Work),
 }
 
@@ -74,7 +74,7 @@ pub(in crate::runner) struct Checker {
     gate_threads: Semaphore,
     /// The size of a batch.
     max_bytes: usize,
-    in_hand: Arc<InHand>,
+    unacked: Arc<UnackedMessages>,
     settler: Arc<Settler>,
     parking: Arc<Parking>,
     metrics: Arc<Metrics>,
@@ -84,7 +84,7 @@ impl Checker {
     pub(in crate::runner) fn new(
         gate: &Arc<dyn Gate>,
         max_bytes: usize,
-        in_hand: &Arc<InHand>,
+        unacked: &Arc<UnackedMessages>,
         settler: &Arc<Settler>,
         parking: &Arc<Parking>,
         metrics: &Arc<Metrics>,
@@ -94,7 +94,7 @@ impl Checker {
             gate: Arc::clone(gate),
             gate_threads: Semaphore::new(cores),
             max_bytes,
-            in_hand: Arc::clone(in_hand),
+            unacked: Arc::clone(unacked),
             settler: Arc::clone(settler),
             parking: Arc::clone(parking),
             metrics: Arc::clone(metrics),
@@ -147,22 +147,22 @@ impl Checker {
     }
 
     /// A record can wait for its sink so long that a rule of encryption is added meanwhile.
-    fn queue_again(&self, admission: &mut Admission, tried: Tried) {
+    fn queue_again(&self, admission: &mut Admission, tried: PendingRetry) {
         let bytes_before = tried.record.added_bytes();
         match tried.record.encrypt(&*self.gate) {
             Ok(record) => {
                 let added_bytes = record.added_bytes().saturating_sub(bytes_before);
                 if added_bytes > 0 {
-                    self.in_hand.add_weight(&record.identity(), added_bytes);
+                    self.unacked.add_weight(&record.identity(), added_bytes);
                 }
-                self.queue(admission, Tried { record, ..tried });
+                self.queue(admission, PendingRetry { record, ..tried });
             }
             Err(rejected) => self.sort(admission, Checked::New(Screened::Rejected(rejected))),
         }
     }
 
     /// Takes a record that has a history, or that must not overtake a postponed message.
-    fn queue(&self, admission: &mut Admission, tried: Tried) {
+    fn queue(&self, admission: &mut Admission, tried: PendingRetry) {
         if !admission.postponed.is_empty() {
             return admission.postponed.push(tried.into());
         }
@@ -182,13 +182,13 @@ impl Checker {
         }
         let added_bytes = record.added_bytes();
         if added_bytes > 0 {
-            self.in_hand.add_weight(&record.identity(), added_bytes);
+            self.unacked.add_weight(&record.identity(), added_bytes);
             self.metrics.unknown_fields.add(record.unknown_fields());
         }
         let history = self.settler.take_history(&record.identity());
         self.parking.note_passed();
         if !admission.postponed.is_empty() {
-            let tried = Tried {
+            let tried = PendingRetry {
                 record,
                 history: history.unwrap_or_default(),
                 due: Instant::now(),

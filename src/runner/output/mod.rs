@@ -3,22 +3,9 @@
 //! [`Output`] is the part of the loop. Each round is a task that uses the shared [`Rounds`].
 
 mod admit;
-mod blame;
-mod experiment;
-mod give_up;
 mod handover;
-mod hold;
-mod key_order;
-mod lanes;
-mod queues;
-mod refusals;
 mod round;
-mod track_record;
-mod verdicts;
-mod wait_report;
 mod waits;
-mod writer;
-mod writes;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,23 +15,16 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 pub(super) use self::admit::Checker;
-pub(super) use self::blame::Blame;
-use self::experiment::Experiment;
-pub(super) use self::give_up::Witnesses;
 use self::handover::Handover;
-use self::hold::{Change, Hold};
-use self::lanes::Ready;
-use self::queues::Queues;
 pub(super) use self::round::Rounds;
 use self::round::{Purpose, RoundOutcome};
-use self::wait_report::WaitReport;
-pub(super) use self::writer::Writer;
-use super::dead_letters::TRIAL;
 use super::delays::Delays;
-use super::in_hand::{InHand, Load};
 use super::outcome::RunError;
+use super::queues::{Queues, Ready};
+use super::retry::{Change, Hold, RetryScheduler, RoundResult, TRIAL, WaitReport};
 use super::settings::DeliverySettings;
 use super::settlement::Redelivery;
+use super::unacked::{Load, UnackedMessages};
 use super::work::Work;
 use crate::base::clock::Clock;
 use crate::delivery::Received;
@@ -55,7 +35,7 @@ use crate::telemetry::{BatchEnd, Metrics};
 pub(super) struct Output {
     queues: Queues,
     hold: Hold,
-    experiment: Experiment,
+    scheduler: RetryScheduler,
     handover: Handover,
     wait_report: WaitReport,
     /// `delivery.dead_letter_sequences`, as of the last reload.
@@ -85,7 +65,7 @@ pub(super) struct Output {
     witness_interval: Duration,
     delays: Arc<Delays>,
     rounds: Arc<Rounds>,
-    in_hand: Arc<InHand>,
+    unacked: Arc<UnackedMessages>,
     metrics: Arc<Metrics>,
 }
 
@@ -136,21 +116,26 @@ impl Output {
     pub(super) fn new(
         rounds: Rounds,
         settings: &DeliverySettings,
-        in_hand: &Arc<InHand>,
+        unacked: &Arc<UnackedMessages>,
         delays: &Arc<Delays>,
         clock: &Arc<dyn Clock>,
         metrics: &Arc<Metrics>,
     ) -> Self {
         let writer = &rounds.writer;
-        let track_record = Arc::clone(&rounds.blame.track_record);
+        let write_stats = Arc::clone(&rounds.attribution.write_stats);
         Self {
             queues: Queues::new(
                 settings,
                 writer.sink_limits(),
-                rounds.blame.key_order.clone(),
+                rounds.attribution.key_order.clone(),
             ),
             hold: Hold::new(writer, delays, metrics),
-            experiment: Experiment::new(settings.strict, writer.sink_name(), track_record, delays),
+            scheduler: RetryScheduler::new(
+                settings.strict,
+                writer.sink_name(),
+                write_stats,
+                delays,
+            ),
             handover: Handover::default(),
             wait_report: WaitReport::new(clock, Instant::now()),
             abandoned: watch::channel(settings.dead_letter_sequences.clone()).1,
@@ -169,7 +154,7 @@ impl Output {
             witness_interval: settings.retry.initial,
             delays: Arc::clone(delays),
             rounds: Arc::new(rounds),
-            in_hand: Arc::clone(in_hand),
+            unacked: Arc::clone(unacked),
             metrics: Arc::clone(metrics),
         }
     }
@@ -241,7 +226,7 @@ impl Output {
             for_retries -= 1;
         }
         for work in self
-            .experiment
+            .scheduler
             .take_retries(&mut self.queues, for_retries, now)
         {
             self.start(Ready::out_of_turn(work), Purpose::Retry, limits);
@@ -251,7 +236,7 @@ impl Output {
         } else {
             usize::MAX
         };
-        while self.free_rounds(limits) > 0 && !self.experiment.is_narrowed() {
+        while self.free_rounds(limits) > 0 && !self.scheduler.is_half_open() {
             let linger = self.linger(limits);
             let Some(batch) = self.queues.lanes.next_batch(now, linger, most_records) else {
                 break;
@@ -270,9 +255,9 @@ impl Output {
             );
         }
         // Such a trial takes messages from the lanes, and must not overtake their earlier batches.
-        let is_exclusive = self.queues.key_order.is_some() && self.experiment.is_narrowed();
+        let is_exclusive = self.queues.key_order.is_some() && self.scheduler.is_half_open();
         let may_start = self.free_rounds(limits) > 0 && !(is_exclusive && self.is_writing());
-        if let Some(work) = self.experiment.take_trial(&mut self.queues, may_start, now) {
+        if let Some(work) = self.scheduler.take_trial(&mut self.queues, may_start, now) {
             self.is_round_exclusive |= is_exclusive;
             self.start(Ready::out_of_turn(work), Purpose::Trial, limits);
         }
@@ -289,7 +274,7 @@ impl Output {
 
     /// How long a batch that is not full waits for more messages. `None`: no more can come.
     fn linger(&self, limits: RoundLimits) -> Option<Duration> {
-        let in_flight = self.in_hand.usage().batches.messages;
+        let in_flight = self.unacked.permits_in_use();
         let may_come =
             self.phase == Phase::Running && (self.is_writing() || in_flight < limits.intake_cap);
         may_come.then_some(self.linger)
@@ -333,7 +318,7 @@ impl Output {
         }
         let retries = self.queues.retries.iter().map(|tried| tried.due);
         retries
-            .chain(self.experiment.wakes())
+            .chain(self.scheduler.wakes())
             .chain(self.next_destination_trial)
             .chain(self.queues.has_failed().then(|| self.next_witness()))
             .chain(self.queues.lanes.next_wake(now, self.linger(limits)))
@@ -374,9 +359,9 @@ impl Output {
                 self.follow_hold(change);
             }
             Finished::OutageProbe(result) => {
-                self.experiment.end_probe();
+                self.scheduler.end_probe();
                 if let Err(fault) = result
-                    && self.experiment.seems_down()
+                    && self.scheduler.seems_down()
                 {
                     self.begin_hold(fault.detail());
                 }
@@ -399,7 +384,14 @@ impl Output {
         if outcome.is_cut_short {
             self.phase = Phase::OutOfTime;
         }
-        let follow_up = self.experiment.note_round(&outcome, now);
+        let follow_up = self.scheduler.note_round(
+            RoundResult {
+                was_trial: outcome.purpose == Purpose::Trial,
+                has_failed: outcome.failed && outcome.hold.is_none(),
+                is_unclear: outcome.is_unclear,
+            },
+            now,
+        );
         if follow_up.postpones_handover {
             self.handover.postpone(now);
         }
@@ -447,11 +439,11 @@ impl Output {
         match change {
             Change::None => {}
             Change::OutageBegan => {
-                self.rounds.blame.track_record.lock().note_outage(now);
+                self.rounds.attribution.write_stats.lock().note_outage(now);
                 self.handover.postpone(now);
             }
             Change::OutageEnded => {
-                self.experiment.retry_after_hold(&mut self.queues, now);
+                self.scheduler.retry_after_hold(&mut self.queues, now);
                 // A probe does not always see the outage, and readiness would then change with
                 // every hold. So while failed records wait, only a write clears the reason.
                 if !self.may_fail_again() {
@@ -469,7 +461,7 @@ impl Output {
     /// Starts the probe of a hold if it is due, or that of a sink that has been idle.
     pub(super) fn start_due_probe(&mut self, is_breaker_open: bool, now: Instant) {
         let is_idle =
-            !self.is_held() && !is_breaker_open && self.in_hand.usage() == Load::default();
+            !self.is_held() && !is_breaker_open && self.unacked.usage() == Load::default();
         if is_idle && self.phase == Phase::Running && self.rounds.writer.needs_probe(now) {
             self.begin_routine_probe(now);
         }
@@ -500,7 +492,7 @@ impl Output {
     /// Gives the waiting messages back for other daemons, as far as their delivery counts allow.
     /// Returns their number.
     pub(super) fn hand_over(&mut self) -> usize {
-        self.experiment.reset_lookahead();
+        self.scheduler.reset_lookahead();
         let settler = &self.rounds.settler;
         let work = self
             .queues
@@ -528,7 +520,7 @@ impl Output {
     /// key waits.
     pub(super) fn is_blocked(&self) -> bool {
         self.is_held()
-            || self.experiment.is_narrowed()
+            || self.scheduler.is_half_open()
             || self.queues.lanes.is_blocked()
             || (self.queues.key_order.is_some() && self.queues.has_failed())
             || self.phase == Phase::OutOfTime
@@ -635,13 +627,13 @@ impl Output {
     }
 
     /// Whether only trials are written, since new messages fail too.
-    pub(super) fn is_narrowed(&self) -> bool {
-        self.experiment.is_narrowed()
+    pub(super) fn is_half_open(&self) -> bool {
+        self.scheduler.is_half_open()
     }
 
     /// Whether messages wait here that another daemon can perhaps store.
     pub(super) fn nothing_succeeds(&self) -> bool {
-        self.experiment.nothing_succeeds()
+        self.scheduler.nothing_succeeds()
     }
 
     /// Whether the output is slow because of the destination, and not stuck: a long write makes
@@ -655,9 +647,9 @@ impl Output {
     }
 
     /// How many more messages the next trial wants to choose from. `None`: the flow is not
-    /// narrowed.
+    /// half-open.
     pub(super) fn wanted_for_trial(&self) -> Option<usize> {
-        self.experiment.wanted_for_trial(&self.queues)
+        self.scheduler.wanted_for_trial(&self.queues)
     }
 
     /// Whether the output wants no message now, because it tests the sink or is about to hand its
@@ -689,7 +681,7 @@ impl Output {
         let pacer = self.rounds.writer.pacer();
         let pause = self.pause_end();
         self.wait_report
-            .refresh(&self.in_hand, pacer, is_sink_down, pause, &self.metrics);
+            .refresh(&self.unacked, pacer, is_sink_down, pause, &self.metrics);
     }
 
     /// Updates [`slow_writes`](Self::slow_writes).
@@ -701,8 +693,8 @@ impl Output {
     pub(super) fn sink_down(&self) -> Option<Arc<str>> {
         self.hold.sink_down().or_else(|| {
             // The failed messages may have gone to other daemons.
-            let still_fails = self.experiment.seems_down() && self.may_fail_again();
-            still_fails.then(|| self.experiment.last_error()).flatten()
+            let still_fails = self.scheduler.seems_down() && self.may_fail_again();
+            still_fails.then(|| self.scheduler.last_error()).flatten()
         })
     }
 

@@ -10,24 +10,19 @@ use std::sync::{Arc, OnceLock};
 use tokio::time::Instant;
 
 use super::admit::{Admission, Checker, Threads};
-use super::blame::{Assessment, Blame, Write};
-use super::key_order::KeyOrder;
-use super::lanes::Ready;
-use super::refusals::{Failed, Refusals};
-use super::writer::{SLICE, Writer};
 use crate::delivery::{
     Admitted, Committed, InFlight, Origin, Received, Skipped, Turn, WriteOutcome,
 };
 use crate::disposition::backpressure::Isolation;
-use crate::disposition::{Destination, Fault, History, Standing};
+use crate::disposition::{Destination, Fault, History, RetryClass};
 use crate::message::envelope::Identity;
 use crate::runner::dead_letters::Parking;
+use crate::runner::queues::{KeyOrder, Ready};
+use crate::runner::retry::{Assessment, Failed, FailureAttribution, Refusals, Write};
 use crate::runner::settings::{DeliverySettings, TemporaryFailureAction};
 use crate::runner::settlement::{Redelivery, Settler};
-use crate::runner::work::{Tried, Work};
-
-/// The most writes in one round of records that are written in small batches.
-pub(super) const WRITES_OF_A_ROUND: usize = 32;
+use crate::runner::work::{PendingRetry, Work};
+use crate::runner::writer::{SLICE, Writer};
 
 /// Why a round runs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -73,10 +68,9 @@ pub(super) struct RoundOutcome {
 pub(in crate::runner) struct Rounds {
     checker: Checker,
     pub(super) writer: Arc<Writer>,
-    refusals: Refusals,
-    pub(super) blame: Blame,
+    pub(super) refusals: Refusals,
+    pub(super) attribution: FailureAttribution,
     pub(super) settler: Arc<Settler>,
-    parking: Arc<Parking>,
     /// `delivery.strict`.
     strict: bool,
     /// How a failed record comes again, if it does not stay in memory.
@@ -108,7 +102,7 @@ impl Rounds {
         checker: Checker,
         settings: &DeliverySettings,
         writer: Arc<Writer>,
-        blame: Blame,
+        attribution: FailureAttribution,
         settler: &Arc<Settler>,
         parking: &Arc<Parking>,
     ) -> Self {
@@ -118,11 +112,10 @@ impl Rounds {
         };
         Self {
             checker,
+            refusals: Refusals::new(settings.breaker.is_some(), &writer, parking),
             writer,
-            refusals: Refusals::new(settings.breaker.is_some()),
-            blame,
+            attribution,
             settler: Arc::clone(settler),
-            parking: Arc::clone(parking),
             strict: settings.strict,
             redelivery,
             sending_ends: OnceLock::new(),
@@ -187,9 +180,9 @@ impl Rounds {
     pub(in crate::runner) async fn replay(
         &self,
         records: Vec<Admitted>,
-    ) -> (Vec<Committed>, Vec<Tried>) {
+    ) -> (Vec<Committed>, Vec<PendingRetry>) {
         let untried = |record| {
-            Work::from(Tried {
+            Work::from(PendingRetry {
                 record,
                 history: History::default(),
                 due: Instant::now(),
@@ -259,7 +252,7 @@ fn groups(
 
 impl<'a> Round<'a> {
     fn new(rounds: &'a Rounds, purpose: Purpose) -> Self {
-        let key_order = rounds.blame.key_order.as_deref();
+        let key_order = rounds.attribution.key_order.as_deref();
         Self {
             rounds,
             key_order: key_order.filter(|_| purpose != Purpose::Replay),
@@ -357,21 +350,26 @@ impl<'a> Round<'a> {
     /// How the sink keeps the records of this write that fail from delaying the others.
     fn isolation(&self, group: &[Admitted]) -> Isolation {
         let purpose = self.outcome.purpose;
-        let track_record = self.rounds.blame.track_record.lock();
-        let standing = |record: &Admitted| {
+        let write_stats = self.rounds.attribution.write_stats.lock();
+        let retry_class = |record: &Admitted| {
             let history = self.histories.get(&record.identity());
-            history.map_or(Standing::New, |history| {
-                history.standing(track_record.successes)
+            let is_untried = history.is_none_or(|history| history.failures == 0);
+            if is_untried && write_stats.has_waited_before(record.envelope().delivery_count) {
+                return RetryClass::Persistent;
+            }
+            history.map_or(RetryClass::New, |history| {
+                history.retry_class(write_stats.successes)
             })
         };
-        let with_history = if self.histories.is_empty() {
+        let with_history = if self.histories.is_empty() && !write_stats.has_waited_before(u64::MAX)
+        {
             &[]
         } else {
             group
         };
-        let failing = track_record.destinations.failing();
+        let failing = write_stats.destinations.failing();
         Isolation {
-            standings: with_history.iter().map(standing).collect(),
+            retry_classes: with_history.iter().map(retry_class).collect(),
             failing: (!failing.is_empty()).then(|| Arc::clone(failing)),
             may_hold_back: !self.rounds.strict && purpose != Purpose::Replay,
             may_leave_requests: matches!(purpose, Purpose::Store | Purpose::Retry),
@@ -393,22 +391,21 @@ impl<'a> Round<'a> {
                 key_order.claim(&mut record);
             }
             match (fault, record.failure_origin()) {
-                (Fault::Deferred, Origin::HeldBack(hindrance)) => {
-                    held_back.push((record, hindrance))
+                (Fault::Deferred, Origin::HeldBack(defer_reason)) => {
+                    held_back.push((record, defer_reason))
                 }
                 (Fault::Deferred, _) => deferred.push(record),
-                (fault, _) => failed.push((record, fault)),
+                (fault, _) => {
+                    let history = self.histories.entry(record.identity()).or_default();
+                    history.was_refused = fault.is_refusal();
+                    failed.push((record, fault));
+                }
             }
         }
+        let limits = rounds.attribution.rules().limits;
         let (mut failed, mut undecided) = rounds
             .refusals
-            .sort_out(
-                &rounds.writer,
-                &rounds.parking,
-                &committed,
-                failed,
-                &mut self.messages_are_wrong,
-            )
+            .sort_out(&committed, failed, &limits, &mut self.messages_are_wrong)
             .await;
         undecided.extend(self.take_locked(&mut failed));
         if rounds.strict && failed.len() > 1 {
@@ -421,7 +418,7 @@ impl<'a> Round<'a> {
             is_single,
         };
         let assessment = rounds
-            .blame
+            .attribution
             .assess(&write, &committed, failed, held_back)
             .await;
         let has_stored = !committed.is_empty();
@@ -458,11 +455,11 @@ impl<'a> Round<'a> {
         if failed.len() < 2 || self.rounds.strict {
             return Vec::new();
         }
-        let track_record = self.rounds.blame.track_record.lock();
+        let write_stats = self.rounds.attribution.write_stats.lock();
         let is_searched = |(record, _): &mut (Admitted, Fault)| {
             record.failure_origin() == Origin::Lock
                 && !record.failed_individually()
-                && !track_record.destinations.is_failing(record.destination())
+                && !write_stats.destinations.is_failing(record.destination())
         };
         let locked = failed.extract_if(.., is_searched);
         locked.map(|(record, _)| record).collect()
@@ -533,7 +530,7 @@ impl<'a> Round<'a> {
                 .get(&record.identity())
                 .copied()
                 .unwrap_or_default();
-            self.outcome.retries.push(Work::from(Tried {
+            self.outcome.retries.push(Work::from(PendingRetry {
                 record,
                 history,
                 due,

@@ -1,17 +1,20 @@
-//! The part of [`Output`] that ends waits: it applies `give_up.rs` to the queues, and tells the
+//! The part of [`Output`] that ends waits: it applies `retry/give_up.rs` to the queues, and tells the
 //! loop what the waiting records need.
 
 use std::sync::Arc;
 
 use tokio::time::Instant;
+use tracing::warn;
 
-use super::give_up::{WaitingRoom, Witnesses, first_deadline, lacks_witness};
-use super::track_record::LimitReached;
-use super::verdicts::Exhaustion;
-use super::wait_report::PauseEnd;
+use super::round::Purpose;
 use super::{Finished, Output, Phase, RoundLimits};
 use crate::disposition::Cause;
-use crate::runner::work::{Tried, Work};
+use crate::runner::queues::{End, Ready};
+use crate::runner::retry::{
+    Exhaustion, LimitReached, PauseEnd, TRIAL, WaitingRoom, Witnesses, first_deadline,
+    lacks_witness,
+};
+use crate::runner::work::{PendingRetry, Work};
 
 /// Waiting records fill the memory when at most one in this many messages there is another one.
 const FULL_UP_TO: usize = 16;
@@ -22,13 +25,17 @@ impl Output {
         if !self.queues.has_failed() {
             return;
         }
-        let may_give_up = self.phase == Phase::Running && !self.experiment.seems_down();
+        let may_give_up = self.phase == Phase::Running && !self.scheduler.seems_down();
         let is_room_needed = may_give_up && self.is_filled_by_waiting();
         let is_rest_of_backfill = may_give_up
             && limits.is_end_of_backfill
             && !self.has_batches()
             && self.late_requests == 0;
+        let rounds = Arc::clone(&self.rounds);
         let (given_up, convicted) = self.with_waiting_room(now, |room| {
+            if rounds.refusals.has_given_up(&room.rules.limits, now) {
+                room.retry_refused();
+            }
             room.release_recovered();
             room.join_backlogs();
             let given_up = room.take_given_up();
@@ -42,9 +49,48 @@ impl Output {
             tried.history.is_convicted && tried.history.cause() == Some(Cause::Unclear)
         });
         for tried in given_up.into_iter().chain(others) {
-            self.rounds.blame.verdicts.destination_failed(tried.record);
+            self.rounds
+                .attribution
+                .verdicts
+                .destination_failed(tried.record);
         }
         self.exhaust(exhausted);
+    }
+
+    /// Whether refused messages wait that get dead letters when their room is needed.
+    pub(in crate::runner) fn keeps_refused(&self) -> bool {
+        let limits = self.rounds.attribution.rules().limits;
+        limits.refused_give_way && self.rounds.refusals.keeps_messages()
+    }
+
+    /// Whether the output would take another message now, and has no write that could free room.
+    pub(in crate::runner) fn wants_message(&self) -> bool {
+        let is_busy = self.is_held() || self.is_writing() || self.phase != Phase::Running;
+        !is_busy && self.wanted_for_trial().is_none_or(|wanted| wanted > 0)
+    }
+
+    /// Writes the oldest refused messages once more, and lets each get its dead letter if the sink
+    /// refuses it again. So a sink that has gone down meanwhile causes none.
+    pub(in crate::runner) fn let_refused_give_way(&mut self, limits: RoundLimits) {
+        let refused = self
+            .queues
+            .take_oldest_failed(TRIAL, |tried| tried.history.was_refused);
+        if refused.is_empty() {
+            return;
+        }
+        let mut work: Vec<_> = refused.into_iter().map(Work::from).collect();
+        // Most messages of a half-open flow have not been tried yet.
+        let untried = std::iter::from_fn(|| self.queues.lanes.take_one(End::Oldest));
+        work.extend(untried.take(TRIAL - work.len()));
+        work.sort_by_key(|work| work.envelope().identity());
+        warn!(
+            most = work.len(),
+            "the refused messages leave no room for newer ones: jetsink dead-letters the oldest of \
+             them, unless the sink now stores them"
+        );
+        self.rounds.refusals.allow_dead_letters();
+        self.is_round_exclusive = true;
+        self.start(Ready::out_of_turn(work), Purpose::Retry, limits);
     }
 
     /// Takes the records for the trials of failing destinations, if any is due.
@@ -64,37 +110,38 @@ impl Output {
         now: Instant,
         work: impl FnOnce(&mut WaitingRoom<'_>) -> T,
     ) -> T {
-        let blame = &self.rounds.blame;
-        let rules = blame.rules();
+        let attribution = &self.rounds.attribution;
+        let rules = attribution.rules();
         work(&mut WaitingRoom {
             queues: &mut self.queues,
-            track_record: &mut blame.track_record.lock(),
+            write_stats: &mut attribution.write_stats.lock(),
             rules,
             now,
         })
     }
 
     /// Makes dead letters of convicted records, unless the sink has them.
-    fn exhaust(&mut self, convicted: Vec<Tried>) {
+    fn exhaust(&mut self, convicted: Vec<PendingRetry>) {
         if convicted.is_empty() {
             return;
         }
         let rounds = Arc::clone(&self.rounds);
-        let with_error = |tried: Tried| (rounds.blame.verdicts.take_error(&tried.record), tried);
+        let with_error =
+            |tried: PendingRetry| (rounds.attribution.verdicts.take_error(&tried.record), tried);
         let convicted: Vec<_> = convicted.into_iter().map(with_error).collect();
         self.tasks.spawn(async move {
             let mut stored = Vec::new();
             let mut undecided = Vec::new();
             for (error, mut tried) in convicted {
                 let attempts = tried.history.case.counted();
-                let verdicts = &rounds.blame.verdicts;
+                let verdicts = &rounds.attribution.verdicts;
                 match verdicts.exhaust(tried.record, attempts, &error).await {
                     Exhaustion::Rejected => {}
                     Exhaustion::Stored(committed) => stored.push(committed),
                     Exhaustion::Undecided(record) => {
                         // Its next failure convicts it again, so the sink is not asked in a loop.
                         tried.history.is_convicted = false;
-                        undecided.push(Tried { record, ..tried }.into());
+                        undecided.push(PendingRetry { record, ..tried }.into());
                     }
                 }
             }
@@ -109,7 +156,7 @@ impl Output {
         for tried in listed {
             let rounds = Arc::clone(&self.rounds);
             self.tasks.spawn(async move {
-                let stored = rounds.blame.verdicts.abandon(tried.record).await;
+                let stored = rounds.attribution.verdicts.abandon(tried.record).await;
                 rounds.settler.acknowledge(Vec::from_iter(stored)).await;
                 Finished::Settled
             });
@@ -118,13 +165,13 @@ impl Output {
 
     /// Whether no batch can be pulled, because the records that wait have used up the memory.
     fn is_filled_by_waiting(&self) -> bool {
-        let waiting = self.in_hand.with_waiting(|waiting| waiting.len());
+        let waiting = self.unacked.with_waiting(|waiting| waiting.len());
         if waiting == 0 {
             return false;
         }
         let waiting = waiting + self.queues.followers.len();
-        let free = self.in_hand.free();
-        let in_memory = self.in_hand.usage().batches.messages;
+        let free = self.unacked.free();
+        let in_memory = self.unacked.usage().batches.messages;
         let others = in_memory.saturating_sub(waiting + self.late_requests);
         (free.messages == 0 || free.bytes < self.batch_bytes)
             && (others <= in_memory / FULL_UP_TO || self.queues.lanes.is_blocked())
@@ -133,12 +180,12 @@ impl Output {
     /// What ends the pause of the flow. `None`: waiting records cause no pause, or nothing at all
     /// is stored.
     pub(super) fn pause_end(&self) -> Option<PauseEnd> {
-        if !self.is_filled_by_waiting() || self.is_narrowed() {
+        if !self.is_filled_by_waiting() || self.is_half_open() {
             return None;
         }
-        let blame = &self.rounds.blame;
-        let rules = blame.rules();
-        let deadline = first_deadline(&self.queues, &blame.track_record.lock(), &rules);
+        let attribution = &self.rounds.attribution;
+        let rules = attribution.rules();
+        let deadline = first_deadline(&self.queues, &attribution.write_stats.lock(), &rules);
         match (rules.limits.exemption, deadline) {
             (Some(exemption), _) => Some(PauseEnd::Exempt(exemption)),
             (None, Some(deadline)) => Some(PauseEnd::Limit(deadline)),
@@ -159,26 +206,26 @@ impl Output {
         if self.is_writing() {
             return Witnesses::None;
         }
-        let blame = &self.rounds.blame;
-        let rules = blame.rules();
+        let attribution = &self.rounds.attribution;
+        let rules = attribution.rules();
         let settles_together = self.rounds.settler.settles_together();
         let has_limit = rules.limits.busy.is_some();
         if !self
-            .experiment
+            .scheduler
             .needs_witness(&self.queues, settles_together, has_limit)
         {
             return Witnesses::None;
         }
-        if self.is_narrowed() {
+        if self.is_half_open() {
             return Witnesses::Needed;
         }
         let now = Instant::now();
         let has_recent_witness = now < self.next_witness();
-        let track_record = blame.track_record.lock();
-        let ends_later = track_record.limit != LimitReached::DuringPause
-            && first_deadline(&self.queues, &track_record, &rules).is_some_and(|end| end > now);
+        let write_stats = attribution.write_stats.lock();
+        let ends_later = write_stats.limit != LimitReached::DuringPause
+            && first_deadline(&self.queues, &write_stats, &rules).is_some_and(|end| end > now);
         let is_verdict_due = !ends_later || self.has_undecided_record();
-        if is_verdict_due && !has_recent_witness && lacks_witness(&self.queues, &track_record) {
+        if is_verdict_due && !has_recent_witness && lacks_witness(&self.queues, &write_stats) {
             Witnesses::Needed
         } else {
             Witnesses::Useful
@@ -188,6 +235,6 @@ impl Output {
     /// When the waiting records can have used the last witness. Each message that is pulled can
     /// fail too and stay, so witnesses must not come faster than the tries.
     pub(super) fn next_witness(&self) -> Instant {
-        self.rounds.blame.track_record.lock().last_success + self.witness_interval
+        self.rounds.attribution.write_stats.lock().last_success + self.witness_interval
     }
 }

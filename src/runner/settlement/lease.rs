@@ -9,7 +9,7 @@ use super::ownership::Ownership;
 use crate::delivery::Confirm;
 use crate::runner::binding::CurrentBinding;
 use crate::runner::delivery_count::may_lapse;
-use crate::runner::in_hand::InHand;
+use crate::runner::unacked::UnackedMessages;
 use crate::telemetry::Metrics;
 
 /// How often to check for a binding while there is none.
@@ -19,7 +19,7 @@ const UNBOUND: Duration = Duration::from_millis(100);
 /// `delivery.in_progress_cap`. Never ends.
 pub(super) async fn extend_leases(
     binding: &CurrentBinding,
-    in_hand: &InHand,
+    unacked: &UnackedMessages,
     ownership: Option<&Ownership>,
     cap: Duration,
     metrics: &Metrics,
@@ -39,7 +39,7 @@ pub(super) async fn extend_leases(
                 && may_lapse(deliveries, crash_limit)
         };
         let period = if is_confirmed { third } else { Duration::ZERO };
-        let due = in_hand.due_leases(now, period, cap, may_lapse);
+        let due = unacked.due_leases(now, period, cap, may_lapse);
         let confirm = if ownership.is_some() {
             Confirm::Last
         } else {

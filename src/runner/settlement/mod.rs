@@ -19,9 +19,9 @@ use super::binding::CurrentBinding;
 use super::delays::Delays;
 use super::delivery_count::{is_read_again, may_be_given_back};
 use super::freeze::Freeze;
-use super::in_hand::InHand;
 use super::ports::Ports;
 use super::settings::DeliverySettings;
+use super::unacked::UnackedMessages;
 use super::work::Work;
 use crate::base::clock::{Clock, Timestamp};
 use crate::delivery::{
@@ -59,7 +59,7 @@ pub(super) struct Settler {
     terminates: bool,
     in_progress_cap: Duration,
     binding: Arc<CurrentBinding>,
-    in_hand: Arc<InHand>,
+    unacked: Arc<UnackedMessages>,
     clock: Arc<dyn Clock>,
     metrics: Arc<Metrics>,
     wake_loop: Arc<Notify>,
@@ -70,7 +70,7 @@ impl Settler {
         ports: &Ports,
         settings: &DeliverySettings,
         binding: &Arc<CurrentBinding>,
-        in_hand: &Arc<InHand>,
+        unacked: &Arc<UnackedMessages>,
         delays: &Arc<Delays>,
         metrics: &Arc<Metrics>,
         wake_loop: &Arc<Notify>,
@@ -94,7 +94,7 @@ impl Settler {
             terminates: settings.ack_term_after_publish,
             in_progress_cap: settings.in_progress_cap,
             binding: Arc::clone(binding),
-            in_hand: Arc::clone(in_hand),
+            unacked: Arc::clone(unacked),
             clock: Arc::clone(&ports.clock),
             metrics: Arc::clone(metrics),
             wake_loop: Arc::clone(wake_loop),
@@ -112,13 +112,13 @@ impl Settler {
         let proofs: Vec<CommitProof> = committed.iter().map(Committed::proof).collect();
         let identities = || proofs.iter().map(CommitProof::identity);
         self.measure_lag(identities().map(|identity| identity.stored_at));
-        let bytes = self.in_hand.note_stored(identities());
+        let bytes = self.unacked.note_stored(identities());
         self.metrics.bytes_committed.add(bytes);
         let acks = committed.into_iter().map(Committed::acknowledge);
         self.sender.send(acks.collect()).await;
         #[cfg(feature = "testing")]
         crate::base::failpoint::hit("runner.after_ack");
-        let copies = self.in_hand.leave(identities());
+        let copies = self.unacked.leave(identities());
         let acks = copies.into_iter().filter_map(|copy| {
             let proof = proofs
                 .iter()
@@ -139,10 +139,10 @@ impl Settler {
                 .stored_up_to
                 .set(newest / NANOSECONDS_PER_SECOND);
         }
-        self.in_hand.note_skipped(identities());
+        self.unacked.note_skipped(identities());
         let acks = skipped.into_iter().map(Skipped::acknowledge);
         self.sender.send(acks.collect()).await;
-        let copies = self.in_hand.leave(identities());
+        let copies = self.unacked.leave(identities());
         let acks = copies.into_iter().filter_map(|copy| {
             let proof = proofs
                 .iter()
@@ -179,7 +179,7 @@ impl Settler {
         crate::base::failpoint::hit("dead_letter.before_settle");
         let proofs: Vec<DeadLetterProof> = confirmed.iter().map(DeadLettered::proof).collect();
         let identities = || proofs.iter().map(DeadLetterProof::identity);
-        let _bytes = self.in_hand.note_stored(identities());
+        let _bytes = self.unacked.note_stored(identities());
         let settle = if self.terminates {
             DeadLettered::terminate
         } else {
@@ -187,7 +187,7 @@ impl Settler {
         };
         let settlements = confirmed.into_iter().map(settle);
         self.sender.send(settlements.collect()).await;
-        let copies = self.in_hand.leave(identities());
+        let copies = self.unacked.leave(identities());
         self.wake_loop.notify_one();
         let settlements = copies.into_iter().filter_map(|copy| {
             let proof = proofs
@@ -239,7 +239,7 @@ impl Settler {
         if durable.settles_together && !self.binding.is_final() {
             return None;
         }
-        self.in_hand.returnable(identity, durable.incarnation)
+        self.unacked.returnable(identity, durable.incarnation)
     }
 
     /// Gives messages back to the server, so that another daemon gets them, or this one later.
@@ -258,7 +258,7 @@ impl Settler {
         for (message, presence) in work.into_iter().zip(presence) {
             let identity = message.envelope().identity();
             if presence != Presence::Stored {
-                self.in_hand.keep([identity]);
+                self.unacked.keep([identity]);
                 kept.push(message);
                 continue;
             }
@@ -272,7 +272,7 @@ impl Settler {
             }
             naks.push(message.release(delay));
             // A copy of the message is a delivery too, so it is given back as well.
-            let copies = self.in_hand.leave([identity]);
+            let copies = self.unacked.leave([identity]);
             naks.extend(copies.into_iter().map(|copy| copy.release(delay)));
         }
         if redelivery == Redelivery::Silently {
@@ -322,7 +322,7 @@ impl Settler {
         };
         let is_lost = |message: &Work| {
             let identity = message.envelope().identity();
-            self.in_hand.arrived_before(&identity, before) && self.may_give_back(&identity)
+            self.unacked.arrived_before(&identity, before) && self.may_give_back(&identity)
         };
         let (lost, mut owned): (Vec<_>, Vec<_>) = work.into_iter().partition(is_lost);
         if !lost.is_empty() {
@@ -335,7 +335,7 @@ impl Settler {
     pub(super) async fn extend_leases(self: Arc<Self>) {
         lease::extend_leases(
             &self.binding,
-            &self.in_hand,
+            &self.unacked,
             self.ownership.as_deref(),
             self.in_progress_cap,
             &self.metrics,

@@ -8,7 +8,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
-use crate::delivery::{Confirm, Settled, Settlement, SettlementKind};
+use crate::delivery::{Confirm, ConsumerFacts, Settled, Settlement, SettlementKind};
 use crate::runner::binding::{Bound, CurrentBinding};
 use crate::runner::delays::Delays;
 use crate::telemetry::Metrics;
@@ -85,7 +85,7 @@ impl Sender {
                             Ok(facts) if facts.incarnation != bound.durable.incarnation => {
                                 ended = Some(bound);
                             }
-                            Ok(facts) if self.drop_void(&mut rest, facts.delivered, &bound) => {}
+                            Ok(facts) if self.drop_void(&mut rest, &facts, &bound) => {}
                             Ok(_) | Err(_) => {
                                 unconfirmed.announce(tries);
                                 sleep(self.delays.retry(tries - TRIES + 1)).await;
@@ -114,23 +114,31 @@ impl Sender {
         settlements
     }
 
-    /// Drops settlements above the last sequence that the durable has `delivered`, and returns
-    /// whether there were any. A reset has moved the durable behind them, so the server ignores
-    /// them and delivers their messages again.
-    fn drop_void(&self, settlements: &mut Vec<Settlement>, delivered: u64, bound: &Bound) -> bool {
+    /// Drops the settlements that the durable does not wait for, and returns whether there were
+    /// any. A reset has moved the durable behind them, so the server ignores them and delivers their
+    /// messages again. It can still report the old position then, but no unsettled delivery.
+    fn drop_void(
+        &self,
+        settlements: &mut Vec<Settlement>,
+        facts: &ConsumerFacts,
+        bound: &Bound,
+    ) -> bool {
         // jetsink resets such a durable itself, and then waits for the messages to come again.
         if bound.durable.settles_together {
             return false;
         }
         let before = settlements.len();
-        settlements.retain(|settlement| settlement.identity().sequence <= delivered);
+        let delivered = facts.delivered;
+        settlements.retain(|settlement| {
+            facts.ack_pending > 0 && settlement.identity().sequence <= delivered
+        });
         let dropped = before - settlements.len();
         if dropped > 0 {
             self.metrics.deliveries_dropped.add(dropped);
             info!(
                 settlements = dropped,
                 delivered,
-                "the durable was reset to an earlier sequence: jetsink drops the acknowledgements of later messages, which the server will deliver again"
+                "the durable does not wait for these acknowledgements, probably because it was reset: jetsink drops them, and the server can deliver their messages again"
             );
         }
         dropped > 0

@@ -12,6 +12,8 @@ mod long_outages;
 mod order;
 #[cfg(feature = "_full-tests")]
 mod partial_outages;
+#[cfg(feature = "_full-tests")]
+mod refusals;
 mod server;
 mod several_daemons;
 mod sink_trouble;
@@ -20,6 +22,8 @@ mod stopping;
 mod throttled_batches;
 mod too_many_rejections;
 mod transform;
+#[cfg(feature = "_full-tests")]
+mod waiting_room;
 
 use std::collections::HashSet;
 use std::time::Duration;

@@ -11,6 +11,7 @@ use jetsink::testing::{Conduct, DestinationFault, RecordFault};
 
 use super::until;
 use crate::world::{Setup, World};
+use jetsink::testing::model_stream::DurableConfig;
 
 const SECOND: Duration = Duration::from_secs(1);
 const FAILING: &str = "src.failing";
@@ -26,6 +27,10 @@ fn world(change: impl FnOnce(&mut DeliverySettings)) -> World {
     change(&mut delivery);
     let mut world = World::new(Setup {
         delivery,
+        durable: DurableConfig {
+            max_ack_pending: 125,
+            ..DurableConfig::default()
+        },
         guarantee: Guarantee::AtLeastOnce,
         ..Setup::default()
     });
@@ -80,6 +85,7 @@ async fn a_deleted_tenant_pauses_the_flow_until_the_default_limit_and_then_no_mo
     let text = waiting(&world);
     assert!(text.contains("so the flow pauses until 20"), "{text}");
     assert!(text.contains("delivery.give_up_after"), "{text}");
+    assert!(text.contains("max_ack_pending"), "{text}");
 
     traffic(&mut world, 30).await;
     assert_eq!(reasons(&world), [ReasonCode::DestinationFailed]);

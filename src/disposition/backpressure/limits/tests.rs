@@ -43,7 +43,7 @@ fn run(
             let (_, feedback, epoch) = in_flight.pop_front().unwrap();
             accepted += feedback.accepted;
             throttled += feedback.throttled;
-            limits.adapt(feedback, Standing::New, epoch, now);
+            limits.adapt(feedback, RetryClass::New, epoch, now);
             limits.release();
         }
         while let Admission::Now { epoch, .. } = limits.admit(1, 64, now) {
@@ -131,19 +131,21 @@ fn concurrency_settles_at_the_limit_of_the_destination() {
 
 #[test]
 fn refusals_that_do_not_depend_on_the_rate_do_not_bring_it_down() {
-    let mut rng = Rng::seeded(1);
-    let run = run(None, 20, |_, _| {
-        if rng.below(10) == 0 {
-            THROTTLED
-        } else {
-            ACCEPTED
-        }
-    });
-    assert!(
-        run.accepted_per_second > 20.0,
-        "{}",
-        run.accepted_per_second
-    );
+    for one_in in [10, 5, 3, 2] {
+        let mut rng = Rng::seeded(1);
+        let run = run(None, 20, |_, _| {
+            if rng.below(one_in) == 0 {
+                THROTTLED
+            } else {
+                ACCEPTED
+            }
+        });
+        assert!(
+            run.accepted_per_second > 100.0,
+            "{} with one failure in {one_in}",
+            run.accepted_per_second
+        );
+    }
 }
 
 #[test]
@@ -186,7 +188,7 @@ fn after_a_pause_requests_resume_below_the_refused_rate() {
             retry_after: Some(3 * SECOND),
             ..THROTTLED
         },
-        Standing::New,
+        RetryClass::New,
         0,
         start,
     );
@@ -205,18 +207,18 @@ fn messages_that_are_throttled_at_every_try_neither_lower_the_rate_nor_pause_the
         ..THROTTLED
     };
     let mut limits = Limits::new(None, now);
-    limits.adapt(THROTTLED, Standing::New, 0, now);
+    limits.adapt(THROTTLED, RetryClass::New, 0, now);
     assert!(limits.rate().is_some());
     for _ in 0..5 {
-        limits.adapt(ACCEPTED, Standing::New, 1, now);
-        limits.adapt(THROTTLED, Standing::Repeated, 0, now);
+        limits.adapt(ACCEPTED, RetryClass::New, 1, now);
+        limits.adapt(THROTTLED, RetryClass::Repeated, 0, now);
     }
-    limits.adapt(pause, Standing::New, 1, now);
+    limits.adapt(pause, RetryClass::New, 1, now);
     assert_eq!((limits.rate(), limits.paused_until()), (None, now));
 
     // A real limit shows when many first tries are throttled.
     for _ in 0..16 {
-        limits.adapt(THROTTLED, Standing::New, 1, now);
+        limits.adapt(THROTTLED, RetryClass::New, 1, now);
     }
     assert!(limits.rate().is_some());
 }

@@ -22,10 +22,10 @@ use crate::delivery::{ConsumerFacts, Received};
 use crate::disposition::{Death, LeftBehind};
 use crate::message::envelope::{Identity, Incarnation};
 use crate::runner::binding::{CurrentBinding, Durable};
-use crate::runner::in_hand::InHand;
 use crate::runner::outcome::RunError;
 use crate::runner::output::Output;
 use crate::runner::settings::{DeliverySettings, Order};
+use crate::runner::unacked::UnackedMessages;
 use crate::runner::work::Work;
 use crate::telemetry::Metrics;
 
@@ -43,7 +43,7 @@ pub(in crate::runner) struct CatchUp {
     /// At most one request for the state of the durable.
     requests: JoinSet<Option<Response>>,
     binding: Arc<CurrentBinding>,
-    in_hand: Arc<InHand>,
+    unacked: Arc<UnackedMessages>,
     metrics: Arc<Metrics>,
 }
 
@@ -78,7 +78,7 @@ impl CatchUp {
     pub(in crate::runner) fn new(
         settings: &DeliverySettings,
         binding: &Arc<CurrentBinding>,
-        in_hand: &Arc<InHand>,
+        unacked: &Arc<UnackedMessages>,
         metrics: &Arc<Metrics>,
     ) -> Self {
         Self {
@@ -90,7 +90,7 @@ impl CatchUp {
             collected: Vec::new(),
             requests: JoinSet::new(),
             binding: Arc::clone(binding),
-            in_hand: Arc::clone(in_hand),
+            unacked: Arc::clone(unacked),
             metrics: Arc::clone(metrics),
         }
     }
@@ -101,7 +101,7 @@ impl CatchUp {
         let keeps_order = (self.strict || durable.is_pinned)
             && self.order != Order::Any
             && !durable.settles_together;
-        let rules = Rules::new(durable, crash_limit, self.in_hand.capacity());
+        let rules = Rules::new(durable, crash_limit, self.unacked.capacity());
         let next = keeps_order.then_some((durable.incarnation, rules));
         let incarnation = |(incarnation, _): (Incarnation, Rules)| incarnation;
         if next.map(incarnation) != self.durable.map(incarnation) {
@@ -184,7 +184,7 @@ impl CatchUp {
     /// How many messages the open pulls can ask for together. `None`: nothing is missing.
     pub(in crate::runner) fn wanted(&self, now: Instant) -> Option<usize> {
         self.wait()
-            .map(|wait| wait.wanted(self.in_hand.room_with_reserve(), now))
+            .map(|wait| wait.wanted(self.unacked.room_with_reserve(), now))
     }
 
     /// Asks for the state of the durable, if that is due.
@@ -197,7 +197,7 @@ impl CatchUp {
         let Some(bound) = self.binding.get() else {
             return;
         };
-        let in_memory = self.in_hand.unsettled(bound.durable.incarnation);
+        let in_memory = self.unacked.unsettled(bound.durable.incarnation);
         let in_memory_before = in_memory
             .into_iter()
             .map(|(identity, _)| identity)
@@ -278,21 +278,21 @@ impl CatchUp {
     fn census(&self, response: &Response, situation: Situation, is_standing_by: bool) -> Census {
         let facts = &response.facts;
         // Only a message that was unsettled here before and after the request is surely counted.
-        let mut here = self.in_hand.unsettled(facts.incarnation);
+        let mut here = self.unacked.unsettled(facts.incarnation);
         here.retain(|(identity, _)| {
             // After a reset the server no longer counts what it had delivered before.
             (facts.ack_floor + 1..=facts.delivered).contains(&identity.sequence)
                 && response.in_memory_before.contains(identity)
         });
         let redelivered_here = here.iter().filter(|(_, deliveries)| *deliveries > 1);
-        let only_collected = self.in_hand.usage().batches.messages <= self.collected.len();
+        let only_collected = self.unacked.usage().batches.messages <= self.collected.len();
         Census {
             missing: facts
                 .ack_pending
                 .saturating_sub(here.len() + situation.set_aside),
             were_redelivered: facts.redelivered > redelivered_here.count(),
             collected: self.collected.len(),
-            is_memory_full: only_collected && self.in_hand.room_with_reserve() == 0,
+            is_memory_full: only_collected && self.unacked.room_with_reserve() == 0,
             could_arrive: situation.may_pull && !facts.paused,
             is_standing_by,
         }

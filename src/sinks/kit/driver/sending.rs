@@ -14,8 +14,8 @@ use super::request::Request;
 use super::summary::Summary;
 use super::{Grouping, Writer};
 use crate::delivery::{Circumstances, Origin, WriteBatch, WriteReport};
-use crate::disposition::backpressure::{Hindrance, Pacing, Permit, Route};
-use crate::disposition::{Destination, Fault, Standing};
+use crate::disposition::backpressure::{DeferReason, Pacing, Permit, Route};
+use crate::disposition::{Destination, Fault, RetryClass};
 
 /// After this many failed calls in a row the write ends: the destination is probably down.
 const MOST_FAILURES: usize = 8;
@@ -114,8 +114,8 @@ impl<'a, W: Writer> Sending<'a, W> {
             let acquired = pacer.acquire(route, wanted, self.writer.concurrency());
             let permit = match self.before_slice_ends(acquired).await {
                 Some(Ok(permit)) => permit,
-                Some(Err(hindrance)) => {
-                    self.hold_back(indexes, hindrance);
+                Some(Err(defer_reason)) => {
+                    self.hold_back(indexes, defer_reason);
                     continue;
                 }
                 None => {
@@ -179,13 +179,13 @@ impl<'a, W: Writer> Sending<'a, W> {
             .first()
             .filter(|_| self.has_limits_per_destination())
             .map(|index| self.state.lock().report.destination(*index));
-        let standings = indexes
+        let retry_classes = indexes
             .iter()
-            .map_while(|index| isolation.standings.get(*index));
+            .map_while(|index| isolation.retry_classes.get(*index));
         let latest_start = || (self.began + WAIT_FOR_RATE).max(Instant::now() + SHORT_WAIT);
         Route {
             destination: destination.unwrap_or_default(),
-            standing: standings.min().copied().unwrap_or(Standing::New),
+            retry_class: retry_classes.min().copied().unwrap_or(RetryClass::New),
             shares_slots: grouping == Grouping::Message,
             latest_start: isolation.may_hold_back.then(latest_start),
         }
@@ -364,10 +364,14 @@ impl<'a, W: Writer> Sending<'a, W> {
     }
 
     /// Reports messages that were not sent, and that must wait.
-    fn hold_back(&self, indexes: &[usize], hindrance: Hindrance) {
+    fn hold_back(&self, indexes: &[usize], defer_reason: DeferReason) {
         let report = &mut self.state.lock().report;
         for index in indexes {
-            report.fail_in(*index, Fault::Deferred, Origin::HeldBack(hindrance).into());
+            report.fail_in(
+                *index,
+                Fault::Deferred,
+                Origin::HeldBack(defer_reason).into(),
+            );
         }
     }
 }

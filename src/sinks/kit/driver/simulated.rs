@@ -28,6 +28,7 @@ pub struct SimulatedHttp {
     endpoint: Arc<Endpoint>,
     /// `None`: each message is a request.
     gateway: Option<Arc<Gateway>>,
+    has_one_url: bool,
 }
 
 impl SimulatedHttp {
@@ -37,6 +38,16 @@ impl SimulatedHttp {
         Self {
             endpoint,
             gateway: None,
+            has_one_url: false,
+        }
+    }
+
+    /// Sends the messages of all subjects to a single destination.
+    #[must_use]
+    pub fn with_one_url(self, has_one_url: bool) -> Self {
+        Self {
+            has_one_url,
+            ..self
         }
     }
 
@@ -46,6 +57,7 @@ impl SimulatedHttp {
         Self {
             endpoint,
             gateway: Some(gateway),
+            has_one_url: true,
         }
     }
 }
@@ -67,9 +79,10 @@ impl Writer for SimulatedHttp {
     fn begin(&self, _messages: &[&Record]) {}
 
     fn encode(&self, (): &mut (), record: &Record) -> Result<Destination, Refusal> {
-        Ok(match self.gateway {
-            Some(_) => Destination::default(),
-            None => Destination::named(&record.subject),
+        Ok(if self.has_one_url {
+            Destination::default()
+        } else {
+            Destination::named(&record.subject)
         })
     }
 

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::queues::Queues;
-use super::round::WRITES_OF_A_ROUND;
-use super::track_record::{LimitReached, TrackRecord};
+use super::scheduler::WRITES_OF_A_ROUND;
+use super::write_stats::{LimitReached, WriteStats};
 use crate::disposition::{Awaits, Cause, Rules};
 use crate::runner::delays::Delays;
-use crate::runner::work::{Tried, Work};
+use crate::runner::queues::Queues;
+use crate::runner::work::{PendingRetry, Work};
 
 /// When room is needed, at most one in this many waiting records gives way at once.
 const GIVING_WAY: usize = 8;
@@ -30,17 +30,17 @@ pub(in crate::runner) enum Witnesses {
 }
 
 /// The waiting records, with what decides about them.
-pub(super) struct WaitingRoom<'a> {
-    pub(super) queues: &'a mut Queues,
-    pub(super) track_record: &'a mut TrackRecord,
-    pub(super) rules: Rules,
-    pub(super) now: Instant,
+pub(in crate::runner) struct WaitingRoom<'a> {
+    pub(in crate::runner) queues: &'a mut Queues,
+    pub(in crate::runner) write_stats: &'a mut WriteStats,
+    pub(in crate::runner) rules: Rules,
+    pub(in crate::runner) now: Instant,
 }
 
 impl WaitingRoom<'_> {
     /// Returns the records of destinations that work again to the other retries.
-    pub(super) fn release_recovered(&mut self) {
-        let destinations = &self.track_record.destinations;
+    pub(in crate::runner) fn release_recovered(&mut self) {
+        let destinations = &self.write_stats.destinations;
         let Queues {
             backlogs, retries, ..
         } = &mut *self.queues;
@@ -58,8 +58,8 @@ impl WaitingRoom<'_> {
 
     /// Moves records to the backlog of their destination if that has turned out to fail since their
     /// last try, which can be long ago after a `Retry-After`.
-    pub(super) fn join_backlogs(&mut self) {
-        let destinations = &self.track_record.destinations;
+    pub(in crate::runner) fn join_backlogs(&mut self) {
+        let destinations = &self.write_stats.destinations;
         if destinations.failing().is_empty() {
             return;
         }
@@ -74,12 +74,13 @@ impl WaitingRoom<'_> {
     }
 
     /// Takes the records of the destinations that jetsink has given up.
-    pub(super) fn take_given_up(&mut self) -> Vec<Tried> {
+    pub(in crate::runner) fn take_given_up(&mut self) -> Vec<PendingRetry> {
         let mut taken = Vec::new();
         for (destination, records) in &mut self.queues.backlogs {
-            if let Some(verdict) = self.track_record.destinations.given_up_at(*destination) {
-                let has_waited =
-                    |tried: &mut Tried| tried.history.last.is_some_and(|last| last.at <= verdict);
+            if let Some(verdict) = self.write_stats.destinations.given_up_at(*destination) {
+                let has_waited = |tried: &mut PendingRetry| {
+                    tried.history.last.is_some_and(|last| last.at <= verdict)
+                };
                 taken.extend(records.extract_if(.., has_waited));
             }
         }
@@ -89,12 +90,15 @@ impl WaitingRoom<'_> {
 
     /// Takes one record of each destination whose trial is due, as the work of one round. Also
     /// returns when the next trial is due.
-    pub(super) fn take_trials(&mut self, delays: &Delays) -> (Vec<Work>, Option<Instant>) {
-        let TrackRecord {
+    pub(in crate::runner) fn take_trials(
+        &mut self,
+        delays: &Delays,
+    ) -> (Vec<Work>, Option<Instant>) {
+        let WriteStats {
             destinations,
             availability,
             ..
-        } = &mut *self.track_record;
+        } = &mut *self.write_stats;
         let mut work = Vec::new();
         let mut next_due = None;
         for (destination, records) in &mut self.queues.backlogs {
@@ -118,8 +122,8 @@ impl WaitingRoom<'_> {
     }
 
     /// Notes whether waiting records fill the room, and takes those that must give way then.
-    pub(super) fn make_room(&mut self, is_needed: bool) -> Vec<Tried> {
-        let limit = &mut self.track_record.limit;
+    pub(in crate::runner) fn make_room(&mut self, is_needed: bool) -> Vec<PendingRetry> {
+        let limit = &mut self.write_stats.limit;
         if *limit == LimitReached::JustNow {
             *limit = if is_needed {
                 LimitReached::DuringPause
@@ -127,40 +131,50 @@ impl WaitingRoom<'_> {
                 LimitReached::No
             };
         }
-        if !is_needed || self.track_record.has_outage() {
+        if !is_needed || self.write_stats.has_outage() {
             return Vec::new();
         }
         let rules = &self.rules;
-        let deadline = first_deadline(self.queues, self.track_record, rules);
+        let deadline = first_deadline(self.queues, self.write_stats, rules);
         if deadline.is_some_and(|deadline| deadline + WITNESS_TIMEOUT <= self.now) {
-            self.track_record.limit = LimitReached::DuringPause;
+            self.write_stats.limit = LimitReached::DuringPause;
         }
-        let track_record = &*self.track_record;
-        let gives_way = |tried: &Tried| {
+        let write_stats = &*self.write_stats;
+        let gives_way = |tried: &PendingRetry| {
             let history = &tried.history;
             if history.is_convicted && history.cause() == Some(Cause::Unclear) {
                 return true;
             }
             let destination = tried.record.destination();
-            track_record.limit == LimitReached::DuringPause
+            write_stats.limit == LimitReached::DuringPause
                 && ((history.is_convicted && rules.limits.busy.is_some())
-                    || track_record.destinations.is_convicted(destination, rules))
+                    || write_stats.destinations.is_convicted(destination, rules))
         };
         let most = self.queues.failed().count().div_ceil(GIVING_WAY);
-        let convicted = self.queues.failed().filter(|tried| gives_way(tried));
-        let mut identities: Vec<_> = convicted.map(|tried| tried.record.identity()).collect();
-        identities.sort_unstable();
-        identities.truncate(most);
-        let Some(newest) = identities.pop() else {
-            return Vec::new();
-        };
-        self.queues
-            .take_failed_if(|tried| tried.record.identity() <= newest && gives_way(tried))
+        self.queues.take_oldest_failed(most, gives_way)
+    }
+
+    /// Makes the refused records due at once, since their next refusal gets them a dead letter.
+    pub(in crate::runner) fn retry_refused(&mut self) {
+        let refused = self
+            .queues
+            .take_failed_if(|tried| tried.history.was_refused);
+        for mut tried in refused {
+            // Their refusals no longer count against the sink or their destination.
+            self.write_stats.failures_in_a_row = 0;
+            self.write_stats
+                .destinations
+                .forget(tried.record.destination());
+            tried.history.was_refused = false;
+            tried.history.awaits = Awaits::Delay;
+            tried.due = self.now;
+            self.queues.retries.push(tried);
+        }
     }
 
     /// Takes the records that the experiment has convicted, if no other record waits.
-    pub(super) fn take_if_all_are_convicted(&mut self) -> Vec<Tried> {
-        let is_convicted = |tried: &Tried| {
+    pub(in crate::runner) fn take_if_all_are_convicted(&mut self) -> Vec<PendingRetry> {
+        let is_convicted = |tried: &PendingRetry| {
             tried.history.is_convicted && tried.history.cause() == Some(Cause::Unclear)
         };
         if self.queues.failed().all(is_convicted) {
@@ -172,12 +186,12 @@ impl WaitingRoom<'_> {
 }
 
 /// The earliest time at which the limit ends the wait of a record. `None`: it ends no wait.
-pub(super) fn first_deadline(
+pub(in crate::runner) fn first_deadline(
     queues: &Queues,
-    track_record: &TrackRecord,
+    write_stats: &WriteStats,
     rules: &Rules,
 ) -> Option<Instant> {
-    let destinations = &track_record.destinations;
+    let destinations = &write_stats.destinations;
     let of_destinations = queues
         .backlogs
         .keys()
@@ -196,13 +210,13 @@ pub(super) fn first_deadline(
 
 /// Whether another stored message would let a record, or its destination, fail in a way that
 /// counts.
-pub(super) fn lacks_witness(queues: &Queues, track_record: &TrackRecord) -> bool {
-    let TrackRecord {
+pub(in crate::runner) fn lacks_witness(queues: &Queues, write_stats: &WriteStats) -> bool {
+    let WriteStats {
         destinations,
         availability,
         successes,
         ..
-    } = track_record;
+    } = write_stats;
     queues.failed().any(|tried| {
         let history = &tried.history;
         (history.awaits == Awaits::Witness && !history.has_seen_success(*successes))
@@ -212,7 +226,7 @@ pub(super) fn lacks_witness(queues: &Queues, track_record: &TrackRecord) -> bool
 
 /// Takes the record that was least recently tried alone, and of these the newest: it has the least
 /// in common with the records that have failed.
-fn take_for_trial(records: &mut Vec<Tried>) -> Option<Tried> {
+fn take_for_trial(records: &mut Vec<PendingRetry>) -> Option<PendingRetry> {
     let candidates = records.iter().enumerate();
     let (index, _) = candidates
         .min_by_key(|(_, tried)| (tried.tried_alone_at(), Reverse(tried.record.identity())))?;

@@ -1,12 +1,14 @@
 //! Every call of the output to the sink, each with its timeout and under the rate limit.
 
+mod writes;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
-use super::writes::Writes;
+use self::writes::Writes;
 use crate::delivery::{
     self, Admitted, BatchOrder, InFlight, Order, Recollection, Sink, SinkLimits, Turn, WriteOutcome,
 };
@@ -26,7 +28,7 @@ const OWNED_WRITE_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Calls the sink. The loop and its rounds share it.
 #[derive(Debug)]
-pub(in crate::runner) struct Writer {
+pub(super) struct Writer {
     sink: Arc<dyn Sink>,
     order: BatchOrder,
     /// `delivery.write_timeout`.
@@ -41,7 +43,7 @@ pub(in crate::runner) struct Writer {
 }
 
 impl Writer {
-    pub(in crate::runner) fn new(
+    pub(super) fn new(
         sink: &Arc<dyn Sink>,
         settings: &DeliverySettings,
         settler: &Settler,

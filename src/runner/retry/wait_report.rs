@@ -10,7 +10,7 @@ use tracing::warn;
 use crate::base::clock::Clock;
 use crate::disposition::Exemption;
 use crate::disposition::backpressure::Pacer;
-use crate::runner::in_hand::InHand;
+use crate::runner::unacked::UnackedMessages;
 use crate::runner::waiting::Named;
 use crate::telemetry::Metrics;
 
@@ -18,7 +18,7 @@ use crate::telemetry::Metrics;
 const REFRESH: Duration = Duration::from_millis(500);
 
 /// What readiness says about the waiting messages.
-pub(super) struct WaitReport {
+pub(in crate::runner) struct WaitReport {
     text: Option<Arc<str>>,
     refreshed: Instant,
     /// The last pause with its text, which would otherwise change with each reading of the clock.
@@ -28,7 +28,7 @@ pub(super) struct WaitReport {
 
 /// What ends a pause of the flow, which waiting messages have caused by filling the memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum PauseEnd {
+pub(in crate::runner) enum PauseEnd {
     /// `delivery.give_up_after`, at this time.
     Limit(Instant),
     /// Only the destination, since the limit does not apply as it is set.
@@ -38,7 +38,7 @@ pub(super) enum PauseEnd {
 }
 
 impl WaitReport {
-    pub(super) fn new(clock: &Arc<dyn Clock>, now: Instant) -> Self {
+    pub(in crate::runner) fn new(clock: &Arc<dyn Clock>, now: Instant) -> Self {
         Self {
             text: None,
             refreshed: now,
@@ -47,21 +47,21 @@ impl WaitReport {
         }
     }
 
-    pub(super) fn text(&self) -> Option<Arc<str>> {
+    pub(in crate::runner) fn text(&self) -> Option<Arc<str>> {
         self.text.clone()
     }
 
     /// Updates the text, the log and the metrics.
-    pub(super) fn refresh(
+    pub(in crate::runner) fn refresh(
         &mut self,
-        in_hand: &InHand,
+        unacked: &UnackedMessages,
         pacer: &Pacer,
         is_sink_down: bool,
         pause: Option<PauseEnd>,
         metrics: &Metrics,
     ) {
         let now = Instant::now();
-        let count = in_hand.with_waiting(|waiting| waiting.len());
+        let count = unacked.with_waiting(|waiting| waiting.len());
         metrics.waiting_messages.set(count);
         let is_outdated = count == 0 && self.text.is_some();
         if !is_outdated && now.duration_since(self.refreshed) < REFRESH {
@@ -69,7 +69,7 @@ impl WaitReport {
         }
         metrics.request_rate_limit.set(pacer.whole_rate());
         let is_paused = pacer.paused_until().is_some();
-        let summary = in_hand.with_waiting(|waiting| waiting.summarize(is_paused, now));
+        let summary = unacked.with_waiting(|waiting| waiting.summarize(is_paused, now));
         let age = summary
             .oldest
             .map_or(0, |since| now.duration_since(since).as_secs());
@@ -77,7 +77,14 @@ impl WaitReport {
         let has_cause = summary.text.is_some() || summary.has_partition_down;
         let pause = pause.filter(|_| has_cause);
         let pause = pause.map(|end| self.describe(end, now));
-        let parts: Vec<_> = summary.text.into_iter().chain(pause).collect();
+        let room = unacked.waiting_room_if_full().filter(|_| has_cause);
+        let remedy = room.and_then(|room| room.needed_ack_pending).map(|needed| format!("the durable's max_ack_pending limits how many messages can wait: raise it to {needed}"));
+        let parts: Vec<_> = summary
+            .text
+            .into_iter()
+            .chain(pause)
+            .chain(remedy)
+            .collect();
         // While the sink cannot be reached, every message waits for that one reason.
         self.text = (!parts.is_empty() && !is_sink_down).then(|| parts.join("; ").into());
         self.refreshed = now;

@@ -1,17 +1,22 @@
 //! The messages that wait for a round.
 
+mod key_order;
+mod lanes;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use tokio::time::Instant;
 
-use super::key_order::{Followers, KeyOrder};
-use super::lanes::Lanes;
+use self::key_order::Followers;
+pub(super) use self::key_order::KeyOrder;
+use self::lanes::Lanes;
+pub(super) use self::lanes::{End, Ready};
 use crate::delivery::{Received, SinkLimits};
 use crate::disposition::{Awaits, Cause, Destination};
 use crate::runner::delivery_count::suspect_from;
 use crate::runner::settings::DeliverySettings;
-use crate::runner::work::{Tried, Work};
+use crate::runner::work::{PendingRetry, Work};
 
 /// Each waiting message is in one of these queues.
 #[derive(Debug)]
@@ -19,9 +24,9 @@ pub(super) struct Queues {
     /// Messages that are written in their order.
     pub(super) lanes: Lanes,
     /// Records that failed and wait for their next try, out of order.
-    pub(super) retries: Vec<Tried>,
+    pub(super) retries: Vec<PendingRetry>,
     /// Records that wait until their destination stores something again. No list is empty.
-    pub(super) backlogs: BTreeMap<Destination, Vec<Tried>>,
+    pub(super) backlogs: BTreeMap<Destination, Vec<PendingRetry>>,
     /// Records that wait for an older record of their key.
     pub(super) followers: Followers,
     /// `None` unless each key keeps its order.
@@ -95,7 +100,7 @@ impl Queues {
     }
 
     /// A record with a claim that has not failed returns to its lane only through `followers`.
-    fn waits_for_key(&self, tried: &Tried) -> bool {
+    fn waits_for_key(&self, tried: &PendingRetry) -> bool {
         self.key_order.as_ref().is_some_and(|key_order| {
             let is_untried = tried.history.last.is_none() && tried.record.claimed_key().is_some();
             is_untried || key_order.is_follower(&tried.record)
@@ -131,8 +136,8 @@ impl Queues {
 
     /// Takes the failed records with these stream sequences. Others are left alone, so a forgotten
     /// entry does no harm when a new stream uses its sequence again.
-    pub(super) fn take_failed(&mut self, sequences: &[u64]) -> Vec<Tried> {
-        let is_listed = |tried: &Tried| {
+    pub(super) fn take_failed(&mut self, sequences: &[u64]) -> Vec<PendingRetry> {
+        let is_listed = |tried: &PendingRetry| {
             tried.history.last.is_some() && sequences.contains(&tried.record.identity().sequence)
         };
         if sequences.is_empty() || !self.tried().any(is_listed) {
@@ -146,12 +151,15 @@ impl Queues {
     }
 
     /// The records that wait outside of the lanes.
-    pub(super) fn failed(&self) -> impl Iterator<Item = &Tried> {
+    pub(super) fn failed(&self) -> impl Iterator<Item = &PendingRetry> {
         self.retries.iter().chain(self.backlogs.values().flatten())
     }
 
     /// Takes the `wanted` ones of those records.
-    pub(super) fn take_failed_if(&mut self, wanted: impl Fn(&Tried) -> bool) -> Vec<Tried> {
+    pub(super) fn take_failed_if(
+        &mut self,
+        wanted: impl Fn(&PendingRetry) -> bool,
+    ) -> Vec<PendingRetry> {
         let mut taken = Vec::new();
         for records in [&mut self.retries]
             .into_iter()
@@ -163,6 +171,22 @@ impl Queues {
         taken
     }
 
+    /// Takes the oldest `count` of the `wanted` ones of those records.
+    pub(super) fn take_oldest_failed(
+        &mut self,
+        count: usize,
+        wanted: impl Fn(&PendingRetry) -> bool,
+    ) -> Vec<PendingRetry> {
+        let candidates = self.failed().filter(|tried| wanted(tried));
+        let mut identities: Vec<_> = candidates.map(|tried| tried.record.identity()).collect();
+        identities.sort_unstable();
+        identities.truncate(count);
+        let Some(newest) = identities.pop() else {
+            return Vec::new();
+        };
+        self.take_failed_if(|tried| tried.record.identity() <= newest && wanted(tried))
+    }
+
     pub(super) fn drop_empty_backlogs(&mut self) {
         self.backlogs.retain(|_, records| !records.is_empty());
     }
@@ -172,7 +196,7 @@ impl Queues {
     }
 
     /// The records that have been in a round before.
-    pub(super) fn tried(&self) -> impl Iterator<Item = &Tried> {
+    pub(super) fn tried(&self) -> impl Iterator<Item = &PendingRetry> {
         self.failed()
             .chain(self.followers.values())
             .chain(self.lanes.tried())

@@ -36,6 +36,14 @@ pub(super) struct Load {
     pub(super) parked: Budget,
 }
 
+/// The room for waiting messages that a durable leaves.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct WaitingLimit {
+    pub(super) messages: usize,
+    /// The `max_ack_pending` that the whole room needs, if that of the durable is lower.
+    pub(super) needed_ack_pending: Option<usize>,
+}
+
 #[derive(Debug)]
 struct Entry {
     lease: Lease,
@@ -92,6 +100,9 @@ struct Contents {
     usage: Load,
     places: BTreeMap<Arc<str>, Place>,
     bounds: Load,
+    waiting_room: WaitingLimit,
+    /// Nothing is stored, so untried messages may fill the waiting room: one of them can be good.
+    reads_ahead: bool,
     /// Where one acknowledgement settles many messages, it can come much later than the write. So a stored message gives its permit back
     /// at once, and `max_ack_pending` limits how many there are. After a new binding they must be pulled again.
     frees_stored: bool,
@@ -105,13 +116,13 @@ struct Contents {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct InHand {
+pub(super) struct UnackedMessages {
     contents: Mutex<Contents>,
     /// `None` without a collector.
     spans: Option<Spans>,
 }
 
-impl InHand {
+impl UnackedMessages {
     pub(super) fn new(spans: Option<Spans>) -> Self {
         Self {
             spans,
@@ -131,6 +142,34 @@ impl InHand {
         contents.binding += 1;
         contents.unsettled = 0;
         (contents.bounds, contents.frees_stored) = (bounds, frees_stored);
+    }
+
+    pub(super) fn set_waiting_room(&self, room: WaitingLimit) {
+        self.lock().waiting_room = room;
+    }
+
+    /// Sets whether untried messages may use the waiting room.
+    pub(super) fn set_read_ahead(&self, reads_ahead: bool) {
+        self.lock().reads_ahead = reads_ahead;
+    }
+
+    /// How many messages may be in memory beyond the permits of the batches now.
+    pub(super) fn waiting_room_in_use(&self) -> usize {
+        self.lock().waiting_room_in_use()
+    }
+
+    /// The messages of batches, without those in the waiting room.
+    pub(super) fn permits_in_use(&self) -> usize {
+        let contents = self.lock();
+        let waiting = contents.waiting_room_in_use();
+        contents.usage.batches.messages.saturating_sub(waiting)
+    }
+
+    /// The waiting room, if the number of messages in memory is at its limit.
+    pub(super) fn waiting_room_if_full(&self) -> Option<WaitingLimit> {
+        let contents = self.lock();
+        let is_full = contents.usage.batches.messages >= contents.limits().batches.messages;
+        is_full.then_some(contents.waiting_room)
     }
 
     /// Adds a delivery.
@@ -366,7 +405,7 @@ impl InHand {
             (false, 0) => write!(text, "; the same for {}", others.join(", ")),
             (false, more) => write!(text, "; the same for {} and {more} more", others.join(", ")),
         };
-        if contents.usage.batches.messages >= contents.bounds.batches.messages {
+        if contents.usage.batches.messages >= contents.limits().batches.messages {
             text.push_str("; the limit of messages in memory is reached");
         }
         Some(text)
@@ -409,7 +448,7 @@ impl InHand {
     /// The batch permits that are free.
     pub(super) fn free(&self) -> Budget {
         let contents = self.lock();
-        let (usage, bounds) = (contents.usage.batches, contents.bounds.batches);
+        let (usage, bounds) = (contents.usage.batches, contents.limits().batches);
         let reserve = contents.bounds.parked.messages.min(WITNESSES);
         let at_server = contents.most_unsettled.map_or(usize::MAX, |most| {
             most.saturating_sub(reserve)
@@ -433,7 +472,7 @@ impl InHand {
     /// Whether more than half of the room that witnesses can use is free.
     pub(super) fn has_half_the_reserve(&self) -> bool {
         let contents = self.lock();
-        let Contents { usage, bounds, .. } = &*contents;
+        let (usage, bounds) = (contents.usage, contents.limits());
         let most_messages = bounds.batches.messages + bounds.parked.messages / 2;
         let most_bytes = bounds.batches.bytes.saturating_add(bounds.parked.bytes / 2);
         // Where one acknowledgement settles many messages, stored witnesses stay unsettled too.
@@ -448,7 +487,7 @@ impl InHand {
     /// used up.
     pub(super) fn room_with_reserve(&self) -> usize {
         let contents = self.lock();
-        let (usage, bounds) = (contents.usage, contents.bounds);
+        let (usage, bounds) = (contents.usage, contents.limits());
         let most_bytes = bounds.batches.bytes.saturating_add(bounds.parked.bytes);
         if usage.batches.bytes + usage.parked.bytes >= most_bytes {
             return 0;
@@ -515,6 +554,23 @@ impl Entry {
 }
 
 impl Contents {
+    fn waiting_room_in_use(&self) -> usize {
+        let wanted = if self.reads_ahead {
+            usize::MAX
+        } else {
+            self.waiting.len()
+        };
+        wanted.min(self.waiting_room.messages)
+    }
+
+    /// The bounds, with the part of the waiting room that is in use. Waiting messages share the
+    /// bytes of the batches.
+    fn limits(&self) -> Load {
+        let mut limits = self.bounds;
+        limits.batches.messages += self.waiting_room_in_use();
+        limits
+    }
+
     fn leave_place(&mut self, name: &Arc<str>) {
         if let Some(place) = self.places.get_mut(name) {
             place.waiting = place.waiting.saturating_sub(1);

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use crate::delivery::{Budget, Received, SinkLimits, Turn, TurnOver, TurnQueue};
 use crate::runner::settings::{DeliverySettings, Order};
-use crate::runner::work::{Tried, Work};
+use crate::runner::work::{PendingRetry, Work};
 use crate::telemetry::BatchEnd;
 
 /// Without `delivery.linger` a batch that is not full begins at the earliest this long after the
@@ -20,7 +20,7 @@ const PACE: Duration = Duration::from_millis(5);
 
 /// All lanes: one with `order = "stream"` or `"any"`, several with `"subject"`.
 #[derive(Debug)]
-pub(super) struct Lanes {
+pub(in crate::runner) struct Lanes {
     lanes: Vec<Lane>,
     /// The limits of a batch.
     limits: Budget,
@@ -49,24 +49,24 @@ struct Lane {
 
 /// An end of the queues.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum End {
+pub(in crate::runner) enum End {
     Oldest,
     Newest,
 }
 
 /// A batch that is ready for the sink.
 #[derive(Debug)]
-pub(super) struct Ready {
-    pub(super) work: Vec<Work>,
-    pub(super) turn: Turn,
-    pub(super) first_try: FirstTry,
+pub(in crate::runner) struct Ready {
+    pub(in crate::runner) work: Vec<Work>,
+    pub(in crate::runner) turn: Turn,
+    pub(in crate::runner) first_try: FirstTry,
     /// The limit that closed the batch. `None`: the batch has room for more.
-    pub(super) limit: Option<BatchEnd>,
+    pub(in crate::runner) limit: Option<BatchEnd>,
 }
 
 impl Ready {
     /// A batch that belongs to no lane, and waits for no other.
-    pub(super) fn out_of_turn(work: Vec<Work>) -> Self {
+    pub(in crate::runner) fn out_of_turn(work: Vec<Work>) -> Self {
         Self {
             work,
             turn: Turn::now(),
@@ -79,16 +79,16 @@ impl Ready {
 /// A batch holds this during its first try. When it is dropped, the sink can store the next batch
 /// of the lane.
 #[derive(Debug, Default)]
-pub(super) struct FirstTry {
+pub(in crate::runner) struct FirstTry {
     _over: Option<TurnOver>,
     _trying: Option<Arc<()>>,
     /// How many earlier batches of the lane were still in their first try when this batch began. It
     /// waits for them.
-    pub(super) ahead: u32,
+    pub(in crate::runner) ahead: u32,
 }
 
 impl Lanes {
-    pub(super) fn new(settings: &DeliverySettings, limits: SinkLimits) -> Self {
+    pub(in crate::runner) fn new(settings: &DeliverySettings, limits: SinkLimits) -> Self {
         let count = if settings.order == Order::Subject {
             settings.max_in_flight_batches.max(1)
         } else {
@@ -107,17 +107,17 @@ impl Lanes {
     }
 
     /// Sets the batch size that the bound durable allows.
-    pub(super) fn set_batch_size(&mut self, batch_size: usize) {
+    pub(in crate::runner) fn set_batch_size(&mut self, batch_size: usize) {
         self.limits.messages = batch_size.min(self.most_records).max(1);
     }
 
     /// The largest number of records in a batch.
-    pub(super) const fn batch_size(&self) -> usize {
+    pub(in crate::runner) const fn batch_size(&self) -> usize {
         self.limits.messages
     }
 
     /// Appends a delivery to its lane.
-    pub(super) fn push(&mut self, received: Received, now: Instant) {
+    pub(in crate::runner) fn push(&mut self, received: Received, now: Instant) {
         if let Some(lane) = self.lane_of(&received.envelope().subject) {
             lane.oldest.get_or_insert(now);
             lane.bytes += received.envelope().weight();
@@ -127,7 +127,7 @@ impl Lanes {
 
     /// Puts work back before everything newer. With `strict` the lane then waits until its failed
     /// records are due.
-    pub(super) fn put_first(&mut self, work: Vec<Work>, now: Instant) {
+    pub(in crate::runner) fn put_first(&mut self, work: Vec<Work>, now: Instant) {
         if work.is_empty() {
             return;
         }
@@ -157,7 +157,7 @@ impl Lanes {
     }
 
     /// Takes the message that has waited longest, or the newest one.
-    pub(super) fn take_one(&mut self, end: End) -> Option<Work> {
+    pub(in crate::runner) fn take_one(&mut self, end: End) -> Option<Work> {
         let sequence = |work: Option<&Work>| work.map(|work| work.envelope().stream_sequence);
         let lanes = self.lanes.iter_mut().filter(|lane| !lane.queue.is_empty());
         let lane = match end {
@@ -175,8 +175,14 @@ impl Lanes {
         Some(work)
     }
 
+    /// Whether the last message of each lane was delivered before. False if the lanes are empty.
+    pub(in crate::runner) fn ends_with_redelivery(&self) -> bool {
+        let mut newest = self.lanes.iter().filter_map(|lane| lane.queue.back());
+        !self.is_empty() && newest.all(|work| work.envelope().delivery_count > 1)
+    }
+
     /// Takes the next batch that can be written now, with `most` records at the most.
-    pub(super) fn next_batch(
+    pub(in crate::runner) fn next_batch(
         &mut self,
         now: Instant,
         linger: Option<Duration>,
@@ -226,7 +232,7 @@ impl Lanes {
     }
 
     /// The records in the lanes that have been in a round before.
-    pub(super) fn tried(&self) -> impl Iterator<Item = &Tried> {
+    pub(in crate::runner) fn tried(&self) -> impl Iterator<Item = &PendingRetry> {
         self.lanes
             .iter()
             .flat_map(|lane| &lane.queue)
@@ -234,22 +240,26 @@ impl Lanes {
     }
 
     /// How many messages wait.
-    pub(super) fn len(&self) -> usize {
+    pub(in crate::runner) fn len(&self) -> usize {
         self.lanes.iter().map(|lane| lane.queue.len()).sum()
     }
 
     /// Whether nothing waits.
-    pub(super) fn is_empty(&self) -> bool {
+    pub(in crate::runner) fn is_empty(&self) -> bool {
         self.lanes.iter().all(|lane| lane.queue.is_empty())
     }
 
     /// Whether a strict lane waits for a record that failed.
-    pub(super) fn is_blocked(&self) -> bool {
+    pub(in crate::runner) fn is_blocked(&self) -> bool {
         self.lanes.iter().any(|lane| lane.blocked_until.is_some())
     }
 
     /// When the next waiting lane can continue; always later than `now`.
-    pub(super) fn next_wake(&self, now: Instant, linger: Option<Duration>) -> Option<Instant> {
+    pub(in crate::runner) fn next_wake(
+        &self,
+        now: Instant,
+        linger: Option<Duration>,
+    ) -> Option<Instant> {
         let blocked = self.lanes.iter().filter_map(|lane| lane.blocked_until);
         let lingering = self.lanes.iter().filter(|lane| !lane.queue.is_empty());
         blocked
@@ -259,7 +269,7 @@ impl Lanes {
     }
 
     /// The subject whose lane holds more than its share of `permits`, if one does.
-    pub(super) fn subject_over_share(&self, permits: usize) -> Option<&str> {
+    pub(in crate::runner) fn subject_over_share(&self, permits: usize) -> Option<&str> {
         if self.lanes.len() < 2 {
             return None;
         }
@@ -271,7 +281,10 @@ impl Lanes {
     }
 
     /// Takes the waiting work that is `wanted`.
-    pub(super) fn take_if(&mut self, mut wanted: impl FnMut(&Work) -> bool) -> Vec<Work> {
+    pub(in crate::runner) fn take_if(
+        &mut self,
+        mut wanted: impl FnMut(&Work) -> bool,
+    ) -> Vec<Work> {
         let mut taken = Vec::new();
         for lane in &mut self.lanes {
             let (matching, rest): (VecDeque<_>, VecDeque<_>) =

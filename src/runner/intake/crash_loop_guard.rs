@@ -21,7 +21,7 @@ use crate::runner::delivery_count::{ARRIVALS_LEFT, can_spare_a_delivery, suspect
 
 /// How many messages can be in memory, according to the latest deliveries.
 #[derive(Debug)]
-pub(super) struct Suspicion {
+pub(super) struct CrashLoopGuard {
     cap: usize,
     ceiling: usize,
     crash_limit: u64,
@@ -51,7 +51,7 @@ const MARGIN: Duration = Duration::from_secs(1);
 /// Upper bound of the probation, since the `backoff` of a durable can have steps of hours.
 const LONGEST_PROBATION: Duration = Duration::from_secs(300);
 
-impl Suspicion {
+impl CrashLoopGuard {
     /// After a start or a reconnect the first pull asks for one message, since the server sends
     /// redeliveries first.
     pub(super) const fn new(ceiling: usize, crash_limit: u64) -> Self {
@@ -153,11 +153,8 @@ impl Suspicion {
             .probation
             .as_ref()
             .is_some_and(|probation| now < probation.lapsed);
-        self.cap.saturating_sub(if all_count {
-            in_flight
-        } else {
-            in_flight.saturating_sub(tried)
-        })
+        let harmless = if all_count { 0 } else { tried };
+        self.cap.saturating_add(harmless).saturating_sub(in_flight)
     }
 }
 
@@ -177,13 +174,13 @@ mod tests {
         longest_ack_wait: Duration::from_secs(2),
     };
 
-    fn beginning(crash_limit: u64, left: LeftBehind) -> Suspicion {
-        let mut suspicion = Suspicion::new(100, crash_limit);
+    fn beginning(crash_limit: u64, left: LeftBehind) -> CrashLoopGuard {
+        let mut suspicion = CrashLoopGuard::new(100, crash_limit);
         suspicion.left_behind(left, Instant::now());
         suspicion
     }
 
-    fn arrivals(suspicion: &mut Suspicion, counts: &[u64]) -> Vec<usize> {
+    fn arrivals(crash_loop_guard: &mut CrashLoopGuard, counts: &[u64]) -> Vec<usize> {
         let now = Instant::now();
         let arrive = |count: &u64| {
             suspicion.arrived(*count, now);
@@ -194,7 +191,7 @@ mod tests {
 
     #[test]
     fn pulls_begin_at_one_and_double_up_to_the_ceiling() {
-        let mut suspicion = Suspicion::new(100, 10);
+        let mut suspicion = CrashLoopGuard::new(100, 10);
         assert_eq!(suspicion.cap(), 1);
         assert_eq!(
             arrivals(&mut suspicion, &[1; 8]),
@@ -205,7 +202,7 @@ mod tests {
     #[test]
     fn the_cap_narrows_to_a_few_and_then_to_one_near_the_crash_limit() {
         for (crash_limit, doubtful, suspect) in [(10, 6, 7), (100, 6, 97), (8, 4, 5), (5, 3, 4)] {
-            let mut suspicion = Suspicion::new(2000, crash_limit);
+            let mut suspicion = CrashLoopGuard::new(2000, crash_limit);
             arrivals(&mut suspicion, &[doubtful - 1; 20]);
             assert_eq!(suspicion.cap(), 2000);
             let counts = [doubtful, suspect - 1, suspect, 0, 1];

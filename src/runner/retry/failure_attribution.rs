@@ -9,66 +9,66 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
-use super::key_order::KeyOrder;
 use super::refusals::{self, Failed};
-use super::track_record::{Failure, TrackRecord};
 use super::verdicts::{Exhaustion, Verdicts};
-use super::writer::Writer;
+use super::write_stats::{Failure, WriteStats};
 use crate::delivery::{Admitted, Committed, Origin};
-use crate::disposition::backpressure::Hindrance;
+use crate::disposition::backpressure::DeferReason;
 use crate::disposition::{
-    Awaits, Cause, Company, Destination, DestinationState, Exemption, Fault, FirstTries, History,
-    Rules, Step, Symptom, WaitLimits, next_step, step_after_hold_back,
+    Awaits, Cause, Destination, DestinationState, Exemption, FailureScope, Fault, FirstTries,
+    History, Rules, Step, Symptom, WaitLimits, next_step, step_after_hold_back,
 };
 use crate::message::envelope::Identity;
 use crate::runner::dead_letters::Parking;
 use crate::runner::delays::Delays;
-use crate::runner::in_hand::InHand;
+use crate::runner::queues::KeyOrder;
 use crate::runner::settings::{DeliverySettings, TemporaryFailureAction};
 use crate::runner::settlement::Settler;
+use crate::runner::unacked::UnackedMessages;
 use crate::runner::waiting::Wait;
-use crate::runner::work::Tried;
+use crate::runner::work::PendingRetry;
+use crate::runner::writer::Writer;
 use crate::telemetry::Metrics;
 
 /// The log has at most one line about a failed write in this time.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Decides what follows from failed writes. All rounds share it.
-pub(in crate::runner) struct Blame {
-    pub(super) track_record: Arc<Mutex<TrackRecord>>,
-    pub(super) verdicts: Verdicts,
+pub(in crate::runner) struct FailureAttribution {
+    pub(in crate::runner) write_stats: Arc<Mutex<WriteStats>>,
+    pub(in crate::runner) verdicts: Verdicts,
     /// `None` unless each key keeps its order.
-    pub(super) key_order: Option<Arc<KeyOrder>>,
+    pub(in crate::runner) key_order: Option<Arc<KeyOrder>>,
     /// When the log last named a failed write.
     logged_at: Mutex<Option<Instant>>,
     settings: Arc<DeliverySettings>,
     writer: Arc<Writer>,
     settler: Arc<Settler>,
     parking: Arc<Parking>,
-    in_hand: Arc<InHand>,
+    unacked: Arc<UnackedMessages>,
     delays: Arc<Delays>,
     metrics: Arc<Metrics>,
 }
 
 /// The records of one write.
-pub(super) struct Write<'a> {
-    pub(super) histories: &'a HashMap<Identity, History>,
+pub(in crate::runner) struct Write<'a> {
+    pub(in crate::runner) histories: &'a HashMap<Identity, History>,
     /// The write had only one record.
-    pub(super) is_single: bool,
+    pub(in crate::runner) is_single: bool,
 }
 
 /// What became of the records that are not stored, except those that are rejected.
 #[derive(Debug, Default)]
-pub(super) struct Assessment {
-    pub(super) waiting: Vec<Tried>,
-    pub(super) given_back: Vec<Tried>,
+pub(in crate::runner) struct Assessment {
+    pub(in crate::runner) waiting: Vec<PendingRetry>,
+    pub(in crate::runner) given_back: Vec<PendingRetry>,
     /// Records that the sink has, although their writes failed.
-    pub(super) remembered: Vec<Committed>,
+    pub(in crate::runner) remembered: Vec<Committed>,
     /// Why the sink cannot be reached, if it cannot.
-    pub(super) hold: Option<String>,
-    pub(super) has_failure: bool,
+    pub(in crate::runner) hold: Option<String>,
+    pub(in crate::runner) has_failure: bool,
     /// Whether a failure concerns more than one partition, or a destination that is known to fail.
-    pub(super) may_be_outage: bool,
+    pub(in crate::runner) may_be_outage: bool,
 }
 
 /// What the failures of one write have in common.
@@ -114,33 +114,33 @@ impl Write<'_> {
     }
 }
 
-impl Blame {
+impl FailureAttribution {
     pub(in crate::runner) fn new(
         settings: &Arc<DeliverySettings>,
         writer: &Arc<Writer>,
         settler: &Arc<Settler>,
         parking: &Arc<Parking>,
-        in_hand: &Arc<InHand>,
+        unacked: &Arc<UnackedMessages>,
         delays: &Arc<Delays>,
         metrics: &Arc<Metrics>,
     ) -> Self {
         Self {
-            track_record: Arc::new(Mutex::new(TrackRecord::new(Instant::now()))),
-            verdicts: Verdicts::new(writer, parking, in_hand),
+            write_stats: Arc::new(Mutex::new(WriteStats::new(Instant::now()))),
+            verdicts: Verdicts::new(writer, parking, unacked),
             key_order: KeyOrder::new(writer.sink(), settings).map(Arc::new),
             logged_at: Mutex::default(),
             settings: Arc::clone(settings),
             writer: Arc::clone(writer),
             settler: Arc::clone(settler),
             parking: Arc::clone(parking),
-            in_hand: Arc::clone(in_hand),
+            unacked: Arc::clone(unacked),
             delays: Arc::clone(delays),
             metrics: Arc::clone(metrics),
         }
     }
 
     /// The settings of the decision, with the limits that the bound stream allows.
-    pub(super) fn rules(&self) -> Rules {
+    pub(in crate::runner) fn rules(&self) -> Rules {
         let settings = &self.settings;
         let exemption = if settings.strict {
             Some(Exemption::Strict)
@@ -155,13 +155,13 @@ impl Blame {
         }
     }
 
-    /// Adds a write to the track record, and decides about each record that it has not stored.
-    pub(super) async fn assess(
+    /// Adds a write to the write statistics, and decides about each record that it has not stored.
+    pub(in crate::runner) async fn assess(
         &self,
         write: &Write<'_>,
         committed: &[Committed],
         failed: Failed,
-        held_back: Vec<(Admitted, Hindrance)>,
+        held_back: Vec<(Admitted, DeferReason)>,
     ) -> Assessment {
         self.observe(write, committed, &failed);
         let mut assessment = Assessment::default();
@@ -198,7 +198,7 @@ impl Blame {
         for (record, fault) in failed {
             if self.is_follower(&record) {
                 let history = follower_history(write, &record, &fault, &shared);
-                assessment.waiting.push(Tried {
+                assessment.waiting.push(PendingRetry {
                     record,
                     history,
                     due: shared.now,
@@ -208,9 +208,9 @@ impl Blame {
             let step = self.decide(write, &record, &fault, &mut shared);
             self.carry_out(record, step, &fault, &mut assessment).await;
         }
-        for (record, hindrance) in held_back {
+        for (record, defer_reason) in held_back {
             let history = write.history(record.identity());
-            self.hold_back(record, history, hindrance, &mut shared, &mut assessment);
+            self.hold_back(record, history, defer_reason, &mut shared, &mut assessment);
         }
         assessment
     }
@@ -220,7 +220,7 @@ impl Blame {
         key_order.is_some_and(|key_order| key_order.is_follower(record))
     }
 
-    /// Adds the write to the track record.
+    /// Adds the write to the write statistics.
     fn observe(&self, write: &Write<'_>, committed: &[Committed], failed: &Failed) {
         let is_isolated = |history: &History| history.is_isolated;
         let has_failed_alone = |history: &History| history.has_failed_alone();
@@ -238,58 +238,73 @@ impl Blame {
                 tries.add(record.destination(), false);
             }
         }
-        let mut track_record = self.track_record.lock();
-        track_record.add(&unclear_tries, !committed.is_empty());
-        track_record
+        let mut write_stats = self.write_stats.lock();
+        let first_redelivery = |(record, fault): &(Admitted, Fault)| {
+            record.envelope().delivery_count > 1
+                && write.is_individual(record)
+                && fault.retry_after().is_none()
+                && write.history(record.identity()).failures == 0
+        };
+        if failed.iter().any(first_redelivery) {
+            write_stats.redeliveries_fail = true;
+        } else if write_stats.redeliveries_fail {
+            write_stats.redeliveries_fail = committed
+                .iter()
+                .all(|record| record.stored_anew_at().is_some());
+        }
+        write_stats.add(&unclear_tries, !committed.is_empty());
+        write_stats
             .availability
             .observe(all_tries.as_ref().unwrap_or(&unclear_tries));
         if let Some(tries) = &all_tries {
-            track_record.destinations.observe(tries);
+            write_stats.destinations.observe(tries);
         }
-        if !track_record.destinations.is_empty() {
+        if !write_stats.destinations.is_empty() {
             for record in committed {
-                track_record.destinations.forget(record.destination());
+                write_stats.destinations.forget(record.destination());
             }
         }
     }
 
     /// The failures that can concern the whole sink.
     fn general_failures<'a>(&self, failed: &'a Failed) -> Vec<&'a (Admitted, Fault)> {
-        let track_record = self.track_record.lock();
+        let write_stats = self.write_stats.lock();
         let is_general = |(record, fault): &&(Admitted, Fault)| {
             Cause::of(fault) != Cause::PartitionDown
-                && !track_record.destinations.is_failing(record.destination())
+                && !write_stats.destinations.is_failing(record.destination())
         };
         failed.iter().filter(is_general).collect()
     }
 
     /// Notes a write that stored nothing. Messages that have failed alone before say nothing about
     /// the sink. After a restart the server delivers those first, so a redelivered message says
-    /// nothing either if the sink has other destinations.
+    /// nothing either if the sink has other destinations, or has stored other messages.
     fn note_outage(&self, write: &Write<'_>, failed: &[&(Admitted, Fault)]) {
         let now = Instant::now();
-        let mut track_record = self.track_record.lock();
+        let mut write_stats = self.write_stats.lock();
         let is_suspect = |history: &History| history.is_isolated || history.is_throttled_alone();
-        let successes = track_record.successes;
+        let successes = write_stats.successes;
         let has_failed_before = |record: &Admitted| {
             // The lock is on its row or partition, and not on the table.
             let is_still_locked = record.failure_origin() == Origin::Lock
                 && write
                     .history(record.identity())
                     .has_failed_while_others_passed(successes);
-            let may_have_waited = record.envelope().delivery_count > 1
-                && record.destination() != Destination::default()
-                && write.is_individual(record);
+            let deliveries = record.envelope().delivery_count;
+            let has_own_destination = record.destination() != Destination::default();
+            let may_have_waited = write.is_individual(record)
+                && (write_stats.has_waited_before(deliveries)
+                    || (deliveries > 1 && has_own_destination));
             may_have_waited || is_still_locked || write.has(record.identity(), is_suspect)
         };
         let weights = failed
             .iter()
             .filter(|(record, _)| !has_failed_before(record))
-            .map(|(_, fault)| track_record.weight_of(Cause::of(fault), now));
+            .map(|(_, fault)| write_stats.weight_of(Cause::of(fault), now));
         let weight = weights.max().unwrap_or(0);
-        track_record.add_failed_write(weight, now);
+        write_stats.add_failed_write(weight, now);
         if let Some((_, fault)) = failed.first() {
-            track_record.last_error = Some(fault.detail().into());
+            write_stats.last_error = Some(fault.detail().into());
         }
     }
 
@@ -301,7 +316,7 @@ impl Blame {
             fault.is_unclear()
                 && history.is_isolated
                 && !self
-                    .track_record
+                    .write_stats
                     .lock()
                     .evidence
                     .has_witness(&history.case, record.destination())
@@ -312,7 +327,7 @@ impl Blame {
         if let Some(is_accepted) = self.writer.rehearse().await {
             let mut tries = FirstTries::default();
             tries.add(Destination::default(), is_accepted);
-            self.track_record.lock().add(&tries, is_accepted);
+            self.write_stats.lock().add(&tries, is_accepted);
         }
     }
 
@@ -359,24 +374,24 @@ impl Blame {
     ) -> Step {
         let identity = record.identity();
         let cause = Cause::of(fault);
-        let company = match (write.is_single, record.failed_individually()) {
-            (true, _) => Company::OnlyRecord,
-            (_, true) => Company::OwnResult,
-            (_, false) => Company::Shared(shared.together),
+        let scope = match (write.is_single, record.failed_individually()) {
+            (true, _) => FailureScope::OnlyRecord,
+            (_, true) => FailureScope::OwnResult,
+            (_, false) => FailureScope::Shared(shared.together),
         };
         let failure = Failure {
             cause,
             destination: record.destination(),
-            company,
+            scope,
             is_reachable: shared.is_reachable || cause != Cause::SinkDown,
             all_throttle: shared.all_throttle,
         };
         let mut history = write.history(identity);
         let error = shared.share(fault.detail());
         let seen = {
-            let mut track_record = self.track_record.lock();
-            let seen = track_record.note_failure(&mut history, failure, &shared.rules, shared.now);
-            track_record
+            let mut write_stats = self.write_stats.lock();
+            let seen = write_stats.note_failure(&mut history, failure, &shared.rules, shared.now);
+            write_stats
                 .destinations
                 .note_error(failure.destination, &error);
             seen
@@ -388,12 +403,12 @@ impl Blame {
             .add(usize::from(cause == Cause::Throttled));
 
         if let Fault::PlaceDown { place, detail } = fault {
-            self.in_hand.wait_for_place(&identity, place, detail);
+            self.unacked.wait_for_place(&identity, place, detail);
         }
         let is_destination_down =
             seen.destination != DestinationState::Unsuspected || fault.retry_after().is_some();
         let wait = Wait::new(&history, error, shared.now);
-        self.in_hand
+        self.unacked
             .note_waiting(identity, wait.for_destination(is_destination_down));
 
         let delays = &mut shared.delays;
@@ -429,7 +444,7 @@ impl Blame {
                 {
                     Exhaustion::Rejected => {}
                     Exhaustion::Stored(committed) => assessment.remembered.push(committed),
-                    Exhaustion::Undecided(record) => assessment.waiting.push(Tried {
+                    Exhaustion::Undecided(record) => assessment.waiting.push(PendingRetry {
                         record,
                         history,
                         due: Instant::now() + self.delays.retry(history.backoff_step),
@@ -441,7 +456,7 @@ impl Blame {
                 assessment
                     .hold
                     .get_or_insert_with(|| fault.detail().to_owned());
-                assessment.waiting.push(Tried {
+                assessment.waiting.push(PendingRetry {
                     record,
                     history,
                     due: Instant::now(),
@@ -458,7 +473,7 @@ impl Blame {
                 } else {
                     &mut assessment.given_back
                 };
-                list.push(Tried {
+                list.push(PendingRetry {
                     record,
                     history,
                     due,
@@ -473,45 +488,47 @@ impl Blame {
         &self,
         record: Admitted,
         mut history: History,
-        hindrance: Hindrance,
+        defer_reason: DeferReason,
         shared: &mut Shared,
         assessment: &mut Assessment,
     ) {
         let destination = record.destination();
-        let (symptom, detail) = match hindrance {
-            Hindrance::Share(_) => (None, "its destination has reached its limit of requests"),
-            Hindrance::Paused(_) => (Some(Symptom::Busy), "its destination has asked for a pause"),
-            Hindrance::Unresponsive(requests) => (
+        let (symptom, detail) = match defer_reason {
+            DeferReason::Share(_) => (None, "its destination has reached its limit of requests"),
+            DeferReason::Paused(_) => {
+                (Some(Symptom::Busy), "its destination has asked for a pause")
+            }
+            DeferReason::Unresponsive(requests) => (
                 Some(Symptom::Unresponsive(requests)),
                 "its destination does not respond to the requests that are in flight",
             ),
         };
         let mut detail = detail.to_owned();
         let state = {
-            let mut track_record = self.track_record.lock();
-            if let Some(error) = track_record.destinations.last_error(destination) {
+            let mut write_stats = self.write_stats.lock();
+            if let Some(error) = write_stats.destinations.last_error(destination) {
                 detail = format!("{detail}; the last error of that destination: {error}");
             }
-            history.note_held_back(track_record.successes, shared.now);
+            history.note_held_back(write_stats.successes, shared.now);
             let is_excused = shared.all_throttle && symptom == Some(Symptom::Busy);
             match symptom {
-                Some(symptom) => track_record.note_symptom(
+                Some(symptom) => write_stats.note_symptom(
                     destination,
                     symptom,
                     is_excused,
                     &shared.rules,
                     shared.now,
                 ),
-                None => track_record.destinations.state(destination),
+                None => write_stats.destinations.state(destination),
             }
         };
         let is_destination_down = symptom.is_some() || state != DestinationState::Unsuspected;
         let wait = Wait::new(&history, shared.share(&detail), shared.now);
-        self.in_hand.with_waiting(|waiting| {
+        self.unacked.with_waiting(|waiting| {
             waiting.insert_unsent(record.identity(), wait.for_destination(is_destination_down));
         });
-        match step_after_hold_back(history, shared.now + hindrance.delay(), state) {
-            Some((history, due)) => assessment.waiting.push(Tried {
+        match step_after_hold_back(history, shared.now + defer_reason.delay(), state) {
+            Some((history, due)) => assessment.waiting.push(PendingRetry {
                 record,
                 history,
                 due,
@@ -521,7 +538,7 @@ impl Blame {
     }
 
     fn destination_failed(&self, record: Admitted) {
-        self.track_record.lock().note_limit_reached();
+        self.write_stats.lock().note_limit_reached();
         self.verdicts.destination_failed(record);
     }
 }

@@ -3,7 +3,7 @@
 //! A failed message is tried again once. Each further try waits until the sink has stored something
 //! else: only then can it tell anything about the message. While nothing is stored, trials find out
 //! whether the sink works: the oldest message and one other, with growing delays. When new messages
-//! fail too, the flow is narrowed to these trials.
+//! fail too, the flow is half-open: only these trials are written.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -12,14 +12,16 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use super::lanes::End;
-use super::queues::Queues;
-use super::round::{Purpose, RoundOutcome, WRITES_OF_A_ROUND};
-use super::track_record::{FAILURES_OF_AN_OUTAGE, TrackRecord};
+use super::circuit::Circuit;
+use super::write_stats::{FAILURES_OF_AN_OUTAGE, WriteStats};
 use crate::disposition::{Awaits, Cause};
 use crate::runner::delays::Delays;
-use crate::runner::work::{Tried, Work};
+use crate::runner::queues::End;
+use crate::runner::queues::Queues;
+use crate::runner::work::{PendingRetry, Work};
 
+/// The most writes in one round of records that are written in small batches.
+pub(super) const WRITES_OF_A_ROUND: usize = 32;
 /// The factor by which each failed trial widens the read-ahead.
 const LOOKAHEAD_GROWTH: usize = 8;
 /// The same where other daemons could store what this one pulls ahead.
@@ -27,14 +29,15 @@ const SHARED_LOOKAHEAD_GROWTH: usize = 2;
 
 /// Chooses the failed records for further rounds, and the time for those rounds.
 #[derive(Debug)]
-pub(super) struct Experiment {
+pub(in crate::runner) struct RetryScheduler {
+    /// Opened by a write that stores nothing, and closed by one that stores a message.
+    circuit: Circuit,
     series: Series,
-    is_trial_running: bool,
     is_probing: bool,
     /// `delivery.strict`.
     strict: bool,
     sink_name: &'static str,
-    track_record: Arc<Mutex<TrackRecord>>,
+    write_stats: Arc<Mutex<WriteStats>>,
     delays: Arc<Delays>,
 }
 
@@ -43,108 +46,124 @@ pub(super) struct Experiment {
 struct Series {
     /// The successful writes of the sink when the series began.
     successes: u64,
-    failed_trials: u32,
-    /// When the next trial is due.
-    next_trial: Instant,
     /// When a trial is due that has a message which has not failed yet. This comes sooner, so that
     /// a series of bad messages does not delay the good ones behind it for long.
     next_new_message: Instant,
-    /// How many untried messages a narrowed flow holds. Each failed trial multiplies it, so that
+    /// How many untried messages a half-open flow holds. Each failed trial multiplies it, so that
     /// the newest message soon lies behind a long series of bad ones.
     lookahead: usize,
-    lookahead_growth: usize,
+    /// Other daemons can store what this one pulls ahead.
+    is_shared: bool,
     /// The log has said that nothing succeeds.
     is_announced: bool,
+}
+
+/// How a round has ended.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::runner) struct RoundResult {
+    pub(in crate::runner) was_trial: bool,
+    /// Its last write has stored nothing, although the sink can be reached.
+    pub(in crate::runner) has_failed: bool,
+    /// That write had an unclear error.
+    pub(in crate::runner) is_unclear: bool,
 }
 
 /// What the output must do after a failed round.
 #[derive(Clone, Copy, Debug, Default)]
 #[must_use]
-pub(super) struct FollowUp {
+pub(in crate::runner) struct FollowUp {
     /// The failures have only begun, so it is too early to hand messages over to other daemons.
-    pub(super) postpones_handover: bool,
+    pub(in crate::runner) postpones_handover: bool,
     /// Writes that time out can mean a sink that hangs, and then a hold is right.
-    pub(super) needs_probe: bool,
+    pub(in crate::runner) needs_probe: bool,
 }
 
 impl Series {
     const fn new(successes: u64, now: Instant) -> Self {
         Self {
             successes,
-            failed_trials: 0,
-            next_trial: now,
+
             next_new_message: now,
             lookahead: 1,
-            lookahead_growth: LOOKAHEAD_GROWTH,
+            is_shared: false,
             is_announced: false,
         }
     }
 }
 
-impl Experiment {
-    pub(super) fn new(
+impl RetryScheduler {
+    pub(in crate::runner) fn new(
         strict: bool,
         sink_name: &'static str,
-        track_record: Arc<Mutex<TrackRecord>>,
+        write_stats: Arc<Mutex<WriteStats>>,
         delays: &Arc<Delays>,
     ) -> Self {
         Self {
             series: Series::new(0, Instant::now()),
-            is_trial_running: false,
+            circuit: Circuit::default(),
             is_probing: false,
             strict,
             sink_name,
-            track_record,
+            write_stats,
             delays: Arc::clone(delays),
         }
     }
 
     fn successes(&self) -> u64 {
-        self.track_record.lock().successes
+        self.write_stats.lock().successes
     }
 
     /// Whether so many new messages have failed in a row that jetsink suspects the sink.
-    pub(super) fn seems_down(&self) -> bool {
-        self.track_record.lock().failures_in_a_row >= FAILURES_OF_AN_OUTAGE
+    pub(in crate::runner) fn seems_down(&self) -> bool {
+        self.write_stats.lock().failures_in_a_row >= FAILURES_OF_AN_OUTAGE
     }
 
     /// The last error since the last success.
-    pub(super) fn last_error(&self) -> Option<Arc<str>> {
-        self.track_record.lock().last_error.clone()
+    pub(in crate::runner) fn last_error(&self) -> Option<Arc<str>> {
+        self.write_stats.lock().last_error.clone()
     }
 
     /// Whether only trials are written. A strict lane waits for its first record instead.
-    pub(super) fn is_narrowed(&self) -> bool {
+    pub(in crate::runner) fn is_half_open(&self) -> bool {
         !self.strict && self.seems_down()
     }
 
     /// Whether messages wait here that another daemon can perhaps store.
-    pub(super) fn nothing_succeeds(&self) -> bool {
-        self.seems_down()
-            || (self.series.failed_trials > 0 && self.series.successes == self.successes())
+    pub(in crate::runner) fn nothing_succeeds(&self) -> bool {
+        let has_failed_trial = self.circuit.failures() > 1;
+        self.seems_down() || (has_failed_trial && self.series.successes == self.successes())
     }
 
     /// How many more messages the next trial wants to choose from. `None`: the flow is not
-    /// narrowed.
-    pub(super) fn wanted_for_trial(&self, queues: &Queues) -> Option<usize> {
-        self.is_narrowed()
-            .then(|| self.series.lookahead.saturating_sub(queues.lanes.len()))
+    /// half-open.
+    pub(in crate::runner) fn wanted_for_trial(&self, queues: &Queues) -> Option<usize> {
+        let lanes = &queues.lanes;
+        self.is_half_open().then(|| {
+            // After a restart the server delivers the messages first that were failing before it.
+            let lookahead = if lanes.ends_with_redelivery() && !self.series.is_shared {
+                usize::MAX
+            } else {
+                self.series.lookahead
+            };
+            lookahead.saturating_sub(lanes.len())
+        })
     }
 
     /// Other daemons can store what this one would pull ahead.
-    pub(super) const fn reset_lookahead(&mut self) {
+    pub(in crate::runner) const fn reset_lookahead(&mut self) {
         self.series.lookahead = 1;
-        self.series.lookahead_growth = SHARED_LOOKAHEAD_GROWTH;
+        self.series.is_shared = true;
     }
 
     /// When a trial can become due.
-    pub(super) const fn wakes(&self) -> [Instant; 2] {
-        [self.series.next_trial, self.series.next_new_message]
+    pub(in crate::runner) fn wakes(&self) -> impl Iterator<Item = Instant> {
+        let next_trial = self.circuit.next_trial();
+        next_trial.into_iter().chain([self.series.next_new_message])
     }
 
     /// Whether the waiting records can only be decided if another message comes. With a limit for
     /// "down", that holds for the records of a partition too.
-    pub(super) fn needs_witness(
+    pub(in crate::runner) fn needs_witness(
         &self,
         queues: &Queues,
         settles_together: bool,
@@ -161,7 +180,7 @@ impl Experiment {
         let successes = self.successes();
         // Where one acknowledgement settles many messages, each witness stays unsettled behind the
         // waiting record, so none must be wasted.
-        let is_unused = |tried: &Tried| {
+        let is_unused = |tried: &PendingRetry| {
             tried.history.awaits == Awaits::Witness && tried.history.has_seen_success(successes)
         };
         let has_unused_witness = settles_together && undecided().any(is_unused);
@@ -169,32 +188,41 @@ impl Experiment {
     }
 
     /// Sets the time of the next trial after a round.
-    pub(super) fn note_round(&mut self, outcome: &RoundOutcome, now: Instant) -> FollowUp {
+    pub(in crate::runner) fn note_round(&mut self, round: RoundResult, now: Instant) -> FollowUp {
         self.restart_after_success(now);
-        let was_trial = outcome.purpose == Purpose::Trial;
-        self.is_trial_running &= !was_trial;
-        if !outcome.failed || outcome.hold.is_some() {
+        if !round.has_failed {
+            if round.was_trial {
+                self.circuit.close();
+            }
             return FollowUp::default();
         }
         let postpones_handover =
             !self.nothing_succeeds() || (!self.series.is_announced && self.seems_down());
         let (failures, last_error) = {
-            let track_record = self.track_record.lock();
+            let write_stats = self.write_stats.lock();
             (
-                track_record.failures_in_a_row,
-                track_record.last_error.clone(),
+                write_stats.failures_in_a_row,
+                write_stats.last_error.clone(),
             )
         };
         let seems_down = failures >= FAILURES_OF_AN_OUTAGE;
         let series = &mut self.series;
-        // A rehearsal is a success too, and then there is no error.
-        if was_trial && last_error.is_some() {
-            series.failed_trials = series.failed_trials.saturating_add(1);
+        let backoff = |failures| self.delays.retry(failures);
+        if round.was_trial || (self.circuit.is_closed() && self.circuit.failures() == 0) {
+            self.circuit.open(now, backoff);
+        } else if !self.circuit.is_half_open() {
+            // The batches that were in flight together are one failure.
+            self.circuit
+                .open_until(now + backoff(self.circuit.failures()));
         }
-        if was_trial && seems_down {
-            series.lookahead = series.lookahead.saturating_mul(series.lookahead_growth);
+        if round.was_trial && seems_down {
+            let growth = if series.is_shared {
+                SHARED_LOOKAHEAD_GROWTH
+            } else {
+                LOOKAHEAD_GROWTH
+            };
+            series.lookahead = series.lookahead.saturating_mul(growth);
         }
-        series.next_trial = now + self.delays.retry(series.failed_trials + 1);
         series.next_new_message = now + self.delays.retry(failures / FAILURES_OF_AN_OUTAGE);
         if seems_down && !series.is_announced {
             series.is_announced = true;
@@ -204,7 +232,7 @@ impl Experiment {
                 "the sink is down, or these messages are wrong: jetsink tries single messages until one is stored"
             );
         }
-        let needs_probe = seems_down && outcome.is_unclear && !self.is_probing;
+        let needs_probe = seems_down && round.is_unclear && !self.is_probing;
         self.is_probing |= needs_probe;
         FollowUp {
             postpones_handover,
@@ -213,7 +241,7 @@ impl Experiment {
     }
 
     /// The probe that [`FollowUp::needs_probe`] asked for has ended.
-    pub(super) const fn end_probe(&mut self) {
+    pub(in crate::runner) const fn end_probe(&mut self) {
         self.is_probing = false;
     }
 
@@ -229,20 +257,29 @@ impl Experiment {
             );
         }
         self.series = Series::new(successes, now);
+        self.circuit.reset_backoff();
+        self.allow_trial();
+    }
+
+    /// Ends the pause before the next trial.
+    const fn allow_trial(&mut self) {
+        if !self.circuit.is_half_open() {
+            self.circuit.close();
+        }
     }
 
     /// After a hold, every record that only met the outage gets its next try. It comes before all
     /// newer ones, so an outage does not change the order.
-    pub(super) fn retry_after_hold(&mut self, queues: &mut Queues, now: Instant) {
-        self.series.next_trial = now;
-        if !self.is_narrowed() {
+    pub(in crate::runner) fn retry_after_hold(&mut self, queues: &mut Queues, now: Instant) {
+        self.allow_trial();
+        if !self.is_half_open() {
             return_to_lanes(queues, now, |tried| tried.due <= now);
         }
     }
 
     /// Takes the records that are due and have a reason for another try, as the work of
     /// `most_rounds` rounds at the most. Those above suspicion go back to their lanes instead.
-    pub(super) fn take_retries(
+    pub(in crate::runner) fn take_retries(
         &self,
         queues: &mut Queues,
         most_rounds: usize,
@@ -253,15 +290,16 @@ impl Experiment {
             return rounds;
         }
         let successes = self.successes();
-        let is_narrowed = self.is_narrowed();
-        let is_ready =
-            |tried: &Tried| tried.due <= now && has_reason_to_retry(tried, successes, is_narrowed);
-        if !is_narrowed {
+        let is_half_open = self.is_half_open();
+        let is_ready = |tried: &PendingRetry| {
+            tried.due <= now && has_reason_to_retry(tried, successes, is_half_open)
+        };
+        if !is_half_open {
             return_to_lanes(queues, now, is_ready);
         }
         let is_wanted =
-            |tried: &Tried| is_ready(tried) && (!is_narrowed || waits_for_partition(tried));
-        let kind = |tried: &Tried| {
+            |tried: &PendingRetry| is_ready(tried) && (!is_half_open || waits_for_partition(tried));
+        let kind = |tried: &PendingRetry| {
             (
                 tried.history.largest_batch,
                 tried.history.is_throttled_alone(),
@@ -285,21 +323,21 @@ impl Experiment {
     }
 
     /// Takes the messages of a trial, if one is due and a round `may_start`.
-    pub(super) fn take_trial(
+    pub(in crate::runner) fn take_trial(
         &mut self,
         queues: &mut Queues,
         may_start: bool,
         now: Instant,
     ) -> Option<Vec<Work>> {
-        let is_narrowed = self.is_narrowed();
-        if queues.retries.is_empty() && !is_narrowed {
+        let is_half_open = self.is_half_open();
+        if queues.retries.is_empty() && !is_half_open {
             return None;
         }
         self.restart_after_success(now);
-        let has_new_message = is_narrowed && !queues.lanes.is_empty();
-        let is_due = self.series.next_trial <= now
+        let has_new_message = is_half_open && !queues.lanes.is_empty();
+        let is_due = self.circuit.next_trial().is_none_or(|due| due <= now)
             || (has_new_message && self.series.next_new_message <= now);
-        if !is_due || self.is_trial_running || !may_start {
+        if !is_due || self.circuit.is_half_open() || !may_start {
             return None;
         }
         // A message that perhaps crashes jetsink is written alone, after those before it.
@@ -328,8 +366,11 @@ impl Experiment {
             // The newest message has the least in common with the oldest one.
             work.extend(take_new(queues, End::Newest).or_else(|| take_other(queues)));
         }
-        self.is_trial_running = !work.is_empty();
-        self.is_trial_running.then_some(work)
+        if work.is_empty() {
+            return None;
+        }
+        self.circuit.begin_trial_now();
+        Some(work)
     }
 
     /// Takes the record with the lowest `key` among those that only a trial can move.
@@ -337,14 +378,14 @@ impl Experiment {
         &self,
         queues: &mut Queues,
         now: Instant,
-        key: impl Fn(&Tried) -> Key,
+        key: impl Fn(&PendingRetry) -> Key,
     ) -> Option<Work> {
         let successes = self.successes();
-        let is_narrowed = self.is_narrowed();
+        let is_half_open = self.is_half_open();
         let candidates = queues.retries.iter().enumerate().filter(|(_, tried)| {
             tried.due <= now
                 && !waits_for_partition(tried)
-                && (is_narrowed || !has_reason_to_retry(tried, successes, false))
+                && (is_half_open || !has_reason_to_retry(tried, successes, false))
         });
         let (index, _) = candidates.min_by_key(|(_, tried)| key(tried))?;
         Some(queues.retries.remove(index).into())
@@ -353,7 +394,7 @@ impl Experiment {
 
 /// Returns each record to its position in the order, if it `is_ready` and nothing suggests that it
 /// is the cause of its failures.
-fn return_to_lanes(queues: &mut Queues, now: Instant, is_ready: impl Fn(&Tried) -> bool) {
+fn return_to_lanes(queues: &mut Queues, now: Instant, is_ready: impl Fn(&PendingRetry) -> bool) {
     let returning = queues.retries.extract_if(.., |tried| {
         is_ready(tried)
             && tried.history.failures_among_successes == 0
@@ -365,13 +406,13 @@ fn return_to_lanes(queues: &mut Queues, now: Instant, is_ready: impl Fn(&Tried) 
 }
 
 /// Whether the next try is worth more than the last one.
-fn has_reason_to_retry(tried: &Tried, successes: u64, is_narrowed: bool) -> bool {
+fn has_reason_to_retry(tried: &PendingRetry, successes: u64, is_half_open: bool) -> bool {
     waits_for_partition(tried)
         || tried.history.awaits == Awaits::Delay
         || tried.history.has_seen_success(successes)
-        || (tried.history.failures == 1 && !is_narrowed)
+        || (tried.history.failures == 1 && !is_half_open)
 }
 
-fn waits_for_partition(tried: &Tried) -> bool {
+fn waits_for_partition(tried: &PendingRetry) -> bool {
     tried.history.cause() == Some(Cause::PartitionDown)
 }

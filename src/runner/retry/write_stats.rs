@@ -6,12 +6,12 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::disposition::{
-    Cause, Company, Destination, DestinationState, Destinations, Evidence, FirstTries, History,
-    Observation, Rules, Symptom,
+    Cause, Destination, DestinationState, Destinations, Evidence, FailureScope, FirstTries,
+    History, Observation, Rules, Symptom,
 };
 
 /// After this many failed writes of new messages in a row, jetsink suspects the sink.
-pub(super) const FAILURES_OF_AN_OUTAGE: u32 = 3;
+pub(in crate::runner) const FAILURES_OF_AN_OUTAGE: u32 = 3;
 /// A shorter time without a stored message can be a run of bad messages, so it is no total outage.
 const SHORTEST_OUTAGE: Duration = Duration::from_secs(5);
 /// How long jetsink remembers that the sink has said "down" for some messages only.
@@ -19,22 +19,24 @@ const PARTLY_DOWN_MEMORY: Duration = Duration::from_secs(60);
 
 /// The rounds write it, and the loop reads it to plan further tries.
 #[derive(Debug)]
-pub(super) struct TrackRecord {
+pub(in crate::runner) struct WriteStats {
     /// Writes that stored something.
-    pub(super) successes: u64,
+    pub(in crate::runner) successes: u64,
     /// When the last of them ended, or the runner began.
-    pub(super) last_success: Instant,
+    pub(in crate::runner) last_success: Instant,
     /// Failed writes of new messages since then. A sink that says it is down adds
     /// [`FAILURES_OF_AN_OUTAGE`] at once.
-    pub(super) failures_in_a_row: u32,
+    pub(in crate::runner) failures_in_a_row: u32,
     /// The last of these errors.
-    pub(super) last_error: Option<Arc<str>>,
+    pub(in crate::runner) last_error: Option<Arc<str>>,
     /// The first tries that were stored or had an unclear error.
-    pub(super) evidence: Evidence,
+    pub(in crate::runner) evidence: Evidence,
     /// The first tries with any result.
-    pub(super) availability: Evidence,
-    pub(super) destinations: Destinations,
-    pub(super) limit: LimitReached,
+    pub(in crate::runner) availability: Evidence,
+    pub(in crate::runner) destinations: Destinations,
+    pub(in crate::runner) limit: LimitReached,
+    /// The last redelivered message that got a result of its own has failed at its first try.
+    pub(super) redeliveries_fail: bool,
     /// Since when the whole sink has seemed down.
     outage_began: Option<Instant>,
     /// When a message last got "down" again although others had been stored.
@@ -43,7 +45,7 @@ pub(super) struct TrackRecord {
 
 /// What `delivery.give_up_after` has done since the start or the last total outage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum LimitReached {
+pub(in crate::runner) enum LimitReached {
     No,
     /// It has made a dead letter since the loop last looked.
     JustNow,
@@ -53,18 +55,18 @@ pub(super) enum LimitReached {
 
 /// One failure of one record, as its write shows it.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Failure {
-    pub(super) cause: Cause,
-    pub(super) destination: Destination,
-    pub(super) company: Company,
+pub(in crate::runner) struct Failure {
+    pub(in crate::runner) cause: Cause,
+    pub(in crate::runner) destination: Destination,
+    pub(in crate::runner) scope: FailureScope,
     /// False if the record got "down", and the probe has failed too.
-    pub(super) is_reachable: bool,
+    pub(in crate::runner) is_reachable: bool,
     /// All destinations throttle, so throttling says nothing against this one.
-    pub(super) all_throttle: bool,
+    pub(in crate::runner) all_throttle: bool,
 }
 
-impl TrackRecord {
-    pub(super) fn new(now: Instant) -> Self {
+impl WriteStats {
+    pub(in crate::runner) fn new(now: Instant) -> Self {
         Self {
             successes: 0,
             last_success: now,
@@ -74,13 +76,14 @@ impl TrackRecord {
             availability: Evidence::default(),
             destinations: Destinations::new(now),
             limit: LimitReached::No,
+            redeliveries_fail: false,
             outage_began: None,
             partly_down_at: None,
         }
     }
 
     /// Adds one write, with its first tries that were stored or had an unclear error.
-    pub(super) fn add(&mut self, tries: &FirstTries, has_stored: bool) {
+    pub(in crate::runner) fn add(&mut self, tries: &FirstTries, has_stored: bool) {
         self.evidence.observe(tries);
         if !has_stored {
             return;
@@ -96,8 +99,14 @@ impl TrackRecord {
         }
     }
 
+    /// Whether a redelivered message has probably been waiting before a restart: such messages
+    /// fail, and the sink has stored others. Thousands of them can come before the first new one.
+    pub(in crate::runner) const fn has_waited_before(&self, deliveries: u64) -> bool {
+        deliveries > 1 && self.redeliveries_fail && self.successes > 0
+    }
+
     /// How much a new message's failure in a write that stored nothing says against the whole sink.
-    pub(super) fn weight_of(&self, cause: Cause, now: Instant) -> u32 {
+    pub(in crate::runner) fn weight_of(&self, cause: Cause, now: Instant) -> u32 {
         let is_partly_down = self
             .partly_down_at
             .is_some_and(|seen| now.duration_since(seen) < PARTLY_DOWN_MEMORY);
@@ -109,7 +118,7 @@ impl TrackRecord {
     }
 
     /// Adds the weight of a write that stored nothing.
-    pub(super) fn add_failed_write(&mut self, weight: u32, now: Instant) {
+    pub(in crate::runner) fn add_failed_write(&mut self, weight: u32, now: Instant) {
         self.failures_in_a_row = self.failures_in_a_row.saturating_add(weight);
         if self.failures_in_a_row >= FAILURES_OF_AN_OUTAGE {
             self.note_outage(now);
@@ -117,17 +126,17 @@ impl TrackRecord {
     }
 
     /// Notes that the whole sink seems down, until it stores a message.
-    pub(super) fn note_outage(&mut self, now: Instant) {
+    pub(in crate::runner) fn note_outage(&mut self, now: Instant) {
         self.outage_began.get_or_insert(now);
     }
 
     /// Whether the whole sink has seemed down since it last stored a message.
-    pub(super) const fn has_outage(&self) -> bool {
+    pub(in crate::runner) const fn has_outage(&self) -> bool {
         self.outage_began.is_some()
     }
 
     /// Adds a failure to the record's history and to that of its destination.
-    pub(super) fn note_failure(
+    pub(in crate::runner) fn note_failure(
         &mut self,
         history: &mut History,
         failure: Failure,
@@ -138,7 +147,7 @@ impl TrackRecord {
             cause, destination, ..
         } = failure;
         let others_pass = history.has_seen_success(self.successes);
-        let is_shared = matches!(failure.company, Company::Shared(_));
+        let is_shared = matches!(failure.scope, FailureScope::Shared(_));
         let is_alone = failure.is_reachable && (!is_shared || cause == Cause::PartitionDown);
         history.note_failure(cause, is_alone, self.successes, now);
         if is_alone && others_pass && cause == Cause::SinkDown {
@@ -163,7 +172,7 @@ impl TrackRecord {
         Observation {
             now,
             clock_start: self.destinations.clock_start(),
-            company: failure.company,
+            scope: failure.scope,
             others_pass,
             is_reachable: failure.is_reachable,
             is_counted,
@@ -172,7 +181,7 @@ impl TrackRecord {
     }
 
     /// Notes that a destination has not stored a message. `is_excused`: neither do the others.
-    pub(super) fn note_symptom(
+    pub(in crate::runner) fn note_symptom(
         &mut self,
         destination: Destination,
         symptom: Symptom,
@@ -189,7 +198,7 @@ impl TrackRecord {
     }
 
     /// Notes a dead letter that `delivery.give_up_after` has made.
-    pub(super) fn note_limit_reached(&mut self) {
+    pub(in crate::runner) fn note_limit_reached(&mut self) {
         if self.limit == LimitReached::No {
             self.limit = LimitReached::JustNow;
         }

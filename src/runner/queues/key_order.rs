@@ -15,17 +15,17 @@ use parking_lot::{Mutex, MutexGuard};
 use crate::delivery::{Admitted, Order, Sink};
 use crate::message::envelope::Identity;
 use crate::runner::settings::DeliverySettings;
-use crate::runner::work::Tried;
+use crate::runner::work::PendingRetry;
 
 /// The claims on each key, oldest first.
 type Claims = HashMap<u64, BTreeMap<Identity, Claim>>;
 
 /// The records that wait for an older record of their key.
-pub(super) type Followers = BTreeMap<Identity, Tried>;
+pub(in crate::runner) type Followers = BTreeMap<Identity, PendingRetry>;
 
 /// The claims of one runner. The loop and its rounds share them.
 #[derive(Debug)]
-pub(super) struct KeyOrder {
+pub(in crate::runner) struct KeyOrder {
     sink: Arc<dyn Sink>,
     /// The lanes of `order = "subject"` know nothing of each other, so a key has its order only
     /// within a subject.
@@ -50,7 +50,10 @@ impl Claim {
 
 impl KeyOrder {
     /// `None` if the sink has no keys, or the settings ask for more order or for none.
-    pub(super) fn new(sink: &Arc<dyn Sink>, settings: &DeliverySettings) -> Option<Self> {
+    pub(in crate::runner) fn new(
+        sink: &Arc<dyn Sink>,
+        settings: &DeliverySettings,
+    ) -> Option<Self> {
         let is_needed = settings.partial_outages.needs_key_order
             && !settings.strict
             && settings.order != Order::Any;
@@ -88,7 +91,7 @@ impl KeyOrder {
     }
 
     /// Keeps newer records of its key behind a record that is not stored.
-    pub(super) fn claim(&self, record: &mut Admitted) {
+    pub(in crate::runner) fn claim(&self, record: &mut Admitted) {
         let Some(key) = self.key_of(record) else {
             return;
         };
@@ -104,7 +107,7 @@ impl KeyOrder {
     }
 
     /// Whether this record has a claim, and an older record has one on the same key.
-    pub(super) fn is_follower(&self, record: &Admitted) -> bool {
+    pub(in crate::runner) fn is_follower(&self, record: &Admitted) -> bool {
         let claims = self.claims.lock();
         let of_key = record.claimed_key().and_then(|key| claims.get(&key));
         of_key.is_some_and(|of_key| {
@@ -114,7 +117,7 @@ impl KeyOrder {
     }
 
     /// Takes the records out of a write that would overtake a claim.
-    pub(super) fn take_overtaking(&self, write: &mut Vec<Admitted>) -> Vec<Admitted> {
+    pub(in crate::runner) fn take_overtaking(&self, write: &mut Vec<Admitted>) -> Vec<Admitted> {
         let claims = self.current_claims();
         if claims.is_empty() {
             return Vec::new();
@@ -140,7 +143,7 @@ impl KeyOrder {
 
     /// Takes the followers whose wait has ended. Those that have never failed can follow older
     /// records into the lane, so that they fill batches together.
-    pub(super) fn release(&self, followers: &mut Followers) -> Vec<Tried> {
+    pub(in crate::runner) fn release(&self, followers: &mut Followers) -> Vec<PendingRetry> {
         let mut released = Vec::new();
         if followers.is_empty() {
             return released;
@@ -168,16 +171,16 @@ impl KeyOrder {
 
     /// Makes the running rounds return their records unsent. This keeps the order when messages
     /// leave it without a claim: their keys are unknown before the checks, or they are given back.
-    pub(super) fn interrupt(&self) {
+    pub(in crate::runner) fn interrupt(&self) {
         self.is_interrupted.store(true, Ordering::SeqCst);
     }
 
-    pub(super) fn is_interrupted(&self) -> bool {
+    pub(in crate::runner) fn is_interrupted(&self) -> bool {
         self.is_interrupted.load(Ordering::SeqCst)
     }
 
     /// Ends an interruption. All messages must be back in their queues.
-    pub(super) fn resume(&self) {
+    pub(in crate::runner) fn resume(&self) {
         self.is_interrupted.store(false, Ordering::SeqCst);
     }
 }

@@ -4,21 +4,21 @@ use std::sync::Arc;
 
 use tracing::warn;
 
-use super::writer::Writer;
 use crate::base::reason::{ErrorType, ReasonCode, Stage};
 use crate::delivery::{Admitted, Committed, Recollection, Rejection};
 use crate::runner::dead_letters::{Event, Parking};
-use crate::runner::in_hand::InHand;
+use crate::runner::unacked::UnackedMessages;
+use crate::runner::writer::Writer;
 
 /// Hands such records to the dead letters, each with its reason.
-pub(super) struct Verdicts {
+pub(in crate::runner) struct Verdicts {
     writer: Arc<Writer>,
     parking: Arc<Parking>,
-    in_hand: Arc<InHand>,
+    unacked: Arc<UnackedMessages>,
 }
 
 /// What has become of a convicted record.
-pub(super) enum Exhaustion {
+pub(in crate::runner) enum Exhaustion {
     Rejected,
     /// The sink has it, although its writes failed.
     Stored(Committed),
@@ -27,18 +27,22 @@ pub(super) enum Exhaustion {
 }
 
 impl Verdicts {
-    pub(super) fn new(writer: &Arc<Writer>, parking: &Arc<Parking>, in_hand: &Arc<InHand>) -> Self {
+    pub(in crate::runner) fn new(
+        writer: &Arc<Writer>,
+        parking: &Arc<Parking>,
+        unacked: &Arc<UnackedMessages>,
+    ) -> Self {
         Self {
             writer: Arc::clone(writer),
             parking: Arc::clone(parking),
-            in_hand: Arc::clone(in_hand),
+            unacked: Arc::clone(unacked),
         }
     }
 
     /// Takes the record off the list of waiting messages, and returns its last error.
-    pub(super) fn take_error(&self, record: &Admitted) -> Arc<str> {
+    pub(in crate::runner) fn take_error(&self, record: &Admitted) -> Arc<str> {
         let identity = record.identity();
-        self.in_hand.with_waiting(|waiting| {
+        self.unacked.with_waiting(|waiting| {
             let error = waiting.error_of(&identity).unwrap_or_default();
             waiting.remove(&identity);
             error
@@ -46,7 +50,12 @@ impl Verdicts {
     }
 
     /// Rejects a record whose unclear failures chance cannot explain, unless the sink has it.
-    pub(super) async fn exhaust(&self, record: Admitted, attempts: u32, error: &str) -> Exhaustion {
+    pub(in crate::runner) async fn exhaust(
+        &self,
+        record: Admitted,
+        attempts: u32,
+        error: &str,
+    ) -> Exhaustion {
         let record = match self.writer.recall(record).await {
             Recollection::Stored(committed) => return Exhaustion::Stored(committed),
             Recollection::NoResponse(record) => return Exhaustion::Undecided(record),
@@ -69,7 +78,7 @@ impl Verdicts {
 
     /// Rejects a record whose wait for its destination has ended. The sink is not asked whether it
     /// has the record, since a destination that fails would not respond.
-    pub(super) fn destination_failed(&self, record: Admitted) {
+    pub(in crate::runner) fn destination_failed(&self, record: Admitted) {
         let detail = format!(
             "its destination kept failing for longer than delivery.give_up_after; the last error: {}",
             self.take_error(&record)
@@ -82,7 +91,7 @@ impl Verdicts {
 
     /// Gives up on a record that the operator has listed in `delivery.dead_letter_sequences`.
     /// Returns the proof if the sink has the record after all.
-    pub(super) async fn abandon(&self, record: Admitted) -> Option<Committed> {
+    pub(in crate::runner) async fn abandon(&self, record: Admitted) -> Option<Committed> {
         let record = match self.writer.recall(record).await {
             Recollection::Stored(committed) => return Some(committed),
             // The operator has decided. At worst the message is in the sink too.

@@ -1,38 +1,22 @@
-//! The breaker (`dead_letter.breaker`, adr/0015) opens when too many of the last messages were
-//! rejected. Then the cause is mostly a mistake in a producer or in the policy, and not the
-//! messages.
+//! Counts how many of the last messages were rejected, for `dead_letter.breaker` (adr/0015).
 //!
-//! Such a mistake must not move the whole stream into the dead-letter stream. So jetsink stops
-//! pulling, and keeps further rejected messages under their leases without a dead letter. From time
-//! to time it tries a few messages. When few enough of them are rejected, it publishes the withheld
-//! dead letters and resumes.
+//! Too many rejections mostly mean a mistake in a producer or in the policy, which must not move
+//! the whole stream into the dead-letter stream. So further rejected messages stay under their
+//! leases without a dead letter, until a trial of `retry/breaker.rs` has passed.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::base::reason::Stage;
-use crate::disposition::{Backoff, Rng};
 use crate::runner::settings::BreakerSettings;
-
-/// The number of messages in one trial.
-pub(in crate::runner) const TRIAL: usize = 16;
-/// Delays between trials. A person needs minutes to repair a producer, and then jetsink must resume
-/// soon.
-const DELAYS: Backoff = Backoff {
-    initial: Duration::from_secs(5),
-    max: Duration::from_secs(300),
-    multiplier: 2.0,
-    jitter: 0.5,
-};
 
 /// Counts the results of the last messages. The rounds report to it, and the loop asks it.
 #[derive(Debug)]
-pub(super) struct Breaker {
+pub(in crate::runner) struct RejectionWindow {
     settings: Option<BreakerSettings>,
-    open: AtomicBool,
+    tripped: AtomicBool,
     verdicts: Mutex<Verdicts>,
 }
 
@@ -42,42 +26,41 @@ struct Verdicts {
     window: VecDeque<bool>,
     /// How many messages in `window` were rejected.
     rejected: usize,
-    /// How often the breaker opened or a trial failed since the last full window with few
-    /// rejections.
-    trips: u32,
+    /// A full window had few enough rejections since the breaker last opened.
+    has_recovered: bool,
     trial: Option<Trial>,
 }
 
 /// Results of a trial, or of the window.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Trial {
-    pub(super) checked: usize,
-    pub(super) rejected: usize,
+pub(in crate::runner) struct Trial {
+    pub(in crate::runner) checked: usize,
+    pub(in crate::runner) rejected: usize,
 }
 
-impl Breaker {
-    pub(super) fn new(settings: Option<BreakerSettings>) -> Self {
+impl RejectionWindow {
+    pub(in crate::runner) fn new(settings: Option<BreakerSettings>) -> Self {
         Self {
             settings,
-            open: AtomicBool::new(false),
+            tripped: AtomicBool::new(false),
             verdicts: Mutex::default(),
         }
     }
 
     /// Whether rejections are withheld.
-    pub(super) fn is_open(&self) -> bool {
-        self.open.load(Ordering::Acquire)
+    pub(in crate::runner) fn is_tripped(&self) -> bool {
+        self.tripped.load(Ordering::Acquire)
     }
 
     /// Notes a message that passed the checks.
-    pub(super) fn note_passed(&self) {
+    pub(in crate::runner) fn note_passed(&self) {
         let Some(settings) = self.settings else {
             return;
         };
         let mut verdicts = self.lock();
         if let Some(trial) = verdicts.trial.as_mut() {
             trial.checked += 1;
-        } else if !self.is_open() {
+        } else if !self.is_tripped() {
             verdicts.push(false, settings);
         }
     }
@@ -85,7 +68,7 @@ impl Breaker {
     /// Notes a rejected message. Returns whether its dead letter must be withheld. Messages that
     /// used up their attempts or deliveries do not count and are not withheld: they show no mistake
     /// in the producer or the policy.
-    pub(super) fn note_rejected(&self, stage: Stage) -> bool {
+    pub(in crate::runner) fn note_rejected(&self, stage: Stage) -> bool {
         let Some(settings) = self.settings else {
             return false;
         };
@@ -98,14 +81,13 @@ impl Breaker {
         if let Some(trial) = verdicts.trial.as_mut() {
             trial.checked += usize::from(!passed_the_gate);
             trial.rejected += 1;
-        } else if !self.is_open() {
+        } else if !self.is_tripped() {
             if passed_the_gate {
                 verdicts.take_back();
             }
             verdicts.push(true, settings);
             if verdicts.rejected >= settings.rejected {
-                verdicts.trips = verdicts.trips.saturating_add(1);
-                self.open.store(true, Ordering::Release);
+                self.tripped.store(true, Ordering::Release);
             }
             // The message that opens the breaker still gets its dead letter.
             return false;
@@ -114,7 +96,7 @@ impl Breaker {
     }
 
     /// How many of the last messages were rejected.
-    pub(super) fn counts(&self) -> Trial {
+    pub(in crate::runner) fn counts(&self) -> Trial {
         let verdicts = self.lock();
         Trial {
             checked: verdicts.window.len(),
@@ -122,19 +104,19 @@ impl Breaker {
         }
     }
 
-    /// How long to wait before the next trial.
-    pub(super) fn delay(&self, rng: &mut Rng) -> Duration {
-        DELAYS.delay(self.lock().trips.max(1), rng)
+    /// Whether a full window had few enough rejections since the last call.
+    pub(in crate::runner) fn take_recovery(&self) -> bool {
+        std::mem::take(&mut self.lock().has_recovered)
     }
 
     /// Begins a trial: the next results belong to it.
-    pub(super) fn begin_trial(&self) {
+    pub(in crate::runner) fn begin_trial(&self) {
         self.lock().trial = Some(Trial::default());
     }
 
     /// Ends the trial. Returns its results and whether it passed; `None` while nothing was checked.
     /// A passed trial closes the breaker.
-    pub(super) fn end_trial(&self) -> Option<(Trial, bool)> {
+    pub(in crate::runner) fn end_trial(&self) -> Option<(Trial, bool)> {
         let settings = self.settings?;
         let mut verdicts = self.lock();
         let trial = verdicts.trial.filter(|trial| trial.checked > 0)?;
@@ -144,9 +126,7 @@ impl Breaker {
         if passed {
             verdicts.window.clear();
             verdicts.rejected = 0;
-            self.open.store(false, Ordering::Release);
-        } else {
-            verdicts.trips = verdicts.trips.saturating_add(1);
+            self.tripped.store(false, Ordering::Release);
         }
         Some((trial, passed))
     }
@@ -164,7 +144,7 @@ impl Verdicts {
         self.window.push_back(rejected);
         self.rejected += usize::from(rejected);
         if self.window.len() >= settings.of && self.rejected < settings.rejected {
-            self.trips = 0;
+            self.has_recovered = true;
         }
     }
 
@@ -181,13 +161,13 @@ impl Verdicts {
 mod tests {
     use super::*;
 
-    fn breaker(rejected: usize, of: usize) -> Breaker {
-        Breaker::new(Some(BreakerSettings { rejected, of }))
+    fn breaker(rejected: usize, of: usize) -> RejectionWindow {
+        RejectionWindow::new(Some(BreakerSettings { rejected, of }))
     }
 
     /// Notes verdicts written as a text: `.` passed, `x` rejected by a check, `s` refused by the
     /// sink, `d` given up after too many attempts or deliveries. Returns how many were withheld.
-    fn note(breaker: &Breaker, verdicts: &str) -> usize {
+    fn note(breaker: &RejectionWindow, verdicts: &str) -> usize {
         let withheld = |verdict: char| match verdict {
             '.' => {
                 breaker.note_passed();
@@ -219,7 +199,7 @@ mod tests {
         ] {
             let breaker = breaker(3, 5);
             assert_eq!(
-                (note(&breaker, verdicts), breaker.is_open()),
+                (note(&breaker, verdicts), breaker.is_tripped()),
                 (withheld, open),
                 "{verdicts}"
             );
@@ -228,9 +208,9 @@ mod tests {
 
     #[test]
     fn without_settings_it_never_opens() {
-        let breaker = Breaker::new(None);
+        let breaker = RejectionWindow::new(None);
         assert_eq!(note(&breaker, &"x".repeat(1000)), 0);
-        assert!(!breaker.is_open());
+        assert!(!breaker.is_tripped());
     }
 
     #[test]
@@ -257,37 +237,20 @@ mod tests {
                 passed,
                 "{verdicts}"
             );
-            assert_eq!(breaker.is_open(), passed != Some(true), "{verdicts}");
+            assert_eq!(breaker.is_tripped(), passed != Some(true), "{verdicts}");
         }
     }
 
     #[test]
-    fn delays_grow_until_a_whole_window_was_good_enough() {
+    fn only_a_whole_good_window_is_a_recovery() {
         let breaker = breaker(3, 5);
-        let mut rng = Rng::seeded(1);
         note(&breaker, "xxx");
-        assert!(breaker.delay(&mut rng) <= DELAYS.initial);
-        for _ in 0..10 {
-            breaker.begin_trial();
-            note(&breaker, "x");
-            assert_eq!(
-                breaker.end_trial(),
-                Some((
-                    Trial {
-                        checked: 1,
-                        rejected: 1
-                    },
-                    false
-                ))
-            );
-        }
-        assert!(breaker.delay(&mut rng) >= DELAYS.max / 2);
         breaker.begin_trial();
         note(&breaker, ".");
         assert!(breaker.end_trial().is_some_and(|(_, passed)| passed));
         note(&breaker, "..x.");
-        assert!(breaker.delay(&mut rng) >= DELAYS.max / 2);
+        assert!(!breaker.take_recovery());
         note(&breaker, ".");
-        assert!(breaker.delay(&mut rng) <= DELAYS.initial);
+        assert!(breaker.take_recovery());
     }
 }

@@ -1,0 +1,203 @@
+//! The breaker stops the flow while too many messages are rejected, and makes sure that this pause
+//! ends (adr/0015).
+//!
+//! Two counts can open it. With `dead_letter.breaker` the dead letters of further rejections are
+//! withheld (`dead_letters/rejections.rs`). Without that setting further refused messages wait for
+//! the sink (`refusals.rs`). Either way the messages that are kept can leave no room for newer
+//! ones, which could show that the cause is gone. Then the oldest few must give way.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+use tracing::{error, info, warn};
+
+use super::circuit::Circuit;
+use crate::disposition::Backoff;
+use crate::runner::dead_letters::Parking;
+use crate::runner::delays::Delays;
+use crate::telemetry::Metrics;
+
+/// The number of messages in one trial, and of those that give way at once.
+pub(in crate::runner) const TRIAL: usize = 16;
+/// Delays between trials. A person needs minutes to repair a producer, and then jetsink must resume
+/// soon.
+const BACKOFF: Backoff = Backoff {
+    initial: Duration::from_secs(5),
+    max: Duration::from_secs(300),
+    multiplier: 2.0,
+    jitter: 0.5,
+};
+
+/// The pauses that rejected and refused messages cause.
+#[derive(Debug)]
+pub(in crate::runner) struct Breaker {
+    /// The pause of `dead_letter.breaker`. Its trial checks and writes a few new messages.
+    rejections: Circuit,
+    /// The text for readiness while that circuit is not closed.
+    detail: Option<Arc<str>>,
+    /// Open while newer messages find no room. Its trial lets the oldest ones give way.
+    starvation: Circuit,
+    parking: Arc<Parking>,
+    delays: Arc<Delays>,
+    metrics: Arc<Metrics>,
+}
+
+/// The result of a trial of the open breaker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::runner) enum TrialResult {
+    Passed,
+    Failed,
+}
+
+impl Breaker {
+    pub(in crate::runner) fn new(
+        parking: &Arc<Parking>,
+        delays: &Arc<Delays>,
+        metrics: &Arc<Metrics>,
+    ) -> Self {
+        Self {
+            rejections: Circuit::default(),
+            detail: None,
+            starvation: Circuit::default(),
+            parking: Arc::clone(parking),
+            delays: Arc::clone(delays),
+            metrics: Arc::clone(metrics),
+        }
+    }
+
+    /// Whether `dead_letter.breaker` lets only its trials through.
+    pub(in crate::runner) const fn is_open(&self) -> bool {
+        !self.rejections.is_closed()
+    }
+
+    /// The text for readiness while the breaker is open.
+    pub(in crate::runner) fn detail(&self) -> Option<Arc<str>> {
+        self.detail.clone()
+    }
+
+    /// When the next trial can begin. `None` during a trial, and while the breaker is closed.
+    pub(in crate::runner) const fn next_trial(&self) -> Option<Instant> {
+        self.rejections.next_trial()
+    }
+
+    /// Whether the open breaker lets nothing be pulled or checked: no trial has begun, or the
+    /// output `is_writing` its round.
+    pub(in crate::runner) const fn is_waiting_for_trial(&self, is_writing: bool) -> bool {
+        self.is_open() && (self.next_trial().is_some() || is_writing)
+    }
+
+    /// Stops the flow if too many messages have just been rejected. Returns whether it has.
+    pub(in crate::runner) fn open_if_tripped(&mut self, now: Instant) -> bool {
+        let window = &self.parking.rejections;
+        if self.is_open() || !window.is_tripped() {
+            return false;
+        }
+        if window.take_recovery() {
+            self.rejections.reset_backoff();
+        }
+        let counts = window.counts();
+        let detail = format!(
+            "{} of the last {} messages were rejected (dead_letter.breaker): jetsink stops pulling and withholds further dead \
+             letters. Fix the producer, and jetsink resumes by itself; or fix the policy and restart. To dead-letter all of \
+             them, remove dead_letter.breaker and restart",
+            counts.rejected, counts.checked
+        );
+        error!(
+            rejected = counts.rejected,
+            of = counts.checked,
+            "too_many_rejections: jetsink stops pulling, and lets a few messages through from time to time. Fix the producer or the policy"
+        );
+        self.metrics.breaker_trips.increment();
+        self.metrics.breaker_open.set(1);
+        self.detail = Some(detail.into());
+        self.rejections.open(now, backoff(&self.delays));
+        true
+    }
+
+    pub(in crate::runner) fn begin_trial_if_due(&mut self, now: Instant) {
+        if self.rejections.begin_trial(now) {
+            info!(
+                "jetsink has stopped pulling because it rejected too many messages. Now it pulls a few, to see whether it still rejects them"
+            );
+            self.parking.rejections.begin_trial();
+            self.parking.wake_loop();
+        }
+    }
+
+    /// Ends the trial after a round, and closes the breaker if it has passed. `None`: there is no
+    /// trial, or it has checked no message yet.
+    pub(in crate::runner) fn end_trial(&mut self, now: Instant) -> Option<TrialResult> {
+        if !self.rejections.is_half_open() {
+            return None;
+        }
+        let (trial, passed) = self.parking.rejections.end_trial()?;
+        if passed {
+            info!(
+                judged = trial.checked,
+                rejected = trial.rejected,
+                "enough messages pass the checks again: jetsink pulls normally and publishes the dead letters that it withheld"
+            );
+            self.rejections.close();
+            self.detail = None;
+            self.metrics.breaker_open.set(0);
+            self.parking.wake_publisher.notify_one();
+            return Some(TrialResult::Passed);
+        }
+        self.rejections.open(now, backoff(&self.delays));
+        warn!(
+            judged = trial.checked,
+            rejected = trial.rejected,
+            next_trial_in = ?self.next_trial().unwrap_or(now).duration_since(now),
+            "too many messages are still rejected: jetsink pulls nothing until its next try with a few messages"
+        );
+        Some(TrialResult::Failed)
+    }
+
+    /// Notes whether the flow `is_starved`: messages wait at the server, and those that are kept
+    /// here leave no room for them. Returns whether the oldest kept messages must give way now.
+    pub(in crate::runner) fn must_make_room(&mut self, is_starved: bool, now: Instant) -> bool {
+        if !is_starved {
+            return false;
+        }
+        if self.starvation.is_closed() {
+            self.starvation.open(now, backoff(&self.delays));
+        }
+        let is_due = self.starvation.begin_trial(now);
+        if is_due {
+            self.starvation.open(now, backoff(&self.delays));
+        }
+        is_due
+    }
+
+    /// No message is kept any more, so the next lack of room begins with the shortest delay.
+    pub(in crate::runner) fn end_starvation(&mut self) {
+        self.starvation = Circuit::default();
+    }
+
+    /// Publishes the oldest withheld dead letters.
+    pub(in crate::runner) fn release_withheld(&self) {
+        info!(
+            most = TRIAL,
+            "the rejected messages that the open breaker holds back fill max_ack_pending: jetsink dead-letters the oldest of \
+             them, so that it can try a few new messages"
+        );
+        self.parking.release_withheld(TRIAL);
+    }
+}
+
+fn backoff(delays: &Delays) -> impl FnOnce(u32) -> Duration {
+    |failures| delays.draw(|rng| BACKOFF.delay(failures, rng))
+}
+
+#[cfg(test)]
+impl Breaker {
+    /// Without a `next_trial`, a trial is running.
+    pub(in crate::runner) fn pretend_open(&mut self, next_trial: Option<Instant>) {
+        self.detail = Some("why".into());
+        match next_trial {
+            Some(until) => self.rejections.open_until(until),
+            None => self.rejections.begin_trial_now(),
+        }
+    }
+}

@@ -1,0 +1,161 @@
+//! The hold: the sink cannot be reached. jetsink pulls nothing, keeps its messages or gives them
+//! back, and probes the sink until it works (docs/internals/guarantees.md#hold).
+
+use std::sync::Arc;
+
+use tokio::time::Instant;
+use tracing::{info, warn};
+
+use super::circuit::Circuit;
+use crate::disposition::Fault;
+use crate::runner::delays::Delays;
+use crate::runner::writer::Writer;
+use crate::telemetry::Metrics;
+
+/// Whether the output is on hold, and when it probes the sink.
+#[derive(Debug)]
+pub(in crate::runner) struct Hold {
+    /// Closed while writes can begin. Its trial is a probe.
+    circuit: Circuit,
+    /// Nothing has failed. jetsink has just started, or has written nothing for a while, and probes
+    /// the sink before it pulls. Each useless pull raises the delivery counts, and during a long
+    /// outage with many restarts the messages would reach their crash limit.
+    is_routine_probe: bool,
+    /// The last error of a sink that is down. It stays until a write shows that the sink works.
+    sink_down: Option<Arc<str>>,
+    writer: Arc<Writer>,
+    delays: Arc<Delays>,
+    metrics: Arc<Metrics>,
+}
+
+/// What the result of a probe has changed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[must_use]
+pub(in crate::runner) enum Change {
+    None,
+    OutageBegan,
+    OutageEnded,
+}
+
+impl Hold {
+    pub(in crate::runner) fn new(
+        writer: &Arc<Writer>,
+        delays: &Arc<Delays>,
+        metrics: &Arc<Metrics>,
+    ) -> Self {
+        Self {
+            circuit: Circuit::default(),
+            is_routine_probe: false,
+            sink_down: None,
+            writer: Arc::clone(writer),
+            delays: Arc::clone(delays),
+            metrics: Arc::clone(metrics),
+        }
+    }
+
+    pub(in crate::runner) const fn is_active(&self) -> bool {
+        !self.circuit.is_closed()
+    }
+
+    pub(in crate::runner) const fn is_routine_probe(&self) -> bool {
+        self.is_routine_probe
+    }
+
+    pub(in crate::runner) const fn is_outage(&self) -> bool {
+        self.is_active() && !self.is_routine_probe
+    }
+
+    /// The text for readiness while the sink counts as down.
+    pub(in crate::runner) fn sink_down(&self) -> Option<Arc<str>> {
+        self.sink_down.clone()
+    }
+
+    pub(in crate::runner) const fn next_probe(&self) -> Option<Instant> {
+        self.circuit.next_trial()
+    }
+
+    /// Holds because the sink is down. Does nothing during another hold.
+    pub(in crate::runner) fn begin_outage(&mut self, detail: &str) -> Change {
+        if self.is_active() {
+            return Change::None;
+        }
+        self.metrics.holds.increment();
+        warn!(
+            sink = self.writer.sink_name(),
+            detail, "the sink is down: jetsink stops pulling and probes the sink until it works"
+        );
+        self.pause(detail);
+        Change::OutageBegan
+    }
+
+    /// Probes the sink before pulling more. A probe can hang like a write, so it is timed like one.
+    pub(in crate::runner) fn begin_routine_probe(&mut self, now: Instant) {
+        self.is_routine_probe = true;
+        self.circuit.open_until(now);
+        self.writer.begin_call(now);
+    }
+
+    /// Lets writes begin without the result of a routine probe.
+    pub(in crate::runner) const fn skip_routine_probe(&mut self) {
+        if self.is_routine_probe() {
+            self.end();
+        }
+    }
+
+    /// Whether a probe is due. The caller must start it, and pass on its result.
+    pub(in crate::runner) fn take_due_probe(&mut self, now: Instant) -> bool {
+        self.circuit.begin_trial(now)
+    }
+
+    pub(in crate::runner) fn note_probe(&mut self, result: Result<(), Fault>) -> Change {
+        if !self.is_active() {
+            return Change::None;
+        }
+        if self.is_routine_probe {
+            return self.end_routine_probe(result);
+        }
+        if let Err(fault) = result {
+            self.pause(fault.detail());
+            return Change::None;
+        }
+        self.end();
+        info!(
+            sink = self.writer.sink_name(),
+            "the sink works again: pulling starts again"
+        );
+        Change::OutageEnded
+    }
+
+    fn end_routine_probe(&mut self, result: Result<(), Fault>) -> Change {
+        self.end();
+        self.writer.end_call(false);
+        if let Err(fault) = result {
+            return self.begin_outage(fault.detail());
+        }
+        self.circuit.reset_backoff();
+        Change::None
+    }
+
+    fn pause(&mut self, detail: &str) {
+        self.sink_down = Some(detail.into());
+        self.circuit
+            .open(Instant::now(), |failures| self.delays.retry(failures));
+    }
+
+    /// The sink has stored a record, so the delays of the next hold start from the shortest.
+    pub(in crate::runner) const fn note_commit(&mut self) {
+        self.circuit.reset_backoff();
+    }
+
+    /// Clears the reason `sink_down`, unless a hold is active.
+    pub(in crate::runner) fn clear_sink_down(&mut self) {
+        if !self.is_active() {
+            self.sink_down = None;
+        }
+    }
+
+    const fn end(&mut self) {
+        self.circuit.close();
+        self.is_routine_probe = false;
+    }
+}

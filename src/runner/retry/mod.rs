@@ -1,0 +1,35 @@
+//! Retries: what follows from a failed write (docs/internals/guarantees.md#failed-writes).
+//!
+//! Every pause is a `circuit.rs`: closed, open until a time, or half-open during a trial. The other
+//! files say what opens it and what a trial is.
+//!
+//! | file | opens when | a trial is |
+//! |---|---|---|
+//! | `hold.rs` | a probe of the sink fails | the next probe |
+//! | `scheduler.rs` | a write stores nothing | the oldest waiting message and one other |
+//! | `breaker.rs` | too many messages are rejected | 16 new messages |
+//!
+//! `failure_attribution.rs` decides about each failed record, with the evidence in
+//! `write_stats.rs`. `refusals.rs` does so for the records that the sink refuses. `give_up.rs` ends
+//! waits, `verdicts.rs` makes their dead letters, and `wait_report.rs` tells the operator.
+
+mod breaker;
+mod circuit;
+mod failure_attribution;
+mod give_up;
+mod hold;
+mod refusals;
+mod scheduler;
+mod verdicts;
+mod wait_report;
+mod write_stats;
+
+pub(super) use self::breaker::{Breaker, TRIAL, TrialResult};
+pub(super) use self::failure_attribution::{Assessment, FailureAttribution, Write};
+pub(super) use self::give_up::{WaitingRoom, Witnesses, first_deadline, lacks_witness};
+pub(super) use self::hold::{Change, Hold};
+pub(super) use self::refusals::{Failed, Refusals};
+pub(super) use self::scheduler::{RetryScheduler, RoundResult};
+pub(super) use self::verdicts::Exhaustion;
+pub(super) use self::wait_report::{PauseEnd, WaitReport};
+pub(super) use self::write_stats::LimitReached;
