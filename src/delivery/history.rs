@@ -8,6 +8,12 @@ pub trait StreamHistory: Send + Sync {
     /// How often the client has connected so far. After each reconnect the server may have restarted.
     fn connects(&self) -> u64;
 
+    /// Whether the durable delivers at least the newest message of each subject that the stream had
+    /// when the durable was created.
+    fn reads_every_key(&self) -> bool {
+        false
+    }
+
     /// The last sequence of the stream. `None`: the stream is gone, or jetsink may not read it.
     fn last_sequence(&self) -> BoxFuture<'_, Result<Option<u64>, StreamUnavailable>>;
 

@@ -25,6 +25,7 @@ mod error;
 mod isolation;
 mod partitions;
 mod probe;
+mod publish;
 mod pulls;
 mod reply;
 mod settings;
@@ -58,6 +59,7 @@ pub(crate) use partitions::occupancy::{Occupancy, OccupancyReader};
 pub(crate) use partitions::own_pulls::OwnPulls;
 pub use probe::facts::FactsReader;
 pub use probe::permissions::try_permissions;
+pub(crate) use publish::{Confirmed, PublishTarget, WrongStream};
 #[cfg(feature = "testing")]
 pub(crate) use pulls::open_pulls::{End, GRACE, OpenPulls, PullLimits};
 pub use pulls::pull::PullSettings;

@@ -32,7 +32,7 @@ impl Connection {
             }
             None => sink.note_stream(stream.created_at()).await,
         }
-        let history = ServerHistory::new(self, name);
+        let history = ServerHistory::new(self, name, durable);
         sink.note_history(Arc::new(history)).await;
     }
 

@@ -3,17 +3,30 @@
 use super::{ApiError, Connection, StreamReader};
 use crate::base::clock::Timestamp;
 use crate::delivery::{BoxFuture, StreamHistory, StreamUnavailable};
+use crate::jetstream::api::ConsumerInfo;
 
 /// A stream on a server.
 pub(super) struct ServerHistory {
     connection: Connection,
     stream: String,
     reader: StreamReader,
+    reads_every_key: bool,
 }
 
 impl ServerHistory {
-    pub(super) fn new(connection: &Connection, stream: &str) -> Self {
+    pub(super) fn new(
+        connection: &Connection,
+        stream: &str,
+        durable: Option<&ConsumerInfo>,
+    ) -> Self {
+        let is_whole = |durable: &ConsumerInfo| {
+            let config = &durable.config;
+            let is_first =
+                config.deliver_policy == "by_start_sequence" && config.opt_start_seq == Some(1);
+            is_first || matches!(config.deliver_policy.as_str(), "all" | "last_per_subject")
+        };
         Self {
+            reads_every_key: durable.is_some_and(is_whole),
             connection: connection.clone(),
             stream: stream.to_owned(),
             reader: StreamReader::new(connection, stream),
@@ -22,6 +35,10 @@ impl ServerHistory {
 }
 
 impl StreamHistory for ServerHistory {
+    fn reads_every_key(&self) -> bool {
+        self.reads_every_key
+    }
+
     fn connects(&self) -> u64 {
         self.connection.connects()
     }

@@ -69,6 +69,10 @@ pub(crate) struct OpenReplay {
 }
 
 impl OpenReplay {
+    pub(crate) fn sink(&self) -> &dyn Sink {
+        &*self.sink
+    }
+
     /// Opens the sink of `settings`, and tells it about the stream as a daemon would.
     pub(crate) async fn open(
         connection: &Connection,

@@ -13,6 +13,7 @@ mod interest_watch;
 mod observer;
 mod open_sink;
 mod preflight;
+pub(crate) mod restored;
 mod rule_watch;
 mod state;
 mod stream_watch;

@@ -6,6 +6,7 @@ use tracing::{debug, error, info, warn};
 
 use super::comparison::Comparison;
 use super::open_sink::sink_of;
+use super::restored::repeated_by_new_durable;
 use crate::config::Settings;
 use crate::jetstream::preflight::{
     Code, Finding, LeftOut, LetterPlan, Level, Past, Plan, assess_skips, inspect, judge_left_out,
@@ -161,6 +162,10 @@ pub(super) async fn check_before_binding(
     if !settings.consumer.may_create() {
         return Ok(());
     }
+    if let Some(finding) = repeated_by_new_durable(connection, settings, past).await {
+        refused(std::slice::from_ref(&finding))?;
+        warn!(code = finding.code.as_str(), "{}", finding.text());
+    }
     let plan = Plan {
         past: past.clone(),
         ..plan(settings)
@@ -213,6 +218,7 @@ pub(super) async fn check_bound(
         remembers_for,
         // The open sink has reported these itself.
         to_be_created: _,
+        ..
     } = destination.unwrap_or_default();
     plan.past = past;
     plan.sink_memory = remembers_for;

@@ -111,6 +111,7 @@ fn finding(flaw: Flaw) -> Finding {
         FlawKind::Unreachable => Code::RuleUnreachable,
         FlawKind::NotInSchema => Code::PathNotInSchema,
         FlawKind::ImpossibleComparison => Code::ComparisonImpossible,
+        FlawKind::DoubtfulExpression => Code::ExpressionDoubtful,
     };
     Finding::warning(code, flaw.seen, flaw.remedy)
 }

@@ -53,7 +53,7 @@ pub(crate) enum Added {
     /// It is in the batch.
     Batched,
     /// The sink has it already.
-    AlreadyStored,
+    AlreadyStored(Committed),
     /// The transform skips it.
     Skipped,
     /// A check has rejected it.
@@ -128,7 +128,7 @@ impl Replay {
     /// Checks a message and adds it to the batch, unless the sink has it already.
     pub(crate) async fn add(&mut self, received: Received) -> Result<Added, RecallError> {
         let received = match received.recall(&*self.sink, RECALL_TIMEOUT).await {
-            Recalled::Stored(_proof) => return Ok(Added::AlreadyStored),
+            Recalled::Stored(proof) => return Ok(Added::AlreadyStored(proof)),
             Recalled::Unknown(received) => *received,
             Recalled::NoAnswer(_) => return Err(RecallError),
         };

@@ -46,6 +46,7 @@ mod shorthand;
 #[cfg(feature = "sqlite")]
 pub mod sqlite;
 pub mod stdout;
+mod stored_sequences;
 mod version_0_1;
 
 pub(crate) use self::nats::{RestoreTarget, StreamCopy};
@@ -64,10 +65,11 @@ pub use read_back::{
     StoredRecord,
 };
 pub use settings::{
-    BatchDefaults, DestinationCheck, ExclusiveUse, OpenError, RecordKey, RowValue, SinkSettings,
-    TableRows,
+    BatchDefaults, DestinationCheck, ExclusiveUse, OpenError, RecordKey, RowCheck, RowValue,
+    SinkSettings, TableRows,
 };
 pub use shorthand::{Address, Destination, Shorthand};
+pub(crate) use stored_sequences::{SequenceCollector, stored_sequences};
 
 #[doc(hidden)]
 pub use crate::old_paths::sinks::*;

@@ -294,6 +294,42 @@ pub struct DestinationCheck {
     /// `table orders`, unless a template names them. `jetsink check` warns if the durable has
     /// settled messages.
     pub to_be_created: Vec<String>,
+    /// Tries messages against the types that the tables have.
+    pub rows: RowCheck,
+    /// The table exists, and has the columns that jetsink creates without the setting `columns`.
+    pub has_builtin_columns: bool,
+}
+
+type Refuses = dyn Fn(&Record) -> Option<Refusal> + Send + Sync;
+
+/// Says whether an existing table would refuse a message. The default knows no table.
+#[derive(Default)]
+#[non_exhaustive]
+pub struct RowCheck {
+    tables: Vec<(String, Arc<Refuses>)>,
+}
+
+impl RowCheck {
+    #[cfg(feature = "_table")]
+    pub(in crate::sinks) fn add(&mut self, table: &str, refuses: Arc<Refuses>) {
+        self.tables.push((table.to_owned(), refuses));
+    }
+
+    #[cfg(feature = "_table")]
+    pub(in crate::sinks) fn extend(&mut self, other: Self) {
+        self.tables.extend(other.tables);
+    }
+
+    pub(crate) fn refuses(&self, table: &str, record: &Record) -> Option<Refusal> {
+        let (_, refuses) = self.tables.iter().find(|(name, _)| name == table)?;
+        refuses(record)
+    }
+}
+
+impl std::fmt::Debug for RowCheck {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_struct("RowCheck").finish_non_exhaustive()
+    }
 }
 
 impl DestinationCheck {

@@ -17,6 +17,8 @@ mod frozen_paths;
 )]
 mod harness;
 #[cfg(test)]
+mod keys;
+#[cfg(test)]
 mod library;
 #[cfg(test)]
 mod outputs;

@@ -12,6 +12,8 @@ use crate::operations::audit::{Doubt, Outcome, Report};
 
 /// The most ranges of sequences in a list, in text and in JSON.
 const TEXT_RANGES: usize = 50;
+/// The audit cannot see records that are elsewhere now.
+const CAUTION: &str = "First make sure that nobody has moved or deleted their records on purpose: a repair stores them again.";
 const JSON_RANGES: usize = 100_000;
 
 const ALSO_MISSING: &str = "A message also looks missing if its dead letter was discarded without \
@@ -239,10 +241,10 @@ impl Printer<'_> {
         };
         Some(match &self.repair_command {
             Some(command) => {
-                format!("To write the missing messages: {command} --repair {sequences}")
+                format!("{CAUTION}\nTo write the missing messages: {command} --repair {sequences}")
             }
             None => format!(
-                "To write the missing messages, repeat the flags of the pipeline with --repair {sequences}"
+                "{CAUTION}\nTo write the missing messages, repeat the flags of the pipeline with --repair {sequences}"
             ),
         })
     }

@@ -27,6 +27,7 @@ use crate::nats::{
     Connection, FactsReader, NatsError, advisory_subjects, find_capturing_stream, try_permissions,
 };
 use crate::operations::trial;
+use crate::pipeline::restored::repeated_by_new_durable;
 use crate::pipeline::{check_destination, filters_in_effect, plan, reach, review_rules};
 use crate::sinks::DestinationCheck;
 use crate::stages::authenticity::{Authenticity, KeySettings};
@@ -326,6 +327,7 @@ async fn look(
     facts.account = reader.account().await;
     facts.answers_once = reader.answers_once(&plan.stream).await;
     let mut findings = inspect(&plan, &facts);
+    findings.extend(Box::pin(repeated_by_new_durable(&connection, &settings, &plan.past)).await);
     // The first partition reports what concerns all.
     if let (Some(0), Some(count)) = (plan.partition, plan.partitions) {
         let outside = reader.outside_partitions(&plan.stream, count).await;
@@ -338,7 +340,15 @@ async fn look(
         findings.sort_by_key(|finding| std::cmp::Reverse(finding.level));
         if stream.is_some() {
             let filters = filters_in_effect(&settings, durable);
-            findings.extend(Box::pin(trial::run(&connection, &settings, filters)).await);
+            findings.extend(
+                Box::pin(trial::run(
+                    &connection,
+                    &settings,
+                    filters,
+                    destination.rows,
+                ))
+                .await,
+            );
         }
     }
     connection.close(CLOSE_TIMEOUT).await;

@@ -10,8 +10,11 @@ use super::selection::{Change, ask};
 use super::target::Target;
 use super::{Failure, Terminal, close};
 use crate::cli::decrypt::Keys;
+use crate::cli::flags::shell_word;
+use crate::cli::output;
 use crate::operations::dead_letters::discard::{Outcome, Report, Request};
 use crate::operations::dead_letters::durables::Durables;
+use crate::operations::dead_letters::session::Session;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Arguments {
@@ -51,6 +54,10 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
         let mut durables = Durables::default();
         plan.inspect(&mut session, |letter| durables.add(&letter.summary))
             .await?;
+        if durables.has_foreign(&session) {
+            session.reporter.end();
+            warn_of_other_durables(&session);
+        }
         ask(&session, "discard", "for good", &durables)?;
     }
     let Report { outcome, ended } = plan.run(&mut session, ctrl_c()).await;
@@ -63,6 +70,31 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     ended?;
     close(session).await;
     Failure::unless_none_left(outcome.kept + outcome.newer)
+}
+
+fn warn_of_other_durables(session: &Session) {
+    let pipelines = session.pipelines.all().iter();
+    let durables = pipelines.flat_map(|pipeline| pipeline.settings().pipelines());
+    let flags =
+        durables.map(|settings| format!("--consumer {}", shell_word(&settings.consumer.durable)));
+    let flags = flags.collect::<Vec<_>>().join(" ");
+    let arguments = std::env::args_os().skip(1);
+    let words: Vec<_> = arguments
+        .map(|word| shell_word(&word.to_string_lossy()))
+        .collect();
+    let line = words.join(" ");
+    // A URL can have credentials. Sequences exclude a filter, and a second `--consumer` adds letters.
+    let remedy = if line.contains('@')
+        || line.contains("--consumer")
+        || words.iter().any(|word| word.parse::<u64>().is_ok())
+    {
+        format!("select with {flags}")
+    } else {
+        format!("run:\n  jetsink {line} {flags}")
+    };
+    output::to_stderr(&format!(
+        "warning: this includes dead letters of durables that the configuration does not name. To keep those, {remedy}\n"
+    ));
 }
 
 fn summary(outcome: &Outcome) -> String {

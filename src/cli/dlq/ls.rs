@@ -6,6 +6,7 @@ use clap::Args;
 
 use super::print::Layout;
 use super::selection::SelectionFlags;
+use super::selection::refuse_source_stream;
 use super::target::Target;
 use super::{Failure, Terminal, close};
 use crate::cli::decrypt::Keys;
@@ -66,6 +67,7 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
             .reporter
             .say("these are the newest dead letters; --limit N shows more");
     }
+    refuse_source_stream(&session, &tally)?;
     if listed == 0 && limit > 0 && layout != Layout::Json {
         session.reporter.say("no dead letter matches");
     }

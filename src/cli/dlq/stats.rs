@@ -5,6 +5,7 @@ use serde_json::{Map, Value, json};
 
 use super::print::json_line;
 use super::selection::SelectionFlags;
+use super::selection::refuse_source_stream;
 use super::target::Target;
 use super::{Failure, Terminal, close};
 use crate::base::clock::Timestamp;
@@ -112,6 +113,7 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
         .open_with_keys(&terminal, &arguments.keys)
         .await?;
     let stats = Stats::count(&mut session, &arguments.selection.selection()).await?;
+    refuse_source_stream(&session, &stats.tally)?;
     terminal.answer(&match arguments.format {
         Format::Text => as_text(&stats, arguments.top),
         Format::Json => json_line(as_json(&stats, arguments.top)),

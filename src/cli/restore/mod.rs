@@ -270,7 +270,11 @@ async fn publish(
         counted(published, "message"),
         plan.present()
     );
-    Ok(conclude(output::to_stdout(&result), is_complete))
+    let printed = output::to_stdout(&result);
+    if let Some(continuation) = plan.continuation(&connection, published).await {
+        preview::show(&preview::of_continuation(continuation, stream));
+    }
+    Ok(conclude(printed, is_complete))
 }
 
 async fn write(

@@ -4,7 +4,7 @@ use indicatif::HumanBytes;
 
 use crate::base::text::counted;
 use crate::cli::output::{on_one_line, to_stderr};
-use crate::operations::restore::{PipelinePlan, StreamPlan, Summary, Written};
+use crate::operations::restore::{Continuation, PipelinePlan, StreamPlan, Summary, Written};
 
 /// The most consumers that are named.
 const MAX_NAMED_CONSUMERS: usize = 20;
@@ -36,6 +36,27 @@ pub(super) fn of_stream(plan: &StreamPlan, target: &str) -> Vec<String> {
         }
     });
     with_warnings(lines, &plan.warnings)
+}
+
+/// How each kind of pipeline continues on a stream that replaces a lost one.
+pub(super) fn of_continuation(continuation: Continuation, stream: &str) -> Vec<String> {
+    let mut lines = vec![
+        "how the pipelines continue (docs/guides/restore.md#replacing-a-lost-stream):".to_owned(),
+        "  a table with key, or a new destination: start it unchanged, from the beginning"
+            .to_owned(),
+    ];
+    match continuation {
+        Continuation::At(start) => lines.extend([
+            format!("  the one that wrote this archive: add --from-sequence {start}, or in [consumer] deliver_policy = \"start_sequence\" and start_sequence = {start}"),
+            "  any other: it may be behind the archive, so first run jetsink restore --from ARCHIVE -c FILE --through-pipeline; then start it in the same way".to_owned(),
+        ]),
+        Continuation::Mixed { others } => lines.push(format!(
+            "  any other: no start is known to be safe, since stream {stream} has {} beside the restored ones. A start after \
+             the restored messages can skip those, and a start before them stores the restored ones again",
+            counted(others, "message")
+        )),
+    }
+    lines
 }
 
 pub(super) fn of_pipeline(plan: &PipelinePlan) -> Vec<String> {
@@ -74,6 +95,11 @@ fn of_archive(summary: &Summary) -> Vec<String> {
         ));
     }
     for (count, noun, remark) in [
+        (
+            summary.first.sequence.saturating_sub(1),
+            "sequence",
+            "before the first: not selected, or not in the archive",
+        ),
         (
             summary.absent_sequences(),
             "sequence",

@@ -20,6 +20,8 @@ const LARGE_DECREASE: f64 = 0.5;
 const FAR_ABOVE: f64 = 1.0 / 3.0;
 /// Up to this share of throttled requests, a real limit lies above a quarter of the rate.
 const MOSTLY_THROTTLED: f64 = 0.7;
+/// The least rate that counts as the first peak, so that a quarter of it is above [`LOWEST_RATE`].
+const LOWEST_PEAK: f64 = 5.0;
 /// Where the rate is not the cause of throttling, the limit rises to this many times the rate.
 const HEADROOM: f64 = 8.0;
 /// The share of throttled requests is an average over about this many responses.
@@ -268,7 +270,7 @@ impl Limits {
         let refused_rate = self
             .adapted
             .map_or_else(|| self.sent.per_second(now), |adapted| adapted.rate);
-        let earlier_peak = self.adapted.map_or(0.0, |adapted| adapted.peak);
+        let earlier_peak = self.adapted.map_or(LOWEST_PEAK, |adapted| adapted.peak);
         let is_new_series = is_costly || self.throttled_share > MOSTLY_THROTTLED;
         let mut peak = if is_new_series {
             refused_rate
@@ -278,7 +280,8 @@ impl Limits {
         let mut rate = refused_rate * factor;
         let mut concurrency = to_float(self.in_flight) * factor;
         // Batches at a low rate still carry many messages, and `rate_test.rs` looks after them.
-        if refused_rate < peak / 4.0 && (peak >= LOW_RATE || !feedback.is_batch) {
+        let is_telling = self.adapted.is_some() && (peak >= LOW_RATE || !feedback.is_batch);
+        if is_telling && refused_rate < peak / 4.0 {
             // A quarter of the rate is still throttled, so the rate is not the cause. Perhaps one
             // server behind a load balancer fails.
             peak = peak.max(HEADROOM * self.sent.per_second(now));

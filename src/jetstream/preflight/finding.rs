@@ -49,6 +49,8 @@ closed_set! {
         SequenceTooHigh = "sequence_too_high",
         /// The durable does not exist, and the file does not let it be created.
         DurableMissing = "durable_missing",
+        /// A new durable would deliver restored messages whose originals the destination has.
+        RestoredMessages = "restored_messages",
         /// The durable does not exist and will be created.
         DurableToBeCreated = "durable_to_be_created",
         /// The durable is not what the file says, and will be changed.
@@ -147,6 +149,8 @@ closed_set! {
         PathNotInSchema = "path_not_in_schema",
         /// An expression compares values that can never be equal.
         ComparisonImpossible = "comparison_impossible",
+        /// An expression is valid, but probably does not do what it seems to.
+        ExpressionDoubtful = "expression_doubtful",
         /// What the rules and paths do with a sample of the stream.
         Sample = "sample",
         /// A rule or path does not fit the sample.

@@ -51,6 +51,17 @@ impl<'a> Origin<'a> {
         Self::of(headers).filter(|origin| origin.stream == stream)
     }
 
+    /// The original of a message that `jetsink restore` has put back into a stream of its name.
+    pub(crate) fn of_restored(headers: &'a Headers, stream: &str) -> Option<Self> {
+        let id = std::str::from_utf8(headers.get("Nats-Msg-Id")?).ok()?;
+        let durable = id.strip_prefix(COPY_ID)?.split('.').nth(1)?;
+        Self::of_copy(id)
+            .filter(|origin| origin.stream == stream && durable.starts_with(Self::RESTORE_PREFIX))
+    }
+
+    /// The message id of a restored message has this in place of the name of a durable.
+    pub(crate) const RESTORE_PREFIX: &'static str = "restore-";
+
     /// Reads a message id that [`copy_id`](Self::copy_id) has made.
     pub(crate) fn of_copy(id: &'a str) -> Option<Self> {
         // No name of a stream or a durable has a dot.

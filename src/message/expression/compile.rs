@@ -14,7 +14,7 @@ use super::functions;
 use super::item::ItemPath;
 use super::meter::steps_of_bytes;
 use super::operators::{Arithmetic, Operator};
-use super::outline::{Comparison, Literal, Operand, Outline};
+use super::outline::{Comparison, Doubt, Literal, Operand, Outline};
 use super::program::{Aspect, Program, Variable};
 use super::syntax::{self, MAX_DEPTH, Place, TYPES, WrittenPath, operands, string_literal};
 use super::tree::{Connective, Element, Loop, LoopBody, Node};
@@ -243,6 +243,11 @@ impl<'tree> Compiler<'tree> {
                     self.refuse_body(right)?;
                 }
                 self.note_comparisons(operator, left, right);
+                if matches!(operator, Operator::Arithmetic(Arithmetic::Divide))
+                    && (self.has_open_type(left) || self.has_open_type(right))
+                {
+                    self.outline.doubts.push(Doubt::Division);
+                }
                 Node::Binary(operator, self.pair(left, right)?)
             }
             (_, _) => return Ok(None),
@@ -284,6 +289,7 @@ impl<'tree> Compiler<'tree> {
             }
             None => None,
         };
+        self.outline.doubts.extend(doubt_of_call(&name, &written));
         self.is_heavy |= function.is_heavy;
         Ok(Node::Call {
             function,
@@ -308,6 +314,18 @@ impl<'tree> Compiler<'tree> {
             candidates,
             default: Box::new(self.branch(default)?),
         })
+    }
+
+    /// Whether the message decides if this operand is an integer or a double.
+    fn has_open_type(&self, node: &IdedExpr) -> bool {
+        let mut arithmetic =
+            [operators::ADD, operators::SUBSTRACT, operators::MULTIPLY].into_iter();
+        if let Some([left, right]) = arithmetic.find_map(|name| operands(node, name)) {
+            let has_double = syntax::is_double(left) || syntax::is_double(right);
+            return !has_double && (self.has_open_type(left) || self.has_open_type(right));
+        }
+        self.compared_path(node)
+            .is_some_and(|path| path.is_within_payload())
     }
 
     /// Notes each literal with which the operator compares a field path.
@@ -436,6 +454,23 @@ fn binary_operator(name: &str, left: &IdedExpr, right: &IdedExpr) -> Option<Oper
         operators::MODULO => Operator::Arithmetic(Arithmetic::Remainder),
         _ => return None,
     })
+}
+
+/// `arguments` begin with the receiver.
+fn doubt_of_call(function: &str, arguments: &[&IdedExpr]) -> Option<Doubt> {
+    let text = |index: usize| string_literal(arguments.get(index)?);
+    let has_dollar_group = |text: &str| {
+        text.split('$')
+            .skip(1)
+            .any(|rest| rest.starts_with(|sign: char| sign.is_ascii_digit()))
+    };
+    match function {
+        "strftime" => (!text(1)?.contains('%')).then_some(Doubt::PlainFormat),
+        "regex.replace" => {
+            (text(1)?.contains('(') && has_dollar_group(text(2)?)).then_some(Doubt::DollarGroup)
+        }
+        _ => None,
+    }
 }
 
 fn literal(node: &IdedExpr) -> Option<Literal> {

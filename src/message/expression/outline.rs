@@ -11,6 +11,38 @@ pub(crate) struct Outline {
     /// Each path once.
     pub(crate) reads: Vec<Read>,
     pub(crate) comparisons: Vec<Comparison>,
+    pub(crate) doubts: Vec<Doubt>,
+}
+
+/// Something valid that rarely does what its author means.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Doubt {
+    /// The types in each message decide whether a division keeps its fraction.
+    Division,
+    /// A format for times without a `%`.
+    PlainFormat,
+    /// A replacement that names a group as `$1`.
+    DollarGroup,
+}
+
+impl Doubt {
+    /// What is wrong, as the predicate of a sentence, and the remedy.
+    pub(crate) const fn explain(self) -> (&'static str, &'static str) {
+        match self {
+            Self::Division => (
+                "divides a value of the message: whole numbers lose the fraction, and a value with a fraction gets a dead letter",
+                "to keep the fraction, write the divisor like 5.0; to drop it, put the value into int()",
+            ),
+            Self::PlainFormat => (
+                "has a time format without %, which is copied as it is",
+                "write it like \"%Y-%m-%d\"",
+            ),
+            Self::DollarGroup => (
+                "has a replacement such as $1, which is copied as it is",
+                "name a group like r\"\\1\"",
+            ),
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -195,3 +195,15 @@ fn type_of_string(text: &str) -> DataType {
         None => DataType::Text,
     }
 }
+
+/// The options for a type that a schema gives. Such messages have their bytes in base64.
+pub(crate) fn declared_options(data_type: &DataType) -> String {
+    let has_bytes = *data_type == DataType::Bytes
+        || matches!(data_type, DataType::Array(element) if **element == DataType::Bytes);
+    let format = if has_bytes {
+        ", format = \"base64\""
+    } else {
+        ""
+    };
+    format!("type = \"{data_type}\"{format}")
+}

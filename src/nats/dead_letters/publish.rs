@@ -24,6 +24,7 @@ use crate::nats::dead_letters::stream::DeadLetterStream;
 use crate::nats::durable::bind::BoundConsumer;
 use crate::nats::error::NatsError;
 use crate::nats::settings::PublisherSettings;
+use crate::nats::{PublishTarget, Stored, WrongStream};
 
 /// Publishes the dead letters of one durable.
 ///
@@ -321,32 +322,21 @@ fn receipt(ack: PubAck, expected: &DeadLetterStream) -> Result<PublishReceipt, D
             _ => DeadLetterError::Refused(detail),
         });
     }
-    // Over a leaf node connection a stream of another domain may capture the subject too, and answer first.
-    if let (Some(expected), Some(domain)) = (&expected.domain, &ack.domain)
-        && expected != domain
-    {
-        return Err(DeadLetterError::Refused(format!(
-            "stream {} of domain {domain} confirmed the dead letter instead of a stream of domain {expected}: both capture the \
-             subject",
-            ack.stream
-        )));
-    }
-    if let Some(expected) = expected
-        .name
-        .as_ref()
-        .filter(|expected| **expected != ack.stream)
-    {
-        return Err(DeadLetterError::Refused(format!(
-            "stream {} confirmed the dead letter instead of stream {expected}",
-            ack.stream
-        )));
-    }
-    let sequence = NonZeroU64::new(ack.seq)
-        .ok_or_else(|| DeadLetterError::Refused("the PubAck names no sequence".into()))?;
-    Ok(PublishReceipt {
+    let target = PublishTarget::new(expected.name.as_deref(), expected.domain.as_deref());
+    let stored = Stored {
         stream: ack.stream,
-        sequence,
+        sequence: ack.seq,
         duplicate: ack.duplicate,
+        domain: ack.domain,
+    };
+    let refused = |wrong: WrongStream| DeadLetterError::Refused(wrong.to_string());
+    let confirmed = target.verify(stored).map_err(refused)?;
+    let sequence =
+        NonZeroU64::new(confirmed.sequence()).ok_or_else(|| refused(WrongStream::NoSequence))?;
+    Ok(PublishReceipt {
+        stream: confirmed.stream().to_owned(),
+        sequence,
+        duplicate: confirmed.is_duplicate(),
     })
 }
 

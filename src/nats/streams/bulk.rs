@@ -38,6 +38,7 @@ pub(crate) struct BulkReader {
     /// `STREAM.NAME`, as the subjects of the API end.
     consumer: String,
     pull: Option<Pull>,
+    pull_messages: usize,
     delivered: u64,
     has_more: bool,
 }
@@ -83,11 +84,16 @@ impl BulkReader {
         let operation = format!("CONSUMER.CREATE.{consumer}");
         let request = json!({ "stream_name": stream, "config": config });
         let created: ConsumerInfo = main.api.call(&operation, &request).await?;
+        // The server gives each consumer its `max_request_batch`, and refuses a larger pull.
+        let most = usize::try_from(created.config.max_batch)
+            .ok()
+            .filter(|most| *most > 0);
         Ok(Self {
             main: main.clone(),
             receiver: main.leaf_reads.new_connection().await?,
             consumer,
             pull: None,
+            pull_messages: most.map_or(PULL_MESSAGES, |most| most.min(PULL_MESSAGES)),
             delivered: 0,
             has_more: created.num_pending > 0,
         })
@@ -119,7 +125,7 @@ impl BulkReader {
             }
             self.has_more = facts.pending > 0;
             pull.received += 1;
-            self.pull = (pull.received < PULL_MESSAGES).then_some(pull);
+            self.pull = (pull.received < self.pull_messages).then_some(pull);
             return Ok(delivery.and_then(stored));
         }
         self.has_more = false;
@@ -144,7 +150,7 @@ impl BulkReader {
     async fn send_pull(&self) -> Result<Pull, ApiError> {
         let client = &self.receiver.client;
         let request = json!({
-            "batch": PULL_MESSAGES,
+            "batch": self.pull_messages,
             "max_bytes": PULL_BYTES.max(self.receiver.max_payload() + DELIVERY_OVERHEAD_BYTES),
             "expires": nanoseconds(PULL_EXPIRES),
         });

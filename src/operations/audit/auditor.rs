@@ -6,7 +6,7 @@
 //! 3. the record of its discard, or a record in the sink;
 //! 4. a redriven copy at the end of the stream, or a newer row of its key.
 
-use std::ops::{Range, RangeInclusive};
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -30,7 +30,7 @@ use crate::jetstream::api::nanoseconds;
 use crate::message::envelope::Identity;
 use crate::nats::{Connection, StreamPages};
 use crate::operations::progress::Progress;
-use crate::sinks::{RecordTime, RecordVisitor, StoredRecord};
+use crate::sinks::{RecordVisitor, SequenceCollector};
 
 /// By default the audit includes this many sequences before the first message of the stream. A work
 /// queue has no settled messages, but its sink can still show doubled ones and gaps.
@@ -138,13 +138,10 @@ impl<'a> Auditor<'a> {
         }
         let removed = earliest..=state.first_seq - 1;
         let stream_began = self.snapshot.earliest_timestamp();
-        let mut older = LastOlderRecord {
-            period_before: stream_began..time,
-            last_removed: *removed.end(),
-            found: 0,
-        };
+        let mut older =
+            SequenceCollector::new(removed.clone(), stream_began..=Timestamp(time.0 - 1));
         self.read_sink(removed, &mut older).await?;
-        Ok(earliest.max(older.found + 1))
+        Ok(older.found.max().map_or(earliest, |last| last + 1))
     }
 
     /// A sequence shortly before the first message of this time or later.
@@ -343,31 +340,4 @@ impl<'a> Auditor<'a> {
             .read(sequences, &self.snapshot, self.progress, visitor);
         Ok(reading.await?)
     }
-}
-
-/// Finds the last removed message whose record is older than a time.
-struct LastOlderRecord {
-    /// Still older records are those of an earlier stream with this name.
-    period_before: Range<Timestamp>,
-    last_removed: u64,
-    /// Its sequence; 0 for none.
-    found: u64,
-}
-
-impl RecordVisitor for LastOlderRecord {
-    fn record(&mut self, record: StoredRecord) {
-        let is_older = match record.stored_at {
-            RecordTime::Exact(time) => self.period_before.contains(&time),
-            RecordTime::Microseconds(time) | RecordTime::NotEarlier(time) => self
-                .period_before
-                .contains(&Timestamp(time.saturating_mul(1000))),
-            RecordTime::Unrecorded => false,
-        };
-        if is_older && record.sequence <= self.last_removed {
-            self.found = self.found.max(record.sequence);
-        }
-    }
-
-    /// Unreadable data only makes the range longer. The audit itself reports it.
-    fn warn(&mut self, _warning: String) {}
 }

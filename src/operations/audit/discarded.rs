@@ -111,6 +111,7 @@ impl<'a> Discards<'a> {
 fn mark_from_file(path: &Path, snapshot: &Snapshot, window: &mut Window) -> io::Result<()> {
     let mut file = BufReader::new(File::open(expand_home(path))?);
     let mut line = Vec::new();
+    let (mut has_text, mut has_record) = (false, false);
     while (&mut file)
         .take(MAX_LINE_BYTES)
         .read_until(b'\n', &mut line)?
@@ -118,8 +119,16 @@ fn mark_from_file(path: &Path, snapshot: &Snapshot, window: &mut Window) -> io::
     {
         if let Some((message, discarded_at)) = discards::parse_audit_line(&line) {
             mark(&message, discarded_at, snapshot, window);
+            has_record = true;
         }
+        has_text |= !line.trim_ascii().is_empty();
         line.clear();
+    }
+    // The file can be a log, so other lines beside the audit lines are normal.
+    if has_text && !has_record {
+        return Err(io::Error::other(
+            "no line of it is an audit line of jetsink dlq discard",
+        ));
     }
     Ok(())
 }

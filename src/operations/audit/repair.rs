@@ -188,7 +188,7 @@ impl Auditor<'_> {
             match replay.add_missing(replayed(envelope)).await {
                 Added::Batched => is_empty = false,
                 Added::Rejected(rejected) => self.report_rejection(&rejected),
-                Added::AlreadyStored | Added::Skipped => {}
+                Added::AlreadyStored(_) | Added::Skipped => {}
             }
         }
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::proposal::Field;
 use crate::base::value::DataType;
 use crate::message::proposal::names::{RESERVED, numbered, snake_case, toml_key};
-use crate::message::proposal::shape::MAX_DECIMAL_PLACES;
+use crate::message::proposal::shape::{MAX_DECIMAL_PLACES, declared_options};
 use crate::message::record::{FieldPath, child_path};
 use crate::sinks::TableOutline;
 
@@ -206,16 +206,4 @@ impl<'a> Lines<'a> {
             self.has_column(name) || self.reserved.contains(name)
         })
     }
-}
-
-/// The options for a type that a schema gives. Such messages have their bytes in base64.
-fn declared_options(data_type: &DataType) -> String {
-    let has_bytes = *data_type == DataType::Bytes
-        || matches!(data_type, DataType::Array(element) if **element == DataType::Bytes);
-    let format = if has_bytes {
-        ", format = \"base64\""
-    } else {
-        ""
-    };
-    format!("type = \"{data_type}\"{format}")
 }

@@ -5,6 +5,8 @@ mod proposal;
 #[cfg(test)]
 mod tests;
 
+use std::sync::Arc;
+
 use self::proposal::Sample;
 use super::preview::{Keys, Outcome, Previewer, SinkCheck, Stages};
 use super::sample::{self, Selection};
@@ -17,6 +19,14 @@ use crate::message::record::Record;
 use crate::nats::{Connection, NatsError};
 use crate::sinks::TableOutline;
 use crate::stages::GateError;
+
+const KEPT_COLUMNS: &str = "\
+# The table has these columns already. Without their lines, new rows would have NULL in them.
+subject = \"subject\"
+message_id = \"message_id\"
+headers = \"headers\"
+payload = \"payload\"
+";
 
 /// Why a configuration can have no columns from the body.
 #[derive(Debug, thiserror::Error)]
@@ -105,11 +115,24 @@ impl Proposer {
             });
         }
         Ok(format!(
-            "\n# From {} of stream {stream}. Check the types before jetsink creates the table.\n[sink.{}.columns]\n{}",
+            "\n# From {} of stream {stream}. Check the types before jetsink creates the table.\n[sink.{}.columns]\n{}{}",
             counted(sample.messages(), "message"),
             settings.sink.name(),
-            sample.proposal(&self.table, bucket_of(stream).is_some())
+            sample.proposal(&self.table, bucket_of(stream).is_some()),
+            self.stored_so_far(settings, &source).await
         ))
+    }
+
+    /// The lines that keep the columns of the table that jetsink has created without `columns`.
+    async fn stored_so_far(&self, settings: &Settings, source: &Arc<SourceNames>) -> &'static str {
+        let has_own_table = self.table.values.is_empty()
+            && settings
+                .sink
+                .chosen()
+                .check_destination(source)
+                .await
+                .has_builtin_columns;
+        if has_own_table { KEPT_COLUMNS } else { "" }
     }
 
     fn add(&self, record: &Record, sample: &mut Sample) {

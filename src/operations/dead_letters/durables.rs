@@ -33,16 +33,20 @@ impl Durables {
         self.named.values().sum::<u64>() + self.others
     }
 
+    /// Whether a letter belongs to a durable that the configuration does not have.
+    pub(crate) fn has_foreign(&self, session: &Session) -> bool {
+        let pipelines = session.pipelines.all();
+        let is_own = |(durable, stream): &(String, String)| {
+            pipelines
+                .iter()
+                .any(|pipeline| pipeline.has_durable(stream, durable))
+        };
+        !pipelines.is_empty() && !self.named.keys().all(is_own)
+    }
+
     /// Names the durables to the operator if there are several, or if it is not the one of the configuration.
     pub(crate) fn report(&self, session: &Session) {
-        let pipelines = session.pipelines.all();
-        let is_foreign = |(durable, stream): &(String, String)| {
-            !pipelines.is_empty()
-                && !pipelines
-                    .iter()
-                    .any(|pipeline| pipeline.has_durable(stream, durable))
-        };
-        if self.named.len() > 1 || self.named.keys().any(is_foreign) {
+        if self.named.len() > 1 || self.has_foreign(session) {
             session
                 .reporter
                 .say(&format!("dead letters by durable: {self}"));

@@ -5,6 +5,7 @@
 
 use std::fs::{File, remove_file};
 use std::io::{self, BufWriter, ErrorKind, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
 use base64::Engine as _;
@@ -127,7 +128,10 @@ pub(crate) async fn export_to_file(
 }
 
 fn create(path: &Path) -> Result<File, DlqError> {
-    File::create_new(path).map_err(|error| {
+    // The letters can have credentials in their headers.
+    let mut options = File::options();
+    options.write(true).create_new(true).mode(0o660);
+    options.open(path).map_err(|error| {
         if error.kind() == ErrorKind::AlreadyExists {
             let path = path.display();
             return DlqError::refused(format!(

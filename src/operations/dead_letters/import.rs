@@ -8,6 +8,7 @@ use bytes::Bytes;
 use super::DlqError;
 use super::durables::Durables;
 use super::export::Line;
+use super::redrive::destinations::{Destinations, Unconfirmed};
 use super::session::Session;
 use crate::base::clock::Timestamp;
 use crate::base::input::{InputError, Lines};
@@ -15,7 +16,7 @@ use crate::base::json;
 use crate::base::subject::{SubjectPattern, is_service};
 use crate::dead_letter::{Form, ParseError, is_newer, summarise};
 use crate::message::envelope::{Headers, is_command};
-use crate::nats::{Answer, Requests, StreamMessage, find_capturing_stream};
+use crate::nats::{Answer, Requests, StreamMessage, WrongStream, find_capturing_stream};
 
 /// Bytes of a line. No server accepts a message above 64 MiB, which are 86 MiB in base64, and twice that in UTF-16.
 pub(crate) const MAX_LINE_BYTES: u64 = 192 << 20;
@@ -49,6 +50,7 @@ pub(crate) struct Report {
 struct Import<'a> {
     session: &'a mut Session,
     requests: Requests,
+    destinations: Destinations,
     outcome: Outcome,
 }
 
@@ -56,6 +58,7 @@ impl Request {
     pub(crate) async fn run(self, session: &mut Session) -> Result<Report, DlqError> {
         let mut import = Import {
             requests: Requests::open(&session.connection).await?,
+            destinations: Destinations::new(&session.connection, session.request_timeout),
             session,
             outcome: Outcome::default(),
         };
@@ -155,29 +158,37 @@ impl Import<'_> {
             .await?;
         let (mut answers, ended) = self.session.answers(&mut self.requests).await;
         ended?;
-        let why = match answers.remove(&ticket) {
-            Some(Answer::Published(Ok(stored))) if stored.stream != self.session.pages.stream() => {
-                format!(
-                    "stream {} has stored it: {}",
-                    stored.stream,
+        let stored = match answers.remove(&ticket) {
+            Some(Answer::Published(stored)) => {
+                stored.map_err(|refused| DlqError::kept(refused.to_string()))?
+            }
+            Some(Answer::Deleted(_)) | None => {
+                return Err(DlqError::kept("the server did not respond"));
+            }
+        };
+        let expected = Some(self.session.pages.stream());
+        let stored = match self.destinations.verify(expected, subject, stored).await {
+            Ok(stored) => stored,
+            Err(Unconfirmed::Elsewhere(WrongStream::Name { found, .. })) => {
+                return Err(DlqError::kept(format!(
+                    "stream {found} has stored it: {}",
                     self.not_captured()
-                )
+                )));
             }
-            Some(Answer::Published(Ok(stored))) if stored.duplicate => {
-                // The server knows the id from its duplicate window, but the message may have been deleted since.
-                match self.session.pages.get_from(&stored.stream, stored.sequence).await? {
-                    Some(found) if is_same(&found, headers, body) => return Ok(true),
-                    // The stored message is another one. Any client can publish a message with this id.
-                    Some(_) => format!(
-                        "another message, {} of stream {}, has its id: import it again when the stream's duplicate window is over",
-                        stored.sequence, stored.stream
-                    ),
-                    None => "it was imported and deleted within the stream's duplicate window: import it again later".into(),
-                }
-            }
-            Some(Answer::Published(Ok(_))) => return Ok(false),
-            Some(Answer::Published(Err(refused))) => refused.to_string(),
-            Some(Answer::Deleted(_)) | None => "the server did not respond".into(),
+            Err(why) => return Err(DlqError::kept(why.to_string())),
+        };
+        if !stored.is_duplicate() {
+            return Ok(false);
+        }
+        // The server knows the id from its duplicate window, but the message may have been deleted since.
+        let (stream, sequence) = (stored.stream(), stored.sequence());
+        let why = match self.session.pages.get_from(stream, sequence).await? {
+            Some(found) if is_same(&found, headers, body) => return Ok(true),
+            // The stored message is another one. Any client can publish a message with this id.
+            Some(_) => format!(
+                "another message, {sequence} of stream {stream}, has its id: import it again when the stream's duplicate window is over"
+            ),
+            None => "it was imported and deleted within the stream's duplicate window: import it again later".into(),
         };
         Err(DlqError::kept(why))
     }

@@ -158,13 +158,13 @@ fn whole_body(record: &Record) -> Result<Option<Cow<'_, str>>, Refusal> {
 
 /// Whether a spreadsheet could run this text. A negative number is a value, even in a string.
 fn is_formula(text: &str) -> bool {
-    let is_negative_number = || {
-        let digits = text.strip_prefix('-').unwrap_or_default();
+    let is_signed_number = || {
+        let digits = text.strip_prefix(['-', '+']).unwrap_or_default();
         digits.starts_with(|digit: char| digit.is_ascii_digit()) && digits.parse::<f64>().is_ok()
     };
     let has_formula_start =
         text.starts_with(['\t', '\r']) || text.trim_start().starts_with(FORMULA_STARTS);
-    has_formula_start && !is_negative_number()
+    has_formula_start && !is_signed_number()
 }
 
 /// Quotes also semicolons and tabs, at which spreadsheets in many languages split a line.

@@ -10,8 +10,8 @@ use tempfile::TempPath;
 use super::ExportError;
 use crate::base::input::expand_home;
 
-/// The mode of any new file, before the umask.
-const NEW_FILE_MODE: u32 = 0o666;
+/// The mode of a new file, before the umask. Headers can have credentials, so others get no access.
+const NEW_FILE_MODE: u32 = 0o660;
 
 /// The destination of an export.
 #[derive(Debug)]

@@ -3,6 +3,9 @@
 use std::io;
 use std::sync::Arc;
 
+use std::ops::RangeInclusive;
+
+use roaring::RoaringTreemap;
 use rustc_hash::FxHashSet;
 
 use super::sorter::{Head, Sorted, SortedReader};
@@ -28,6 +31,12 @@ pub(super) struct Contents {
     /// Whether the archiving pipeline has a transform today, if that is known.
     pub(super) has_transform: Option<bool>,
     pub(super) decryptor: Decryptor,
+    /// The sequences of originals, each with that of a redriven copy.
+    pub(super) redriven: Vec<(u64, u64)>,
+    /// Messages that had a time to live.
+    pub(super) with_ttl: u64,
+    /// Files and folders of the archive that were not read, since their names are not those of records.
+    pub(super) unread: u64,
 }
 
 /// The selected messages in numbers.
@@ -39,6 +48,7 @@ pub(crate) struct Summary {
     pub(crate) bytes: u64,
     pub(crate) first: Identity,
     pub(crate) last: Identity,
+    pub(super) selected: RoaringTreemap,
     /// Further records of the same messages.
     pub(crate) duplicates: u64,
     pub(crate) encrypted: u64,
@@ -66,6 +76,7 @@ impl Summary {
             bytes: 0,
             first: first.identity,
             last: first.identity,
+            selected: RoaringTreemap::new(),
             duplicates: 0,
             encrypted: 0,
             json_values: 0,
@@ -89,6 +100,7 @@ impl Summary {
         self.messages += 1;
         self.bytes += as_u64(head.length);
         self.last = head.identity;
+        self.selected.insert(head.identity.sequence);
         self.encrypted += has(IS_ENCRYPTED);
         self.json_values += has(IS_JSON_VALUE);
         self.transformed += has(IS_TRANSFORMED);
@@ -109,6 +121,15 @@ impl Summary {
             earlier: (earlier.sequence, earlier.stored_at),
             later: (later.sequence, later.stored_at),
         }
+    }
+
+    pub(super) const fn sequences(&self) -> RangeInclusive<u64> {
+        self.first.sequence..=self.last.sequence
+    }
+
+    /// When the messages were stored, with room for the clocks of a cluster.
+    pub(super) const fn times(&self) -> RangeInclusive<Timestamp> {
+        Timestamp(self.first.stored_at.0.saturating_sub(CLOCK_SKEW))..=self.last.stored_at
     }
 
     /// The sequences between the first and the last message that are not restored.
@@ -156,6 +177,22 @@ impl Contents {
         let mut warnings = Vec::new();
         if let Some(problems) = &summary.problems {
             warnings.push(format!("the restore is partial: {problems}"));
+        }
+        if self.unread > 0 {
+            warnings.push(format!(
+"the restore leaves out {} of the archive; to restore such a file, name it with --from",
+ counted(self.unread, "unread file")
+            ));
+        }
+        let repeats = self
+            .redriven
+            .iter()
+            .filter(|(original, _)| summary.selected.contains(*original));
+        if let count @ 1.. = repeats.count() {
+            warnings.push(format!(
+                "the archive has {} beside the original, and both are restored",
+                counted(count, "redriven message")
+            ));
         }
         // An envelope that a producer has made may be meant to get a second envelope.
         if let Some(sequence) = self.encrypted_twice {

@@ -14,9 +14,6 @@ use crate::message::envelope::{COPY_ID, Identity, Origin};
 use crate::nats::{ApiError, BulkReader, Connection, StreamMessage, StreamReader};
 use crate::operations::progress::{PhaseGuard, Progress};
 
-/// The message ids of restored messages have this in place of the name of a durable, followed by
-/// the sequence up to which the target is ignored.
-const DURABLE_PREFIX: &str = "restore-";
 /// The identities of more copies than fit here are ordered on disk.
 const MEMORY_BYTES: usize = 8 << 20;
 /// A consumer is not worth creating for fewer messages.
@@ -27,7 +24,7 @@ const SINGLE_READS: usize = 8;
 /// What stands for the durable in the message ids. After a purge the operator must ignore more of
 /// the target. The ids then change, so the duplicate window does not drop the purged messages.
 pub(super) fn durable_name(ignored_up_to: u64) -> String {
-    format!("{DURABLE_PREFIX}{ignored_up_to}")
+    format!("{}{ignored_up_to}", Origin::RESTORE_PREFIX)
 }
 
 /// The selected messages that the target has.
@@ -201,10 +198,12 @@ impl Found<'_> {
 fn original_of(id: &str, source: &str) -> Option<Identity> {
     let origin = Origin::of_copy(id).filter(|origin| origin.stream == source)?;
     let (_, durable) = id.strip_prefix(COPY_ID)?.split_once('.')?;
-    durable.starts_with(DURABLE_PREFIX).then_some(Identity {
-        sequence: origin.sequence,
-        stored_at: origin.stored_at,
-    })
+    durable
+        .starts_with(Origin::RESTORE_PREFIX)
+        .then_some(Identity {
+            sequence: origin.sequence,
+            stored_at: origin.stored_at,
+        })
 }
 
 #[cfg(test)]

@@ -9,8 +9,9 @@
 //! | `scan`, `contents` | read the selected records; count them, and notice mixed histories |
 //! | `sorter`, `spooled` | order them by identity, on disk if they are many; their form there |
 //! | `to_stream`, `target`, `earlier_copies`, `publisher` | plan a restore into a stream; check that stream; read what it has already; publish |
-//! | `to_pipeline`, `gate`, `keyed` | plan and run a restore into a sink; choose the stages for each record; check a table with a key |
+//! | `to_pipeline`, `gate`, `keyed`, `catch_up` | plan and run a restore into a sink; choose the stages for each record; check a table with a key; check a destination with records |
 
+mod catch_up;
 mod contents;
 mod earlier_copies;
 mod gate;
@@ -28,7 +29,7 @@ use std::ops::RangeInclusive;
 
 pub(crate) use self::contents::Summary;
 pub(crate) use self::to_pipeline::{PipelinePlan, PipelineRequest, Written};
-pub(crate) use self::to_stream::{StreamPlan, StreamRequest};
+pub(crate) use self::to_stream::{Continuation, StreamPlan, StreamRequest};
 use super::replay::ReplayError;
 use crate::base::clock::Timestamp;
 use crate::base::subject::SubjectPattern;
@@ -94,6 +95,13 @@ pub(crate) struct Selection {
     pub(crate) until: Option<Timestamp>,
     /// Empty for all subjects.
     pub(crate) subjects: Vec<SubjectPattern>,
+}
+
+impl Selection {
+    /// Whether the operator has said where to begin.
+    const fn has_start(&self) -> bool {
+        *self.sequences.start() > 0 || self.since.is_some()
+    }
 }
 
 /// Why a restore does not begin, or stops.
@@ -187,6 +195,18 @@ pub(crate) enum Obstacle {
          with a configuration that has one sink"
     )]
     SinkPerPartition,
+    #[error(
+        "the destination would get records a second time: {cause}. Its newest message is sequence {newest}, so \
+         --sequence {}.. writes the later ones. Messages that were in flight or waiting when its pipeline stopped can be \
+         missing below that; --sequence also writes such a range, without this check",
+        .newest + 1
+    )]
+    WouldDouble { cause: String, newest: u64 },
+    #[error(
+        "stream {0} has a subject transform, and the archive has the subjects that it made, so they would be transformed \
+         twice; remove the transform, restore, and then add it again"
+    )]
+    TransformsTwice(String),
     #[error(
         "Parquet does not record whether a transform has changed its messages; add --transformed \
          yes if the archiving pipeline had a transform, or --transformed no"

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use crate::nats::{Answer, NatsError, Refused, Requests, SendError, Stored, Ticket};
+use crate::nats::{Answer, NatsError, Refused, Requests, SendError, Stored, Ticket, WrongStream};
 use crate::sinks::{RestoreTarget, StreamCopy};
 
 /// As many as the nats sink has in flight (docs/internals/nats.md#publishing).
@@ -33,8 +33,8 @@ pub(super) enum PublishError {
     Send(u64, SendError),
     #[error("message {0} was not stored: {1}")]
     Refused(u64, Refused),
-    #[error("message {0} was stored in stream {1} instead of the target stream")]
-    OtherStream(u64, String),
+    #[error("message {0} is not in the target stream: {1}")]
+    OtherStream(u64, WrongStream),
     #[error(
         "the target stream confirmed message {0} with an old sequence: either the stream was \
          recreated, or its duplicate window still has the id of a removed message"
@@ -176,13 +176,14 @@ impl<'a> Publisher<'a> {
     /// restore had in flight. More duplicates than those come from a restore that is running. It can
     /// get further ahead than the duplicate window reaches, so this one gives way.
     fn verify(&mut self, sequence: u64, stored: Stored) -> Result<(), PublishError> {
-        if !self.target.has_sent(&stored) {
-            return Err(PublishError::OtherStream(sequence, stored.stream));
-        }
-        if stored.sequence <= self.known_end {
+        let stored = self
+            .target
+            .verify(stored)
+            .map_err(|wrong| PublishError::OtherStream(sequence, wrong))?;
+        if stored.sequence() <= self.known_end {
             return Err(PublishError::OldSequence(sequence));
         }
-        self.duplicates += usize::from(stored.duplicate);
+        self.duplicates += usize::from(stored.is_duplicate());
         if self.duplicates > MAX_IN_FLIGHT {
             return Err(PublishError::Rival);
         }

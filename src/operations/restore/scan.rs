@@ -13,6 +13,7 @@ use super::{Obstacle, RestoreError, Source, is_selected, is_stream_name};
 use crate::base::subject::SubjectPattern;
 use crate::base::text::counted;
 use crate::message::envelope::SourceNames;
+use crate::message::envelope::{ORIGIN_HEADERS, Origin};
 use crate::message::record::Record;
 use crate::operations::progress::{PhaseGuard, Progress};
 use crate::sinks::RestoreTarget;
@@ -27,6 +28,12 @@ const MAX_SUBJECTS: usize = 10_000;
 const MAX_NAMED: usize = 10;
 /// Progress is reported after this many records.
 const PROGRESS_STEP: u64 = 1024;
+
+const TTL_HEADER: &str = "Nats-TTL";
+/// The most redriven copies that are compared with the destination: 16 MiB.
+const MAX_REDRIVEN: usize = 1_000_000;
+/// The most unread files that are named.
+const MAX_NAMED_UNREAD: u64 = 1000;
 
 /// What the destination asks of the messages.
 pub(super) struct Demands<'a> {
@@ -49,6 +56,10 @@ enum Flaw {
     NoBody,
     #[error("its body is damaged")]
     DamagedBody,
+    #[error(
+        "it is a part of an object, and the archive has it as a JSON value, which can differ from its bytes; archive an object store with payload_mode = \"text_envelope\" or as Parquet"
+    )]
+    ChangedChunk,
     #[error("its headers are malformed")]
     MalformedHeaders,
     #[error("its body is encrypted; add --key-file, or --keep-encrypted")]
@@ -77,6 +88,9 @@ struct Scan<'a> {
     damaged_files: u64,
     named_problems: usize,
     encrypted_twice: Option<u64>,
+    redriven: Vec<(u64, u64)>,
+    with_ttl: u64,
+    unread: u64,
     /// Why the scan has ended the read.
     failure: Option<RestoreError>,
 }
@@ -108,6 +122,9 @@ pub(super) async fn scan(
         damaged_files: 0,
         named_problems: 0,
         encrypted_twice: None,
+        redriven: Vec::new(),
+        with_ttl: 0,
+        unread: 0,
         failure: None,
     };
     let _phase = PhaseGuard::begin(progress, "reading the archive", None);
@@ -133,6 +150,9 @@ pub(super) async fn scan(
         subjects,
         sorted,
         encrypted_twice: scan.encrypted_twice,
+        redriven: scan.redriven,
+        with_ttl: scan.with_ttl,
+        unread: scan.unread,
         has_transform: source.archives.has_transform,
         decryptor: source.decryptor,
     })
@@ -204,6 +224,7 @@ impl Scan<'_> {
             Ok((flags, body)) => {
                 let parts = [self.prefix.as_slice(), body];
                 self.sorter.push(record.identity, flags, &parts)?;
+                self.note_headers(record, &names);
             }
             Err(flaw) => {
                 self.flawed_records += 1;
@@ -214,6 +235,23 @@ impl Scan<'_> {
         Ok(())
     }
 
+    /// Notes the headers that the preview speaks of. The prefix is that of this record.
+    fn note_headers(&mut self, record: &ArchivedRecord<'_>, names: &Arc<SourceNames>) {
+        if !record.headers.contains(ORIGIN_HEADERS[0]) && !record.headers.contains(TTL_HEADER) {
+            return;
+        }
+        let Ok(message) = spooled::read(self.prefix.clone(), record.identity, names) else {
+            return;
+        };
+        self.with_ttl += u64::from(message.headers.get(TTL_HEADER).is_some());
+        if let Some(original) = Origin::of_redriven(&message.headers, &names.stream)
+            && self.redriven.len() < MAX_REDRIVEN
+        {
+            self.redriven
+                .push((original.sequence, record.identity.sequence));
+        }
+    }
+
     /// Writes the prefix of a record, and returns its flags and its body.
     fn examine<'record>(
         &mut self,
@@ -222,6 +260,9 @@ impl Scan<'_> {
     ) -> Result<(u8, &'record [u8]), Flaw> {
         let (mut flags, body) = match record.body {
             ArchivedBody::Exact(body) => (0, body),
+            ArchivedBody::Json(_) if is_object_chunk(record.subject) => {
+                return Err(Flaw::ChangedChunk);
+            }
             ArchivedBody::Json(body) => (IS_JSON_VALUE, body),
             ArchivedBody::Omitted => return Err(Flaw::NoBody),
             ArchivedBody::Damaged => return Err(Flaw::DamagedBody),
@@ -329,8 +370,20 @@ impl ArchiveVisitor for Scan<'_> {
         })
     }
 
+    fn skipped(&mut self, description: String) {
+        self.unread += 1;
+        if self.unread <= MAX_NAMED_UNREAD {
+            self.progress.note(&description);
+        }
+    }
+
     fn damage(&mut self, description: String) {
         self.damaged_files += 1;
         self.name_problem(&description);
     }
+}
+
+/// Whether this is the subject of a chunk in a NATS object store: `$O.<bucket>.C.<id>`.
+fn is_object_chunk(subject: &str) -> bool {
+    subject.starts_with("$O.") && subject.split('.').nth(2) == Some("C")
 }

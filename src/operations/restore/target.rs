@@ -5,10 +5,14 @@ use std::time::Duration;
 
 use rustc_hash::FxHashSet;
 
+use super::contents::Contents;
 use super::{Obstacle, RestoreError, Summary};
+use crate::base::clock::Timestamp;
 use crate::base::subject::SubjectPattern;
+use crate::base::text::counted;
 use crate::jetstream::api::{ConsumerInfo, StreamInfo, limit};
 use crate::jetstream::preflight::Seen;
+use crate::message::envelope::bucket_of;
 use crate::nats::{ApiError, Connection, FactsReader, NatsError, stream_configuration};
 
 /// The most streams that are searched for a way from the target to the source.
@@ -111,6 +115,16 @@ pub(super) fn check_room(
         Some(format!("{name} {limit}"))
     });
     let cause = match exceeded {
+        // Later values of a key replace earlier ones, so the sum of all says little.
+        Some(limit)
+            if config.discard == "new"
+                && config.max_msgs_per_subject > 0
+                && !config.discard_new_per_subject =>
+        {
+            format!(
+                "refuses messages if their latest values exceed {limit}, and removes older ones"
+            )
+        }
         Some(limit) if config.discard == "new" => {
             return Err(Obstacle::TargetTooSmall {
                 target: config.name.clone(),
@@ -128,6 +142,25 @@ pub(super) fn check_room(
         "stream {} {cause}; once it has removed one, an interrupted restore cannot continue",
         config.name
     )))
+}
+
+/// Warns of the messages that return although the source had removed them. An archive records no removal.
+pub(super) fn returning(target: &StreamInfo, contents: &Contents, now: Timestamp) -> Vec<String> {
+    let (config, summary) = (&target.config, &contents.summary);
+    let mut warnings = Vec::new();
+    if bucket_of(&config.name).is_some() {
+        warnings.push("keys that had expired return, and so does the history of purged keys; only deletes that the archive has apply again".to_owned());
+    } else if config.name == summary.stream {
+        warnings.push("messages that were deleted, purged or consumed return too".to_owned());
+    }
+    if contents.with_ttl > 0 {
+        warnings.push(format!("the time to live of {} is not restored: they return even if they had expired, and no longer expire", counted(contents.with_ttl, "message")));
+    }
+    let oldest_kept = Timestamp(now.0.saturating_sub_unsigned(config.max_age));
+    if config.max_age > 0 && summary.first.stored_at < oldest_kept {
+        warnings.push(format!("messages older than the max_age of stream {} return, and stay for that time again; --since {} leaves them out", config.name, oldest_kept.rfc3339()));
+    }
+    warnings
 }
 
 /// The consumers that get messages with these subjects; `None` if they cannot be listed.

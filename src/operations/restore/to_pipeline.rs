@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use super::catch_up::CatchUp;
 use super::contents::Contents;
 use super::gate::{RestoreGate, Treatment};
 use super::keyed::{self, Lineage, Table};
@@ -40,6 +41,7 @@ pub(crate) struct PipelinePlan {
     gate: Arc<RestoreGate>,
     /// What the sink is told about the stream, if the server no longer has it.
     age: Option<StreamAge>,
+    catch_up: CatchUp,
     is_transformed: bool,
     pub(crate) warnings: Vec<String>,
 }
@@ -92,6 +94,7 @@ impl PipelinePlan {
             maps_subjects: false,
             encryption: Some(&settings.gate.encryption),
         };
+        let has_start = source.selection.has_start();
         let contents = scan(source, &demands, progress).await?;
         let summary = &contents.summary;
         let checks_signatures = settings.gate.authenticity != Authenticity::NotRequired;
@@ -123,6 +126,7 @@ impl PipelinePlan {
         let lineage = Lineage::of(connection, summary).await?;
         let sink = settings.sink.chosen();
         let mut table = Table::New;
+        let mut catch_up = CatchUp::default();
         if sink.record_key().is_some() {
             table = keyed::check_table(sink, &contents.names, summary, lineage).await?;
             warnings.push(
@@ -130,6 +134,8 @@ impl PipelinePlan {
                  among the restored messages"
                     .to_owned(),
             );
+        } else if !has_start {
+            catch_up = CatchUp::compare(sink, &contents, &mut warnings).await?;
         }
         let age = lineage.age(summary, table);
         Ok(Self {
@@ -137,6 +143,7 @@ impl PipelinePlan {
             contents,
             gate,
             age,
+            catch_up,
             is_transformed,
             warnings,
         })
@@ -160,6 +167,10 @@ impl PipelinePlan {
         let purpose = Purpose::Restore(self.age);
         let gate = Arc::clone(&self.gate);
         let mut sink = OpenReplay::open(connection, &self.settings, gate, purpose).await?;
+        let recognizes = self
+            .catch_up
+            .check_memory(sink.sink(), &self.contents)
+            .await;
         let mut run = Run {
             replay: &mut sink.replay,
             progress,
@@ -167,7 +178,10 @@ impl PipelinePlan {
             written: Written::default(),
             has_batch: false,
         };
-        let written = self.write(&mut run).await.map(|()| run.written);
+        let written = match recognizes {
+            Ok(()) => self.write(&mut run).await.map(|()| run.written),
+            Err(obstacle) => Err(obstacle.into()),
+        };
         if let Err(error) = sink.close().await {
             progress.say(&format!("warning: the sink did not close cleanly: {error}"));
         }
@@ -186,7 +200,7 @@ impl PipelinePlan {
                 .announce(treatment(head.flags, self.is_transformed));
             match run.replay.add_missing(replayed(message)).await {
                 Added::Batched => run.has_batch = true,
-                Added::AlreadyStored => run.written.stored += 1,
+                Added::AlreadyStored(_) => run.written.stored += 1,
                 Added::Skipped => run.written.skipped += 1,
                 Added::Rejected(rejected) => run.reject(&rejected),
             }

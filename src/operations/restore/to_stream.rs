@@ -5,11 +5,13 @@ use super::earlier_copies::{EarlierCopies, durable_name, refuse_removed};
 use super::publisher::{MAX_IN_FLIGHT, PublishError, Publisher};
 use super::scan::{Demands, scan};
 use super::{Obstacle, RestoreError, Source, Summary, target};
+use crate::base::clock::{Clock as _, SystemClock};
 use crate::base::error::chain;
 use crate::base::text::counted;
 use crate::jetstream::api::StreamInfo;
+use crate::message::envelope::Origin;
 use crate::message::record::{Record, Template};
-use crate::nats::{Connection, Requests};
+use crate::nats::{Connection, Requests, StreamReader};
 use crate::operations::progress::{PhaseGuard, Progress};
 use crate::sinks::RestoreTarget;
 
@@ -30,6 +32,15 @@ pub(crate) struct StreamRequest {
     pub(crate) rate: Option<u32>,
     /// One message is in flight, so that no failure can change the order.
     pub(crate) is_strict: bool,
+}
+
+/// How a pipeline that has stored the originals of the restored messages can continue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Continuation {
+    /// At this sequence. The stream has only restored messages before it.
+    At(u64),
+    /// The stream has so many other messages too, which a start after the restored ones could skip.
+    Mixed { others: u64 },
 }
 
 /// What a restore would publish. Nothing is published before [`run`](Self::run).
@@ -73,6 +84,13 @@ impl StreamPlan {
         };
         let is_namesake = source.selection.stream.as_ref() == Some(name);
         if is_namesake && target.state.first_seq > 1 {
+            // An interrupted restore leaves such a stream too, if it replaces the values of keys.
+            let first = StreamReader::new(connection, name)
+                .get(target.state.first_seq)
+                .await;
+            if first.is_ok_and(|first| Origin::of_restored(&first.headers, name).is_some()) {
+                refuse_removed(&target, 0)?;
+            }
             return Err(Obstacle::TargetIsSource(name.clone()).into());
         }
         let contents = scan(source, &demands, progress).await?;
@@ -81,7 +99,13 @@ impl StreamPlan {
         if target::is_source(&target, summary) {
             return Err(Obstacle::TargetIsSource(name.clone()).into());
         }
+        let is_replacement = *name == summary.stream;
+        let transform = target.config.own_transform();
+        if is_replacement && transform.is_some_and(|transform| !transform.only_adds_partition()) {
+            return Err(Obstacle::TransformsTwice(name.clone()).into());
+        }
         let mut warnings = contents.warnings();
+        warnings.extend(target::returning(&target, &contents, SystemClock.now()));
         warnings.extend(contents.doubt_of_transform().map(str::to_owned));
         warnings.extend(target::refuse_feeding(connection, name, &summary.stream).await?);
         let consumers = target::audience(connection, &target, contents.subjects.as_ref()).await;
@@ -121,6 +145,28 @@ impl StreamPlan {
     /// How many messages would be published.
     pub(crate) fn missing(&self) -> u64 {
         self.contents.summary.messages - self.present()
+    }
+
+    /// Where the pipelines of a replaced stream continue, once all messages are published. `None`:
+    /// the target is another stream, or cannot be read.
+    pub(crate) async fn continuation(
+        &self,
+        connection: &Connection,
+        published: u64,
+    ) -> Option<Continuation> {
+        let summary = self.summary();
+        if self.request.stream != summary.stream {
+            return None;
+        }
+        let last = target::read(connection, &self.request.stream)
+            .await
+            .ok()?
+            .state
+            .last_seq;
+        Some(match last.saturating_sub(self.present() + published) {
+            0 => Continuation::At(last + 1),
+            others => Continuation::Mixed { others },
+        })
     }
 
     /// Publishes the missing messages, and returns their number.

@@ -22,6 +22,7 @@ use crate::config::Settings;
 use crate::jetstream::preflight::{Code, Finding};
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::nats::Connection;
+use crate::sinks::RowCheck;
 use crate::stages::GateError;
 use crate::stages::watch::{Reading, Role, SubjectRule, subject_rules};
 
@@ -35,11 +36,13 @@ pub(crate) async fn run(
     connection: &Connection,
     settings: &Settings,
     filters: Vec<String>,
+    tables: RowCheck,
 ) -> Vec<Finding> {
     // The caller reports keys and schemas that cannot be read.
     let Some(mut trial) = Trial::open(settings).ok().filter(Trial::has_work) else {
         return Vec::new();
     };
+    trial.tables = tables;
     let consumer = &settings.consumer;
     let source = SourceNames::shared(&consumer.stream, &consumer.durable);
     let selection = Selection {
@@ -69,6 +72,7 @@ pub(crate) async fn run(
 /// The counts so far.
 struct Trial {
     previewer: Previewer,
+    tables: RowCheck,
     all: Outcomes,
     rules: Vec<(SubjectRule, Outcomes)>,
     /// For each reason code, the number of its messages and the detail of the first.
@@ -94,6 +98,7 @@ impl Trial {
         let rules = subject_rules(&settings.gate).into_iter();
         Ok(Self {
             previewer: Previewer::open(settings, Stages::All, Keys::SignaturesOnly)?,
+            tables: RowCheck::default(),
             all: Outcomes::default(),
             rules: rules.map(|rule| (rule, Outcomes::default())).collect(),
             rejections: BTreeMap::new(),
@@ -112,7 +117,13 @@ impl Trial {
         self.fields.add_headers(&envelope.headers);
         self.fields.add_body(&envelope.payload);
         let subject = envelope.subject.clone();
-        let preview = self.previewer.preview(envelope, SinkCheck::DeclaredTypes);
+        let mut preview = self.previewer.preview(envelope, SinkCheck::DeclaredTypes);
+        if let Outcome::Stored(stored) = &preview.outcome
+            && let Some(table) = stored.rows.as_ref().and_then(|rows| rows.table.as_ref())
+            && let Some(refusal) = self.tables.refuses(table, &stored.record)
+        {
+            preview.outcome = Outcome::Refused(refusal.into());
+        }
         if let Some(body) = &preview.plain_body {
             self.fields.add_body(body);
             self.stored_fields.add_body(body);

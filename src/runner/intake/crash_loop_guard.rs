@@ -175,26 +175,26 @@ mod tests {
     };
 
     fn beginning(crash_limit: u64, left: LeftBehind) -> CrashLoopGuard {
-        let mut suspicion = CrashLoopGuard::new(100, crash_limit);
-        suspicion.left_behind(left, Instant::now());
-        suspicion
+        let mut guard = CrashLoopGuard::new(100, crash_limit);
+        guard.left_behind(left, Instant::now());
+        guard
     }
 
-    fn arrivals(crash_loop_guard: &mut CrashLoopGuard, counts: &[u64]) -> Vec<usize> {
+    fn arrivals(guard: &mut CrashLoopGuard, counts: &[u64]) -> Vec<usize> {
         let now = Instant::now();
         let arrive = |count: &u64| {
-            suspicion.arrived(*count, now);
-            suspicion.cap()
+            guard.arrived(*count, now);
+            guard.cap()
         };
         counts.iter().map(arrive).collect()
     }
 
     #[test]
     fn pulls_begin_at_one_and_double_up_to_the_ceiling() {
-        let mut suspicion = CrashLoopGuard::new(100, 10);
-        assert_eq!(suspicion.cap(), 1);
+        let mut guard = CrashLoopGuard::new(100, 10);
+        assert_eq!(guard.cap(), 1);
         assert_eq!(
-            arrivals(&mut suspicion, &[1; 8]),
+            arrivals(&mut guard, &[1; 8]),
             [2, 4, 8, 16, 32, 64, 100, 100]
         );
     }
@@ -202,19 +202,19 @@ mod tests {
     #[test]
     fn the_cap_narrows_to_a_few_and_then_to_one_near_the_crash_limit() {
         for (crash_limit, doubtful, suspect) in [(10, 6, 7), (100, 6, 97), (8, 4, 5), (5, 3, 4)] {
-            let mut suspicion = CrashLoopGuard::new(2000, crash_limit);
-            arrivals(&mut suspicion, &[doubtful - 1; 20]);
-            assert_eq!(suspicion.cap(), 2000);
+            let mut guard = CrashLoopGuard::new(2000, crash_limit);
+            arrivals(&mut guard, &[doubtful - 1; 20]);
+            assert_eq!(guard.cap(), 2000);
             let counts = [doubtful, suspect - 1, suspect, 0, 1];
-            assert_eq!(arrivals(&mut suspicion, &counts), [32, 32, 1, 1, 2]);
+            assert_eq!(arrivals(&mut guard, &counts), [32, 32, 1, 1, 2]);
         }
     }
 
     #[test]
     fn on_probation_a_message_is_alone_only_if_it_cannot_spare_a_delivery() {
         for (crash_limit, first_suspect) in [(10, 7), (7, 4), (6, 3), (4, 3), (3, 2)] {
-            let suspicion = beginning(crash_limit, LEFT);
-            let found = (1..).find(|deliveries| suspicion.is_suspect(*deliveries));
+            let guard = beginning(crash_limit, LEFT);
+            let found = (1..).find(|deliveries| guard.is_suspect(*deliveries));
             assert_eq!(found, Some(first_suspect), "{crash_limit}");
         }
     }
@@ -248,32 +248,32 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn probation_lasts_until_every_ack_wait_has_passed_and_no_redelivery_comes() {
-        let mut suspicion = beginning(10, LEFT);
-        arrivals(&mut suspicion, &[1, 2, 1, 0, 1]);
+        let mut guard = beginning(10, LEFT);
+        arrivals(&mut guard, &[1, 2, 1, 0, 1]);
         tokio::time::advance(Duration::from_secs(3)).await;
-        arrivals(&mut suspicion, &[2, 3, 2]);
-        assert!(suspicion.is_on_probation());
-        arrivals(&mut suspicion, &[1]);
-        assert!(!suspicion.is_on_probation());
+        arrivals(&mut guard, &[2, 3, 2]);
+        assert!(guard.is_on_probation());
+        arrivals(&mut guard, &[1]);
+        assert!(!guard.is_on_probation());
     }
 
     #[tokio::test(start_paused = true)]
     async fn redeliveries_to_another_daemon_prolong_the_probation_for_a_limited_time() {
-        let mut suspicion = beginning(10, LEFT);
-        suspicion.note_durable(0, true);
+        let mut guard = beginning(10, LEFT);
+        guard.note_durable(0, true);
         for is_on_probation in [true, false] {
             tokio::time::advance(LONGEST_PROBATION / 2).await;
-            arrivals(&mut suspicion, &[0]);
-            assert_eq!(suspicion.is_on_probation(), is_on_probation);
+            arrivals(&mut guard, &[0]);
+            assert_eq!(guard.is_on_probation(), is_on_probation);
         }
     }
 
     #[test]
     fn probation_ends_when_all_that_was_delivered_is_settled() {
-        let mut suspicion = beginning(10, LEFT);
-        suspicion.note_durable(9, true);
-        assert!(suspicion.is_on_probation());
-        suspicion.note_durable(10, true);
-        assert!(!suspicion.is_on_probation());
+        let mut guard = beginning(10, LEFT);
+        guard.note_durable(9, true);
+        assert!(guard.is_on_probation());
+        guard.note_durable(10, true);
+        assert!(!guard.is_on_probation());
     }
 }

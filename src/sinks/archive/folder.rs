@@ -92,9 +92,27 @@ fn read_folder(folder: &Path, visitor: &mut dyn ArchiveVisitor) -> Result<(), Re
             .any(|(extension, _)| name.ends_with(extension));
         match ArchiveFormat::of(name) {
             Some(format) if !is_segment => read_listed(&folder.join(name), format, visitor),
+            None if !name.contains(".ndjson.") => {
+                visitor.skipped(format!(
+                    "{} is not read: its name is not that of records",
+                    folder.join(name).display()
+                ));
+                Ok(())
+            }
             Some(_) | None => Ok(()),
         }
-    })
+    })?;
+    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    for link in entries
+        .map(|entry| entry.path())
+        .filter(|path| path.is_symlink() && path.is_dir())
+    {
+        visitor.skipped(format!(
+            "{} is not read: it is a link to a folder",
+            link.display()
+        ));
+    }
+    Ok(())
 }
 
 /// Reads a file that existed a moment ago.
@@ -128,6 +146,11 @@ fn read_file(
             // A daemon can append faster than the file is read.
             let length = file.metadata()?.len();
             let is_open = location.ends_with(OPEN);
+            if length == 0 && !is_open {
+                visitor.skipped(format!(
+                    "{location} is empty; a full disk or an interrupted copy can cause that"
+                ));
+            }
             read_lines(file.take(length), encoding, is_open, &location, visitor)?;
         }
         ArchiveFormat::Parquet => read_parquet(file, &location, visitor)?,

@@ -79,6 +79,9 @@ pub(crate) trait ArchiveVisitor: Send {
 
     /// Data that may hold records, but is damaged or was not read. The text names its location.
     fn damage(&mut self, description: String);
+
+    /// A file or folder that is not read, and probably has no records. The text names it.
+    fn skipped(&mut self, _description: String) {}
 }
 
 impl Archive {

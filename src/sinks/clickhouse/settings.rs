@@ -79,6 +79,12 @@ impl ClickhouseSettings {
             ..DestinationCheck::default()
         };
         check.findings.extend(added);
+        dialect("", "").review(
+            &qualified(name),
+            schema.table.as_ref(),
+            &self.table,
+            &mut check,
+        );
         if schema.table.is_none() && layout.is_creatable() {
             check.to_be_created.push(self.table.in_words());
             return Ok(check);

@@ -68,6 +68,18 @@ async fn inspect(
         return Ok(check);
     };
     check.findings.extend(unsynced(settings, newest));
+    if settings.index.is_fixed() && members::is_plain_alias(&cluster, &pattern, &members).await {
+        let seen = format!(
+            "alias {pattern} has no is_write_index, so a rollover takes it away from index {}: jetsink then no longer \
+    recognizes the messages there, and an audit calls them missing",
+            newest.name
+        );
+        check.findings.push(Finding::warning(
+            Code::SinkTable,
+            seen,
+            "set is_write_index = true on the alias",
+        ));
+    }
     match inspect_mapping(&cluster, settings, newest).await {
         Ok(findings) => check.findings.extend(findings),
         Err(error) if error.is_forbidden() => {}

@@ -55,7 +55,9 @@ impl Member {
     /// The number that each rollover raises. Unlike the time of creation, it stays when a lifecycle
     /// policy replaces the index with a copy.
     fn generation(&self) -> Option<u64> {
-        self.name.rsplit_once('-')?.1.parse().ok()
+        // A rollover writes six digits. A shorter number is a part of a date, as in `orders-2027-01`.
+        let (_, number) = self.name.rsplit_once('-')?;
+        number.parse().ok().filter(|_| number.len() >= 6)
     }
 
     /// Whether it is behind a data stream whose name begins with this text.
@@ -96,6 +98,25 @@ async fn list(cluster: &Cluster, name: &str) -> Result<BTreeMap<String, Describe
         Err(error) if error.is_forbidden() && name.ends_with('*') => Ok(described),
         listed => listed,
     }
+}
+
+/// Whether `name` is an alias of one index that is not marked as its write index. A rollover takes
+/// such an alias away from the old index.
+pub(super) async fn is_plain_alias(cluster: &Cluster, name: &str, members: &[Member]) -> bool {
+    let [member] = members else {
+        return false;
+    };
+    if member.name == name || member.name.starts_with(BACKING_PREFIX) {
+        return false;
+    }
+    let targets: Result<BTreeMap<String, Described>, _> =
+        cluster.get(&[name, "_alias", name], &[]).await;
+    targets.is_ok_and(|targets| {
+        let mut aliases = targets
+            .values()
+            .filter_map(|target| target.aliases.get(name));
+        aliases.any(|alias| !alias.is_write_index)
+    })
 }
 
 /// The member that takes the documents for this name. `None`: an alias has no write index.

@@ -11,6 +11,7 @@ use super::time_zone;
 use super::types::TypeName;
 use crate::disposition::Fault;
 use crate::jetstream::preflight::{Code, Finding, Level};
+use crate::sinks::DestinationCheck;
 use crate::sinks::kit::table::{
     ColumnType, Converter, Layout, Missing, literal, nullable_warning, qualified, quoted,
 };
@@ -93,6 +94,15 @@ impl<'a> Inspection<'a> {
         let dialect = self.connection.flavor.dialect();
         let table = self.schema.as_mut().map(|schema| &mut schema.table);
         dialect.foresee_additions(&self.name, table, &self.settings.table)
+    }
+
+    /// See [`Dialect::review`](crate::sinks::kit::table::Dialect::review).
+    pub(super) fn review(&self, check: &mut DestinationCheck) {
+        let table = self.schema.as_ref().map(|schema| &schema.table);
+        self.connection
+            .flavor
+            .dialect()
+            .review(&self.name, table, &self.settings.table, check);
     }
 
     /// Runs statements that change nothing, but fail if the user may not write or the server is

@@ -64,6 +64,7 @@ impl MysqlSettings {
             },
             ..DestinationCheck::default()
         };
+        inspection.review(&mut check);
         if let Some(missing) = inspection.missing() {
             if inspection.can_create() {
                 check.to_be_created.push(self.table.in_words());

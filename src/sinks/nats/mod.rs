@@ -188,20 +188,13 @@ impl NatsSink {
     ) -> Result<(), Fault> {
         let expected = &self.stream;
         let refused = match answer {
-            Ok(Stored { stream, domain, .. }) => {
-                let known = target.domain.as_ref().zip(domain.as_ref());
-                if stream == *expected && known.is_none_or(|(known, found)| known == found) {
-                    return Ok(());
-                }
-                let domain =
-                    domain.map_or_else(String::new, |domain| format!(" of domain {domain}"));
-                return Err(place_down(
-                    subject,
-                    format!(
-                        "stream {stream}{domain} stored the copy instead of the expected stream \
-                         {expected}: check sink.nats.subject and sink.nats.domain"
-                    ),
-                ));
+            Ok(stored) => {
+                return target.stream.verify(stored).map(drop).map_err(|wrong| {
+                    place_down(
+                        subject,
+                        format!("{wrong}; check sink.nats.subject and sink.nats.domain"),
+                    )
+                });
             }
             Err(refused) => refused,
         };

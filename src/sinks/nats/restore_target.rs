@@ -5,7 +5,7 @@ use super::target::{self, Target};
 use crate::disposition::Refusal;
 use crate::jetstream::api::{StreamInfo, limit};
 use crate::message::record::{Record, Template};
-use crate::nats::Stored;
+use crate::nats::{Confirmed, Stored, WrongStream};
 
 /// A stream refuses a larger header block.
 const MAX_HEADER_BYTES: usize = 65_535;
@@ -71,13 +71,8 @@ impl RestoreTarget {
         header_bytes <= MAX_HEADER_BYTES && header_bytes + body_bytes <= self.max_bytes
     }
 
-    /// Whether this confirmation comes from the stream, and not from a namesake in another domain.
-    pub(crate) fn has_sent(&self, confirmation: &Stored) -> bool {
-        let domains = self
-            .target
-            .domain
-            .as_ref()
-            .zip(confirmation.domain.as_ref());
-        confirmation.stream == self.stream && domains.is_none_or(|(known, found)| known == found)
+    /// See [`PublishTarget::verify`](crate::nats::PublishTarget::verify).
+    pub(crate) fn verify(&self, stored: Stored) -> Result<Confirmed, WrongStream> {
+        self.target.stream.verify(stored)
     }
 }

@@ -8,6 +8,7 @@ use crate::base::subject::SubjectPattern;
 use crate::jetstream::api::StreamInfo;
 use crate::jetstream::preflight::{Code, Finding, Past, loses_messages, may_forget};
 use crate::nats::ApiError;
+use crate::nats::PublishTarget;
 use crate::sinks::DestinationCheck;
 
 /// Findings about the stream `name`, which must capture `pattern`.
@@ -88,8 +89,7 @@ fn create(name: &str, pattern: &str) -> String {
 /// What the sink knows about its stream.
 pub(super) struct Target {
     subjects: Vec<SubjectPattern>,
-    /// Another domain can have a stream of the same name.
-    pub(super) domain: Option<String>,
+    pub(super) stream: PublishTarget,
     pub(super) read_at: Instant,
 }
 
@@ -102,7 +102,7 @@ impl Target {
             .filter_map(|own| SubjectPattern::parse(own).ok());
         Self {
             subjects: subjects.collect(),
-            domain: stream.domain.clone(),
+            stream: PublishTarget::of(stream),
             read_at: Instant::now(),
         }
     }

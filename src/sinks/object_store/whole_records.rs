@@ -41,6 +41,8 @@ enum Content {
     File(ArchiveFormat, File),
     /// The object was not read, for this reason.
     Unread(&'static str),
+    /// The name is not that of records.
+    Foreign,
 }
 
 impl BucketArchive {
@@ -74,6 +76,12 @@ impl BucketArchive {
                 Content::File(format, file) => {
                     parse(format, file.try_clone()?, file, &location, visitor)
                 }
+                Content::Foreign => {
+                    visitor.skipped(format!(
+                        "{location} is not read: its name is not that of records"
+                    ));
+                    Ok(())
+                }
                 Content::Unread(reason) => {
                     visitor.damage(format!("{location} {reason}"));
                     Ok(())
@@ -94,7 +102,11 @@ fn is_wanted(object: &ObjectMeta, scope: &ArchiveScope) -> bool {
     };
     let has_wanted_name = match Name::parse(file_name) {
         Some(name) => name.overlaps(*scope.sequences.start(), *scope.sequences.end()),
-        None => ArchiveFormat::of(file_name).is_some() || refuse_iceberg(file_name).is_err(),
+        // Hidden and empty objects mark folders and finished jobs.
+        None => {
+            ArchiveFormat::of(file_name).is_some()
+                || (!file_name.starts_with(['.', '_']) && object.size > 0)
+        }
     };
     has_wanted_name && !written_at.zip(scope.since).is_some_and(is_too_old)
 }
@@ -118,7 +130,10 @@ async fn download(client: &dyn ObjectStore, object: &ObjectMeta) -> Result<Conte
     let file_name = path.filename().unwrap_or_default();
     refuse_iceberg(file_name)?;
     let Some(format) = ArchiveFormat::of(file_name) else {
-        return Ok(Content::Unread("was not read: its extension is unknown"));
+        return Ok(match Name::parse(file_name) {
+            Some(_) => Content::Unread("was not read: its extension is unknown"),
+            None => Content::Foreign,
+        });
     };
     let response = match in_time(client.get(path)).await? {
         Ok(response) => response,

@@ -56,6 +56,12 @@ impl PostgresSettings {
         let deletes = DIALECT.delete_findings(&qualified(name), schema.table.as_ref(), &layout);
         check.findings.extend(deletes);
         check.findings.extend(added);
+        DIALECT.review(
+            &qualified(name),
+            schema.table.as_ref(),
+            &self.table,
+            &mut check,
+        );
         check.past = Past::New {
             empty_directory: None,
         };

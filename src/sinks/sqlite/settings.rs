@@ -158,6 +158,7 @@ impl SqliteSettings {
         let name = quoted(&self.table.table);
         let added = DIALECT.foresee_additions(&name, table.as_mut(), &self.table);
         check.findings.extend(added);
+        DIALECT.review(&name, table.as_ref(), &self.table, &mut check);
         check.findings.extend(self.delete_findings(table.as_ref()));
         if table.is_none() && layout.is_creatable() {
             check.to_be_created.push(self.table.in_words());

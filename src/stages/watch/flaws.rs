@@ -24,6 +24,7 @@ pub(crate) enum FlawKind {
     ForOtherPipelines,
     NotInSchema,
     ImpossibleComparison,
+    DoubtfulExpression,
 }
 
 /// Checks the paths and comparisons of the transform and of the sink. Reads the Protobuf schemas.
@@ -59,6 +60,18 @@ fn check(key: &str, outline: &Outline, schema: Option<&BodySchema>, flaws: &mut 
     for path in outline.paths() {
         if let Err(missing) = type_at(path) {
             flaws.push(not_in_schema(key, &path.to_string(), &missing));
+        }
+    }
+    for doubt in &outline.doubts {
+        let (problem, remedy) = doubt.explain();
+        let flaw = Flaw {
+            kind: FlawKind::DoubtfulExpression,
+            key: key.to_owned(),
+            seen: format!("{key} {problem}"),
+            remedy: remedy.to_owned(),
+        };
+        if !flaws.contains(&flaw) {
+            flaws.push(flaw);
         }
     }
     for comparison in &outline.comparisons {

@@ -128,6 +128,10 @@ impl SinkWatch {
             let array = rows.and_then(|rows| array_of(rows, &record, &body));
             self.unmapped
                 .examine(json, array.as_deref(), record.stored_at);
+            if let Some(change) = record.change() {
+                self.unmapped
+                    .declare(|name| change.field_type(name).cloned());
+            }
         }
     }
 

@@ -9,9 +9,10 @@ use parking_lot::Mutex;
 
 use crate::base::clock::Timestamp;
 use crate::base::json::{self, Members};
+use crate::base::value::DataType;
 use crate::message::expression::{Operand, Outline};
 use crate::message::proposal::names::{RESERVED, numbered, snake_case, toml_key};
-use crate::message::proposal::shape::Shape;
+use crate::message::proposal::shape::{Shape, declared_options};
 use crate::message::record::{PathStep, child_path};
 
 /// Further fields are not noticed.
@@ -36,6 +37,8 @@ struct Unmapped {
     /// The keys of its path, joined.
     name: String,
     shape: Shape,
+    /// The type that the schema of a change event gives it.
+    declared: Option<DataType>,
 }
 
 /// Collects the fields without a column. It does nothing for a sink without `columns`.
@@ -104,6 +107,22 @@ impl UnmappedFields {
         }
     }
 
+    /// Gives the fields at the top of the body the types that `type_of` knows for their names.
+    pub(super) fn declare(&self, type_of: impl Fn(&str) -> Option<DataType>) {
+        for field in self
+            .found
+            .lock()
+            .iter_mut()
+            .filter(|field| field.declared.is_none())
+        {
+            let name = field
+                .name
+                .strip_prefix('_')
+                .filter(|name| child_path("payload", name) == field.path);
+            field.declared = name.and_then(&type_of);
+        }
+    }
+
     pub(super) fn is_off(&self) -> bool {
         !self.body.can_miss_fields() && !self.item.can_miss_fields()
     }
@@ -113,7 +132,10 @@ impl UnmappedFields {
         let mut taken = self.columns.clone();
         let line = |field: &Unmapped| {
             let mut name = snake_case(&field.name);
-            let options = field.shape.options(&name);
+            let options = field
+                .declared
+                .as_ref()
+                .map_or_else(|| field.shape.options(&name), declared_options);
             if RESERVED.contains(&name.as_str()) || name == "deleted" {
                 name.insert_str(0, "payload_");
             }
@@ -162,7 +184,12 @@ impl Search<'_> {
         } else if self.found.len() < MAX_FIELDS {
             let mut shape = Shape::default();
             shape.add(value, self.stored_at);
-            self.found.push(Unmapped { path, name, shape });
+            self.found.push(Unmapped {
+                path,
+                name,
+                shape,
+                declared: None,
+            });
         }
     }
 }

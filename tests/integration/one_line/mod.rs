@@ -1,5 +1,6 @@
 //! `jetsink run --to`, `jetsink init`, `jetsink export` and backfills, as a user types them.
 
+mod advice;
 mod backfill;
 mod destinations;
 mod export;

@@ -44,6 +44,12 @@ impl Shell {
         }
     }
 
+    /// Replaces the server by one with an empty store, which has only the stream `ORDERS`.
+    pub(super) async fn lose_cluster(&mut self) {
+        let new = Self::new(ServerKind::New).await;
+        (self.server, self.client) = (new.server, new.client);
+    }
+
     pub(super) fn path(&self, name: &str) -> PathBuf {
         self.folder.path().join(name)
     }

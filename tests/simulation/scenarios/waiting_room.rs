@@ -23,13 +23,6 @@ async fn traffic(world: &mut World, seconds: usize, each: usize) {
             world.publish("src.healthy", false);
         }
         world.pass(SECOND).await;
-        if second % 5 == 0 {
-            println!(
-                "{second} stored {} writes {}",
-                world.warehouses[0].len(),
-                world.warehouses[0].writes()
-            );
-        } // TEMP
     }
 }
 

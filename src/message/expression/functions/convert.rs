@@ -57,7 +57,7 @@ fn double<'a>(call: &Call<'_, 'a>) -> Outcome<'a> {
         let number = value.as_double().map(Value::Double);
         return number.ok_or_else(|| call.mismatch());
     };
-    let number = text.parse().map(Value::Double);
+    let number = text.trim_ascii().parse().map(Value::Double);
     number.map_err(|_| call.unusable("the string is not a number"))
 }
 

@@ -30,13 +30,18 @@ impl Tally {
         self.unfinished.saturating_add_signed(self.orphans.max(0))
     }
 
+    /// Whether the stream has messages, and none of them is a dead letter.
+    pub(crate) const fn has_only_strangers(&self) -> bool {
+        self.strangers > 0 && self.strangers == self.messages
+    }
+
     /// Remarks for the operator, one line each.
     pub(crate) fn remarks(&self, stream: &str) -> Vec<String> {
         let mut remarks = Vec::new();
         let [first, ..] = self.named;
         if self.strangers == 1 {
             remarks.push(format!(
-                "message {first} is not a dead letter and was skipped; to delete it: nats stream rmm {stream} {first}"
+                "message {first} is not a dead letter and was skipped; to see it: nats stream get {stream} {first}"
             ));
         } else if self.strangers > 1 {
             let named: Vec<_> = self
@@ -46,7 +51,7 @@ impl Tally {
                 .map(u64::to_string)
                 .collect();
             remarks.push(format!(
-                "{} messages are not dead letters and were skipped, such as {}; to delete one: nats stream rmm {stream} {first}",
+                "{} messages are not dead letters and were skipped, such as {}; to see one: nats stream get {stream} {first}",
                 self.strangers,
                 named.join(", ")
             ));

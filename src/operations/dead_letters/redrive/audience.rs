@@ -20,6 +20,8 @@ const MAX_STREAMS: usize = 64;
 const MAX_NAMED_CONSUMERS: usize = 10;
 const RECOMMENDATION: &str = "--through-pipeline is recommended: it writes each message only into the sink of the pipeline that rejected it";
 
+const NEEDS_FILE: &str = ". It needs -c FILE; for a pipeline of jetsink run --to, the same line with init in place of run writes that file";
+
 /// The consumers of the streams that a redrive publishes to.
 #[derive(Debug)]
 pub(super) struct Audience {
@@ -160,6 +162,9 @@ impl Audience {
         let mut line = format!("warning: {}", on_one_line(warning));
         if !std::mem::replace(&mut self.has_recommended, true) {
             line.push_str(&format!("; {RECOMMENDATION}"));
+            if session.pipelines.is_absent() {
+                line.push_str(NEEDS_FILE);
+            }
         }
         session.reporter.say(&line);
     }

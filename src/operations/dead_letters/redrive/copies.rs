@@ -4,15 +4,16 @@
 //! The stream recognises a repeated id too, but only within its duplicate window, and a stream that
 //! removes settled messages cannot show afterwards that it had the copy.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 
 use sha2::{Digest as _, Sha256};
 
 use crate::message::envelope::Origin;
+use crate::nats::Confirmed;
 use crate::operations::message::Message;
 
 /// About 50 MiB. Beyond that, only the stream recognises a repeat.
-const MAX_COPIES: usize = 1_000_000;
+const MAX_COPIES: usize = 400_000;
 
 /// The place and the content of an original. The content counts, since a dead letter may only be
 /// deleted for a copy of the very message that it holds.
@@ -42,26 +43,38 @@ impl OriginalId {
     }
 }
 
+/// The copy of an original.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum KnownCopy {
+    Confirmed(Confirmed),
+    /// A dry run would send it, to this stream if that is known.
+    Planned(Option<String>),
+}
+
+impl KnownCopy {
+    pub(super) fn stream(&self) -> Option<&str> {
+        match self {
+            Self::Confirmed(copy) => Some(copy.stream()),
+            Self::Planned(stream) => stream.as_deref(),
+        }
+    }
+}
+
 /// Where the copies are stored.
 #[derive(Debug, Default)]
 pub(super) struct Copies {
-    /// By stream, the sequence of each copy.
-    by_stream: BTreeMap<String, HashMap<OriginalId, u64>>,
-    count: usize,
+    by_original: HashMap<OriginalId, KnownCopy>,
 }
 
 impl Copies {
-    pub(super) fn insert(&mut self, original: OriginalId, stream: &str, sequence: u64) {
-        if self.count < MAX_COPIES {
-            let copies = self.by_stream.entry(stream.to_owned()).or_default();
-            self.count += usize::from(copies.insert(original, sequence).is_none());
+    pub(super) fn insert(&mut self, original: OriginalId, copy: KnownCopy) {
+        if self.by_original.len() < MAX_COPIES {
+            self.by_original.insert(original, copy);
         }
     }
 
-    /// The stream and the sequence of the copy.
-    pub(super) fn find(&self, original: OriginalId) -> Option<(&str, u64)> {
-        let mut streams = self.by_stream.iter();
-        streams.find_map(|(stream, copies)| Some((stream.as_str(), *copies.get(&original)?)))
+    pub(super) fn find(&self, original: OriginalId) -> Option<&KnownCopy> {
+        self.by_original.get(&original)
     }
 }
 
@@ -97,8 +110,9 @@ mod tests {
     #[test]
     fn only_the_same_message_from_the_same_place_has_a_copy() {
         let mut copies = Copies::default();
-        copies.insert(id(1, 1, "a", &["A", "B"]), "S", 9);
-        assert_eq!(copies.find(id(1, 1, "a", &["B", "A"])), Some(("S", 9)));
+        let copy = KnownCopy::Planned(Some("S".into()));
+        copies.insert(id(1, 1, "a", &["A", "B"]), copy.clone());
+        assert_eq!(copies.find(id(1, 1, "a", &["B", "A"])), Some(&copy));
         for other in [
             id(2, 1, "a", &["A", "B"]),
             id(1, 2, "a", &["A", "B"]),

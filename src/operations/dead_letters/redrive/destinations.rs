@@ -13,7 +13,8 @@ use crate::dead_letter::Summary;
 use crate::jetstream::api::{ConsumerInfo, StreamInfo, SubjectTransform};
 use crate::jetstream::preflight::{Seen, forgets, refuses};
 use crate::nats::{
-    ApiError, Connection, FactsReader, StreamMessage, StreamReader, stream_configuration,
+    ApiError, Confirmed, Connection, FactsReader, PublishTarget, Stored, StreamMessage,
+    StreamReader, WrongStream, stream_configuration,
 };
 use crate::operations::dead_letters::Kept;
 use crate::operations::message::Message;
@@ -29,7 +30,7 @@ const EXPECTED_NEWEST: &str = "Nats-Expected-Last-Subject-Sequence";
 
 /// What is known about the streams.
 #[derive(Debug)]
-pub(super) struct Destinations {
+pub(in crate::operations::dead_letters) struct Destinations {
     connection: Connection,
     reader: FactsReader,
     seen: BTreeMap<String, StreamFacts>,
@@ -56,6 +57,15 @@ pub(super) struct Addressed {
     pub(super) stream: Option<String>,
 }
 
+/// Why a PubAck does not prove that a message is kept.
+#[derive(Debug, thiserror::Error)]
+pub(in crate::operations::dead_letters) enum Unconfirmed {
+    #[error(transparent)]
+    Elsewhere(#[from] WrongStream),
+    #[error("{0}")]
+    Forgotten(String),
+}
+
 /// Which stream captures a subject.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Captured {
@@ -66,7 +76,10 @@ pub(super) enum Captured {
 }
 
 impl Destinations {
-    pub(super) fn new(connection: &Connection, timeout: Duration) -> Self {
+    pub(in crate::operations::dead_letters) fn new(
+        connection: &Connection,
+        timeout: Duration,
+    ) -> Self {
         let reader = FactsReader::new(connection, timeout);
         Self {
             connection: connection.clone(),
@@ -269,8 +282,30 @@ impl Destinations {
         )))
     }
 
+    /// Verifies that the `expected` stream has confirmed a message, and that it keeps the message.
+    /// Without an expected stream, any that captures the subject will do.
+    pub(in crate::operations::dead_letters) async fn verify(
+        &mut self,
+        expected: Option<&str>,
+        subject: &str,
+        stored: Stored,
+    ) -> Result<Confirmed, Unconfirmed> {
+        let mut target = PublishTarget::new(expected, None);
+        if let Some(expected) = expected
+            && let Some(facts) = self.facts_of(expected).await
+            && let Some(stream) = facts.stream.found()
+        {
+            target = PublishTarget::of(stream);
+        }
+        let confirmed = target.verify(stored)?;
+        match self.forgets(confirmed.stream(), subject).await {
+            Some(why) => Err(Unconfirmed::Forgotten(why)),
+            None => Ok(confirmed),
+        }
+    }
+
     /// Why a stream that has confirmed a message did not keep it.
-    pub(super) async fn forgets(&mut self, stream: &str, subject: &str) -> Option<String> {
+    async fn forgets(&mut self, stream: &str, subject: &str) -> Option<String> {
         let facts = self.facts_of(stream).await?;
         forgets(facts.stream.found()?, &facts.consumers, subject)
     }

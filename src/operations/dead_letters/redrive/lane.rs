@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::pass::{Confirmed, Pass, Receipt, Taken};
+use super::pass::{Pass, Redriven, Taken};
 use super::{Destination, Prediction, skips};
 use crate::base::error::chain;
 use crate::base::reason::ReasonCode;
@@ -122,12 +122,9 @@ impl Lane {
         };
         match added {
             Added::Batched => self.batched.push((identity, taken)),
-            Added::AlreadyStored => {
-                let confirmed = Confirmed {
-                    taken,
-                    receipt: Receipt::AlreadyThere,
-                };
-                pass.delete(&[confirmed]).await?;
+            Added::AlreadyStored(proof) => {
+                pass.delete(&[Redriven::found_in_sink(taken, &proof)])
+                    .await?
             }
             Added::Skipped => return Err(skips::kept()),
             Added::Rejected(rejected) => return Err(rejected_again(rejected.rejection())),
@@ -147,15 +144,12 @@ impl Lane {
         let mut confirmed = Vec::new();
         for (identity, taken) in std::mem::take(&mut self.batched) {
             let mut refusals = flushed.refused.iter();
-            if flushed
+            if let Some(proof) = flushed
                 .stored
                 .iter()
-                .any(|proof| proof.identity() == identity)
+                .find(|proof| proof.identity() == identity)
             {
-                confirmed.push(Confirmed {
-                    taken,
-                    receipt: Receipt::New,
-                });
+                confirmed.push(Redriven::written(taken, proof));
             } else if let Some(rejected) = refusals.find(|rejected| rejected.identity() == identity)
             {
                 let Rejection { reason, detail, .. } = rejected.rejection();

@@ -9,7 +9,7 @@
 
 mod audience;
 mod copies;
-mod destinations;
+pub(super) mod destinations;
 mod forecast;
 mod lane;
 mod message;

@@ -5,7 +5,8 @@ use serde::Serialize;
 
 use super::verdicts::Counts;
 use super::{Destination, Prediction};
-use crate::nats::Requests;
+use crate::delivery::Committed;
+use crate::nats::{Confirmed, Requests};
 use crate::operations::dead_letters::DlqError;
 use crate::operations::dead_letters::delete::{Deletion, delete};
 use crate::operations::dead_letters::durables::Durables;
@@ -55,15 +56,48 @@ pub(super) struct Taken {
     pub(super) from_source_stream: bool,
 }
 
-/// A dead letter whose message a stream or the sink has.
-pub(super) struct Confirmed {
-    pub(super) taken: Taken,
-    pub(super) receipt: Receipt,
+/// A dead letter that may be deleted. Each way to make one takes the proof that a stream or the sink
+/// has its message.
+pub(super) struct Redriven {
+    taken: Taken,
+    receipt: Receipt,
+}
+
+impl Redriven {
+    pub(super) const fn published(taken: Taken, proof: &Confirmed) -> Self {
+        let receipt = if proof.is_duplicate() {
+            Receipt::AlreadyThere
+        } else {
+            Receipt::New
+        };
+        Self { taken, receipt }
+    }
+
+    pub(super) const fn with_shared_copy(taken: Taken, _proof: &Confirmed) -> Self {
+        Self {
+            taken,
+            receipt: Receipt::SharedCopy,
+        }
+    }
+
+    pub(super) const fn written(taken: Taken, _proof: &Committed) -> Self {
+        Self {
+            taken,
+            receipt: Receipt::New,
+        }
+    }
+
+    pub(super) const fn found_in_sink(taken: Taken, _proof: &Committed) -> Self {
+        Self {
+            taken,
+            receipt: Receipt::AlreadyThere,
+        }
+    }
 }
 
 /// How the message of a dead letter has come into the stream or the sink.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Receipt {
+enum Receipt {
     New,
     AlreadyThere,
     /// This redrive has published it for another dead letter.
@@ -93,7 +127,7 @@ impl Pass<'_> {
         }
     }
 
-    pub(super) async fn delete(&mut self, confirmed: &[Confirmed]) -> Result<(), DlqError> {
+    pub(super) async fn delete(&mut self, confirmed: &[Redriven]) -> Result<(), DlqError> {
         let letters = confirmed.iter().map(|message| &message.taken.letter);
         let (deletions, ended) = delete(self.session, &mut self.requests, letters).await;
         let failed_before = self.outcome.not_deleted;

@@ -4,11 +4,11 @@
 use std::time::Duration;
 
 use super::audience::Audience;
-use super::copies::{Copies, OriginalId};
-use super::destinations::{Addressed, Captured, Destinations};
+use super::copies::{Copies, KnownCopy, OriginalId};
+use super::destinations::{Addressed, Captured, Destinations, Unconfirmed};
 use super::forecast::Forecasts;
 use super::message::{COUNT, PublishOptions, Source, rebuild};
-use super::pass::{Confirmed, Pass, Receipt, Taken};
+use super::pass::{Pass, Redriven, Taken};
 use super::skips::Skips;
 use super::verdicts::Verdicts;
 use super::{Destination, Prediction};
@@ -17,7 +17,7 @@ use crate::base::subject::SubjectPattern;
 use crate::base::text::on_one_line;
 use crate::dead_letter::Summary;
 use crate::message::envelope::Origin;
-use crate::nats::{Answer, Refused, Requests, Stored, Ticket};
+use crate::nats::{Answer, Confirmed, Refused, Requests, Stored, Ticket, WrongStream};
 use crate::operations::dead_letters::DlqError;
 use crate::operations::dead_letters::letter::{Found, Letter};
 use crate::operations::dead_letters::original::{Originals, carried};
@@ -52,7 +52,7 @@ pub(super) struct Publisher {
     copies: Copies,
     sent: Vec<InFlight>,
     /// Dead letters whose copy was confirmed for another letter. They are not deleted yet.
-    sharing: Vec<Confirmed>,
+    sharing: Vec<Redriven>,
     bytes: usize,
     refusals: u32,
     /// For `--wait`.
@@ -159,9 +159,9 @@ impl Publisher {
         let message = self.message(pass, &letter, summary, original)?;
         let copy = self.copy_of(pass, original_id).await?;
         let addressed = match &copy {
-            Some(stored) => Addressed {
+            Some(copy) => Addressed {
                 message,
-                stream: Some(stored.stream.clone()).filter(|name| !name.is_empty()),
+                stream: copy.stream().map(str::to_owned),
             },
             None => {
                 self.destinations
@@ -198,11 +198,10 @@ impl Publisher {
                     forecasts.predict(pass.session, summary, &addressed.message);
             }
             if let Some(original) = original_id {
-                // The copy has no sequence, and its stream may be unknown.
                 self.copies
-                    .insert(original, addressed.stream.as_deref().unwrap_or_default(), 0);
+                    .insert(original, KnownCopy::Planned(addressed.stream.clone()));
             }
-        } else if let Some(stored) = copy {
+        } else if let Some(KnownCopy::Confirmed(stored)) = copy {
             self.share(pass, taken, subject, &stored).await?;
         } else {
             self.send(pass, taken, addressed, original_id).await?;
@@ -215,19 +214,14 @@ impl Publisher {
         &mut self,
         pass: &mut Pass<'_>,
         original: Option<OriginalId>,
-    ) -> Result<Option<Stored>, DlqError> {
+    ) -> Result<Option<KnownCopy>, DlqError> {
         let Some(original) = original else {
             return Ok(None);
         };
         if self.sent.iter().any(|sent| sent.original == Some(original)) {
             self.confirm(pass).await?;
         }
-        Ok(self.copies.find(original).map(|(stream, sequence)| Stored {
-            stream: stream.to_owned(),
-            sequence,
-            duplicate: false,
-            domain: None,
-        }))
+        Ok(self.copies.find(original).cloned())
     }
 
     /// Takes a dead letter whose copy is confirmed already.
@@ -236,17 +230,14 @@ impl Publisher {
         pass: &mut Pass<'_>,
         taken: Taken,
         subject: &str,
-        stored: &Stored,
+        stored: &Confirmed,
     ) -> Result<(), DlqError> {
         if let Some(verdicts) = &mut self.verdicts {
             verdicts
                 .sent(pass.session, &taken.letter, subject, stored, true)
                 .await;
         }
-        self.sharing.push(Confirmed {
-            taken,
-            receipt: Receipt::SharedCopy,
-        });
+        self.sharing.push(Redriven::with_shared_copy(taken, stored));
         if self.sharing.len() >= MAX_IN_FLIGHT {
             self.confirm(pass).await?;
         }
@@ -373,16 +364,11 @@ impl Publisher {
                             .await;
                     }
                     // Whether the copy of an earlier redrive serves a letter is decided for each letter.
-                    if let Some(original) = original.filter(|_| !stored.duplicate) {
+                    if let Some(original) = original.filter(|_| !stored.is_duplicate()) {
                         self.copies
-                            .insert(original, &stored.stream, stored.sequence);
+                            .insert(original, KnownCopy::Confirmed(stored.clone()));
                     }
-                    let receipt = if stored.duplicate {
-                        Receipt::AlreadyThere
-                    } else {
-                        Receipt::New
-                    };
-                    confirmed.push(Confirmed { taken, receipt });
+                    confirmed.push(Redriven::published(taken, &stored));
                 }
                 Err(Trouble::OfThisLetter(why)) => pass.keep(&taken.letter, &why),
                 Err(Trouble::Other(why)) => {
@@ -422,7 +408,7 @@ impl Publisher {
         message: &Message,
         expected: Option<&str>,
         answer: Result<Stored, Refused>,
-    ) -> Result<Stored, Trouble> {
+    ) -> Result<Confirmed, Trouble> {
         let stored = match answer {
             Ok(stored) => stored,
             Err(refused @ Refused::NobodyAnswers) => {
@@ -441,31 +427,28 @@ impl Publisher {
             }
             Err(refused) => return Err(Trouble::Other(refused.to_string())),
         };
-        // Only the confirmation says for certain which stream has it.
-        if let Some(expected) = expected.filter(|expected| *expected != stored.stream) {
-            return Err(Trouble::Other(format!(
-                "stream {} has stored it as message {}, and not the expected stream {}; discard the dead letter if that is intended",
-                stored.stream,
-                stored.sequence,
-                on_one_line(expected)
-            )));
-        }
-        if let Some(why) = self
+        let verified = self
             .destinations
-            .forgets(&stored.stream, &message.subject)
-            .await
-        {
-            return Err(Trouble::Other(why));
-        }
+            .verify(expected, &message.subject, stored)
+            .await;
+        let stored = verified.map_err(|why| {
+            Trouble::Other(match why {
+                Unconfirmed::Elsewhere(WrongStream::Name { .. }) => format!(
+                    "{}; discard the dead letter if that is intended",
+                    on_one_line(&why.to_string())
+                ),
+                Unconfirmed::Elsewhere(_) | Unconfirmed::Forgotten(_) => why.to_string(),
+            })
+        })?;
         self.refusals = 0;
-        if !stored.duplicate {
+        if !stored.is_duplicate() {
             return Ok(stored);
         }
         // Anybody who can read the dead letter can guess the id of its message, and may have used the id for another message.
         let why = match pass
             .session
             .pages
-            .get_from(&stored.stream, stored.sequence)
+            .get_from(stored.stream(), stored.sequence())
             .await
         {
             Ok(Some(found))
@@ -475,7 +458,7 @@ impl Publisher {
                 let doubt = self.audience.doubts_earlier_copy(
                     pass.session,
                     letter,
-                    &stored.stream,
+                    stored.stream(),
                     found.stored_at,
                 );
                 let Some(doubt) = doubt else {
@@ -492,9 +475,7 @@ impl Publisher {
                  discard the dead letter, otherwise redrive it after the window".to_owned()
             }
         };
-        let Stored {
-            stream, sequence, ..
-        } = stored;
+        let (stream, sequence) = (stored.stream(), stored.sequence());
         Err(Trouble::OfThisLetter(format!(
             "{stream} did not store it: message {sequence} has its Nats-Msg-Id (duplicate window); {why}"
         )))

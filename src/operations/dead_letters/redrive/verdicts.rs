@@ -14,7 +14,7 @@ use crate::base::subject::SubjectPattern;
 use crate::config::Settings;
 use crate::jetstream::api::ConsumerConfig;
 use crate::jetstream::preflight::Seen;
-use crate::nats::{FactsReader, Stored};
+use crate::nats::{Confirmed, FactsReader};
 use crate::operations::dead_letters::letter::Letter;
 use crate::operations::dead_letters::reader::Letters;
 use crate::operations::dead_letters::selection::Selection;
@@ -76,7 +76,7 @@ impl Verdicts {
         session: &Session,
         letter: &Letter,
         subject: &str,
-        stored: &Stored,
+        stored: &Confirmed,
         is_shared: bool,
     ) {
         let index = match session.pipelines.single() {
@@ -211,14 +211,16 @@ impl Awaited {
     }
 
     /// Notes a message that a stream has confirmed.
-    async fn sent(&mut self, session: &Session, letter: u64, subject: &str, stored: &Stored) {
-        if stored.stream != self.stream {
+    async fn sent(&mut self, session: &Session, letter: u64, subject: &str, stored: &Confirmed) {
+        if stored.stream() != self.stream {
             self.counts.undecided += 1;
             session.note(
                 letter,
                 format!(
                     "sent to stream {}; --wait sees only what durable {} reads from stream {}",
-                    stored.stream, self.durable, self.stream
+                    stored.stream(),
+                    self.durable,
+                    self.stream
                 ),
             );
             return;
@@ -230,26 +232,27 @@ impl Awaited {
                 letter,
                 format!(
                     "sent as message {}, and the filter of durable {} does not match its subject",
-                    stored.sequence, self.durable
+                    stored.sequence(),
+                    self.durable
                 ),
             );
             return;
         }
-        if stored.duplicate {
+        if stored.is_duplicate() {
             // An earlier run sent it, and it may have been rejected again since then.
             self.from = self.from.min(letter.saturating_add(1));
         }
-        self.sent.insert(stored.sequence, letter);
+        self.sent.insert(stored.sequence(), letter);
     }
 
-    async fn is_filtered_out(&self, session: &Session, subject: &str, stored: &Stored) -> bool {
+    async fn is_filtered_out(&self, session: &Session, subject: &str, stored: &Confirmed) -> bool {
         if self.config.delivers(subject) {
             return false;
         }
         // The server may have renamed the subject.
         let found = session
             .pages
-            .get_from(&stored.stream, stored.sequence)
+            .get_from(&stored.stream(), stored.sequence())
             .await;
         found.is_ok_and(|found| found.is_some_and(|found| !self.config.delivers(&found.subject)))
     }

@@ -16,7 +16,7 @@ use crate::message::record::time_text::TimeText;
 use crate::message::record::{FieldPath, PathStep};
 
 /// The columns of the table that jetsink creates. Each has the name of its field.
-const BUILTIN: [&str; 7] = [
+pub(super) const BUILTIN: [&str; 7] = [
     "stream",
     "stream_sequence",
     "timestamp",

@@ -30,6 +30,7 @@ mod options;
 mod parents;
 mod preview;
 mod read_back;
+mod review;
 mod routing;
 mod row_key;
 mod rows;

@@ -125,6 +125,7 @@ pub(super) async fn check_tables(
             joined.past = Past::Unknown;
         }
         joined.to_be_created.extend(check.to_be_created);
+        joined.rows.extend(check.rows);
         for finding in check.findings {
             // What is wrong with the server is found with each table.
             if !joined.findings.contains(&finding) {

@@ -2,6 +2,7 @@
 
 mod guide;
 mod interrupted;
+mod lost_cluster;
 mod refusals;
 mod round_trip;
 mod through_pipeline;

@@ -4,13 +4,14 @@ use chrono::TimeDelta;
 
 use crate::message::expression::value::truncated;
 
-/// Each unit with its nanoseconds. `ms` must come before `m`.
-const UNITS: [(&str, i64); 7] = [
+/// Each unit with its nanoseconds. `ms` and `min` must come before `m`.
+const UNITS: [(&str, i64); 8] = [
     ("ns", 1),
     ("us", 1_000),
     ("µs", 1_000),
     ("ms", 1_000_000),
     ("s", 1_000_000_000),
+    ("min", 60_000_000_000),
     ("m", 60_000_000_000),
     ("h", 3_600_000_000_000),
 ];

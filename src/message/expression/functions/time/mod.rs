@@ -9,7 +9,7 @@ use chrono::{DateTime, Datelike as _, FixedOffset, TimeDelta, Timelike as _, Utc
 pub(super) use self::format::is_format;
 use super::{Call, Constant, Function, Outcome, global, member};
 use crate::message::expression::error::Failure;
-use crate::message::expression::value::Value;
+use crate::message::expression::value::{Value, truncated};
 
 /// The years 1 to 9999, which a timestamp of CEL covers.
 const FIRST_SECOND: i64 = -62_135_596_800;
@@ -117,6 +117,14 @@ fn timestamp<'a>(call: &Call<'_, 'a>) -> Outcome<'a> {
     let value = call.open(0)?;
     if let Value::Timestamp(_) = value {
         return Ok(value);
+    }
+    if let Value::Double(seconds) = value
+        && seconds.fract() != 0.0
+    {
+        // A double has no more digits at such a size.
+        let microseconds =
+            truncated((seconds * 1e6).round()).and_then(|count| i64::try_from(count).ok());
+        return in_range(call, microseconds.and_then(DateTime::from_timestamp_micros));
     }
     let Value::String(text) = value else {
         return in_range(call, DateTime::from_timestamp(call.int(0)?, 0));

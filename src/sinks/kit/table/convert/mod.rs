@@ -9,6 +9,9 @@ mod respelling;
 pub(super) mod time;
 mod value;
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use tracing::warn;
 pub(in crate::sinks) use value::Value;
 
 use self::cast::Cast;
@@ -110,6 +113,8 @@ struct ColumnConverter {
     /// The type of its values. It differs where the configuration says more than the database.
     target: ColumnType,
     options: ColumnOptions,
+    /// The log has named an ambiguous date of this column.
+    has_warned: AtomicBool,
 }
 
 impl Converter {
@@ -227,6 +232,21 @@ impl ColumnConverter {
             storage,
             target,
             options,
+            has_warned: AtomicBool::new(false),
+        }
+    }
+
+    fn warn_if_ambiguous(&self, text: &str) {
+        let is_time = matches!(self.target, ColumnType::Timestamp(_) | ColumnType::Date(_));
+        if is_time
+            && time::is_ambiguous_date(text)
+            && !self.has_warned.swap(true, Ordering::Relaxed)
+        {
+            warn!(
+                column = self.name,
+                "a date could have its day or its month first, and the database guesses: PostgreSQL by default takes the \
+                 month first, ClickHouse the day. Set format for the column, such as \"%d/%m/%Y\""
+            );
         }
     }
 
@@ -236,6 +256,9 @@ impl ColumnConverter {
             rules,
         };
         let value = cast.to(&self.target, field);
+        if let Ok(Value::Unchecked(text)) = &value {
+            self.warn_if_ambiguous(text);
+        }
         match &self.storage {
             ColumnType::Flexible(_) => {
                 // Without a declared type such a column takes any value, as SQLite itself does.

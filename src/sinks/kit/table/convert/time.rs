@@ -74,6 +74,9 @@ pub(super) fn timestamp<'a>(
 ) -> Result<Value<'a>, Mismatch> {
     let guesses_unit = matches!(limits.reader, TimeReader::Guessing { .. });
     let Some(time) = parse(text, is_json, guesses_unit, options)? else {
+        if has_misread_zone(text, limits.reader) {
+            return Err(Mismatch::NotTime);
+        }
         return unknown_spelling(text, limits, options);
     };
     let offset = time.offset.unwrap_or(Offset::UTC);
@@ -255,16 +258,108 @@ fn unknown_spelling<'a>(
     if options.time_format().is_some() {
         return Err(Mismatch::NotInFormat);
     }
+    let text = match (limits.reader, NumericDate::of(text)) {
+        (TimeReader::Strict | TimeReader::StrictWithoutOffset, Some(date)) => {
+            date.for_month_first_reader()?
+        }
+        (_, _) => Cow::Borrowed(text),
+    };
     let is_safe = match limits.reader {
         TimeReader::None => false,
         // PostgreSQL would read the digits of `1798240615 UTC` as year, month and day.
-        TimeReader::Strict | TimeReader::StrictWithoutOffset => digit_groups(text).count() != 1,
-        TimeReader::Guessing { .. } => has_year_within(text, limits) && !is_impossible_date(text),
+        TimeReader::Strict | TimeReader::StrictWithoutOffset => digit_groups(&text).count() != 1,
+        TimeReader::Guessing { .. } => has_year_within(&text, limits) && !is_impossible_date(&text),
     };
     if is_safe {
-        Ok(Value::Unchecked(Cow::Borrowed(text)))
+        Ok(Value::Unchecked(text))
     } else {
         Err(Mismatch::NotTime)
+    }
+}
+
+/// A text that begins with three numbers, of which the first two can be day and month.
+struct NumericDate<'a> {
+    text: &'a str,
+    separator: char,
+    numbers: [u8; 2],
+    year: &'a str,
+    /// The time of day and the zone.
+    rest: &'a str,
+}
+
+impl<'a> NumericDate<'a> {
+    fn of(text: &'a str) -> Option<Self> {
+        let separator = text.chars().find(|sign| ".-/".contains(*sign))?;
+        let mut parts = text.splitn(3, separator).map(str::trim_start);
+        let mut number = || parts.next().filter(|part| part.len() <= 2)?.parse().ok();
+        let numbers = [number()?, number()?];
+        let last = parts.next()?;
+        let (year, rest) = last.split_at(
+            last.find(|sign: char| !sign.is_ascii_digit())
+                .unwrap_or(last.len()),
+        );
+        (!year.is_empty()).then_some(Self {
+            text,
+            separator,
+            numbers,
+            year,
+            rest,
+        })
+    }
+
+    fn is_ambiguous(&self) -> bool {
+        let [first, second] = self.numbers;
+        first != second && first <= 12 && second <= 12
+    }
+
+    /// A dotted date has its day first, and PostgreSQL by default reads the month first.
+    fn for_month_first_reader(&self) -> Result<Cow<'a, str>, Mismatch> {
+        let [day, month] = self.numbers;
+        if self.separator != '.' || month > 12 {
+            Ok(self.text.into())
+        } else if self.year.len() == 4 {
+            Ok(format!("{}-{month:02}-{day:02}{}", self.year, self.rest).into())
+        } else {
+            Err(Mismatch::NotTime)
+        }
+    }
+}
+
+/// Whether databases disagree about which number of this date is the month, as in `12/03/2026`.
+pub(super) fn is_ambiguous_date(text: &str) -> bool {
+    NumericDate::of(text).is_some_and(|date| date.separator != '.' && date.is_ambiguous())
+}
+
+/// Whether PostgreSQL would take another point in time from a spelling that jetsink does not know.
+/// It reads `GMT+2` as two hours behind UTC, and a column without a zone ignores every zone.
+fn has_misread_zone(text: &str, reader: TimeReader) -> bool {
+    let Some((_, time)) = text.split_once(':') else {
+        return false;
+    };
+    let zone = time
+        .trim_start_matches(|sign: char| sign.is_ascii_digit() || ":.".contains(sign))
+        .to_ascii_uppercase();
+    let offset = zone.find(['+', '-']).map(|sign| zone.split_at(sign));
+    let shifts = |(_, offset): &(&str, &str)| {
+        let offset = offset.split_whitespace().next().unwrap_or_default();
+        offset.contains(|digit| ('1'..='9').contains(&digit))
+    };
+    let offset = offset.filter(shifts);
+    match reader {
+        TimeReader::Strict => {
+            offset.is_some_and(|(name, _)| name.ends_with("GMT") || name.ends_with("UTC"))
+        }
+        TimeReader::StrictWithoutOffset => {
+            let mut words = zone.split(|sign: char| !sign.is_ascii_alphabetic());
+            offset.is_some()
+                || words.any(|word| {
+                    !matches!(
+                        word,
+                        "" | "AM" | "PM" | "AD" | "BC" | "Z" | "UT" | "UTC" | "GMT"
+                    )
+                })
+        }
+        TimeReader::None | TimeReader::Guessing { .. } => false,
     }
 }
 
@@ -296,4 +391,66 @@ fn is_impossible_date(text: &str) -> bool {
         text.get(..shape.len())
             .is_some_and(|start| has_shape(start, shape) && standard(start).is_none())
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_spelling_that_postgresql_would_misread_is_converted_or_refused() {
+        for (reader, text, expected) in [
+            (TimeReader::Strict, "03.12.2026", Some("2026-12-03")),
+            (
+                TimeReader::Strict,
+                "20.12.2026 10:30",
+                Some("2026-12-20 10:30"),
+            ),
+            (TimeReader::Strict, "12.25.2026", Some("12.25.2026")),
+            (TimeReader::Strict, "03.12.26", None),
+            (TimeReader::Strict, "12/03/2026", Some("12/03/2026")),
+            (
+                TimeReader::Strict,
+                "26 Dec 2026 10:00:00 +0200",
+                Some("26 Dec 2026 10:00:00 +0200"),
+            ),
+            (
+                TimeReader::Strict,
+                "Sat Dec 26 2026 10:00:00 GMT+0200",
+                None,
+            ),
+            (
+                TimeReader::Strict,
+                "Sat Dec 26 2026 10:00:00 GMT+0000",
+                Some("Sat Dec 26 2026 10:00:00 GMT+0000"),
+            ),
+            (
+                TimeReader::StrictWithoutOffset,
+                "26 Dec 2026 10:00:00 +0200",
+                None,
+            ),
+            (
+                TimeReader::StrictWithoutOffset,
+                "26 Dec 2026 10:00 CET",
+                None,
+            ),
+            (
+                TimeReader::StrictWithoutOffset,
+                "26 Dec 2026 10:00 PM GMT",
+                Some("26 Dec 2026 10:00 PM GMT"),
+            ),
+        ] {
+            let limits = TimeLimits {
+                reader,
+                ..TimeLimits::AS_TEXT
+            };
+            let value = timestamp(text, false, &limits, &ColumnOptions::default()).ok();
+            assert_eq!(
+                value,
+                expected.map(|text| Value::Unchecked(text.into())),
+                "{text}"
+            );
+        }
+        assert!(is_ambiguous_date("12/03/2026") && !is_ambiguous_date("12/25/2026"));
+    }
 }

@@ -206,10 +206,19 @@ impl<D: Database> TableSink<D> {
         let statements =
             tables.map(|table| format!("DELETE FROM {} WHERE {condition};", table.table()));
         let sql = D::for_operator(statements.collect::<Vec<_>>().join(" "));
+        // Otherwise the statement would also delete live keys that the durable has left out.
+        let history = self.stream_history.lock().clone();
+        let remedy = if history.is_some_and(|history| history.reads_every_key()) {
+            format!(
+                "If no other stream writes to the table, and the bucket has all its keys, delete those rows with: {sql}"
+            )
+        } else {
+            "The durable does not read the bucket from its beginning, so jetsink cannot tell which keys those are; \
+     a new durable without a start shows them".to_owned()
+        };
         let detail = format!(
             "table {table} has rows of an earlier bucket: stream {stream} was created again, and \
-             keys that the new bucket lacks keep their rows. If no other stream writes to the \
-             table, delete those rows with: {sql}"
+     keys that the new bucket lacks keep their rows. {remedy}"
         );
         self.notices.add(SinkNotice::NeedsAttention { detail });
     }

@@ -13,6 +13,10 @@ const SECONDS_PER_DAY: i64 = 86_400;
 const INFINITY: i64 = 9_223_372_036_825_200_000;
 const NEGATIVE_INFINITY: i64 = -9_223_372_036_832_400_000;
 
+/// The same for dates. Both have overflowed on their way.
+const INFINITE_DATE: i64 = -2_147_472_692;
+const NEGATIVE_INFINITE_DATE: i64 = -2_147_472_691;
+
 /// `limit` is the most bytes of an array.
 pub(super) fn convert<'a>(
     json: &'a str,
@@ -72,6 +76,11 @@ fn array(json: &str, items: &Schema, limit: usize) -> Result<String, Unfit> {
 }
 
 fn date(days: i64) -> Result<String, Unfit> {
+    match days {
+        INFINITE_DATE => return Ok("infinity".to_owned()),
+        NEGATIVE_INFINITE_DATE => return Ok("-infinity".to_owned()),
+        _ => {}
+    }
     let midnight = rfc3339(days.saturating_mul(SECONDS_PER_DAY), 0_u32);
     let midnight = midnight.map_err(|_| Unfit::TimeOutOfRange)?;
     Ok(midnight.trim_end_matches("T00:00:00Z").to_owned())
@@ -80,8 +89,8 @@ fn date(days: i64) -> Result<String, Unfit> {
 /// Debezium reads a timestamp without a zone as UTC, so UTC gives its digits back.
 fn timestamp(count: i64, unit: i128) -> Result<String, Unfit> {
     match count {
-        INFINITY => Ok("infinity".to_owned()),
-        NEGATIVE_INFINITY => Ok("-infinity".to_owned()),
+        INFINITY | i64::MAX => Ok("infinity".to_owned()),
+        NEGATIVE_INFINITY | i64::MIN => Ok("-infinity".to_owned()),
         _ => {
             let nanoseconds = i128::from(count) * unit;
             let second = i128::from(NANOS_PER_SECOND);

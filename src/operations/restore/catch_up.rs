@@ -1,0 +1,107 @@
+//! Compares an archive with a destination that already has records. The sink recognizes most
+//! messages that it has, but not the original of a redriven copy, nor what a folder has forgotten.
+
+use roaring::RoaringTreemap;
+
+use super::contents::Contents;
+use super::{Obstacle, RestoreError};
+use crate::base::text::counted;
+use crate::delivery::Sink;
+use crate::jetstream::preflight::Past;
+use crate::sinks::{ReadBackError, SinkSettings, stored_sequences};
+
+/// What a destination has of the selected messages.
+#[derive(Debug, Default)]
+pub(super) struct CatchUp {
+    stored: RoaringTreemap,
+    /// The destination is a directory, whose memory of its records is limited.
+    is_directory: bool,
+}
+
+impl CatchUp {
+    /// Refuses a restore that is known to double records, and warns of one that may.
+    pub(super) async fn compare(
+        sink: &dyn SinkSettings,
+        contents: &Contents,
+        warnings: &mut Vec<String>,
+    ) -> Result<Self, RestoreError> {
+        let past = sink.check_destination(&contents.names).await.past;
+        if matches!(past, Past::New { .. }) {
+            return Ok(Self::default());
+        }
+        let summary = &contents.summary;
+        let stored = match stored_sequences(
+            sink,
+            &contents.names,
+            summary.sequences(),
+            summary.times(),
+        )
+        .await
+        {
+            Ok(stored) => stored,
+            Err(error) => {
+                let cause = match error {
+                    ReadBackError::Unsupported => String::new(),
+                    error => format!(" ({error})"),
+                };
+                warnings.push(format!(
+                    "jetsink cannot ask the destination what it has{cause}, so it may get messages a second time; \
+                     --sequence N.. begins with the first message that it lacks"
+                ));
+                return Ok(Self::default());
+            }
+        };
+        let Some(newest) = stored.max() else {
+            return Ok(Self::default());
+        };
+        let is_doubled =
+            |(original, copy): &&(u64, u64)| stored.contains(*copy) && !stored.contains(*original);
+        if let Some((original, copy)) = contents.redriven.iter().find(is_doubled) {
+            let cause = format!("it has message {copy}, a redriven copy of message {original}");
+            return Err(Obstacle::WouldDouble { cause, newest }.into());
+        }
+        let mut older = &summary.selected - &stored;
+        older.remove_range(newest..);
+        if let Some(first) = older.min() {
+            warnings.push(format!(
+                "the destination lacks {} before its newest one, such as sequence {first}. Those that were discarded or \
+                 deleted on purpose return; --sequence {}.. writes only the later messages",
+                counted(older.len(), "message"),
+                newest + 1
+            ));
+        }
+        Ok(Self {
+            stored,
+            is_directory: matches!(past, Past::FedBy { .. }),
+        })
+    }
+
+    /// Refuses a directory that has records which its open `sink` no longer recognizes.
+    pub(super) async fn check_memory(
+        &self,
+        sink: &dyn Sink,
+        contents: &Contents,
+    ) -> Result<(), Obstacle> {
+        let Some(newest) = self.stored.max().filter(|_| self.is_directory) else {
+            return Ok(());
+        };
+        let summary = &contents.summary;
+        let remembered = sink
+            .count_remembered(summary.sequences(), summary.times())
+            .await;
+        match self
+            .stored
+            .len()
+            .saturating_sub(remembered.unwrap_or(u64::MAX))
+        {
+            0 => Ok(()),
+            forgotten => Err(Obstacle::WouldDouble {
+                cause: format!(
+                    "it no longer recognizes {} (dedup_horizon)",
+                    counted(forgotten, "record")
+                ),
+                newest,
+            }),
+        }
+    }
+}

@@ -1,0 +1,185 @@
+//! Compares an existing table with the configuration, for what works but stores less than it seems to.
+
+use std::sync::Arc;
+
+use super::column_type::ColumnType;
+use super::convert::Converter;
+use super::layout::{BUILTIN, Column, Layout};
+use super::settings::TableSettings;
+use super::sql::{Dialect, Table, TableColumn, quoted};
+use crate::base::value::{DataType, Digits};
+use crate::jetstream::preflight::{Code, Finding};
+use crate::message::record::Record;
+use crate::sinks::DestinationCheck;
+
+impl Dialect<'_> {
+    /// Adds the warnings about the table `name`, which is quoted already, and lets a sample be
+    /// converted to its types.
+    pub(in crate::sinks) fn review(
+        &self,
+        name: &str,
+        table: Option<&Table>,
+        settings: &TableSettings,
+        check: &mut DestinationCheck,
+    ) {
+        let Some(table) = table else {
+            return;
+        };
+        let layout = Layout::new(settings).for_table(Some(table));
+        let narrow = layout
+            .columns
+            .iter()
+            .filter_map(|column| self.narrow_column(name, table, column));
+        check.findings.extend(narrow);
+        check.has_builtin_columns = BUILTIN.iter().all(|own| table.column(own).is_some());
+        if check.has_builtin_columns {
+            check.findings.extend(unwritten_columns(name, &layout));
+        }
+
+        let converter = Converter::new(&layout, table, self.text);
+        let own = settings.clone();
+        let refuses = move |record: &Record| {
+            let rows = own.rows(&layout, record).ok()?;
+            (0..rows.len()).find_map(|row| converter.convert(&rows, row, &mut Vec::new()).err())
+        };
+        check.rows.add(&settings.table, Arc::new(refuses));
+    }
+
+    fn narrow_column(&self, name: &str, table: &Table, column: &Column) -> Option<Finding> {
+        let declared = column.options.declared_type()?;
+        let found = table.column(&column.name)?;
+        let wanted = self.type_for(column, table.nullable.contains(&found.name));
+        // The database has nothing wider, as SQLite for a decimal.
+        if (self.column_type)(&wanted) == found.column_type {
+            return None;
+        }
+        let loss = loss(&declared, &found.column_type)?;
+        let seen = format!(
+            "column {} of table {name} has the type {}, but its type in columns is {declared}: {loss}",
+            found.name, found.kind
+        );
+        let is_fixed =
+            table.fixed_types.contains(&found.name) || table.partitioned_by.contains(&found.name);
+        let remedy = if self.can_change_types && !is_fixed && is_widening(found, &declared) {
+            format!(
+                "correct type, or run: ALTER TABLE {name} ALTER COLUMN {} TYPE {wanted};",
+                quoted(&found.name)
+            )
+        } else {
+            format!(
+                "correct type, or change the column to {wanted} if that holds its present values"
+            )
+        };
+        Some(Finding::warning(Code::SinkTable, seen, remedy))
+    }
+}
+
+/// What a column does to the values of a declared type that it cannot hold.
+fn loss(declared: &DataType, storage: &ColumnType) -> Option<&'static str> {
+    const ROUNDED: &str = "values are rounded";
+    match (declared, storage) {
+        (DataType::Array(element), ColumnType::Array(elements)) => {
+            loss(element, &elements.column_type)
+        }
+        (DataType::Decimal(Some(wanted)), ColumnType::Decimal(Some(held)))
+            if held.scale < wanted.scale =>
+        {
+            Some(ROUNDED)
+        }
+        (DataType::Decimal(Some(wanted)), ColumnType::Decimal(Some(held))) => (whole_digits(*held)
+            < whole_digits(*wanted))
+        .then_some("large values become dead letters"),
+        (DataType::Float, ColumnType::Float32 | ColumnType::Decimal(Some(_)))
+        | (DataType::Decimal(_), ColumnType::Float32 | ColumnType::Float64) => Some(ROUNDED),
+        (
+            DataType::Float | DataType::Decimal(None | Some(Digits { scale: 1.., .. })),
+            ColumnType::Integer(_),
+        ) => Some("values with a fraction become dead letters"),
+        (DataType::Timestamp, ColumnType::Date(_)) => Some("the time of day is lost"),
+        (_, _) => None,
+    }
+}
+
+const fn whole_digits(digits: Digits) -> u8 {
+    digits.precision.saturating_sub(digits.scale)
+}
+
+/// Whether the declared type holds every value of the column, so that changing it loses nothing.
+const fn is_widening(found: &TableColumn, declared: &DataType) -> bool {
+    match (&found.column_type, declared) {
+        (ColumnType::Decimal(Some(held)), DataType::Decimal(Some(wanted))) => {
+            held.scale <= wanted.scale && whole_digits(*held) <= whole_digits(*wanted)
+        }
+        (ColumnType::Float32, DataType::Float) => true,
+        (_, _) => false,
+    }
+}
+
+/// The columns of a table that jetsink has created without `columns`, and that `columns` now leaves out.
+fn unwritten_columns(name: &str, layout: &Layout) -> Option<Finding> {
+    let is_written = |own: &&str| {
+        layout
+            .names()
+            .any(|written| written.eq_ignore_ascii_case(own))
+    };
+    let unwritten: Vec<_> = BUILTIN.into_iter().filter(|own| !is_written(own)).collect();
+    if unwritten.is_empty() {
+        return None;
+    }
+    let lines: Vec<_> = unwritten
+        .iter()
+        .map(|own| format!("{own} = \"{own}\""))
+        .collect();
+    let seen = format!(
+        "table {name} has jetsink's own columns, and new rows get no value in {}, since the setting columns replaces them",
+        unwritten.join(", ")
+    );
+    let remedy = format!(
+        "to keep storing them, add these lines to columns: {}. If they are not needed, rename one of these columns to end this warning",
+        lines.join("; ")
+    );
+    Some(Finding::warning(Code::SinkTable, seen, remedy))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const fn digits(precision: u8, scale: u8) -> Option<Digits> {
+        Some(Digits { precision, scale })
+    }
+
+    #[test]
+    fn a_column_is_narrow_if_it_rounds_or_refuses_declared_values() {
+        for (declared, storage, is_narrow) in [
+            (
+                DataType::Decimal(digits(14, 4)),
+                ColumnType::Decimal(digits(12, 2)),
+                true,
+            ),
+            (
+                DataType::Decimal(digits(14, 2)),
+                ColumnType::Decimal(digits(12, 2)),
+                true,
+            ),
+            (
+                DataType::Decimal(digits(12, 2)),
+                ColumnType::Decimal(digits(14, 4)),
+                false,
+            ),
+            (
+                DataType::Decimal(digits(12, 2)),
+                ColumnType::Decimal(None),
+                false,
+            ),
+            (DataType::Float, ColumnType::Float32, true),
+            (DataType::Float, ColumnType::Text, false),
+        ] {
+            assert_eq!(
+                loss(&declared, &storage).is_some(),
+                is_narrow,
+                "{declared} in {storage:?}"
+            );
+        }
+    }
+}
