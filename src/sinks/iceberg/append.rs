@@ -93,6 +93,9 @@ impl Appender {
             };
             let Some(backoff) = progress.retries.after(&error) else {
                 self.keep(progress.uncommitted);
+                if progress.retries.is_conflict_lasting() {
+                    return Err(TableError::LastingConflict(error.to_string()));
+                }
                 return Err(error);
             };
             debug!(%error, "jetsink looks the batch up in the table again");

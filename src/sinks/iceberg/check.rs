@@ -6,7 +6,7 @@ use iceberg::spec::TableMetadata;
 use tokio::time::timeout;
 
 use super::catalog::{Catalog, CatalogError, CatalogSettings};
-use crate::jetstream::preflight::{Finding, Past};
+use crate::jetstream::preflight::{Code, Finding, Past};
 use crate::sinks::DestinationCheck;
 
 /// How long all requests of a check can take together.
@@ -53,11 +53,20 @@ async fn check_table(
             empty_directory: None,
         };
     }
-    if let Some(location) = location
-        && let Err(error) = catalog.storage().try_out(&location).await
-    {
+    let Some(location) = location else {
+        return Ok(check);
+    };
+    if let Err(error) = catalog.storage().try_out(&location).await {
         let down = DestinationCheck::down(&error.to_string());
         check.findings.extend(down.findings);
+    }
+    let ignored = catalog.storage().ignored_properties(&location).join(", ");
+    if !ignored.is_empty() {
+        check.findings.push(Finding::warning(
+            Code::SinkTable,
+            format!("jetsink does not apply these settings of the catalog to its files: {ignored}"),
+            "if the files need them, use the defaults and lifecycle rules of the bucket",
+        ));
     }
     Ok(check)
 }

@@ -30,6 +30,8 @@ pub(super) enum TableError {
          the new table, and run `jetsink audit` to find the messages that it lacks"
     )]
     Replaced,
+    #[error("{0}, again and again, although no other writer has changed the table")]
+    LastingConflict(String),
     #[error("the columns of the table changed during the write")]
     ColumnsChanged,
     #[error("the catalog confirmed a commit, but the table in its response lacks the new snapshot")]
@@ -68,7 +70,7 @@ pub(super) enum LayoutError {
         wanted: String,
     },
     #[error(
-        "the column {0} was dropped from the table or renamed; restore the column, or change \
+        "the column {0} was dropped from the table; add the column again, or change \
          sink.iceberg.columns so that jetsink does not need it"
     )]
     Vanished(String),
@@ -88,6 +90,14 @@ pub(super) enum LayoutError {
     Partition {
         field: String,
         cause: PartitionError,
+    },
+    #[error(
+        "jetsink cannot write the partitions {fields:?} of the table ({}); remove one of the fields \
+         that overlap, such as the day beside the hour", cause.message()
+    )]
+    Partitioning {
+        fields: Vec<String>,
+        cause: Box<iceberg::Error>,
     },
     #[error("the columns do not form a valid table: {}", .0.message())]
     Invalid(Box<iceberg::Error>),
@@ -123,6 +133,9 @@ pub(super) enum FormatError {
     Iceberg(Box<iceberg::Error>),
     #[error(transparent)]
     Parquet(#[from] ParquetError),
+    /// The cause is left out, since it can quote a bound of a column.
+    #[error("it is not a manifest in Avro")]
+    NotManifest,
     #[error(transparent)]
     Entry(#[from] DataFileBuilderError),
     #[error(transparent)]
@@ -175,6 +188,7 @@ impl TableError {
             Self::Layout(_)
             | Self::Dropped
             | Self::Replaced
+            | Self::LastingConflict(_)
             | Self::NotApplied
             | Self::Timeout(_)
             | Self::Unreadable { .. }

@@ -6,14 +6,17 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use iceberg::spec::{
-    MAIN_BRANCH, SnapshotRef, SnapshotReference, SnapshotRetention, TableMetadata,
+    MAIN_BRANCH, Operation, SnapshotRef, SnapshotReference, SnapshotRetention, TableMetadata,
 };
 use rustc_hash::FxHashSet;
 
 /// Has the value `jetsink` in a table that jetsink created.
 pub(super) const CREATED_BY_PROPERTY: &str = "jetsink.created-by";
-/// The snapshots that a table keeps, unless its properties say otherwise.
-const KEPT_SNAPSHOTS: usize = 100;
+/// Unless its properties name an age, a table keeps its newest snapshots, and those of the last day.
+const FEWEST_KEPT_SNAPSHOTS: usize = 100;
+const KEPT_MS: i64 = 24 * 60 * 60 * 1000;
+/// Each commit writes all snapshots again. This is more than a day of one commit a minute.
+const MOST_KEPT_SNAPSHOTS: usize = 2000;
 /// Bounds the work of one commit, if many snapshots have piled up.
 const MOST_EXPIRED_SNAPSHOTS: usize = 20;
 
@@ -32,6 +35,7 @@ pub(super) fn choose(metadata: &TableMetadata, refs: &Refs, now_ms: i64) -> Vec<
         return Vec::new();
     };
     let held = held_snapshots(metadata, refs);
+    let awaiting = first_awaiting_expiry(metadata);
     let mut snapshots: Vec<_> = metadata.snapshots().map(Arc::clone).collect();
     snapshots.retain(|snapshot| !held.contains(&snapshot.snapshot_id()));
     snapshots.sort_by_key(|snapshot| Reverse(snapshot.sequence_number()));
@@ -41,7 +45,12 @@ pub(super) fn choose(metadata: &TableMetadata, refs: &Refs, now_ms: i64) -> Vec<
         let newer = index + 1;
         let is_due = match retention.max_age_ms {
             Some(age) => snapshot.timestamp_ms() < now_ms.saturating_sub(age),
-            None => newer >= KEPT_SNAPSHOTS,
+            None => {
+                let is_wanted = newer < FEWEST_KEPT_SNAPSHOTS
+                    || snapshot.timestamp_ms() >= now_ms.saturating_sub(KEPT_MS)
+                    || awaiting.is_some_and(|first| snapshot.sequence_number() >= first);
+                !is_wanted || newer >= MOST_KEPT_SNAPSHOTS
+            }
         };
         // The parent stays, since other writers and readers have just loaded it.
         let is_parent = metadata.current_snapshot_id() == Some(snapshot.snapshot_id());
@@ -51,6 +60,20 @@ pub(super) fn choose(metadata: &TableMetadata, refs: &Refs, now_ms: i64) -> Vec<
     }
     expired.truncate(MOST_EXPIRED_SNAPSHOTS);
     expired
+}
+
+/// The sequence number from which on the history waits for the expiry of another engine. That
+/// expiry finds replaced and erased files only in the snapshot that removed them and in its parent.
+///
+/// The history keeps no gap, since Java's Iceberg before 1.10 takes a snapshot beyond a gap for one
+/// that was rolled back, and deletes the live files that it has added.
+fn first_awaiting_expiry(metadata: &TableMetadata) -> Option<i64> {
+    let history = ancestry(metadata, metadata.current_snapshot_id());
+    let removals = history.filter(|snapshot| snapshot.summary().operation != Operation::Append);
+    let oldest = removals.last()?;
+    let parent = oldest.parent_snapshot_id();
+    let parent = parent.and_then(|id| metadata.snapshot_by_id(id));
+    Some(parent.unwrap_or(oldest).sequence_number())
 }
 
 /// The tagged snapshots, the history of other branches, and staged snapshots that wait for an audit.

@@ -20,6 +20,7 @@ use parquet::file::statistics::Statistics;
 use parquet::schema::types::SchemaDescriptor;
 
 use super::error::{FormatError, TableError, blocking};
+use super::schema;
 use super::search::{Bounds, Search, UNBOUNDED};
 use super::storage::Storage;
 use crate::base::clock::Timestamp;
@@ -51,16 +52,16 @@ pub(super) struct IdentityColumns {
 impl IdentityColumns {
     /// `None`: the table lacks one of them.
     pub(super) fn of(metadata: &TableMetadata) -> Option<Self> {
-        let schema = metadata.current_schema();
+        let id = |name: &str| schema::column(metadata, name).map(|column| column.id);
         // The UUID guards against a copy of the table that has inherited its properties.
         let added_after = metadata.properties().get(ADDED_PROPERTY);
         let added_after = added_after
             .and_then(|value| value.strip_prefix(&format!("{}:", metadata.uuid())))
             .and_then(|number| number.parse().ok());
         Some(Self {
-            stream: schema.field_id_by_name(STREAM)?,
-            sequence: schema.field_id_by_name(SEQUENCE)?,
-            time: schema.field_id_by_name(TIME)?,
+            stream: id(STREAM)?,
+            sequence: id(SEQUENCE)?,
+            time: id(TIME)?,
             added_after,
         })
     }

@@ -41,7 +41,8 @@ impl Layout {
             let builder = builder.with_schema_id(ids.max().unwrap_or(0) + 1);
             schema = Arc::new(builder.with_fields(missing).build()?);
         }
-        let fields = schema::file_fields(&schema)?;
+        let mut fields = schema::file_fields(&schema)?;
+        schema::follow_renames(&mut fields, metadata, &settings.columns);
         let spec = Arc::clone(metadata.default_partition_spec());
         let partitioner = Partitioner::new(&spec, &schema, &fields)?;
         Ok(Self {

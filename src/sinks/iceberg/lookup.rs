@@ -7,16 +7,14 @@
 use std::sync::Arc;
 
 use futures_util::future::try_join_all;
-use iceberg::spec::{
-    DataFile, DataFileFormat, Datum, ManifestContentType, ManifestEntry, ManifestFile,
-    PrimitiveLiteral, Snapshot, TableMetadata,
-};
+use iceberg::spec::{ManifestContentType, ManifestFile, Snapshot, TableMetadata};
 use parking_lot::Mutex;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::cache::Cache;
 use super::error::{FormatError, TableError};
 use super::identities::{IdentityColumns, IdentityFile, Visitor};
+use super::listing::{self, Entry};
 use super::manifests;
 use super::search::{Bounds, Search};
 use super::storage::Storage;
@@ -182,7 +180,7 @@ impl Lookup {
     }
 
     async fn read_files(&self, manifest: &ManifestFile) -> Result<Vec<ListedFile>, TableError> {
-        let entries = manifests::read_live_entries(&self.storage, manifest).await?;
+        let entries = listing::read(&self.storage, manifest, self.columns).await?;
         let mut files = Vec::new();
         for group in entries.chunks(CONCURRENT_READS) {
             let reads: Vec<_> = group.iter().map(|entry| self.describe(entry)).collect();
@@ -192,19 +190,15 @@ impl Lookup {
         Ok(files)
     }
 
-    async fn describe(&self, entry: &ManifestEntry) -> Result<ListedFile, TableError> {
+    async fn describe(&self, entry: &Entry) -> Result<ListedFile, TableError> {
         let mut file = ListedFile {
-            location: entry.file_path().into(),
-            size: entry.file_size_in_bytes(),
-            rows: entry.record_count(),
-            is_parquet: entry.file_format() == DataFileFormat::Parquet,
+            location: entry.location.as_str().into(),
+            size: entry.size,
+            rows: entry.rows,
+            is_parquet: entry.is_parquet,
             bounds: Bounds::EMPTY,
         };
-        let added_at = entry.file_sequence_number;
-        if added_at.is_some_and(|number| self.columns.are_newer_than(number)) {
-            return Ok(file);
-        }
-        file.bounds = match listed_bounds(entry.data_file(), self.columns) {
+        file.bounds = match entry.bounds {
             Some(bounds) => bounds,
             None => Box::pin(self.footer_bounds(&file)).await?,
         };
@@ -267,23 +261,4 @@ impl Lookup {
         }
         IdentityFile::open(&self.storage, &file.location, file.size, self.columns).await
     }
-}
-
-/// The bounds according to the manifest. `None`: it does not have them.
-fn listed_bounds(file: &DataFile, columns: IdentityColumns) -> Option<Bounds> {
-    if file.null_value_counts().get(&columns.sequence) == Some(&file.record_count()) {
-        return Some(Bounds::EMPTY);
-    }
-    let long = |bound: Option<&Datum>| {
-        if let PrimitiveLiteral::Long(value) = bound?.literal() {
-            Some(*value)
-        } else {
-            None
-        }
-    };
-    let of = |id: i32| long(file.lower_bounds().get(&id)).zip(long(file.upper_bounds().get(&id)));
-    Some(Bounds {
-        sequences: of(columns.sequence)?,
-        times: of(columns.time)?,
-    })
 }

@@ -11,7 +11,7 @@
 //! | `table` | loads and creates the table, and notices a commit that has vanished |
 //! | `schema`, `partition`, `layout` | the columns and partitions of the files |
 //! | `rows` | turns messages into data files |
-//! | `lookup`, `search`, `identities`, `cache` | find messages in the rows of a snapshot |
+//! | `lookup`, `search`, `listing`, `identities`, `cache` | find messages in the rows of a snapshot |
 //! | `commit`, `manifests`, `locations` | make a snapshot and its files |
 //! | `merge`, `expiry`, `cleanup` | keep the metadata small |
 //! | `catalog`, `storage` | reach the catalog and the files |
@@ -26,6 +26,7 @@ mod error;
 mod expiry;
 mod identities;
 mod layout;
+mod listing;
 mod locations;
 mod lookup;
 mod manifests;

@@ -1,8 +1,8 @@
 //! The setting `partition`, and the partition of a row.
 
 use iceberg::spec::{
-    Datum, PartitionField, PartitionSpec, PrimitiveLiteral, PrimitiveType, Schema, Transform, Type,
-    UnboundPartitionSpec,
+    Datum, PartitionField, PartitionSpec, PartitionSpecBuilder, PrimitiveLiteral, PrimitiveType,
+    Schema, Transform, Type, UnboundPartitionSpec,
 };
 use iceberg::transform::{BoxedTransformFunction, create_transform_function};
 use uuid::Uuid;
@@ -167,6 +167,19 @@ impl Partitioner {
                 field: field.name.clone(),
                 cause,
             })?);
+        }
+        // Other engines allow more. The crate would write a manifest that it cannot read again.
+        let unbound = spec
+            .fields()
+            .iter()
+            .cloned()
+            .map(PartitionField::into_unbound);
+        let builder = PartitionSpec::builder(schema.clone()).add_unbound_fields(unbound);
+        if let Err(cause) = builder.and_then(PartitionSpecBuilder::build) {
+            return Err(LayoutError::Partitioning {
+                fields: spec.fields().iter().map(|one| one.name.clone()).collect(),
+                cause: Box::new(cause),
+            });
         }
         Ok(Self(transforms))
     }

@@ -73,14 +73,20 @@ impl ReadBack for TableReader {
     ) -> BoxFuture<'a, Result<(), ReadBackError>> {
         Box::pin(async move {
             // Nothing is reported before the whole snapshot is read, since a restart repeats rows.
-            let content = self.read_current(scope).await?;
+            let mut content = self.read_current(scope).await?;
+            if content.has_delete_files {
+                // An update is a delete and a new row, so two rows prove no double.
+                content.messages.sort_unstable();
+                content.messages.dedup();
+            }
             for message in content.messages {
                 visitor.record(message.into());
             }
             if content.has_delete_files {
                 visitor.note_destroyed(
-                    "the table has delete files, which the audit does not apply: rows that they \
-                     delete count as stored until a compaction removes them"
+                    "the table has delete files, which the audit does not apply: until a \
+                     compaction removes them, the audit shows only that each message was stored, \
+                     not that its row is still there, or there only once"
                         .to_owned(),
                 );
             }

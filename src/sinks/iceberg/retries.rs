@@ -23,6 +23,9 @@ pub(super) struct Retries {
     failures: u32,
     /// The version on which the last commit was based: its sequence number and its time.
     base: (i64, i64),
+    /// How many commits in a row were refused although the table had not changed.
+    repeated_conflicts: u32,
+    conflicting_base: Option<(i64, i64)>,
     /// The base of the last commit that the catalog has called invalid.
     rejected_base: Option<(i64, i64)>,
     /// Whether the last attempt has sent a commit that expires snapshots.
@@ -40,6 +43,8 @@ impl Retries {
             conflicts: 0,
             failures: 0,
             base: (0, 0),
+            repeated_conflicts: 0,
+            conflicting_base: None,
             rejected_base: None,
             has_sent_expiry: false,
             was_expiry_refused: false,
@@ -51,6 +56,11 @@ impl Retries {
         self.has_sent_expiry = expires;
     }
 
+    /// Whether no other writer explains the conflicts.
+    pub(super) const fn is_conflict_lasting(&self) -> bool {
+        self.repeated_conflicts >= MOST_FAILURES
+    }
+
     /// The wait before the next attempt. `None`: the write fails with this error.
     ///
     /// Upkeep must never keep rows out of the table, so a retry does less of it.
@@ -59,7 +69,14 @@ impl Retries {
         self.upkeep.merges = false;
         if matches!(error, TableError::Catalog(CatalogError::Conflict(_))) {
             self.conflicts += 1;
-            return (self.conflicts < MOST_CONFLICTS).then(|| backoff(self.conflicts));
+            let is_repeated = self.conflicting_base.replace(self.base) == Some(self.base);
+            self.repeated_conflicts = if is_repeated {
+                self.repeated_conflicts + 1
+            } else {
+                0
+            };
+            let may_pass = self.conflicts < MOST_CONFLICTS && !self.is_conflict_lasting();
+            return may_pass.then(|| backoff(self.conflicts));
         }
         self.upkeep.expires = false;
         self.failures += 1;

@@ -69,6 +69,44 @@ pub(super) fn identity_metrics() -> HashMap<String, String> {
     IDENTITY_COLUMNS.into_iter().map(property).collect()
 }
 
+/// The column with this name, or else the column that had the name before it was renamed.
+pub(super) fn column<'a>(metadata: &'a TableMetadata, name: &str) -> Option<&'a NestedFieldRef> {
+    let columns = metadata.current_schema().as_struct();
+    columns.field_by_name(name).or_else(|| {
+        let earlier = metadata.schemas_iter().filter_map(|schema| {
+            let column = schema.as_struct().field_by_name(name)?;
+            Some((schema.schema_id(), column.id))
+        });
+        columns.field_by_id(earlier.max()?.1)
+    })
+}
+
+/// The column that gets the value named `wanted`. The values named in `own` keep their columns.
+fn column_for<'a>(
+    metadata: &'a TableMetadata,
+    wanted: &str,
+    own: &[Field],
+) -> Option<&'a NestedFieldRef> {
+    column(metadata, wanted)
+        .filter(|found| found.name == wanted || own.iter().all(|other| other.name != found.name))
+}
+
+/// Gives each renamed column the name under which the settings know it. Readers go by the field id.
+pub(super) fn follow_renames(
+    fields: &mut [Field],
+    metadata: &TableMetadata,
+    columns: &DeclaredColumns,
+) {
+    let own = fields_of_new_table(columns);
+    for wanted in &own {
+        if let Some(found) = column_for(metadata, &wanted.name, &own)
+            && let Some(field) = fields.iter_mut().find(|field| field.name == found.name)
+        {
+            field.name.clone_from(&wanted.name);
+        }
+    }
+}
+
 /// The columns to add to the table, all optional.
 ///
 /// A table with configured columns needs only those and the identity. Without any, a row must
@@ -78,10 +116,11 @@ pub(super) fn missing_fields(
     columns: &DeclaredColumns,
 ) -> Result<Vec<NestedFieldRef>, LayoutError> {
     let mut missing = Vec::new();
-    for mut wanted in fields_of_new_table(columns) {
+    let own = fields_of_new_table(columns);
+    for mut wanted in own.iter().cloned() {
         let is_identity = IDENTITY_COLUMNS.contains(&wanted.name.as_str());
         let is_declared = columns.names().any(|name| name == wanted.name);
-        if let Some(found) = metadata.current_schema().field_by_name(&wanted.name) {
+        if let Some(found) = column_for(metadata, &wanted.name, &own) {
             if is_identity || is_declared {
                 let has_type = is_identity || columns.has_type(&wanted.name);
                 check_type(found, &wanted, is_identity, has_type)?;

@@ -11,14 +11,16 @@ use super::catalog::CatalogSettings;
 use super::error::{LayoutError, TableError};
 use super::layout::Layout;
 use super::read_back::TableReader;
-use super::{IcebergSink, check, partition, schema};
+use super::{IcebergSink, check, expiry, partition, schema};
 use crate::base::value::{ByteSize, Checks, Span};
 use crate::delivery::{BoxFuture, Order, Sink};
 use crate::disposition::Refusal;
 use crate::jetstream::preflight::{Code, Finding};
 use crate::message::envelope::SourceNames;
 use crate::message::record::{PayloadMode, Record};
-use crate::sinks::kit::parquet::{Encoder, IDENTITY_COLUMNS, check_columns, outline};
+use crate::sinks::kit::parquet::{
+    BUILTIN_COLUMNS, Encoder, IDENTITY_COLUMNS, check_columns, outline,
+};
 use crate::sinks::kit::table::DeclaredColumns;
 use crate::sinks::{
     BatchDefaults, DestinationCheck, OpenError, ReadBack, ReadBackError, RowValue, Shorthand,
@@ -86,6 +88,14 @@ impl IcebergSettings {
             let seen = format!("jetsink adds these columns to the table {table}: {added}");
             findings.push(Finding::info(Code::SinkTable, seen));
         }
+        let filled = self.filled_by_name(metadata).join(", ");
+        if !filled.is_empty() {
+            let seen = format!(
+                "these columns of the table {table} get the values of the NATS message, not fields \
+                 of its body, unless sink.iceberg.columns names them: {filled}"
+            );
+            findings.push(Finding::info(Code::SinkTable, seen));
+        }
         let is_as_configured = partition::matches(&self.partition, &layout.spec, &layout.schema);
         if !is_as_configured && !self.has_default_partition() {
             let found = partition::describe(&layout.spec, &layout.schema);
@@ -99,6 +109,22 @@ impl IcebergSettings {
             ));
         }
         findings
+    }
+
+    /// The columns of another tool's table that have the names of built-in columns.
+    fn filled_by_name(&self, metadata: &TableMetadata) -> Vec<&'static str> {
+        if metadata
+            .properties()
+            .contains_key(expiry::CREATED_BY_PROPERTY)
+        {
+            return Vec::new();
+        }
+        let filled = BUILTIN_COLUMNS.into_iter().filter(|name| {
+            !IDENTITY_COLUMNS.contains(name)
+                && self.columns.names().all(|declared| declared != *name)
+                && schema::column(metadata, name).is_some()
+        });
+        filled.collect()
     }
 
     /// The encoder for a table that has the declared types.

@@ -73,6 +73,8 @@ pub(super) fn open(
                 .as_deref()
                 .zip(settings.secret_access_key()?);
             let options = S3Options {
+                default_region: None,
+                encryption: None,
                 endpoint: settings.endpoint.as_ref().map(Url::expose),
                 region: settings.region.as_deref(),
                 key: key.map(|(id, secret)| configured_key(id, &secret)),

@@ -11,7 +11,12 @@ use tokio::time::timeout;
 use super::blocks;
 use super::nats_command::folder_of_nats;
 use super::transform::jetsink;
-use crate::harness::{IcebergReader, SOON, Server, ServerPlan, Settings};
+use crate::harness::audit::{audit, counts};
+use crate::harness::crashes::crash_at;
+use crate::harness::iceberg::pyiceberg;
+use crate::harness::{
+    Daemon, IcebergReader, Rig, RigPlan, SOON, Server, ServerPlan, Settings, small,
+};
 
 const PAGE: &str = include_str!("../../../docs/guides/iceberg-sink.md");
 
@@ -72,4 +77,80 @@ async fn the_settings_of_the_iceberg_guide_are_valid() {
         let (is_valid, output) = jetsink(folder.path(), "check -c jetsink.toml").await;
         assert!(is_valid, "{block}\n{output}");
     }
+}
+
+/// A pipeline into the folder `lake`.
+async fn lake() -> (Rig, Settings) {
+    let rig = RigPlan::redelivering().start().await;
+    let catalog = format!("sqlite:{}/lake/catalog.db", rig.folder().display());
+    let mut settings = rig.settings_with_usual_limits();
+    settings
+        .unset("sink.file")
+        .set("sink.type", "iceberg")
+        .set("sink.iceberg.catalog", catalog)
+        .set("sink.iceberg.table", "shop.orders")
+        .set("delivery.linger", "0s");
+    (rig, settings)
+}
+
+async fn store(rig: &Rig, settings: &Settings) {
+    let daemon = Daemon::start(settings, &[]);
+    rig.client.publish_many("src.a", small(3)).await;
+    rig.drained().await;
+    daemon.stop().await;
+}
+
+async fn run_beside_lake(rig: &Rig, program: &str, argument: &str) -> String {
+    let program = format!("import os, sys; os.chdir(sys.argv[2])\n{program}");
+    pyiceberg(&program, &[argument, rig.folder().to_str().unwrap()]).await
+}
+
+/// The first two steps of the guide's recovery.
+async fn register_newest(rig: &Rig) {
+    let files = fs::read_dir(rig.folder().join("lake/shop/orders/metadata")).unwrap();
+    let files = files.map(|file| file.unwrap().path());
+    let files = files.filter(|path| path.to_str().unwrap().ends_with(".metadata.json"));
+    let newest = format!("file://{}", files.max().unwrap().display());
+    let (_, program) = PAGE.split_once("\n   ```python\n").unwrap();
+    let (program, _) = program.split_once("   ```").unwrap();
+    let program = format!("\n{program}").replace("\n   ", "\n");
+    run_beside_lake(rig, &program, &newest).await;
+}
+
+async fn waits_with(settings: &Settings, text: &str) {
+    let mut daemon = Daemon::start(settings, &[]);
+    daemon.not_ready_because("sink_down").await;
+    daemon.logs(text).await;
+    daemon.kill();
+}
+
+#[tokio::test]
+async fn a_compacted_table_survives_a_lost_and_an_outdated_catalog() {
+    let (rig, settings) = lake().await;
+    let [catalog, backup] = ["lake/catalog.db", "backup.db"].map(|name| rig.folder().join(name));
+    store(&rig, &settings).await;
+    store(&rig, &settings).await;
+
+    // The hint does not show this commit. Today counts as finished, so that there is a day to compact.
+    let compaction = blocks(PAGE, "python")[0].replace("day < today", "day <= today");
+    let report = "print(table.current_snapshot().summary['total-records'])";
+    let rows = run_beside_lake(&rig, &format!("{compaction}\n{report}"), "").await;
+    assert_eq!(rows.trim(), "6");
+    fs::remove_file(&catalog).unwrap();
+    waits_with(&settings, "holds a table with rows").await;
+    register_newest(&rig).await;
+    fs::copy(&catalog, &backup).unwrap();
+    store(&rig, &settings).await;
+
+    // The kill leaves a metadata file that no catalog names, with unacknowledged messages.
+    rig.client.publish_many("src.a", small(3)).await;
+    crash_at(&settings, "iceberg.before_swap:1").await;
+    fs::copy(&backup, &catalog).unwrap();
+    waits_with(&settings, "outdated backup").await;
+    register_newest(&rig).await;
+    store(&rig, &settings).await;
+    assert_eq!(
+        counts(&audit(&settings, &[]).await),
+        json!({ "stored": 15 })
+    );
 }

@@ -1,8 +1,10 @@
 //! The keys of `[sink.iceberg]` that say where the table is, and how jetsink authenticates.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use reqwest::header::{AUTHORIZATION, HeaderName, HeaderValue};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -40,6 +42,10 @@ pub(in crate::sinks::iceberg) struct CatalogSettings {
     pub(super) location: Option<String>,
     #[serde(flatten)]
     pub(super) token: Token,
+    /// Headers for each request to a REST catalog. They are not treated as secrets.
+    /// Example: `{ Polaris-Realm = "shop" }`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) headers: BTreeMap<String, String>,
     /// A proxy for the catalog and the bucket. Not set: jetsink connects directly and ignores the
     /// proxy variables of the environment. Example: `"http://proxy.example:3128"`.
     pub(super) proxy: Option<Url>,
@@ -65,7 +71,8 @@ pub(super) struct AwsSettings {
     /// The service to sign for: `glue` or `s3tables`. Not set: requests are not signed.
     /// Example: `"glue"`.
     pub(super) service: Option<String>,
-    /// The region of the catalog. Required with `service`. Example: `"eu-central-1"`.
+    /// The region of the catalog, and by default of the bucket. Required with `service`.
+    /// Example: `"eu-central-1"`.
     pub(super) region: Option<String>,
 }
 
@@ -117,7 +124,14 @@ impl CatalogSettings {
 
     pub(super) fn open_storage(&self, vendor: Option<Arc<dyn Vendor>>) -> Storage {
         let proxy = self.proxy.as_ref();
-        Storage::new(Buckets::new(&self.storage, &self.tls, proxy, vendor))
+        let region = self.aws.region.as_deref();
+        Storage::new(Buckets::new(
+            &self.storage,
+            &self.tls,
+            proxy,
+            region,
+            vendor,
+        ))
     }
 
     /// Where a SQLite catalog creates the table. `None` for a REST catalog.
@@ -181,7 +195,8 @@ impl CatalogSettings {
                 *warehouse = folder.display().to_string();
             }
         }
-        if let Some(key) = self.authentication_keys().first() {
+        let headers = (!self.headers.is_empty()).then_some("headers");
+        if let Some(key) = self.authentication_keys().first().copied().or(headers) {
             checks.refuse(key, "applies only to a REST catalog", "remove it");
         }
     }
@@ -201,6 +216,19 @@ impl CatalogSettings {
                  only to the bucket; write the catalog with https://",
             ),
             Some(_) => {}
+        }
+        for (name, value) in &self.headers {
+            match (HeaderName::try_from(name), HeaderValue::try_from(value)) {
+                (Ok(name), Ok(_)) if name == AUTHORIZATION => {
+                    checks.refuse("headers", "has a secret", "put the token into token_file");
+                }
+                (Ok(_), Ok(_)) => {}
+                _ => checks.refuse(
+                    "headers",
+                    "has an invalid header",
+                    "use letters, digits and - in a name, and no line break in a value",
+                ),
+            }
         }
         let keys = self.authentication_keys();
         if keys.len() > 1 {
@@ -280,6 +308,7 @@ mod tests {
                 "warehouse",
             ),
             ("catalog = 'sqlite:c.db'\ntoken_env = 'T'", "token_file"),
+            ("catalog = 'https://c'\nheaders.'a b' = 'c'", "headers"),
             ("catalog = 'https://c'\nlocation = 'relative'", "location"),
             ("catalog = 'https://c'\naws.service = 'glue'", "aws.region"),
             (

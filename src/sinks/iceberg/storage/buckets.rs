@@ -15,11 +15,13 @@ use parking_lot::Mutex;
 use super::StorageError;
 use super::grant::{Grant, Vendor};
 use super::location::Bucket;
+use super::policy::Policy;
 use super::settings::StorageSettings;
 use crate::base::error::chain;
 use crate::base::value::Url;
 use crate::sinks::kit::bucket::{
-    Checksums, Connector, S3Options, configured_key, demands_checksum, fault, has_status, is_denied,
+    Checksums, Connector, S3Encryption, S3Options, configured_key, demands_checksum, fault,
+    has_status, is_denied,
 };
 use crate::sinks::kit::tls::TlsFiles;
 
@@ -28,6 +30,8 @@ pub(in crate::sinks::iceberg) struct Buckets {
     settings: StorageSettings,
     tls: TlsFiles,
     proxy: Option<Url>,
+    /// The region of an AWS catalog, which keeps its tables there unless it says otherwise.
+    catalog_region: Option<String>,
     vendor: Option<Arc<dyn Vendor>>,
     state: Mutex<State>,
 }
@@ -48,12 +52,14 @@ impl Buckets {
         settings: &StorageSettings,
         tls: &TlsFiles,
         proxy: Option<&Url>,
+        catalog_region: Option<&str>,
         vendor: Option<Arc<dyn Vendor>>,
     ) -> Self {
         Self {
             settings: settings.clone(),
             tls: tls.clone(),
             proxy: proxy.cloned(),
+            catalog_region: catalog_region.map(str::to_owned),
             vendor: vendor.filter(|_| settings.uses_vended_credentials()),
             state: Mutex::default(),
         }
@@ -65,6 +71,10 @@ impl Buckets {
             state.grant = grant;
             state.clients.clear();
         }
+    }
+
+    pub(super) fn policy(&self, location: &str) -> Policy {
+        Policy::of(&self.state.lock().grant, location)
     }
 
     /// Sends a request, and repeats it once if jetsink can remove the cause of its failure.
@@ -123,7 +133,18 @@ impl Buckets {
         let mut state = self.state.lock();
         state.connector = None;
         state.clients.clear();
-        StorageError::down(format!("{location}: {}", fault.detail()))
+        let mut detail = format!("{location}: {}", fault.detail());
+        if Policy::of(&state.grant, location).demands_remote_signing {
+            detail.push_str(
+                "; the catalog offers remote signing, which jetsink does not support, so let the \
+                 catalog vend credentials, or set them in sink.iceberg.storage",
+            );
+        }
+        if is_denied(error) {
+            StorageError::Denied(detail)
+        } else {
+            StorageError::down(detail)
+        }
     }
 
     fn client(
@@ -148,8 +169,12 @@ impl Buckets {
             scope,
             has_credentials: self.vendor.is_some(),
         };
+        let encryption = Policy::of(&state.grant, location).encryption;
+        let encryption = encryption.map_err(|error| StorageError::down(error.to_string()))?;
         let client = match bucket {
-            Bucket::S3(name) => connector.open_s3(self.s3(granted, state.checksums)?, name),
+            Bucket::S3(name) => {
+                connector.open_s3(self.s3(granted, state.checksums, encryption)?, name)
+            }
             Bucket::Google(name) => connector.open_google(google(granted), name),
             Bucket::Azure { container, host } => {
                 connector.open_azure(azure(granted, host.as_deref()), container)
@@ -164,6 +189,7 @@ impl Buckets {
         &'a self,
         granted: Granted<'a>,
         checksums: Checksums,
+        encryption: Option<S3Encryption>,
     ) -> Result<S3Options<'a>, StorageError> {
         let settings = &self.settings;
         let key = match (&settings.access_key_id, settings.secret_access_key.source()) {
@@ -185,8 +211,10 @@ impl Buckets {
             region: region
                 .or_else(|| granted.property("s3.region"))
                 .or_else(|| granted.property("client.region")),
+            default_region: self.catalog_region.as_deref(),
             key,
             checksums,
+            encryption,
         })
     }
 }

@@ -41,12 +41,32 @@ impl Grant {
             .map(|(position, _)| position)
     }
 
+    fn scoped(&self, scope: Option<usize>) -> Option<&Properties> {
+        Some(&self.scoped.get(scope?)?.config)
+    }
+
+    fn value(&self, scope: Option<usize>, name: &str) -> Option<&Value> {
+        let value = self.scoped(scope).and_then(|scoped| scoped.get(name));
+        value.or_else(|| self.general.get(name))
+    }
+
+    pub(super) fn names(&self, scope: Option<usize>) -> impl Iterator<Item = &str> {
+        let properties = self.scoped(scope).into_iter().flatten();
+        properties
+            .chain(&self.general)
+            .map(|(name, _)| name.as_str())
+    }
+
+    pub(super) fn flag(&self, scope: Option<usize>, name: &str) -> Option<bool> {
+        let value = self.value(scope, name)?;
+        let text = || value.as_str()?.to_ascii_lowercase().parse().ok();
+        value.as_bool().or_else(text)
+    }
+
     /// The value of a property. The client of the bucket panics on a text that a header cannot
     /// hold, so such a value counts as missing.
     pub(super) fn property(&self, scope: Option<usize>, name: &str) -> Option<&str> {
-        let scoped = scope.and_then(|position| self.scoped.get(position));
-        let value = scoped.and_then(|scoped| scoped.config.get(name));
-        let text = value.or_else(|| self.general.get(name))?.as_str()?;
+        let text = self.value(scope, name)?.as_str()?;
         let is_usable = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic());
         is_usable.then_some(text)
     }

@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::ops::Range;
-use std::os::unix::fs::FileExt as _;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::Path;
 
 use bytes::Bytes;
@@ -21,6 +21,21 @@ pub(super) fn get(path: &Path) -> Result<Bytes, FileFailure> {
 pub(super) fn size(path: &Path) -> Result<u64, FileFailure> {
     let file = fs::metadata(path).map_err(|cause| FileFailure::new("inspect", path, cause))?;
     Ok(file.len())
+}
+
+pub(super) fn has_files(folder: &Path, mut endings: Vec<&str>) -> Result<bool, FileFailure> {
+    let failure = |cause: io::Error| FileFailure::new("list", folder, cause);
+    for entry in fs::read_dir(folder).map_err(failure)? {
+        let name = entry.map_err(failure)?.file_name();
+        endings.retain(|ending| !name.to_string_lossy().ends_with(ending));
+    }
+    Ok(endings.is_empty())
+}
+
+/// Whether both paths lead to one folder.
+pub(super) fn is_same(first: &Path, second: &Path) -> bool {
+    let identity = |path: &Path| fs::metadata(path).ok().map(|one| (one.dev(), one.ino()));
+    identity(first) == identity(second)
 }
 
 pub(super) fn ranges(path: &Path, ranges: &[Range<u64>]) -> Result<Vec<Bytes>, FileFailure> {

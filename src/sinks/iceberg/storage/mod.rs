@@ -4,6 +4,7 @@ mod buckets;
 mod grant;
 mod local;
 mod location;
+mod policy;
 mod settings;
 
 use std::ops::Range;
@@ -12,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::TryStreamExt as _;
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt as _};
 use tokio::time::timeout;
@@ -33,6 +35,8 @@ const TRIAL_OBJECT: &str = ".jetsink-trial";
 pub(super) enum StorageError {
     #[error("the file {0} does not exist")]
     NotFound(String),
+    #[error("{0}")]
+    Denied(String),
     #[error("{}", .0.detail())]
     Failed(Fault),
 }
@@ -46,7 +50,9 @@ impl StorageError {
     pub(super) fn into_fault(self) -> Fault {
         match self {
             Self::Failed(fault) if fault.is_throttling() => fault,
-            Self::Failed(_) | Self::NotFound(_) => Fault::sink_down(self.to_string()),
+            Self::Failed(_) | Self::NotFound(_) | Self::Denied(_) => {
+                Fault::sink_down(self.to_string())
+            }
         }
     }
 }
@@ -75,6 +81,69 @@ impl Storage {
         };
         self.call(location, |path| local::get(&path), in_bucket)
             .await
+    }
+
+    /// S3 denies the read of a missing object to a client that may not list the bucket.
+    pub(super) async fn get_if_present(
+        &self,
+        location: &str,
+    ) -> Result<Option<Bytes>, StorageError> {
+        match self.get(location).await {
+            Ok(content) => Ok(Some(content)),
+            Err(StorageError::NotFound(_) | StorageError::Denied(_)) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Whether the folder has a file for each of these endings.
+    pub(super) async fn has_files(
+        &self,
+        folder: &str,
+        endings: &[&'static str],
+    ) -> Result<bool, StorageError> {
+        let wanted = endings.to_vec();
+        let on_disk = move |path: PathBuf| local::has_files(&path, wanted);
+        let in_bucket = |store: Arc<dyn ObjectStore>, key: Path| {
+            let mut wanted = endings.to_vec();
+            async move {
+                let mut objects = store.list(Some(&key));
+                while !wanted.is_empty()
+                    && let Some(object) = objects.try_next().await?
+                {
+                    wanted.retain(|ending| !object.location.as_ref().ends_with(ending));
+                }
+                Ok(wanted.is_empty())
+            }
+        };
+        match self.call(folder, on_disk, in_bucket).await {
+            Err(StorageError::NotFound(_)) => Ok(false),
+            result => result,
+        }
+    }
+
+    /// Whether `other` is a different folder than `folder`, and also has the file `name`. A local
+    /// folder can have several paths.
+    pub(super) async fn has_copy(
+        &self,
+        name: &str,
+        folder: &str,
+        other: &str,
+    ) -> Result<bool, StorageError> {
+        let copy = format!("{other}/{name}");
+        let is_same = match (Location::parse(folder)?, Location::parse(other)?) {
+            (first, second) if first == second => true,
+            (Location::Local(first), Location::Local(second)) => {
+                on_blocking_pool(other, move || Ok(local::is_same(&first, &second))).await?
+            }
+            _ => false,
+        };
+        // The place for new tables need not be readable.
+        Ok(!is_same && self.size(&copy).await.is_ok())
+    }
+
+    /// The catalog's settings for this location that jetsink does not apply.
+    pub(super) fn ignored_properties(&self, location: &str) -> Vec<String> {
+        self.buckets.policy(location).ignored
     }
 
     pub(super) async fn size(&self, location: &str) -> Result<u64, StorageError> {
@@ -116,8 +185,11 @@ impl Storage {
         }
     }
 
-    /// A missing file is no error.
+    /// A missing file is no error. Where the catalog forbids deletes, the file stays.
     pub(super) async fn delete(&self, location: &str) -> Result<(), StorageError> {
+        if !self.buckets.policy(location).allows_deletes {
+            return Ok(());
+        }
         let in_bucket =
             |store: Arc<dyn ObjectStore>, key: Path| async move { store.delete(&key).await };
         match self
@@ -202,7 +274,13 @@ mod tests {
     async fn a_local_file_is_written_whole_and_read_exactly() {
         let folder = tempfile::tempdir().unwrap();
         let settings = StorageSettings::default();
-        let storage = Storage::new(Buckets::new(&settings, &TlsFiles::default(), None, None));
+        let storage = Storage::new(Buckets::new(
+            &settings,
+            &TlsFiles::default(),
+            None,
+            None,
+            None,
+        ));
         let table = format!("file://{}/a b/100%", folder.path().display());
         storage.try_out(&table).await.unwrap();
         assert!(!folder.path().join("a b").exists());

@@ -1,16 +1,18 @@
 //! The metadata stays small, and nothing that a snapshot needs is deleted.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use iceberg::spec::{ManifestStatus, SnapshotRetention};
+use iceberg::spec::{
+    ManifestStatus, Operation, Snapshot, SnapshotRetention, Summary, TableMetadata,
+};
 use tokio::time::Instant;
 
 use super::faulty::Mishap;
 use super::lake::{Daemon, Lake, branch, manifests_of, path, read_manifest, reference};
 use crate::sinks::iceberg::catalog::CatalogError;
-use crate::sinks::iceberg::expiry::CREATED_BY_PROPERTY;
+use crate::sinks::iceberg::expiry::{self, CREATED_BY_PROPERTY};
 
 const MAX_AGE: &str = "history.expire.max-snapshot-age-ms";
 const MIN_SNAPSHOTS: &str = "history.expire.min-snapshots-to-keep";
@@ -48,6 +50,8 @@ async fn the_metadata_and_the_time_of_a_commit_do_not_grow_with_the_table() {
     let commits: u64 = commits.map_or(115, |count| count.parse().unwrap());
     let lake = Lake::new();
     let mut daemon = lake.start("").await;
+    expire_at_once(&lake).await;
+    lake.set(MIN_SNAPSHOTS, "100").await;
     let mut times = Vec::new();
     for sequence in 1..=commits {
         // Upkeep that counted commits would never run for a daemon that restarts often.
@@ -76,6 +80,56 @@ async fn the_metadata_and_the_time_of_a_commit_do_not_grow_with_the_table() {
         let late = median(&times[1900..2000]);
         println!("commits 201 to 300: {early:?}; 1,901 to 2,000: {late:?}; {bytes} bytes");
         assert!(late <= 2 * early);
+    }
+}
+
+/// The table with this many snapshots of one moment. The one at `compaction` replaces files.
+fn with_history(table: &TableMetadata, snapshots: i64, compaction: i64) -> TableMetadata {
+    let mut builder = table.clone().into_builder(None);
+    for number in 1..=snapshots {
+        let operation = if number == compaction {
+            Operation::Replace
+        } else {
+            Operation::Append
+        };
+        let snapshot = Snapshot::builder()
+            .with_snapshot_id(number)
+            .with_parent_snapshot_id((number > 1).then_some(number - 1))
+            .with_sequence_number(number)
+            .with_timestamp_ms(table.last_updated_ms())
+            .with_manifest_list("list")
+            .with_summary(Summary {
+                operation,
+                additional_properties: HashMap::new(),
+            });
+        builder = builder
+            .set_branch_snapshot(snapshot.build(), "main")
+            .unwrap();
+    }
+    builder.build().unwrap().metadata
+}
+
+#[tokio::test]
+async fn expiry_keeps_the_last_day_and_what_another_engine_needs_up_to_a_bound() {
+    let lake = Lake::new();
+    lake.start("").await;
+    let table = lake.metadata();
+    for (snapshots, compaction, hours_later, expired) in [
+        (110, 0, 23, 0),
+        (110, 0, 25, 11),
+        (110, 6, 25, 4),
+        (2002, 0, 0, 3),
+        (2002, 2, 25, 3),
+    ] {
+        let metadata = with_history(&table, snapshots, compaction);
+        let now_ms = table.last_updated_ms() + hours_later * 3_600_000;
+        let chosen = expiry::choose(&metadata, &HashMap::new(), now_ms);
+        let chosen: Vec<_> = chosen.iter().map(|one| one.sequence_number()).collect();
+        assert_eq!(
+            chosen,
+            (1..=expired).collect::<Vec<_>>(),
+            "{snapshots} {compaction}"
+        );
     }
 }
 

@@ -22,12 +22,47 @@ pub(in crate::sinks) enum Checksums {
     Sha256,
 }
 
+/// The encryption that S3 applies to an upload. A key for KMS is its id.
+#[cfg_attr(
+    not(feature = "iceberg"),
+    expect(dead_code, reason = "only Iceberg catalogs choose an encryption")
+)]
+pub(in crate::sinks) enum S3Encryption {
+    Managed,
+    Kms(Option<String>),
+    DualLayerKms(Option<String>),
+    /// The key itself, in base64.
+    CustomerKey(String),
+}
+
+impl S3Encryption {
+    fn apply(self, builder: AmazonS3Builder) -> AmazonS3Builder {
+        // The library does not export the type of these options.
+        let set = |builder: AmazonS3Builder, option: &str, value: &str| match option.parse() {
+            Ok(option) => builder.with_config(option, value),
+            Err(_) => builder,
+        };
+        let kind = "aws_server_side_encryption";
+        match self {
+            Self::Managed => set(builder, kind, "AES256"),
+            Self::Kms(None) => set(builder, kind, "aws:kms"),
+            Self::DualLayerKms(None) => set(builder, kind, "aws:kms:dsse"),
+            Self::Kms(Some(id)) => builder.with_sse_kms_encryption(id),
+            Self::DualLayerKms(Some(id)) => builder.with_dsse_kms_encryption(id),
+            Self::CustomerKey(key) => builder.with_ssec_encryption(key),
+        }
+    }
+}
+
 /// What overrides the variables `AWS_…`.
 pub(in crate::sinks) struct S3Options<'a> {
     pub(in crate::sinks) endpoint: Option<&'a str>,
     pub(in crate::sinks) region: Option<&'a str>,
+    /// Applies if neither `region` nor the variables name a region.
+    pub(in crate::sinks) default_region: Option<&'a str>,
     pub(in crate::sinks) key: Option<AwsCredential>,
     pub(in crate::sinks) checksums: Checksums,
+    pub(in crate::sinks) encryption: Option<S3Encryption>,
 }
 
 /// The settings and variables of a bucket do not fit together.
@@ -49,8 +84,15 @@ impl Connector {
             // Of the two keys for an endpoint, this one has precedence.
             builder = builder.with_config(AmazonS3ConfigKey::S3Endpoint, endpoint);
         }
-        if let Some(region) = options.region {
+        let has_region = builder
+            .get_config_value(&AmazonS3ConfigKey::Region)
+            .is_some();
+        let default_region = options.default_region.filter(|_| !has_region);
+        if let Some(region) = options.region.or(default_region) {
             builder = builder.with_region(region);
+        }
+        if let Some(encryption) = options.encryption {
+            builder = encryption.apply(builder);
         }
         if let Some(key) = options.key {
             builder = builder

@@ -5,6 +5,8 @@ mod fault;
 mod listing;
 mod transport;
 
+#[cfg(feature = "iceberg")]
+pub(in crate::sinks) use client::S3Encryption;
 pub(in crate::sinks) use client::{Checksums, S3Options, configured_key};
 #[cfg(feature = "iceberg")]
 pub(in crate::sinks) use fault::has_status;

@@ -47,7 +47,10 @@ pub(in crate::sinks) enum SchemaError {
     NoField { column: String },
     #[error("column {column} is required, and no line of columns gives it a value")]
     NoValue { column: String },
-    #[error("column {column} has the type {found}, and jetsink writes it as {wanted}")]
+    #[error(
+        "column {column} has the type {found}, and jetsink writes it as {wanted}; to fill it from \
+         the body, give it a line in columns"
+    )]
     OtherType {
         column: String,
         found: Type,

@@ -110,11 +110,19 @@ fn logical_type(kind: &Type) -> Option<LogicalType> {
         Type::Boolean | Type::Int | Type::Long | Type::Float | Type::Double | Type::Bytes => {
             return None;
         }
-        Type::Decimal(digits) => LogicalType::decimal(digits.scale.into(), digits.precision.into()),
+        Type::Decimal(digits) => LogicalType::Decimal {
+            scale: digits.scale.into(),
+            precision: digits.precision.into(),
+        },
         Type::Date => LogicalType::Date,
-        Type::Time => LogicalType::time(false, TimeUnit::MICROS),
-        Type::Timestamp => LogicalType::timestamp(false, TimeUnit::MICROS),
-        Type::TimestampUtc => LogicalType::timestamp(true, TimeUnit::MICROS),
+        Type::Time => LogicalType::Time {
+            is_adjusted_to_u_t_c: false,
+            unit: TimeUnit::MICROS,
+        },
+        Type::Timestamp | Type::TimestampUtc => LogicalType::Timestamp {
+            is_adjusted_to_u_t_c: *kind == Type::TimestampUtc,
+            unit: TimeUnit::MICROS,
+        },
         Type::Uuid => LogicalType::Uuid,
         Type::Text => LogicalType::String,
         Type::List(_) => LogicalType::List,
@@ -130,10 +138,10 @@ pub(in crate::sinks) fn stored_type(column: &Node) -> Option<Type> {
         let element = is_list.then(|| items.get_fields().first())??;
         return stored_type(element).map(Type::list_of);
     }
-    if let Some(LogicalType::Decimal(decimal)) = logical {
+    if let Some(&LogicalType::Decimal { scale, precision }) = logical {
         return Some(Type::Decimal(Digits {
-            precision: decimal.precision.try_into().ok()?,
-            scale: decimal.scale.try_into().ok()?,
+            precision: precision.try_into().ok()?,
+            scale: scale.try_into().ok()?,
         }));
     }
     let candidates = [

@@ -1,6 +1,7 @@
 //! The iceberg sink with Iceberg's reference REST catalog. Other engines read what it wrote.
 
 mod authentication;
+mod changes;
 mod commits;
 mod gateway;
 mod kills;
@@ -91,6 +92,8 @@ async fn a_rest_catalog_gets_each_message_once() {
         Box::pin(other_tools::a_table_of_pyiceberg_is_continued(&catalog)).await,
         Box::pin(kills::three_daemons_store_each_message_once(&catalog)).await,
     ];
+    let changes = changes::jetsink_follows_a_change_or_waits_and_names_it(&catalog);
+    Box::pin(changes).await;
     let vended = authentication::tokens_and_vended_credentials_expire(&catalog);
     Box::pin(vended).await;
     assert_each_message_once(&[catalog.attach()], &tables).await;

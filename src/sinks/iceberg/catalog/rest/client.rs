@@ -83,6 +83,9 @@ impl Client {
                 .body(body.to_string()),
             None => http.get(url),
         };
+        for (name, value) in &self.settings.headers {
+            builder = builder.header(name, value);
+        }
         if self.settings.storage.uses_vended_credentials() {
             builder = builder.header(DELEGATION_HEADER, "vended-credentials");
         }

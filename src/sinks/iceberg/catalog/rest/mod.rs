@@ -185,7 +185,13 @@ impl RemoteTable {
         let advice = "check that the clocks of this machine and of the catalog agree";
         let committed: TableResponse = response
             .parse(&format!("commit to the table {}", self.name))
-            .map_err(|error| with_advice(error, advice))?;
+            .map_err(|error| {
+                if error.to_string().to_ascii_lowercase().contains("timestamp") {
+                    with_advice(error, advice)
+                } else {
+                    error
+                }
+            })?;
         Ok(committed.metadata.into())
     }
 }

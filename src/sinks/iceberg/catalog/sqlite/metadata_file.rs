@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 use crate::sinks::iceberg::catalog::CatalogError;
 
-const EXTENSION: &str = ".metadata.json";
+pub(super) const EXTENSION: &str = ".metadata.json";
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 const MAX_UNPACKED_BYTES: u64 = 256 << 20;
 
@@ -64,14 +64,31 @@ impl MetadataFile {
     }
 }
 
-fn version_number(location: &str) -> Option<u64> {
-    let (_, name) = location.rsplit_once('/')?;
-    name.split_once('-')?.0.parse().ok()
+/// The folder and the name of a file.
+pub(super) fn split(location: &str) -> (&str, &str) {
+    location.rsplit_once('/').unwrap_or_default()
+}
+
+pub(super) fn version_number(location: &str) -> Option<u64> {
+    split(location).1.split_once('-')?.0.parse().ok()
+}
+
+/// The location of the hint for the metadata files in this folder.
+pub(super) fn hint_in(folder: &str) -> String {
+    format!("{folder}/version-hint.text")
 }
 
 /// The location and the content of the hint that names this metadata file.
 pub(super) fn hint_for(location: &str) -> (String, String) {
-    let (folder, name) = location.rsplit_once('/').unwrap_or_default();
+    let (folder, name) = split(location);
     let version = name.strip_suffix(EXTENSION).unwrap_or(name);
-    (format!("{folder}/version-hint.text"), version.to_owned())
+    (hint_in(folder), version.to_owned())
+}
+
+/// The metadata file that a hint with this content names.
+pub(super) fn hinted(folder: &str, content: &[u8]) -> Option<String> {
+    let version = str::from_utf8(content).ok()?.trim();
+    let is_plain = |sign: char| sign.is_ascii_alphanumeric() || "-.".contains(sign);
+    let is_name = !version.is_empty() && version.chars().all(is_plain);
+    is_name.then(|| format!("{folder}/{version}{EXTENSION}"))
 }

@@ -2,6 +2,7 @@
 //! which one is current.
 
 mod metadata_file;
+mod ownership;
 mod registry;
 #[cfg(test)]
 mod tests;
@@ -18,6 +19,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use self::metadata_file::MetadataFile;
+use self::ownership::Mismatch;
 use self::registry::{Registry, RegistryError};
 use super::{Catalog, CatalogError, NewTable, TableName};
 use crate::delivery::BoxFuture;
@@ -43,8 +45,8 @@ pub(super) struct SqliteCatalog {
     new_location: String,
     storage: Storage,
     hint: VersionHint,
-    /// The metadata that the hint named when jetsink last wrote or read it.
-    hinted: Mutex<String>,
+    /// The metadata that jetsink last found or made consistent with the hint.
+    verified: Mutex<String>,
     /// A metadata file never changes, so the newest one is read only once.
     newest: Mutex<Option<MetadataFile>>,
 }
@@ -62,7 +64,7 @@ impl SqliteCatalog {
             new_location,
             storage,
             hint,
-            hinted: Mutex::default(),
+            verified: Mutex::default(),
             newest: Mutex::default(),
         }
     }
@@ -102,15 +104,28 @@ impl SqliteCatalog {
                 Err(error) => return Err(error.into()),
             }
         }
-        Err(CatalogError::Down(format!(
-            "the catalog names the file {missing}, which does not exist; a table cannot be moved, \
-             so put its folder back"
-        )))
+        Err(Mismatch::MissingFile { current: missing }.into())
+    }
+
+    /// Fails if the table's files contradict `file`, the version that the catalog has named. If the
+    /// catalog has moved on meanwhile, the cause is only the commit of another writer.
+    async fn verify(&self, file: Option<&MetadataFile>) -> Result<(), CatalogError> {
+        let mismatch = match file {
+            Some(file) => ownership::check_current(&self.storage, file, &self.new_location).await?,
+            None => ownership::check_vacant(&self.storage, &self.new_location).await?,
+        };
+        let named = file.map(|file| file.location.clone());
+        match mismatch {
+            Some(mismatch) if self.query(Registry::current).await? == named => Err(mismatch.into()),
+            Some(_) | None => Ok(()),
+        }
     }
 
     /// Writes the file, and makes it the current one in place of `old`.
     async fn publish(&self, file: &MetadataFile, old: Option<String>) -> Result<(), CatalogError> {
         self.storage.put(&file.location, file.encode()?).await?;
+        #[cfg(feature = "testing")]
+        crate::base::failpoint::hit("iceberg.before_swap");
         let new = file.location.clone();
         let is_current = self
             .query(move |registry| match old {
@@ -138,7 +153,8 @@ impl SqliteCatalog {
 
     /// The hint is no part of a commit, so its failure is only a warning. The next load tries again.
     async fn maintain_hint(&self, current: &str) {
-        if self.hint == VersionHint::Ignore || *self.hinted.lock() == current {
+        if self.hint == VersionHint::Ignore {
+            current.clone_into(&mut self.verified.lock());
             return;
         }
         if let Err(error) = self.write_hint(current.to_owned()).await {
@@ -154,7 +170,7 @@ impl SqliteCatalog {
             match self.query(Registry::current).await? {
                 Some(newer) if newer != current => current = newer,
                 Some(_) | None => {
-                    *self.hinted.lock() = current;
+                    *self.verified.lock() = current;
                     break;
                 }
             }
@@ -167,9 +183,13 @@ impl Catalog for SqliteCatalog {
     fn load(&self) -> BoxFuture<'_, Result<Option<Arc<TableMetadata>>, CatalogError>> {
         Box::pin(async move {
             let Some(file) = self.current().await? else {
+                self.verify(None).await?;
                 return Ok(None);
             };
-            self.maintain_hint(&file.location).await;
+            if *self.verified.lock() != file.location {
+                self.verify(Some(&file)).await?;
+                self.maintain_hint(&file.location).await;
+            }
             Ok(Some(file.metadata))
         })
     }
@@ -195,6 +215,8 @@ impl Catalog for SqliteCatalog {
             let old = self.current().await?.ok_or_else(|| {
                 CatalogError::Down("the table is no longer in the catalog".to_owned())
             })?;
+            // A copy of the catalog can have committed since the load.
+            self.verify(Some(&old)).await?;
             for requirement in requirements {
                 requirement
                     .check(Some(old.metadata.as_ref()))

@@ -110,3 +110,77 @@ async fn a_damaged_catalog_is_never_taken_for_a_missing_table() {
     let result = open(folder.path()).load().await;
     assert!(matches!(result, Err(CatalogError::Down(_))));
 }
+
+/// A table with two versions and a manifest.
+async fn filled(folder: &Path) -> Arc<dyn Catalog> {
+    let catalog = open(folder);
+    catalog.create(&new_table()).await.unwrap();
+    catalog.commit(&[], &set("first")).await.unwrap();
+    fs::write(folder.join("shop/orders/metadata/snap-1.avro"), "").unwrap();
+    catalog
+}
+
+async fn refusal(folder: &Path) -> String {
+    open(folder).load().await.unwrap_err().to_string()
+}
+
+#[tokio::test]
+async fn a_lost_catalog_is_not_taken_for_a_missing_table_unless_the_table_had_no_rows() {
+    let folder = tempfile::tempdir().unwrap();
+    let metadata = folder.path().join("shop/orders/metadata");
+    filled(folder.path()).await;
+    fs::remove_file(folder.path().join("catalog.db")).unwrap();
+    fs::remove_file(metadata.join("version-hint.text")).unwrap();
+    assert!(
+        refusal(folder.path())
+            .await
+            .contains("holds a table with rows")
+    );
+
+    fs::remove_file(metadata.join("snap-1.avro")).unwrap();
+    assert!(open(folder.path()).load().await.unwrap().is_none());
+}
+
+#[tokio::test]
+async fn a_copied_lake_is_refused_and_a_moved_catalog_is_not() {
+    let folder = tempfile::tempdir().unwrap();
+    let [lake, copy, link, moved] =
+        ["lake", "copy", "link", "moved"].map(|name| folder.path().join(name));
+    filled(&lake).await;
+    let copied = std::process::Command::new("cp")
+        .arg("-R")
+        .args([&lake, &copy])
+        .status();
+    assert!(copied.unwrap().success());
+    assert!(refusal(&copy).await.contains("is a copy of the table"));
+
+    std::os::unix::fs::symlink(&lake, &link).unwrap();
+    open(&link).commit(&[], &set("linked")).await.unwrap();
+    fs::create_dir(&moved).unwrap();
+    fs::rename(lake.join("catalog.db"), moved.join("catalog.db")).unwrap();
+    open(&moved).commit(&[], &set("moved")).await.unwrap();
+}
+
+#[tokio::test]
+async fn of_two_copies_of_a_catalog_only_the_first_to_commit_continues() {
+    let folder = tempfile::tempdir().unwrap();
+    let [lake, backup] = ["lake", "backup"].map(|name| folder.path().join(name));
+    let original = filled(&lake).await;
+    fs::create_dir(&backup).unwrap();
+    fs::copy(lake.join("catalog.db"), backup.join("catalog.db")).unwrap();
+    let running = open(&backup);
+    running.load().await.unwrap();
+
+    original.commit(&[], &set("second")).await.unwrap();
+    let error = running.commit(&[], &set("fork")).await.unwrap_err();
+    assert!(error.to_string().contains("outdated backup"), "{error}");
+    assert!(refusal(&backup).await.contains("outdated backup"));
+    for key in ["third", "fourth"] {
+        original.commit(&[], &set(key)).await.unwrap();
+    }
+    assert!(
+        refusal(&backup)
+            .await
+            .contains("#a-lost-or-outdated-catalog")
+    );
+}
