@@ -9,11 +9,14 @@
 //! | [`secret`] | values that never appear in output, and the sources they are read from |
 //! | [`json`] | strict parsing and writing of JSON |
 //! | [`error`] | an error and its causes as one line |
+//! | `time` | reads the times that publishers write |
+//! | `backoff`, `log_throttle` | the delays between retries; log lines that would repeat |
 //! | `input` | bounded reads of the files that a user names |
 //! | `pipeline_name` | the pipeline for which a thread works, for log lines |
-//! | `closed_set`, `text` | enums with stable names; plurals and UUIDs |
+//! | `closed_set`, `text` | enums with stable names; plurals, UUIDs and similar names |
 //! | `failpoint` | crash points, in test builds only |
 
+pub(crate) mod backoff;
 pub mod clock;
 pub(crate) mod closed_set;
 pub mod error;
@@ -21,6 +24,7 @@ pub mod error;
 pub mod failpoint;
 pub(crate) mod input;
 pub mod json;
+pub(crate) mod log_throttle;
 pub(crate) mod pipeline_name;
 pub mod position;
 pub mod reason;
@@ -28,4 +32,5 @@ pub(crate) mod remedy;
 pub mod secret;
 pub mod subject;
 pub(crate) mod text;
+pub(crate) mod time;
 pub mod value;

@@ -8,6 +8,24 @@ pub(crate) fn counted(count: impl Copy + Display, thing: &str) -> String {
     format!("{count} {thing}{plural}")
 }
 
+/// How many typing errors make one name of the other.
+pub(crate) fn typos(one: &str, other: &str) -> usize {
+    strsim::damerau_levenshtein(one, other)
+}
+
+/// The candidate that a misspelt name probably means. Of equally near candidates, the first wins.
+pub(crate) fn nearest<T: AsRef<str>>(
+    name: &str,
+    candidates: impl IntoIterator<Item = T>,
+    most_typos: usize,
+) -> Option<T> {
+    let measured = candidates
+        .into_iter()
+        .map(|one| (typos(name, one.as_ref()), one));
+    let (distance, nearest) = measured.min_by_key(|(distance, _)| *distance)?;
+    (distance <= most_typos).then_some(nearest)
+}
+
 /// Whether the text is a UUID in the usual five groups.
 pub(crate) fn is_uuid(text: &str) -> bool {
     text.len() == 36

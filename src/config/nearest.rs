@@ -121,17 +121,7 @@ pub fn choice<'text>(text: &str, candidates: &'text [String]) -> Option<&'text s
         return Some(found);
     }
     let allowed = (text.chars().count() / 3).clamp(1, 4);
-    candidates
-        .iter()
-        .map(|candidate| {
-            (
-                strsim::damerau_levenshtein(&text, candidate),
-                candidate.as_str(),
-            )
-        })
-        .filter(|(distance, _)| *distance <= allowed)
-        .min_by_key(|(distance, _)| *distance)
-        .map(|(_, candidate)| candidate)
+    crate::base::text::nearest(&text, candidates, allowed).map(String::as_str)
 }
 
 /// The key with a similar name in the same table; else the same name in another table; else a similar path.

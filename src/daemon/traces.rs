@@ -15,8 +15,8 @@ use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
+use crate::base::backoff::Rng;
 use crate::base::clock::Timestamp;
-use crate::disposition::Rng;
 use crate::sinks::plain_client;
 use crate::telemetry::{Counter, EndedSpan, Metrics, SpanEnd, Spans};
 

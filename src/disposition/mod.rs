@@ -12,7 +12,6 @@ mod give_up;
 mod history;
 mod left_behind;
 mod next_step;
-mod retry;
 
 pub use decide::{Disposition, Failure, Witness, decide};
 pub(crate) use destinations::{DestinationState, Destinations, Symptom};
@@ -25,4 +24,5 @@ pub use left_behind::{Death, LeftBehind};
 pub(crate) use next_step::{
     FailureScope, Observation, Rules, Step, next_step, step_after_hold_back,
 };
-pub use retry::{Backoff, Rng};
+
+pub use crate::base::backoff::{Backoff, Rng};

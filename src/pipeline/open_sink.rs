@@ -9,10 +9,10 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
+use crate::base::backoff::{Backoff, Rng};
 use crate::base::remedy;
 use crate::config::Settings;
 use crate::delivery::Sink;
-use crate::disposition::{Backoff, Rng};
 use crate::message::envelope::SourceNames;
 use crate::sinks::{DestinationCheck, OpenError, SinkTable};
 use crate::telemetry::{Health, NotReady};

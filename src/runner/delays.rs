@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use crate::disposition::{Backoff, Rng};
+use crate::base::backoff::{Backoff, Rng};
 
 /// Draws delays.
 #[derive(Debug)]

@@ -5,9 +5,10 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::base::backoff::Backoff;
 use crate::base::value::{ByteSize, Checks, Span};
 pub use crate::delivery::Order;
-use crate::disposition::{Backoff, GiveUpAfter, PartialOutages};
+use crate::disposition::{GiveUpAfter, PartialOutages};
 
 /// Batches, order, retries, stop.
 #[derive(Clone, Debug, PartialEq, Deserialize, JsonSchema)]

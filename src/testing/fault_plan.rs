@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::model_stream::{DeadLetterConduct, Network};
 use super::scripted_sink::Conduct;
-use crate::disposition::Rng;
+use crate::base::backoff::Rng;
 
 /// One fault, or its end.
 #[derive(Clone, Debug, PartialEq)]

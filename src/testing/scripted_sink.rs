@@ -18,9 +18,10 @@ use tokio::time::Instant;
 
 pub use self::destinations::DestinationFault;
 use super::journal::{Journal, Step};
+use crate::base::backoff::Rng;
 use crate::base::reason::ReasonCode;
 use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
-use crate::disposition::{Fault, Refusal, Rng};
+use crate::disposition::{Fault, Refusal};
 use crate::message::envelope::{Envelope, Identity};
 use crate::message::record::Record;
 

@@ -8,6 +8,7 @@ mod lookup;
 mod members;
 mod scan;
 mod strict;
+mod strings;
 mod write;
 
 #[cfg(test)]
@@ -21,5 +22,6 @@ pub(crate) use members::{Member, Members};
 #[cfg(test)]
 pub(crate) use strict::validations;
 pub use strict::{MAX_DEPTH, strict};
+pub(crate) use strings::StringTracker;
 pub(crate) use write::{quoted, write_string_content};
 pub use write::{write_canonical_string, write_hex, write_number, write_on_one_line, write_string};

@@ -25,19 +25,15 @@ pub(super) fn indent(body: &[u8], marked: &Range<usize>) -> Option<Indented> {
     let mut text = Vec::new();
     let mut moved = 0..0;
     let mut level = 0_usize;
-    let mut is_in_string = false;
-    let mut is_escaped = false;
+    let mut strings = json::StringTracker::default();
     for (offset, byte) in body.iter().copied().enumerate() {
+        let is_in_string = strings.is_inside(byte);
         let is_kept = is_in_string || !byte.is_ascii_whitespace();
-        if is_in_string {
-            is_in_string = byte != b'"' || is_escaped;
-            is_escaped = byte == b'\\' && !is_escaped;
-        } else if is_kept {
+        if is_kept && !is_in_string {
             let closes = matches!(byte, b'}' | b']');
             level = level.saturating_sub(usize::from(closes));
             separate(&mut text, closes, level);
             level += usize::from(matches!(byte, b'{' | b'['));
-            is_in_string = byte == b'"';
         }
         if offset == marked.start {
             moved = text.len()..text.len();

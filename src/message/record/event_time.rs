@@ -1,17 +1,15 @@
 //! Reads a time that a publisher has written, for a template such as `{payload.at:%Y-%m-%d}`.
 
-use jiff::SignedDuration;
-use jiff::civil::{DateTime, Time, datetime};
 use jiff::fmt::strtime::{self, BrokenDownTime};
-use jiff::fmt::temporal::Pieces;
 use jiff::tz::{Offset, TimeZone};
 
-const EPOCH: DateTime = datetime(1970, 1, 1, 0, 0, 0, 0);
-const NANOSECOND_DIGITS: usize = 9;
+use crate::base::time::{Unit, WrittenTime};
 
 /// The time in UTC, by a format of strftime. `None` if the text is no time.
 pub(super) fn reformat(text: &str, format: &str) -> Option<String> {
-    let utc = since_1970(text).or_else(|| written(text))?;
+    let utc = since_1970(text)
+        .or_else(|| WrittenTime::standard(text))?
+        .utc()?;
     match utc.to_zoned(TimeZone::UTC) {
         Ok(zoned) => strtime::format(format, &zoned).ok(),
         // Producers send 9999-12-31 for "never", which is too late for a time with a zone.
@@ -23,41 +21,16 @@ pub(super) fn reformat(text: &str, format: &str) -> Option<String> {
     }
 }
 
-/// A number, whose unit follows from its digits. That is unambiguous from March 1973 to 2286.
-fn since_1970(text: &str) -> Option<DateTime> {
-    let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
-    let digits = whole.chars().chain(fraction.chars());
-    if !digits.clone().all(|sign| sign.is_ascii_digit()) {
+/// A plain number, whose unit follows from its digits.
+fn since_1970(text: &str) -> Option<WrittenTime> {
+    if !text
+        .bytes()
+        .all(|byte| byte.is_ascii_digit() || byte == b'.')
+    {
         return None;
     }
-    let digits_below_seconds = match whole.len() {
-        9 | 10 => 0,
-        12 | 13 => 3,
-        15 | 16 => 6,
-        18 | 19 => 9,
-        _ => return None,
-    };
-    let length = whole.len() - digits_below_seconds + NANOSECOND_DIGITS;
-    let nanoseconds: String = digits.chain(std::iter::repeat('0')).take(length).collect();
-    let duration = std::time::Duration::from_nanos(nanoseconds.parse().ok()?);
-    EPOCH.checked_add(duration).ok()
-}
-
-/// RFC 3339, also with a space for the `T`, without a time of day, or without an offset for UTC.
-fn written(text: &str) -> Option<DateTime> {
-    let pieces = Pieces::parse(text).ok()?;
-    let offset = pieces.to_numeric_offset();
-    // The name of a zone would need the time zone database.
-    if offset.is_none() && pieces.time_zone_annotation().is_some() {
-        return None;
-    }
-    let local = pieces
-        .date()
-        .to_datetime(pieces.time().unwrap_or(Time::MIN));
-    let offset = offset.unwrap_or(Offset::UTC);
-    local
-        .checked_sub(SignedDuration::from_secs(offset.seconds().into()))
-        .ok()
+    let digits = text.find('.').unwrap_or(text.len());
+    WrittenTime::counted(text, Unit::by_digits(digits)?)
 }
 
 #[cfg(test)]

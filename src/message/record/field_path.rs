@@ -14,6 +14,7 @@ use super::line::RecordEncoder;
 use super::payload::{PayloadMode, RecordContent};
 use super::value_type::ValueType;
 use crate::base::json;
+use crate::base::text;
 use crate::message::envelope::{Body, Envelope};
 
 /// A path to one value of a message, such as `subject`, `headers["Trace-Id"]` or `payload.order.id`.
@@ -414,9 +415,7 @@ impl JsonSchema for FieldPath {
 impl Fact {
     fn of(name: &str, steps: Vec<Step>) -> Result<Self, PathError> {
         let Some((_, example)) = FIELDS.iter().find(|(known, _)| *known == name) else {
-            let similar = |(known, _): &(&'static str, &str)| {
-                (strsim::damerau_levenshtein(name, known), *known)
-            };
+            let similar = |(known, _): &(&'static str, &str)| (text::typos(name, known), *known);
             let nearest = FIELDS
                 .iter()
                 .map(similar)

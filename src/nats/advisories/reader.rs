@@ -11,9 +11,9 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
 
+use crate::base::backoff::{Backoff, Rng};
 use crate::base::error::chain;
 use crate::delivery::{Budget, Received, Sink};
-use crate::disposition::{Backoff, Rng};
 use crate::nats::durable::bind::BoundConsumer;
 use crate::nats::error::{ApiError, NatsError};
 use crate::nats::isolation::quarantine::Quarantine;

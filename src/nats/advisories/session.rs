@@ -4,10 +4,11 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::time::{Instant, interval, timeout};
+use tokio::time::{interval, timeout};
 use tracing::{debug, info, warn};
 
 use crate::base::clock::Timestamp;
+use crate::base::log_throttle::LogThrottle;
 use crate::delivery::{Budget, Received, Source, SourceError};
 use crate::jetstream::api::nanoseconds;
 use crate::nats::advisories::advisory::{Advisory, NoAdvisory};
@@ -25,8 +26,6 @@ const LATER: Duration = Duration::from_secs(5);
 const MUCH_LATER: Duration = Duration::from_secs(60);
 /// How long the sink has to say whether it has a message.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
-/// The shortest time between two warnings.
-const BETWEEN_WARNINGS: Duration = Duration::from_secs(10);
 
 /// What follows from an advisory.
 enum Validated {
@@ -49,7 +48,7 @@ impl AdvisoryReader {
         budget: Budget,
     ) -> String {
         let mut leases = interval(Duration::from_nanos(advisories.info.config.shortest_wait()) / 3);
-        let mut warned_at = None;
+        let log_throttle = LogThrottle::<10>::default();
         loop {
             let mut waiting = match source.pull(budget).await {
                 Ok(received) => VecDeque::from(received),
@@ -78,8 +77,7 @@ impl AdvisoryReader {
                     Validated::HandedOver(outcome) => (outcome, None),
                     Validated::Done(outcome) => (outcome, Some(ACK)),
                     Validated::Forged(outcome, why) => {
-                        if warned_at.is_none_or(|at: Instant| at.elapsed() >= BETWEEN_WARNINGS) {
-                            warned_at = Some(Instant::now());
+                        if log_throttle.is_due() {
                             let advisory_sequence = captured.identity().sequence;
                             warn!(
                                 advisory_sequence,

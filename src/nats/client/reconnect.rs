@@ -8,7 +8,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::disposition::{Backoff, Rng};
+use crate::base::backoff::{Backoff, Rng};
 
 const BACKOFF: Backoff = Backoff {
     initial: Duration::from_millis(400),

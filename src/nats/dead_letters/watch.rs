@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use crate::disposition::{Backoff, Rng};
+use crate::base::backoff::{Backoff, Rng};
 use crate::nats::client::alarm::Alarm;
 use crate::nats::dead_letters::publish::NatsPublisher;
 use crate::nats::dead_letters::stream::Intake;

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::base::json::{self, Members};
+use crate::base::text;
 use crate::message::envelope::Headers;
 use crate::message::record::{JsonBody, child_path};
 
@@ -86,13 +87,13 @@ fn distance(wanted: &str, field: &str) -> Option<usize> {
     let field = names(field);
     let (wanted_name, wanted_parents) = wanted.split_last()?;
     let (name, parents) = field.split_last()?;
-    let typos = strsim::damerau_levenshtein(wanted_name, name);
-    let moved = strsim::damerau_levenshtein(&wanted_parents.join("."), &parents.join("."));
+    let typos = text::typos(wanted_name, name);
+    let moved = text::typos(&wanted_parents.join("."), &parents.join("."));
     (is_similar(wanted_name, name) && wanted.first() == field.first()).then_some(typos + moved)
 }
 
 fn is_similar(wanted: &str, name: &str) -> bool {
-    strsim::damerau_levenshtein(wanted, name) * 3 <= wanted.len().max(3)
+    text::typos(wanted, name) * 3 <= wanted.len().max(3)
 }
 
 /// The names in a path, without the differences between `userId`, `user_id` and `User-Id`.

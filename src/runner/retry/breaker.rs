@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use tracing::{error, info, warn};
 
 use super::circuit::Circuit;
-use crate::disposition::Backoff;
+use crate::base::backoff::Backoff;
 use crate::runner::dead_letters::Parking;
 use crate::runner::delays::Delays;
 use crate::telemetry::Metrics;

@@ -12,6 +12,7 @@ use tracing::{debug, warn};
 use super::refusals::{self, Failed};
 use super::verdicts::{Exhaustion, Verdicts};
 use super::write_stats::{Failure, WriteStats};
+use crate::base::log_throttle::LogThrottle;
 use crate::delivery::{Admitted, Committed, Origin};
 use crate::disposition::backpressure::DeferReason;
 use crate::disposition::{
@@ -30,9 +31,6 @@ use crate::runner::work::PendingRetry;
 use crate::runner::writer::Writer;
 use crate::telemetry::Metrics;
 
-/// The log has at most one line about a failed write in this time.
-const LOG_INTERVAL: Duration = Duration::from_secs(10);
-
 /// Decides what follows from failed writes. All rounds share it.
 pub(in crate::runner) struct FailureAttribution {
     pub(in crate::runner) write_stats: Arc<Mutex<WriteStats>>,
@@ -40,7 +38,7 @@ pub(in crate::runner) struct FailureAttribution {
     /// `None` unless each key keeps its order.
     pub(in crate::runner) key_order: Option<Arc<KeyOrder>>,
     /// When the log last named a failed write.
-    logged_at: Mutex<Option<Instant>>,
+    log_throttle: LogThrottle<10>,
     settings: Arc<DeliverySettings>,
     writer: Arc<Writer>,
     settler: Arc<Settler>,
@@ -128,7 +126,7 @@ impl FailureAttribution {
             write_stats: Arc::new(Mutex::new(WriteStats::new(Instant::now()))),
             verdicts: Verdicts::new(writer, parking, unacked),
             key_order: KeyOrder::new(writer.sink(), settings).map(Arc::new),
-            logged_at: Mutex::default(),
+            log_throttle: LogThrottle::default(),
             settings: Arc::clone(settings),
             writer: Arc::clone(writer),
             settler: Arc::clone(settler),
@@ -335,12 +333,9 @@ impl FailureAttribution {
         let Some((record, fault)) = failed.first() else {
             return;
         };
-        let mut logged_at = self.logged_at.lock();
-        if logged_at.is_some_and(|logged_at| logged_at.elapsed() < LOG_INTERVAL) {
+        if !self.log_throttle.is_due() {
             return;
         }
-        *logged_at = Some(Instant::now());
-        drop(logged_at);
         let stream_sequence = record.identity().sequence;
         let count = failed.len();
         let error = fault.detail();

@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::document::TIME_FIELD;
-use super::time::{self, Unit};
+use crate::base::time::{self, Unit};
 use crate::base::value::Checks;
 use crate::message::expression::Expression;
 

@@ -1,19 +1,15 @@
 //! The response to a bulk request. Its status is 200 even if every item has failed.
 
-use std::time::Duration;
-
 use parking_lot::Mutex;
 use serde::Deserialize;
-use tokio::time::Instant;
 use tracing::warn;
 
 use super::document::refusal;
 use super::error::{Blame, RequestError, ServerError};
 use super::{index_name, mapping};
+use crate::base::log_throttle::LogThrottle;
 use crate::disposition::Fault;
 use crate::message::record::Template;
-
-const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(Deserialize)]
 struct Response<'a> {
@@ -103,7 +99,7 @@ pub(super) struct Diverted(Mutex<Totals>);
 struct Totals {
     dropped: usize,
     in_failure_store: usize,
-    warned_at: Option<Instant>,
+    log_throttle: LogThrottle<60>,
 }
 
 impl Diverted {
@@ -119,11 +115,7 @@ impl Diverted {
         let mut totals = self.0.lock();
         totals.dropped += dropped;
         totals.in_failure_store += in_failure_store;
-        if totals
-            .warned_at
-            .is_none_or(|time| time.elapsed() >= WARNING_INTERVAL)
-        {
-            totals.warned_at = Some(Instant::now());
+        if totals.log_throttle.is_due() {
             warn!(
                 dropped_by_ingest_pipeline = totals.dropped,
                 in_failure_store = totals.in_failure_store,

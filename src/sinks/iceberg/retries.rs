@@ -7,14 +7,13 @@ use iceberg::spec::TableMetadata;
 use super::catalog::CatalogError;
 use super::commit::Upkeep;
 use super::error::TableError;
-use crate::disposition::Rng;
+use crate::base::backoff::{Backoff, Rng};
 
 /// Commits that may lose against other writers before the write gives up for now.
 const MOST_CONFLICTS: u32 = 20;
 /// Attempts that may fail in another way that a new attempt can mend.
 const MOST_FAILURES: u32 = 5;
-const FIRST_BACKOFF: Duration = Duration::from_millis(40);
-const LONGEST_BACKOFF: Duration = Duration::from_secs(2);
+const BACKOFF: Backoff = Backoff::between(Duration::from_millis(40), Duration::from_secs(2));
 
 /// The failures of one append so far.
 pub(super) struct Retries {
@@ -103,8 +102,5 @@ impl Retries {
 
 /// The jitter keeps daemons that have collided from colliding again.
 fn backoff(failures: u32) -> Duration {
-    let longest = FIRST_BACKOFF.saturating_mul(2_u32.saturating_pow(failures));
-    longest
-        .min(LONGEST_BACKOFF)
-        .mul_f64(Rng::random().fraction())
+    BACKOFF.delay(failures, &mut Rng::random())
 }

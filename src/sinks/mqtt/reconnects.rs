@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until};
 
-use crate::disposition::{Backoff, Fault, Rng};
+use crate::base::backoff::{Backoff, Rng};
+use crate::disposition::Fault;
 
 /// The least time between two connects, also while jetsink isolates a message.
 const SPACING: Duration = Duration::from_millis(10);

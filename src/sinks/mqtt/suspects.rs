@@ -126,8 +126,8 @@ impl Suspects {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::base::backoff::Rng;
     use crate::base::clock::Timestamp;
-    use crate::disposition::Rng;
 
     fn message(sequence: u64) -> Identity {
         Identity {

@@ -1,21 +1,16 @@
 //! Warns of messages that the broker confirms with "no matching subscribers": it has dropped them.
 
-use std::time::Duration;
-
-use tokio::time::Instant;
 use tracing::warn;
 
+use crate::base::log_throttle::LogThrottle;
 use crate::message::envelope::Envelope;
-
-/// The least time between two warnings.
-const INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
 pub(super) struct Unrouted {
     /// Messages since the last warning.
     count: u64,
     last_sequence: u64,
-    last_warning: Option<Instant>,
+    log_throttle: LogThrottle<60>,
 }
 
 impl Unrouted {
@@ -25,10 +20,7 @@ impl Unrouted {
     }
 
     pub(super) fn warn_if_due(&mut self) {
-        if self
-            .last_warning
-            .is_none_or(|last| last.elapsed() >= INTERVAL)
-        {
+        if self.count > 0 && self.log_throttle.is_due() {
             self.warn();
         }
     }
@@ -43,6 +35,5 @@ impl Unrouted {
             "the MQTT broker has no subscriber for these messages, so it confirmed and dropped them"
         );
         self.count = 0;
-        self.last_warning = Some(Instant::now());
     }
 }

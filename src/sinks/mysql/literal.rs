@@ -3,6 +3,7 @@
 
 use super::types::TypeName;
 use crate::base::json;
+use crate::base::json::StringTracker;
 use crate::sinks::kit::table::{ColumnType, Value};
 
 /// How the values of a column are written.
@@ -215,12 +216,10 @@ fn has_long_integer(json: &str) -> bool {
             && token.parse::<i64>().is_err()
             && token.parse::<u64>().is_err()
     };
-    let (mut in_string, mut is_escaped) = (false, false);
+    let mut strings = StringTracker::default();
     let ends_token = |sign: char| {
-        let was_in_string = in_string;
-        in_string ^= sign == '"' && !is_escaped;
-        is_escaped = sign == '\\' && !is_escaped;
-        was_in_string || !matches!(sign, '0'..='9' | '-' | '+' | '.' | 'e' | 'E')
+        strings.is_inside(u8::try_from(sign).unwrap_or(u8::MAX))
+            || !matches!(sign, '0'..='9' | '-' | '+' | '.' | 'e' | 'E')
     };
     json.split(ends_token).any(is_long)
 }

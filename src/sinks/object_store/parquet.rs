@@ -2,38 +2,26 @@
 //! `value`, then those with `from`.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use bytes::Bytes;
-use parking_lot::Mutex;
-use parquet::column::reader::ColumnReader;
-use parquet::errors::{ParquetError, Result};
-use parquet::file::reader::{FileReader as _, SerializedFileReader};
-use tokio::time::Instant;
+use parquet::errors::Result;
 use tracing::warn;
 
-use super::format::Entry;
 use super::settings::ObjectStoreSettings;
 use super::value_column::Column;
-use crate::base::clock::Timestamp;
+use crate::base::log_throttle::LogThrottle;
 use crate::disposition::Refusal;
-use crate::message::envelope::{Body, Identity};
+use crate::message::envelope::Body;
 use crate::message::record::Record;
 use crate::sinks::RowValue;
 use crate::sinks::kit::parquet::{
     BUILTIN_COLUMNS, Encoder, Field, Row, RowGroup, builtin_fields, declared_fields,
 };
 
-/// The position of the column `subject`.
-const SUBJECT: usize = 3;
-/// The time between two warnings of bodies that the columns cannot read.
-const WARNING_INTERVAL: Duration = Duration::from_secs(60);
-
 /// Makes the rows of all objects.
 pub(super) struct ObjectEncoder {
     encoder: Encoder,
     value_columns: Vec<(String, Column)>,
-    last_warning: Mutex<Option<Instant>>,
+    log_throttle: LogThrottle<60>,
 }
 
 impl ObjectEncoder {
@@ -50,7 +38,7 @@ impl ObjectEncoder {
         Self {
             encoder,
             value_columns: settings.columns.clone().into_iter().collect(),
-            last_warning: Mutex::new(None),
+            log_throttle: LogThrottle::default(),
         }
     }
 
@@ -81,11 +69,9 @@ impl ObjectEncoder {
         let Some((column, problem)) = self.unread_body(record) else {
             return;
         };
-        let mut last_warning = self.last_warning.lock();
-        if last_warning.is_some_and(|last| last.elapsed() < WARNING_INTERVAL) {
+        if !self.log_throttle.is_due() {
             return;
         }
-        *last_warning = Some(Instant::now());
         let cause = match problem {
             Unread::NotJson => format!("it is not JSON: {}", record.json_body().why_not_json()),
             Unread::Array => "it is an array".to_owned(),
@@ -151,46 +137,4 @@ impl Columns {
     pub(super) fn finish(self) -> Result<Vec<u8>> {
         self.encoder.encoder.file(self.rows)
     }
-}
-
-/// The messages of an object.
-pub(super) fn read(bytes: Bytes) -> Result<Vec<Entry>> {
-    let file = SerializedFileReader::new(bytes)?;
-    let mut messages = Vec::new();
-    for group in 0..file.num_row_groups() {
-        let rows = file.get_row_group(group)?;
-        let count = usize::try_from(rows.metadata().num_rows()).unwrap_or(0);
-        let other_columns =
-            || ParquetError::General("its columns differ from those that jetsink writes".into());
-        if rows.num_columns() <= SUBJECT {
-            return Err(other_columns());
-        }
-        let column = |number| {
-            let ColumnReader::Int64ColumnReader(mut column) = rows.get_column_reader(number)?
-            else {
-                return Err(other_columns());
-            };
-            let mut values = Vec::with_capacity(count);
-            column.read_records(count, None, None, &mut values)?;
-            Ok(values)
-        };
-        let (sequences, times) = (column(0)?, column(1)?);
-        let ColumnReader::ByteArrayColumnReader(mut column) = rows.get_column_reader(SUBJECT)?
-        else {
-            return Err(other_columns());
-        };
-        let mut subjects = Vec::with_capacity(count);
-        column.read_records(count, None, None, &mut subjects)?;
-        for ((sequence, stored_at), subject) in sequences.into_iter().zip(times).zip(subjects) {
-            let identity = Identity {
-                sequence: u64::try_from(sequence).unwrap_or(0),
-                stored_at: Timestamp(stored_at),
-            };
-            messages.push(Entry {
-                identity,
-                subject: subject.as_utf8()?.to_owned(),
-            });
-        }
-    }
-    Ok(messages)
 }

@@ -2,6 +2,7 @@
 
 use super::settings::RuleContext;
 use super::subjects::Reach;
+use crate::base::text;
 use crate::message::expression::{Comparison, Literal, Outline};
 use crate::message::record::{FieldPath, ValueType};
 use crate::stages::transform::{BodySchema, NotInSchema, TransformSettings};
@@ -152,8 +153,7 @@ fn why_not_in_enum(values: &[(String, i32)], literal: &Literal) -> Option<(Strin
         Literal::Text(text) if names.clone().any(|name| name == text) => return None,
         Literal::Text(text) => {
             let text_in_capitals = text.to_uppercase();
-            let nearest =
-                names.min_by_key(|name| strsim::damerau_levenshtein(name, &text_in_capitals))?;
+            let nearest = names.min_by_key(|name| text::typos(name, &text_in_capitals))?;
             (format!("is an enum without the value {text:?}"), nearest)
         }
         Literal::Boolean => {

@@ -4,6 +4,7 @@ use super::flaws::{Flaw, FlawKind};
 use super::probe::{Probe, Reading, Role, Sampler};
 use super::settings::RuleContext;
 use crate::base::subject::SubjectPattern;
+use crate::base::text;
 use crate::jetstream::api::StreamConfig;
 use crate::message::envelope::Envelope;
 use crate::stages::GateSettings;
@@ -175,9 +176,8 @@ fn is_typo_away(one: &SubjectPattern, other: &SubjectPattern) -> bool {
             .iter()
             .any(|token| matches!(**token, "*" | ">"))
     });
-    let typos = literals.map(|(one, other)| {
-        strsim::damerau_levenshtein(&one.to_lowercase(), &other.to_lowercase())
-    });
+    let typos =
+        literals.map(|(one, other)| text::typos(&one.to_lowercase(), &other.to_lowercase()));
     typos.sum::<usize>() <= 1
 }
 

@@ -6,8 +6,9 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::blame::{Behaviour, Misbehave};
+use crate::base::backoff::Rng;
 use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
-use crate::disposition::{Fault, Rng};
+use crate::disposition::Fault;
 use crate::message::envelope::Identity;
 
 pub(super) struct Injected {

@@ -12,13 +12,14 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::message;
+use crate::base::backoff::Backoff;
 use crate::base::clock::{SystemClock, Timestamp};
 use crate::delivery::{
     Acker, BoxFuture, Budget, Confirm, ConsumerFacts, ConsumerWatch, DeadLetterError,
     DeadLetterPublisher, Lease, Presence, PublishReceipt, Received, Rejection, Settled, Settlement,
     Sink, Source, SourceError,
 };
-use crate::disposition::{Backoff, GiveUpAfter};
+use crate::disposition::GiveUpAfter;
 use crate::message::envelope::{Envelope, Identity, Incarnation};
 use crate::runner::{Binding, DeliverySettings, Durable, Ports, Runner};
 use crate::telemetry::{Health, Metrics};

@@ -10,8 +10,8 @@ use super::dead_letters::DeadLetterStream;
 use super::durable::{Durable, DurableConfig, Next};
 use super::stream::{Retention, StoredMessage, Stream, StreamConfig};
 use super::{ConnectionId, Network};
+use crate::base::backoff::Rng;
 use crate::base::clock::Timestamp;
-use crate::disposition::Rng;
 use crate::message::envelope::{
     Body, Envelope, Identity, Incarnation, SharedMetadata, SourceNames,
 };

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use super::*;
-use crate::disposition::Rng;
+use crate::base::backoff::Rng;
 
 const ACCEPTED: Feedback = Feedback {
     accepted: 1,

@@ -19,6 +19,7 @@ use regex::Regex;
 pub(super) use self::call::Call;
 use super::error::{Failure, Mistake};
 use super::value::Value;
+use crate::base::text;
 
 type Outcome<'a> = Result<Value<'a>, Failure>;
 type Implementation = for<'call, 'a> fn(&Call<'call, 'a>) -> Outcome<'a>;
@@ -184,11 +185,8 @@ fn nearest(name: &str) -> Option<&'static str> {
     let distances = examples().map(|(known, _)| {
         let full = known.to_lowercase();
         let short = full.rsplit('.').next().unwrap_or_default();
-        let distance = strsim::damerau_levenshtein(&name, &full);
-        (
-            distance.min(strsim::damerau_levenshtein(&name, short)),
-            known,
-        )
+        let distance = text::typos(&name, &full);
+        (distance.min(text::typos(&name, short)), known)
     });
     let (distance, nearest) = distances.min()?;
     (distance * 3 <= name.len()).then_some(nearest)

@@ -122,7 +122,7 @@ async fn a_disk_that_fills_up_while_compressing_costs_no_record() {
         ..settings(disk.0.path())
     };
     let sink = open(&settings);
-    let mut random = crate::disposition::Rng::seeded(1);
+    let mut random = crate::base::backoff::Rng::seeded(1);
     let mut noise = |sequences: std::ops::Range<u64>| {
         let mut batch = messages(sequences);
         for envelope in &mut batch {

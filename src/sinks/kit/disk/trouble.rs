@@ -11,7 +11,7 @@ use super::encode::Part;
 use super::fault::FileFailure;
 use super::folder::Folder;
 use super::name::STATE_FOLDER;
-use crate::disposition::Rng;
+use crate::base::backoff::Rng;
 
 const PROBE_NAME: &str = "probe.tmp";
 /// The name of a probe file in folders with records. Readers do not see hidden files.

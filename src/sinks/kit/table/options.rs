@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::convert::time;
+use crate::base::time::{self, Unit};
 use crate::base::value::{Checks, DataType, DataTypeName};
 use crate::message::expression::RowExpression;
 
@@ -48,17 +48,6 @@ pub struct ColumnOptions {
     pub(super) empty_is_null: bool,
     /// A missing value gets the column's `DEFAULT` instead of NULL.
     pub(super) use_default: bool,
-}
-
-/// The unit of a time since 1970.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "lowercase")]
-pub(super) enum Unit {
-    Days,
-    S,
-    Ms,
-    Us,
-    Ns,
 }
 
 impl ColumnOptions {

@@ -7,6 +7,7 @@ use super::convert::{TextRules, target_type};
 use super::deletes::Replacement;
 use super::layout::{Column, ITEM_INDEX, Layout, Source};
 use super::normal_form::{KeySyntax, NormalForm};
+use crate::base::text::nearest;
 use crate::base::value::DataType;
 use crate::jetstream::preflight::{Code, Finding};
 
@@ -189,14 +190,8 @@ impl Table {
 
     /// A column with a similar name, for a name that is perhaps misspelt.
     fn similar(&self, name: &str) -> Option<&str> {
-        let similar = self
-            .columns
-            .iter()
-            .map(|own| (strsim::damerau_levenshtein(name, &own.name), &*own.name));
-        similar
-            .filter(|(distance, _)| distance * 3 <= name.len())
-            .min()
-            .map(|(_, name)| name)
+        let names = self.columns.iter().map(|column| column.name.as_str());
+        nearest(name, names, name.len() / 3)
     }
 
     /// The unique index by which the database recognizes a message or its key. An index for messages can have more columns that jetsink

@@ -1,6 +1,7 @@
 //! JSON that every database accepts. jetsink's own table must take each message: otherwise any
 //! publisher could write messages that the database refuses.
 
+use crate::base::json::StringTracker;
 use crate::disposition::Refusal;
 use crate::message::record::payload::PayloadWriter;
 use crate::message::record::{JsonBody, PayloadMode};
@@ -53,13 +54,10 @@ fn has_odd_number(json: &[u8]) -> bool {
     if !has_exponent && json.len() < MAX_DIGITS {
         return false;
     }
-    let (mut is_text, mut is_exponent, mut digits) = (false, false, 0);
-    let mut bytes = json.iter();
-    while let Some(byte) = bytes.next() {
+    let (mut is_exponent, mut digits) = (false, 0);
+    let mut strings = StringTracker::default();
+    for byte in json.iter().filter(|byte| !strings.is_inside(**byte)) {
         match byte {
-            b'\\' if is_text => drop(bytes.next()),
-            b'"' => is_text = !is_text,
-            _ if is_text => {}
             b'0'..=b'9' => digits += 1,
             b'e' | b'E' => (is_exponent, digits) = (true, 0),
             b'+' | b'-' | b'.' => {}

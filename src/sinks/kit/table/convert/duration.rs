@@ -2,10 +2,11 @@
 //! MySQL takes 3600 for 00:36:00, and PostgreSQL takes microseconds for seconds.
 
 use super::number::Number;
-use super::time::{NANOSECONDS, nanoseconds};
+use super::time::nanoseconds;
 use super::{Mismatch, Value};
+use crate::base::time::NANOSECONDS;
+use crate::base::time::Unit;
 use crate::sinks::kit::table::column_type::DurationKind;
-use crate::sinks::kit::table::options::Unit;
 
 const HOUR: i128 = 3600 * NANOSECONDS;
 /// 838:59:59, the limit of MySQL.

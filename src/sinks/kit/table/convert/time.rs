@@ -2,19 +2,15 @@
 
 use std::borrow::Cow;
 
-use jiff::SignedDuration;
-use jiff::civil::{DateTime, Time, datetime};
-use jiff::fmt::strtime;
-use jiff::fmt::temporal::Pieces;
-use jiff::tz::{Offset, TimeZone};
+use jiff::civil::{DateTime, datetime};
+use jiff::tz::Offset;
 
 use super::number::Number;
 use super::{Mismatch, Value};
-use crate::sinks::kit::table::options::{ColumnOptions, Unit};
+use crate::base::time::{EPOCH, Unit, WrittenTime};
+use crate::sinks::kit::table::options::ColumnOptions;
 
-const EPOCH: DateTime = datetime(1970, 1, 1, 0, 0, 0, 0);
 const SECONDS_PER_DAY: i128 = 86_400;
-pub(super) const NANOSECONDS: i128 = 1_000_000_000;
 
 /// The times that a column holds, in UTC, and who reads them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,14 +53,6 @@ impl TimeLimits {
     }
 }
 
-/// A time as the message has it.
-struct Parsed {
-    local: DateTime,
-    offset: Option<Offset>,
-    /// The message has it in a spelling that every database reads.
-    is_standard: bool,
-}
-
 /// The value for a column of timestamps. `is_json`: the text is JSON other than a string.
 pub(super) fn timestamp<'a>(
     text: &'a str,
@@ -85,10 +73,7 @@ pub(super) fn timestamp<'a>(
     if time.is_standard && is_read_correctly {
         return Ok(Value::Text(text.into()));
     }
-    let utc = time
-        .local
-        .checked_sub(SignedDuration::from_secs(offset.seconds().into()));
-    let utc = limits.check(utc.map_err(|_| Mismatch::TimeOutOfRange)?)?;
+    let utc = limits.check(time.utc().ok_or(Mismatch::TimeOutOfRange)?)?;
     let zone = if time.offset.is_some() { "Z" } else { "" };
     let text = match limits.reader {
         TimeReader::None => format!("{utc:.6}Z"),
@@ -120,22 +105,16 @@ pub(super) fn date<'a>(
     }
 }
 
-/// Whether a time that is written in this format can be read again.
-pub(in crate::sinks::kit::table) fn is_format(format: &str) -> bool {
-    let sample = jiff::Timestamp::constant(1_798_240_615, 0).to_zoned(TimeZone::UTC);
-    strtime::format(format, &sample).is_ok_and(|text| with_format(&text, format).is_some())
-}
-
 /// `None`: jetsink does not know this spelling.
 fn parse(
     text: &str,
     is_json: bool,
     guesses_unit: bool,
     options: &ColumnOptions,
-) -> Result<Option<Parsed>, Mismatch> {
+) -> Result<Option<WrittenTime>, Mismatch> {
     if let Some(time) = options
         .time_format()
-        .and_then(|format| with_format(text, format))
+        .and_then(|format| WrittenTime::with_format(text, format))
     {
         return Ok(Some(time));
     }
@@ -144,7 +123,7 @@ fn parse(
         if is_json {
             return Err(Mismatch::NotTime);
         }
-        return Ok(standard(text).or_else(|| with_separate_zone(text)));
+        return Ok(WrittenTime::standard(text).or_else(|| with_separate_zone(text)));
     };
     let guessed = || {
         number
@@ -153,28 +132,23 @@ fn parse(
             .filter(|_| guesses_unit)
     };
     if let Some(unit) = options.unit.or_else(guessed) {
-        return since_1970(&number, unit).map(Some);
+        let time = nanoseconds(&number, unit).and_then(WrittenTime::since_1970);
+        return time.map(Some).ok_or(Mismatch::TimeOutOfRange);
     }
     let compact = match text.len() {
-        8 if !is_json => with_format(text, "%Y%m%d"),
-        14 if !is_json => with_format(text, "%Y%m%d%H%M%S"),
+        8 if !is_json => WrittenTime::with_format(text, "%Y%m%d"),
+        14 if !is_json => WrittenTime::with_format(text, "%Y%m%d%H%M%S"),
         _ => None,
     };
     compact.map(Some).ok_or(Mismatch::NoUnit)
 }
 
 /// The unit in which ClickHouse reads a number with so many digits.
-const fn unit_by_length(digits: usize) -> Option<Unit> {
-    match digits {
-        9 | 10 => Some(Unit::S),
-        13 => Some(Unit::Ms),
-        16 => Some(Unit::Us),
-        19 => Some(Unit::Ns),
-        _ => None,
-    }
+fn unit_by_length(digits: usize) -> Option<Unit> {
+    Unit::by_digits(digits).filter(|_| !matches!(digits, 12 | 15 | 18))
 }
 
-/// `None` if the result is too large.
+/// Rounds as PostgreSQL does. `None` if the result is too large.
 pub(super) fn nanoseconds(number: &Number<'_>, unit: Unit) -> Option<i128> {
     let (places, factor) = match unit {
         Unit::Days => (9, SECONDS_PER_DAY),
@@ -187,64 +161,18 @@ pub(super) fn nanoseconds(number: &Number<'_>, unit: Unit) -> Option<i128> {
     shifted.checked_mul(factor)
 }
 
-fn since_1970(number: &Number<'_>, unit: Unit) -> Result<Parsed, Mismatch> {
-    let time = || {
-        let nanoseconds = nanoseconds(number, unit)?;
-        let seconds = i64::try_from(nanoseconds / NANOSECONDS).ok()?;
-        let rest = i32::try_from(nanoseconds % NANOSECONDS).ok()?;
-        EPOCH.checked_add(SignedDuration::new(seconds, rest)).ok()
-    };
-    Ok(Parsed {
-        local: time().ok_or(Mismatch::TimeOutOfRange)?,
-        offset: Some(Offset::UTC),
-        is_standard: false,
-    })
-}
-
-/// RFC 3339, also with a space for the `T`, without an offset, or without a time of day.
-fn standard(text: &str) -> Option<Parsed> {
-    let pieces = Pieces::parse(text).ok()?;
-    // The name of a zone would need the time zone database.
-    if pieces.time_zone_annotation().is_some() && pieces.offset().is_none() {
-        return None;
-    }
-    Some(Parsed {
-        local: pieces
-            .date()
-            .to_datetime(pieces.time().unwrap_or(Time::MIN)),
-        offset: pieces.to_numeric_offset(),
-        is_standard: pieces.time_zone_annotation().is_none(),
-    })
-}
-
 /// `2026-12-26 10:00:00 UTC` and `2026-12-26 10:00:00 +0200`.
-fn with_separate_zone(text: &str) -> Option<Parsed> {
+fn with_separate_zone(text: &str) -> Option<WrittenTime> {
     let (time, zone) = text.rsplit_once(' ')?;
     let offset = if matches!(zone, "UTC" | "GMT") {
         "Z"
     } else {
         zone
     };
-    let time = standard(&format!("{time}{offset}"))?;
-    offset.starts_with(['Z', '+', '-']).then_some(Parsed {
+    let time = WrittenTime::standard(&format!("{time}{offset}"))?;
+    offset.starts_with(['Z', '+', '-']).then_some(WrittenTime {
         is_standard: false,
         ..time
-    })
-}
-
-fn with_format(text: &str, format: &str) -> Option<Parsed> {
-    let fields = strtime::parse(format, text).ok()?;
-    if fields.iana_time_zone().is_some() {
-        return None;
-    }
-    let (local, offset) = match fields.timestamp() {
-        Some(time) => (Offset::UTC.to_datetime(time), Some(Offset::UTC)),
-        None => (fields.to_datetime().ok()?, fields.offset()),
-    };
-    Some(Parsed {
-        local,
-        offset,
-        is_standard: false,
     })
 }
 
@@ -389,7 +317,7 @@ fn is_impossible_date(text: &str) -> bool {
     };
     ["0000-00-00", "0000-00-00T00:00:00"].iter().any(|shape| {
         text.get(..shape.len())
-            .is_some_and(|start| has_shape(start, shape) && standard(start).is_none())
+            .is_some_and(|start| has_shape(start, shape) && WrittenTime::standard(start).is_none())
     })
 }
 

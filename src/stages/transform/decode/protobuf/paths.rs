@@ -3,6 +3,7 @@
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 
 use super::well_known::WellKnown;
+use crate::base::text::nearest;
 use crate::message::record::{PathStep, ValueType};
 
 /// No message of the type has a value at the path.
@@ -92,14 +93,8 @@ fn type_of(kind: &Kind) -> ValueType {
 }
 
 fn nearest_field(message: &MessageDescriptor, name: &str) -> NotInSchema {
-    let distances = message.fields().map(|field| {
-        let distance = strsim::damerau_levenshtein(name, field.name());
-        (distance, field.name().to_owned())
-    });
-    let nearest = distances
-        .min()
-        .filter(|(distance, _)| distance * 3 <= name.len().max(3));
+    let names = message.fields().map(|field| field.name().to_owned());
     NotInSchema {
-        nearest: nearest.map(|(_, name)| name),
+        nearest: nearest(name, names, name.len().max(3) / 3),
     }
 }

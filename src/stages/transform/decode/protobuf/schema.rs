@@ -8,6 +8,7 @@ use prost_reflect::{DescriptorPool, MessageDescriptor};
 
 use super::sources;
 use crate::base::input::{Input, InputError};
+use crate::base::text;
 use crate::stages::transform::decode::ProtobufSettings;
 
 /// The size limit of a descriptor set or a `.proto` file.
@@ -111,8 +112,8 @@ fn read_descriptor_set(path: &Path) -> Result<DescriptorPool, SchemaError> {
 fn unknown_message(pool: &DescriptorPool, name: &str) -> SchemaError {
     // People often leave the package out.
     let distance = |message: &MessageDescriptor| {
-        let to_full_name = strsim::damerau_levenshtein(name, message.full_name());
-        to_full_name.min(strsim::damerau_levenshtein(name, message.name()))
+        let to_full_name = text::typos(name, message.full_name());
+        to_full_name.min(text::typos(name, message.name()))
     };
     let nearest = pool
         .all_messages()

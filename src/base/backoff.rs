@@ -1,4 +1,4 @@
-//! Delays between tries: they grow, are bounded, and are partly random. Every retry in jetsink waits for such a delay.
+//! Delays between tries: they grow, are bounded, and are partly random.
 
 use std::hash::{BuildHasher as _, Hasher as _, RandomState};
 use std::time::Duration;
@@ -28,16 +28,21 @@ pub struct Backoff {
 
 impl Default for Backoff {
     fn default() -> Self {
-        Self {
-            initial: Duration::from_millis(250),
-            max: Duration::from_secs(30),
-            multiplier: 2.0,
-            jitter: 0.5,
-        }
+        Self::between(Duration::from_millis(250), Duration::from_secs(30))
     }
 }
 
 impl Backoff {
+    /// Delays that double from `initial` up to `max`.
+    pub(crate) const fn between(initial: Duration, max: Duration) -> Self {
+        Self {
+            initial,
+            max,
+            multiplier: 2.0,
+            jitter: 0.5,
+        }
+    }
+
     /// The delay before try number `failures + 1`, `failures` ≥ 1. Never below half of `initial` and never above `max`.
     #[must_use]
     pub fn delay(&self, failures: u32, rng: &mut Rng) -> Duration {
