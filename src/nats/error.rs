@@ -53,6 +53,11 @@ pub enum NatsError {
     /// The dead-letter stream would lose dead letters.
     #[error("the dead-letter stream cannot be used: {0}")]
     DeadLetterStream(String),
+    /// The sequences of a stream no longer stand for the messages that a command began to read.
+    #[error(
+        "stream {0} was deleted, recreated or rolled back while jetsink read it; run the command again"
+    )]
+    StreamReplaced(String),
 }
 
 impl NatsError {
@@ -134,4 +139,14 @@ pub enum ApiError {
         /// The cause.
         source: serde_json::Error,
     },
+}
+
+impl ApiError {
+    /// Whether a restart of the server or an election of a leader explains it.
+    pub(crate) const fn is_transient(&self) -> bool {
+        matches!(
+            self,
+            Self::TimedOut(_) | Self::NoResponders(_) | Self::Server(_) | Self::NoJetStream(_)
+        )
+    }
 }

@@ -68,9 +68,11 @@ pub use settings::{
     DeliverPolicy, HeadersOnly, JetStreamApi, OnGone, PartitionSettings, PublisherSettings, SignIn,
     TlsSettings,
 };
-pub(crate) use streams::bulk::BulkReader;
+pub(crate) use streams::outage::Outages;
+pub(crate) use streams::pages::PageRequest;
 pub use streams::pages::{Page, StreamPages, StreamState};
 pub use streams::replay::replayed;
+pub(crate) use streams::scan::{Batch, Removed, Scan, StreamScanner};
 pub use streams::setup::{create_stream, stream_configuration};
 pub use streams::stored::{StreamMessage, StreamReader};
 

@@ -170,7 +170,7 @@ fn stop_on_signal() -> io::Result<CancellationToken> {
 fn report(error: &ExportError) -> ExitCode {
     let code = match error {
         ExportError::Nats(error) if error.is_configuration() => EXIT_CONFIG,
-        ExportError::Nats(_) | ExportError::StreamReplaced(_) => EXIT_UNAVAILABLE,
+        ExportError::Nats(_) => EXIT_UNAVAILABLE,
         ExportError::Gate(_) | ExportError::RowsOfItems => EXIT_CONFIG,
         #[cfg(not(feature = "object_store"))]
         ExportError::NoParquet => EXIT_CONFIG,

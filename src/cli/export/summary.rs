@@ -6,7 +6,8 @@ use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::base::subject::SubjectPattern;
 use crate::base::text::{counted, on_one_line};
 use crate::jetstream::api::nanoseconds;
-use crate::operations::export::{Range, Removed, Report};
+use crate::nats::Removed;
+use crate::operations::export::{Range, Report};
 
 /// An export that has reached its end, with what was asked for.
 pub(super) struct Summary<'a> {

@@ -32,7 +32,7 @@ const INACTIVE_THRESHOLD: Duration = Duration::from_secs(30);
 
 /// Delivers the messages from one sequence on, and leaves none out.
 #[derive(Debug)]
-pub(crate) struct BulkReader {
+pub(super) struct BulkReader {
     main: Connection,
     receiver: Connection,
     /// `STREAM.NAME`, as the subjects of the API end.
@@ -52,16 +52,7 @@ struct Pull {
 
 impl BulkReader {
     /// Creates the consumer. Call [`close`](Self::close) at the end.
-    pub(crate) async fn open(
-        main: &Connection,
-        stream: &str,
-        first: u64,
-    ) -> Result<Self, ApiError> {
-        Self::open_filtered(main, stream, first, None).await
-    }
-
-    /// As [`open`](Self::open), for the messages whose subjects match the filter.
-    pub(crate) async fn open_filtered(
+    pub(super) async fn open(
         main: &Connection,
         stream: &str,
         first: u64,
@@ -104,7 +95,7 @@ impl BulkReader {
     ///
     /// # Errors
     /// Pulls are denied or get no response, so another reader would fail too.
-    pub(crate) async fn next(&mut self) -> Result<Option<StreamMessage>, ApiError> {
+    pub(super) async fn next(&mut self) -> Result<Option<StreamMessage>, ApiError> {
         while self.has_more {
             let mut pull = match self.pull.take() {
                 Some(pull) => pull,
@@ -133,7 +124,7 @@ impl BulkReader {
     }
 
     /// Deletes the consumer.
-    pub(crate) async fn close(self) {
+    pub(super) async fn close(self) {
         let operation = format!("CONSUMER.DELETE.{}", self.consumer);
         let _expires_anyway = self.main.api.ask(&operation, &Value::Null).await;
     }

@@ -1,8 +1,10 @@
 //! Reads and creates streams without a durable.
 
-pub(super) mod bulk;
+mod bulk;
 pub(super) mod leaf;
+pub(super) mod outage;
 pub(super) mod pages;
 pub(super) mod replay;
+pub(super) mod scan;
 pub(super) mod setup;
 pub(super) mod stored;

@@ -3,11 +3,16 @@
 //! Each message is read by a request of its own, many at a time. The server can also send a batch for one request, but a malformed
 //! message in a batch ends the client's connection.
 
+use std::future::ready;
 use std::ops::RangeInclusive;
 
 use futures_util::StreamExt as _;
+use futures_util::stream::{self, BoxStream};
+use roaring::RoaringTreemap;
 
+use super::outage::Outages;
 use crate::base::clock::Timestamp;
+use crate::jetstream::api::StreamInfo;
 use crate::nats::client::connect::Connection;
 use crate::nats::error::{ApiError, NatsError};
 use crate::nats::streams::stored::{StreamMessage, StreamReader, found};
@@ -23,6 +28,8 @@ const AT_ONCE: usize = 128;
 const UNDER_WAY_BYTES: usize = 48 << 20;
 /// Shorter ranges are faster to read than to search.
 const NEAR: u64 = 500;
+/// How often a page is read, if the connection is lost each time.
+const MAX_RECONNECTS: u32 = 10;
 
 /// The contents of a stream.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -48,6 +55,17 @@ pub struct Page {
     pub messages: Vec<StreamMessage>,
     /// The sequence to go on with; `None` when the range is read.
     pub next: Option<u64>,
+}
+
+/// The messages to read next.
+pub(crate) struct PageRequest<'a> {
+    pub(crate) sequences: RangeInclusive<u64>,
+    /// If set, the other sequences of the range are not read.
+    pub(crate) only: Option<&'a RoaringTreemap>,
+    /// The page begins with a message that matches it.
+    pub(crate) filter: Option<&'a str>,
+    /// The most messages.
+    pub(crate) limit: usize,
 }
 
 /// Reads one stream.
@@ -86,11 +104,6 @@ impl StreamPages {
         &self.stream
     }
 
-    /// How many reads may be in flight, so that their responses fit the memory.
-    pub(crate) const fn concurrency(&self) -> usize {
-        self.at_once
-    }
-
     /// The contents of the stream now.
     ///
     /// # Errors
@@ -124,21 +137,59 @@ impl StreamPages {
     /// A request fails.
     pub async fn read(&mut self, from: u64, up_to: u64, limit: usize) -> Result<Page, NatsError> {
         let limit = limit.clamp(1, PAGE_MESSAGES);
-        let mut messages = Box::pin(self.reader.range(from..=up_to, self.at_once.min(limit)));
-        let (mut page, mut bytes) = (Page::default(), 0);
-        while let Some(message) = messages.next().await {
-            let message = message?;
-            bytes += message.weight();
-            let next = message
-                .sequence
-                .checked_add(1)
-                .filter(|next| *next <= up_to);
-            page.messages.push(message);
-            if bytes >= PAGE_BYTES || page.messages.len() >= limit {
-                page.next = next;
-                break;
+        let messages = self.reader.range(from..=up_to, self.at_once.min(limit));
+        Ok(fill_page(messages.boxed(), up_to, limit).await?)
+    }
+
+    /// A page whose gaps are real, and the stream as it is afterwards. A server that is stopping
+    /// responds that it has no such message, so a page is read again if the connection was lost.
+    pub(crate) async fn read_verified(
+        &self,
+        request: &PageRequest<'_>,
+        outages: &Outages<'_>,
+    ) -> Result<(Page, StreamInfo), NatsError> {
+        let read = || async {
+            let connects = self.connection.connects();
+            let page = self.read_page(request).await?;
+            let present = self.connection.stream(&self.stream).await?;
+            Ok((self.connection.connects() == connects).then_some((page, present)))
+        };
+        for _ in 0..MAX_RECONNECTS {
+            if let Some(verified) = Box::pin(outages.retry(read)).await? {
+                return Ok(verified);
             }
         }
+        Err(NatsError::Connect(
+            "the connection is lost again and again".to_owned(),
+        ))
+    }
+
+    async fn read_page(&self, request: &PageRequest<'_>) -> Result<Page, NatsError> {
+        let (from, up_to) = request.sequences.clone().into_inner();
+        let limit = request.limit.clamp(1, PAGE_MESSAGES);
+        let at_once = self.at_once.min(limit);
+        let first = match (request.filter, request.only) {
+            (None, None) => Some(from),
+            (filter, _) => self.first_matching(from, filter.unwrap_or(">")).await?,
+        };
+        let Some(first) = first.filter(|first| *first <= up_to) else {
+            return Ok(Page::default());
+        };
+        let Some(only) = request.only else {
+            let messages = self.reader.range(first..=up_to, at_once);
+            return Ok(fill_page(messages.boxed(), up_to, limit).await?);
+        };
+        let mut wanted = only.iter();
+        wanted.advance_to(first);
+        let sequences: Vec<u64> = wanted.by_ref().take(limit).collect();
+        let rest = wanted.next();
+        let reads = sequences
+            .into_iter()
+            .map(|sequence| self.reader.get(sequence));
+        let responses = stream::iter(reads.collect::<Vec<_>>()).buffered(at_once);
+        let messages = responses.filter_map(|response| ready(found(response).transpose()));
+        let mut page = fill_page(messages.boxed(), up_to, limit).await?;
+        page.next = page.next.or(rest);
         Ok(page)
     }
 
@@ -219,6 +270,27 @@ impl StreamPages {
         }
         Ok(low)
     }
+}
+
+/// Takes messages until the page is full.
+async fn fill_page(
+    mut messages: BoxStream<'_, Result<StreamMessage, ApiError>>,
+    up_to: u64,
+    limit: usize,
+) -> Result<Page, ApiError> {
+    let mut page = Page::default();
+    let mut bytes = 0;
+    while let Some(message) = messages.next().await {
+        let message = message?;
+        bytes += message.weight();
+        let next = message.sequence.checked_add(1);
+        page.messages.push(message);
+        if bytes >= PAGE_BYTES || page.messages.len() >= limit {
+            page.next = next.filter(|next| *next <= up_to);
+            break;
+        }
+    }
+    Ok(page)
 }
 
 /// The number of reads at a time. Their answers are a third longer than the messages, for base64.

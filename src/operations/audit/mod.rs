@@ -25,7 +25,6 @@ mod letters;
 mod messages;
 mod repair;
 mod report;
-mod single_reads;
 mod snapshot;
 mod successors;
 mod superseded;

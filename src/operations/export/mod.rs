@@ -13,7 +13,6 @@ mod csv;
 mod encoder;
 mod layout;
 mod range;
-mod reader;
 mod report;
 mod stages;
 mod subjects;
@@ -29,8 +28,7 @@ use tokio_util::sync::CancellationToken;
 use self::encoder::Encoder;
 pub(crate) use self::layout::{Column, Compression, Format, Layout};
 pub(crate) use self::range::Range;
-use self::reader::RangeReader;
-pub(crate) use self::report::{Removed, Report};
+pub(crate) use self::report::Report;
 use self::stages::MessageStages;
 use self::subjects::Subjects;
 pub(crate) use self::target::Target;
@@ -38,7 +36,7 @@ use self::writer::Writer;
 use super::progress::Progress;
 use crate::base::subject::SubjectPattern;
 use crate::config::Settings;
-use crate::nats::{Connection, NatsError};
+use crate::nats::{Connection, NatsError, Scan, StreamScanner};
 #[cfg(feature = "object_store")]
 use crate::sinks::ParquetFileError;
 use crate::stages::GateError;
@@ -61,8 +59,6 @@ pub(crate) enum ExportError {
     Nats(#[from] NatsError),
     #[error(transparent)]
     Gate(#[from] GateError),
-    #[error("stream {0} was deleted, recreated or rolled back during the export; export it again")]
-    StreamReplaced(String),
     #[error("{} exists and is left as it is; name another file, or add --force", .0.display())]
     Exists(PathBuf),
     #[error("{} is a folder; name a file, such as orders.ndjson", .0.display())]
@@ -108,16 +104,20 @@ pub(crate) async fn export(
     stop: &CancellationToken,
 ) -> Result<Report, ExportError> {
     let subjects = Subjects::new(request.pipeline, request.subjects);
-    let opening = RangeReader::open(
-        connection,
-        request.stream,
-        &request.range,
-        subjects.server_filter(),
-    );
+    let opening = async {
+        let say = |text: &str| progress.say(text);
+        let scanner = StreamScanner::open(connection, request.stream, say).await?;
+        let sequences = request
+            .range
+            .resolve(scanner.pages(), &scanner.stream().state)
+            .await?;
+        Ok::<_, NatsError>((scanner, sequences))
+    };
     let opened = stop.run_until_cancelled(Box::pin(opening)).await;
-    let mut reader = opened.ok_or(ExportError::Interrupted)??;
+    let (scanner, sequences) = opened.ok_or(ExportError::Interrupted)??;
+    let mut scan = scanner.range(sequences.clone(), subjects.server_filter());
 
-    let stages = MessageStages::open(&reader.stream().config, request.pipeline, subjects)?;
+    let stages = MessageStages::open(&scanner.stream().config, request.pipeline, subjects)?;
     let (file, partial) = target.create()?;
     let table = request
         .pipeline
@@ -125,41 +125,40 @@ pub(crate) async fn export(
     let encoder = Encoder::new(request.layout, table, file)?;
     let writer = Writer::start(stages, encoder, partial.is_some(), Arc::clone(&progress))?;
 
-    progress.begin("exporting", Some(reader.length()));
-    let copying = Box::pin(copy(&mut reader, writer, &*progress));
+    progress.begin("exporting", Some(scan.length()));
+    let copying = Box::pin(copy(&mut scan, writer, &*progress));
     let copied = stop.run_until_cancelled(copying).await;
     progress.end();
-    reader.close_consumer().await;
+    scan.close().await;
     let written = copied.ok_or(ExportError::Interrupted)??;
     if let Some(partial) = partial {
         partial.persist()?;
     }
     Ok(Report {
         written,
-        sequences: reader.sequences(),
-        removed: reader.removed(),
-        stream: reader.stream().clone(),
+        sequences,
+        removed: scan.removed(),
+        stream: scanner.stream().clone(),
     })
 }
 
 async fn copy(
-    reader: &mut RangeReader,
+    scan: &mut Scan<'_>,
     writer: Writer,
     progress: &dyn Progress,
 ) -> Result<report::Written, ExportError> {
-    reader.open_consumer(progress).await;
     loop {
-        match reader.next_batch(progress).await {
+        match scan.next_batch().await {
             Ok(Some(batch)) => {
                 if !writer.send(batch).await {
                     break;
                 }
-                progress.advance(reader.done());
+                progress.advance(scan.done());
             }
             Ok(None) => break,
             Err(error) => {
                 writer.abandon().await;
-                return Err(error);
+                return Err(error.into());
             }
         }
     }

@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 
 use crate::base::reason::ReasonCode;
 use crate::jetstream::api::StreamInfo;
+use crate::nats::Removed;
 
 /// The result of an export that has reached its end.
 #[derive(Debug)]
@@ -32,15 +33,6 @@ pub(crate) struct Written {
     pub(crate) empty_columns: Vec<String>,
     /// The reader of the pipe went away, so the export ended early.
     pub(crate) is_pipe_closed: bool,
-}
-
-/// The messages of the range that the stream removed before the export reached them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Removed {
-    NoneSeen,
-    AtLeast(u64),
-    /// The stream removed messages, and they may have had the selected subjects.
-    Possibly,
 }
 
 impl Report {

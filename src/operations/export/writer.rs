@@ -9,10 +9,10 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::ExportError;
 use super::encoder::Encoder;
-use super::reader::Batch;
 use super::report::Written;
 use super::stages::{MessageStages, Stopped};
 use crate::disposition::Refusal;
+use crate::nats::Batch;
 use crate::nats::StreamMessage;
 use crate::operations::progress::Progress;
 

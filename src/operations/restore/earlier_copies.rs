@@ -3,7 +3,6 @@
 //! The whole target is read, not only its end: a publish can fail while later ones succeed, and
 //! the stream's duplicate window has often passed when a restore is continued.
 
-use futures_util::{StreamExt as _, stream};
 use roaring::RoaringTreemap;
 
 use super::contents::Contents;
@@ -11,15 +10,11 @@ use super::sorter::Sorter;
 use super::{Obstacle, RestoreError};
 use crate::jetstream::api::StreamInfo;
 use crate::message::envelope::{COPY_ID, Identity, Origin};
-use crate::nats::{ApiError, BulkReader, Connection, StreamMessage, StreamReader};
+use crate::nats::{Connection, Scan, StreamMessage, StreamScanner};
 use crate::operations::progress::{PhaseGuard, Progress};
 
 /// The identities of more copies than fit here are ordered on disk.
 const MEMORY_BYTES: usize = 8 << 20;
-/// A consumer is not worth creating for fewer messages.
-const MIN_BULK_MESSAGES: u64 = 200;
-/// Single reads in flight.
-const SINGLE_READS: usize = 8;
 
 /// What stands for the durable in the message ids. After a purge the operator must ignore more of
 /// the target. The ids then change, so the duplicate window does not drop the purged messages.
@@ -89,10 +84,15 @@ impl EarlierCopies {
             highest: 0,
             phase: PhaseGuard::begin(progress, "reading the target", Some(last - self.read_up_to)),
         };
-        if target.config.keeps_what_is_settled() && last - self.read_up_to >= MIN_BULK_MESSAGES {
-            found.read_in_bulk(connection, target).await?;
+        let say = |text: &str| progress.say(text);
+        let scanner = StreamScanner::open(connection, &target.config.name, say).await?;
+        let mut scan = scanner.range(found.first..=last, None);
+        let read = found.read(&mut scan).await;
+        scan.close().await;
+        read?;
+        if found.next <= last {
+            return Err(removed(target, found.next).into());
         }
-        found.read_singly(connection, target).await?;
         self.read_up_to = last;
         if found.highest > 0 {
             self.compare(contents, found.sorter, found.highest)?;
@@ -140,43 +140,12 @@ struct Found<'a> {
 }
 
 impl Found<'_> {
-    /// Reads as far as a temporary consumer delivers. Single reads decide about the rest.
-    async fn read_in_bulk(
-        &mut self,
-        connection: &Connection,
-        target: &StreamInfo,
-    ) -> Result<(), RestoreError> {
-        let Ok(mut reader) = BulkReader::open(connection, &target.config.name, self.next).await
-        else {
-            return Ok(());
-        };
-        let mut added = Ok(());
-        while added.is_ok()
-            && self.next <= target.state.last_seq
-            && let Ok(Some(message)) = reader.next().await
+    /// Reads up to the first gap.
+    async fn read(&mut self, scan: &mut Scan<'_>) -> Result<(), RestoreError> {
+        while let Some(message) = scan.next().await?
             && message.sequence == self.next
         {
-            added = self.add(&message);
-        }
-        reader.close().await;
-        added
-    }
-
-    async fn read_singly(
-        &mut self,
-        connection: &Connection,
-        target: &StreamInfo,
-    ) -> Result<(), RestoreError> {
-        let reader = StreamReader::new(connection, &target.config.name);
-        let mut responses = stream::iter(self.next..=target.state.last_seq)
-            .map(|sequence| reader.get(sequence))
-            .buffered(SINGLE_READS)
-            .boxed();
-        while let Some(response) = responses.next().await {
-            match response {
-                Err(ApiError::MessageNotFound) => return Err(removed(target, self.next).into()),
-                response => self.add(&response?)?,
-            }
+            self.add(&message)?;
         }
         Ok(())
     }

@@ -17,7 +17,7 @@ use super::previewed::Previewed;
 use super::selection::{Chosen, Match, Selection};
 use super::session::Session;
 use super::{DlqError, separate_kept};
-use crate::nats::StreamMessage;
+use crate::nats::{Outages, PageRequest, StreamMessage};
 
 /// How many messages before and after a part jetsink searches first for the other parts. Each further search is this many times
 /// as wide.
@@ -192,7 +192,17 @@ impl Letters {
                 let Some(found) = found else { continue };
                 found
             } else if let Some(from) = self.next_page() {
-                let page = session.pages.read(from, self.up_to, self.ahead).await?;
+                // A bulk read would bring letters that the command has deleted meanwhile.
+                let request = PageRequest {
+                    sequences: from..=self.up_to,
+                    only: None,
+                    filter: None,
+                    limit: self.ahead,
+                };
+                let (page, _) = session
+                    .pages
+                    .read_verified(&request, &Outages::NONE)
+                    .await?;
                 self.next = page.next;
                 self.read.extend(page.messages);
                 continue;

@@ -1,0 +1,437 @@
+//! Reads a range or a set of a stream's sequences in batches, and changes nothing in the stream.
+//!
+//! A page, with one request for each message, works on every stream. A bulk read is faster, and
+//! needs a temporary consumer. Whatever ends a bulk read early, a page comes next: it leads past a
+//! malformed message, and only a page can prove that there are no more messages.
+
+use std::collections::VecDeque;
+use std::ops::RangeInclusive;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use roaring::RoaringTreemap;
+use tokio::time::timeout;
+
+use super::bulk::BulkReader;
+use super::outage::{Notify, Outages};
+use super::pages::{PageRequest, StreamPages};
+use super::stored::{StreamMessage, StreamReader};
+use crate::jetstream::api::{StreamInfo, StreamState, limit};
+use crate::nats::client::connect::Connection;
+use crate::nats::error::{ApiError, NatsError};
+
+const BATCH_MESSAGES: usize = 500;
+const BATCH_BYTES: usize = 1 << 20;
+/// What fits into this many pages is not worth a consumer and a connection.
+const MAX_PAGES_WITHOUT_BULK: u64 = 2;
+/// A bulk read brings unwanted messages too. It pays off if one in this many is wanted.
+const MAX_BULK_SPREAD: u64 = 16;
+/// After this many failed bulk reads in a row, the rest is read in pages.
+const MAX_BULK_FAILURES: u32 = 3;
+/// How long a scan waits for a server that restarts, or for a new leader.
+const OUTAGE_TIMEOUT: Duration = Duration::from_secs(60);
+/// The server removes a consumer by itself if the request to delete it gets no response.
+const DELETE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Messages in the order of their sequences. A page has also messages that the filter excludes.
+#[derive(Debug, Default)]
+pub(crate) struct Batch {
+    pub(crate) messages: Vec<StreamMessage>,
+    /// The sequences of the messages whose subject is not UTF-8, and so not exact.
+    pub(crate) inexact_subjects: Vec<u64>,
+}
+
+/// The messages of a range that the stream removed before the scan reached them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Removed {
+    NoneSeen,
+    AtLeast(u64),
+    /// The stream removed messages, and they may have had the selected subjects.
+    Possibly,
+}
+
+/// A stream to read from. All its scans fail once it is replaced by another stream of its name.
+pub(crate) struct StreamScanner<'a> {
+    connection: Connection,
+    /// As it was at the start.
+    stream: StreamInfo,
+    pages: StreamPages,
+    allows_bulk: AtomicBool,
+    notify: Box<Notify<'a>>,
+}
+
+impl<'a> StreamScanner<'a> {
+    /// `notify` gets a sentence when reading becomes slow.
+    pub(crate) async fn open(
+        connection: &Connection,
+        name: &str,
+        notify: impl Fn(&str) + Send + Sync + 'a,
+    ) -> Result<Self, NatsError> {
+        let (pages, _) = StreamPages::open(connection, name).await?;
+        let stream = connection.stream(name).await?;
+        // A work queue refuses a further consumer, and on an interest stream its deliveries remove
+        // messages. With `max_consumers`, a daemon could then not create its durable.
+        let allows_bulk =
+            stream.config.keeps_what_is_settled() && limit(stream.config.max_consumers).is_none();
+        Ok(Self {
+            connection: connection.clone(),
+            stream,
+            pages,
+            allows_bulk: AtomicBool::new(allows_bulk),
+            notify: Box::new(notify),
+        })
+    }
+
+    /// The stream as it was at the start.
+    pub(crate) const fn stream(&self) -> &StreamInfo {
+        &self.stream
+    }
+
+    pub(crate) const fn pages(&self) -> &StreamPages {
+        &self.pages
+    }
+
+    /// Reads a range. The server leaves out most messages that do not match the filter.
+    pub(crate) fn range(&self, sequences: RangeInclusive<u64>, filter: Option<String>) -> Scan<'_> {
+        let state = &self.stream.state;
+        Scan {
+            scanner: self,
+            only: None,
+            filters_bulk: filter.is_some(),
+            filter,
+            next: *sequences.start(),
+            sequences,
+            page_messages: messages_per_batch(state.bytes, state.messages),
+            bulk: None,
+            bulk_failures: 0,
+            has_begun: false,
+            buffered: VecDeque::new(),
+            first_read: None,
+            messages_read: 0,
+            is_overtaken: false,
+            may_lack_keys: false,
+        }
+    }
+
+    /// Reads those of the sequences that the stream has.
+    pub(crate) fn set<'s>(&'s self, sequences: &'s RoaringTreemap) -> Scan<'s> {
+        let range = sequences.min().unwrap_or(1).max(1)..=sequences.max().unwrap_or(0);
+        Scan {
+            only: Some(sequences),
+            ..self.range(range, None)
+        }
+    }
+
+    /// The sequence of the first message from `from` on whose subject matches the filter.
+    pub(crate) async fn first_matching(
+        &self,
+        from: u64,
+        filter: &str,
+    ) -> Result<Option<u64>, NatsError> {
+        let request = || self.pages.first_matching(from, filter);
+        self.outages().retry(request).await
+    }
+
+    fn outages(&self) -> Outages<'_> {
+        Outages::lasting(OUTAGE_TIMEOUT, &*self.notify)
+    }
+
+    fn give_up_bulk(&self, error: &ApiError) {
+        self.allows_bulk.store(false, Ordering::Relaxed);
+        let cause = if let ApiError::Denied(_) = error {
+            "this user may not use a temporary consumer".to_owned()
+        } else {
+            error.to_string()
+        };
+        (self.notify)(&format!(
+            "Reading stream {} with one request for each message, which is slow: {cause}.",
+            self.stream.config.name
+        ));
+    }
+}
+
+/// Reads each wanted message once. Call [`close`](Self::close) if you stop before the end.
+pub(crate) struct Scan<'a> {
+    scanner: &'a StreamScanner<'a>,
+    sequences: RangeInclusive<u64>,
+    only: Option<&'a RoaringTreemap>,
+    filter: Option<String>,
+    /// Whether the server takes the filter for a consumer.
+    filters_bulk: bool,
+    /// Everything before this sequence is read.
+    next: u64,
+    /// How many messages of the recent size make a batch. A page reads its messages concurrently,
+    /// and discards those that exceed its bytes.
+    page_messages: usize,
+    bulk: Option<Box<BulkReader>>,
+    bulk_failures: u32,
+    has_begun: bool,
+    /// The rest of a batch, for [`next`](Self::next).
+    buffered: VecDeque<StreamMessage>,
+    /// The sequence of the first message. What the stream removed before it is not a hole.
+    first_read: Option<u64>,
+    messages_read: u64,
+    /// The stream has removed its oldest messages up to a sequence that was not read yet.
+    is_overtaken: bool,
+    /// A new message can have replaced one of the range before it was read.
+    may_lack_keys: bool,
+}
+
+impl Scan<'_> {
+    /// The number of sequences in the range.
+    pub(crate) const fn length(&self) -> u64 {
+        self.end().saturating_sub(*self.sequences.start())
+    }
+
+    /// The number of sequences of the range that are read.
+    pub(crate) const fn done(&self) -> u64 {
+        self.next - *self.sequences.start()
+    }
+
+    /// The sequence after the range.
+    const fn end(&self) -> u64 {
+        self.sequences.end().saturating_add(1)
+    }
+
+    /// What the stream has removed from the part of a range that is read, before it was read.
+    pub(crate) fn removed(&self) -> Removed {
+        let counted = self.first_read.filter(|_| self.filter.is_none());
+        let holes = counted.map_or(0, |first| self.next - first - self.messages_read);
+        let new_holes = holes.saturating_sub(deleted_sequences(&self.scanner.stream.state));
+        if new_holes > 0 {
+            Removed::AtLeast(new_holes)
+        } else if self.may_lack_keys || (self.is_overtaken && (holes > 0 || self.filter.is_some()))
+        {
+            Removed::Possibly
+        } else {
+            Removed::NoneSeen
+        }
+    }
+
+    /// The next message; `None` at the end.
+    pub(crate) async fn next(&mut self) -> Result<Option<StreamMessage>, NatsError> {
+        if self.buffered.is_empty()
+            && let Some(batch) = Box::pin(self.next_batch()).await?
+        {
+            self.buffered = batch.messages.into();
+        }
+        Ok(self.buffered.pop_front())
+    }
+
+    /// The next messages; `None` at the end.
+    pub(crate) async fn next_batch(&mut self) -> Result<Option<Batch>, NatsError> {
+        if !std::mem::replace(&mut self.has_begun, true) {
+            Box::pin(self.open_consumer()).await;
+        }
+        while self.next < self.end() {
+            let batch = match self.read_in_bulk().await {
+                Some(batch) => batch,
+                None => {
+                    self.close().await;
+                    let page = Box::pin(self.read_page()).await?;
+                    Box::pin(self.open_consumer()).await;
+                    page
+                }
+            };
+            if let Some(first) = batch.messages.first() {
+                self.first_read.get_or_insert(first.sequence);
+                return Ok(Some(batch));
+            }
+        }
+        self.close().await;
+        let stream = &self.scanner.stream;
+        if stream.config.max_msgs_per_subject > 0 && self.filter.is_some() {
+            let state = Box::pin(self.present_state()).await?;
+            self.may_lack_keys = state.last_seq > stream.state.last_seq;
+        }
+        Ok(None)
+    }
+
+    /// Deletes the temporary consumer, if there is one.
+    pub(crate) async fn close(&mut self) {
+        if let Some(bulk) = self.bulk.take() {
+            let _expires_anyway = timeout(DELETE_TIMEOUT, Box::pin(bulk.close())).await;
+        }
+    }
+
+    /// `None` if there is no bulk read, or it has ended.
+    async fn read_in_bulk(&mut self) -> Option<Batch> {
+        // Where every gap is a removed message, counting them needs no request.
+        let has_other_gaps =
+            self.filter.is_some() || deleted_sequences(&self.scanner.stream.state) > 0;
+        if self.bulk.is_some() && self.only.is_none() && has_other_gaps {
+            let state = Box::pin(self.present_state()).await.ok()?;
+            self.is_overtaken |= state.first_seq > self.next;
+        }
+        let (began_at, end) = (self.next, self.end());
+        let bulk = self.bulk.as_mut()?;
+        let mut messages = Vec::with_capacity(BATCH_MESSAGES);
+        let mut bytes = 0;
+        let mut failure = None;
+        while messages.len() < BATCH_MESSAGES && bytes < BATCH_BYTES && self.next < end {
+            match bulk.next().await {
+                Ok(Some(message)) if message.sequence >= end => self.next = end,
+                Ok(Some(message)) if message.sequence >= self.next => {
+                    self.next = message.sequence + 1;
+                    self.messages_read += 1;
+                    if self.only.is_none_or(|only| only.contains(message.sequence)) {
+                        bytes += message.weight();
+                        messages.push(message);
+                    }
+                }
+                // A consumer can begin too early on a replica that is behind.
+                Ok(Some(_)) => {}
+                Ok(None) => break,
+                Err(error) => {
+                    failure = Some(error);
+                    break;
+                }
+            }
+        }
+        if !messages.is_empty() {
+            self.bulk_failures = 0;
+        }
+        if let Some(error) = failure {
+            self.close().await;
+            self.note_bulk_failure(&error);
+        }
+        (self.next > began_at).then(|| Batch {
+            messages,
+            inexact_subjects: Vec::new(),
+        })
+    }
+
+    /// Opens a bulk read, if the stream allows it and it is worth the effort.
+    async fn open_consumer(&mut self) {
+        let scanner = self.scanner;
+        let span = self.end().saturating_sub(self.next);
+        let wanted = self.only.map_or(span, |only| {
+            only.len() - only.rank(self.next.saturating_sub(1))
+        });
+        if !pays_off(wanted, span, self.page_messages)
+            || !scanner.allows_bulk.load(Ordering::Relaxed)
+        {
+            return;
+        }
+        let name = &scanner.stream.config.name;
+        let filter = self.filter.as_deref().filter(|_| self.filters_bulk);
+        match BulkReader::open(&scanner.connection, name, self.next, filter).await {
+            Ok(bulk) => {
+                self.bulk = Some(Box::new(bulk));
+                // The consumer ends with its stream, so one check covers all its messages.
+                if self.present_state().await.is_err() {
+                    self.close().await;
+                }
+            }
+            // nats-server 2.9 refuses a filter that is wider than the subjects of the stream.
+            Err(ApiError::Refused(_)) if self.filters_bulk => self.filters_bulk = false,
+            Err(error) => self.note_bulk_failure(&error),
+        }
+    }
+
+    fn note_bulk_failure(&mut self, error: &ApiError) {
+        self.bulk_failures += 1;
+        if !error.is_transient() || self.bulk_failures >= MAX_BULK_FAILURES {
+            self.scanner.give_up_bulk(error);
+        }
+    }
+
+    async fn read_page(&mut self) -> Result<Batch, NatsError> {
+        let scanner = self.scanner;
+        let outages = scanner.outages();
+        let request = PageRequest {
+            sequences: self.next..=*self.sequences.end(),
+            only: self.only,
+            filter: self.filter.as_deref(),
+            limit: self.page_messages,
+        };
+        let (page, present) = match scanner.pages.read_verified(&request, &outages).await {
+            Err(NatsError::Api(ApiError::StreamNotFound)) => return Err(self.replaced()),
+            result => result?,
+        };
+        let state = self.verify(present)?;
+        let reader = StreamReader::new(&scanner.connection, &scanner.stream.config.name);
+        let mut inexact_subjects = Vec::new();
+        for message in &page.messages {
+            let is_exact = || async { Ok(reader.is_subject_exact(message).await?) };
+            if !outages.retry(is_exact).await? {
+                inexact_subjects.push(message.sequence);
+            }
+        }
+        let first = page.messages.first().map(|message| message.sequence);
+        let has_skipped = self.first_read.is_some() && first != Some(self.next);
+        self.is_overtaken |= has_skipped && state.first_seq > self.next;
+        self.next = page.next.unwrap_or_else(|| self.end());
+        let count = wide(page.messages.len());
+        let bytes = wide(page.messages.iter().map(StreamMessage::weight).sum());
+        self.messages_read += count;
+        self.page_messages = messages_per_batch(bytes, count);
+        Ok(Batch {
+            messages: page.messages,
+            inexact_subjects,
+        })
+    }
+
+    async fn present_state(&self) -> Result<StreamState, NatsError> {
+        let name = &self.scanner.stream.config.name;
+        self.verify(self.scanner.connection.stream(name).await?)
+    }
+
+    /// The present state, if the sequences still stand for the same messages.
+    fn verify(&self, present: StreamInfo) -> Result<StreamState, NatsError> {
+        let stream = &self.scanner.stream;
+        let last = stream.state.last_seq.min(*self.sequences.end());
+        if present.state.last_seq >= last && present.is_same_as(stream.created_at()) {
+            Ok(present.state)
+        } else {
+            Err(self.replaced())
+        }
+    }
+
+    fn replaced(&self) -> NatsError {
+        NatsError::StreamReplaced(self.scanner.stream.config.name.clone())
+    }
+}
+
+/// Whether so many wanted messages among `span` sequences are many, and close together.
+fn pays_off(wanted: u64, span: u64, page_messages: usize) -> bool {
+    wanted > MAX_PAGES_WITHOUT_BULK * wide(page_messages) && span / wanted <= MAX_BULK_SPREAD
+}
+
+/// How many messages fill a batch, if `count` messages have `bytes` together.
+fn messages_per_batch(bytes: u64, count: u64) -> usize {
+    let average = bytes.checked_div(count).unwrap_or(0).max(1);
+    let average = usize::try_from(average).unwrap_or(usize::MAX);
+    (BATCH_BYTES / average).clamp(1, BATCH_MESSAGES)
+}
+
+fn wide(number: usize) -> u64 {
+    u64::try_from(number).unwrap_or(u64::MAX)
+}
+
+/// The number of sequences between the first and the last that have no message.
+const fn deleted_sequences(state: &StreamState) -> u64 {
+    let sequences = (state.last_seq + 1).saturating_sub(state.first_seq);
+    sequences.saturating_sub(state.messages)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_many_close_sequences_are_read_in_bulk() {
+        assert!(pays_off(2500, 2500, BATCH_MESSAGES));
+        assert!(!pays_off(1000, 1000, BATCH_MESSAGES));
+        assert!(!pays_off(0, 0, BATCH_MESSAGES));
+        assert!(!pays_off(5000, 500_000, BATCH_MESSAGES));
+    }
+
+    #[test]
+    fn a_page_of_large_messages_has_few() {
+        assert_eq!(messages_per_batch(0, 0), BATCH_MESSAGES);
+        assert_eq!(messages_per_batch(5000, 10), BATCH_MESSAGES);
+        assert_eq!(messages_per_batch(1_000_000, 10), 10);
+        assert_eq!(messages_per_batch(64 << 20, 1), 1);
+    }
+}
