@@ -35,8 +35,6 @@ pub mod nats;
 #[cfg(feature = "object_store")]
 pub mod object_store;
 mod outline;
-#[cfg(feature = "object_store")]
-mod parquet_file;
 #[cfg(feature = "postgres")]
 pub mod postgres;
 mod read_back;
@@ -53,13 +51,13 @@ pub(crate) use self::nats::{RestoreTarget, StreamCopy};
 pub(crate) use exec::tester as plugin_tester;
 pub use fill::{ColumnFill, Filled};
 pub use kit::disk::Partition;
+#[cfg(feature = "object_store")]
+pub(crate) use kit::parquet::file::{ParquetFile, ParquetFileError};
 #[cfg(feature = "otlp")]
 pub(crate) use kit::web::plain_client;
 #[cfg(feature = "_table")]
 pub(crate) use outline::ColumnLimits;
 pub use outline::TableOutline;
-#[cfg(feature = "object_store")]
-pub(crate) use parquet_file::{ParquetFile, ParquetFileError};
 pub use read_back::{
     ReadBack, ReadBackError, ReadScope, RecordShape, RecordTime, RecordVisitor, RowKey,
     StoredRecord,

@@ -7,7 +7,7 @@ use std::os::unix::fs::FileExt as _;
 
 use super::index;
 use crate::message::envelope::Identity;
-use crate::sinks::kit::ndjson::{self, MAX_LINE_BYTES};
+use crate::sinks::kit::format::ndjson::{self, MAX_LINE_BYTES};
 
 /// How many records one frame covers, at most.
 const FRAME_RECORDS: usize = 1_000;

@@ -16,7 +16,7 @@ use crate::message::record::RecordContent;
 use crate::sinks::kit::disk::Directory;
 use crate::sinks::kit::disk::segment_names::{EXTENSIONS, OPEN, stems};
 use crate::sinks::kit::disk::walk::{cannot_read, each_folder, unless_gone};
-use crate::sinks::kit::ndjson::{self, Encoding};
+use crate::sinks::kit::format::{Encoding, ndjson};
 use crate::sinks::{ReadBack, ReadBackError, ReadScope, RecordVisitor};
 
 /// The most files whose sequences are cached.

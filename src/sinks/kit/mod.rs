@@ -7,7 +7,7 @@
 //! | `disk` | sinks that write files | the locked directory, file names, syncs |
 //! | `bucket` | sinks that write objects | the clients of S3, Google Cloud Storage and Azure |
 //! | `forwarding` | brokers | which headers are passed on |
-//! | `ndjson` | sinks that write NDJSON | reading the identities of records back |
+//! | `format` | sinks that write files or objects | reading records back |
 //! | `oauth` | network sinks | access tokens by OAuth 2.0 client credentials |
 //! | `parquet` | sinks that write Parquet | typed columns, row groups, files |
 //! | `table` | databases | columns, rows, SQL, the sink around a connection |
@@ -24,9 +24,9 @@ pub(super) mod aws_signature;
 pub(super) mod bucket;
 pub(super) mod disk;
 pub(super) mod driver;
+pub(super) mod format;
 #[cfg(any(feature = "kafka", feature = "mqtt"))]
 pub(super) mod forwarding;
-pub(super) mod ndjson;
 #[cfg(feature = "_web")]
 #[cfg_attr(not(feature = "http"), allow(dead_code))]
 pub(super) mod oauth;

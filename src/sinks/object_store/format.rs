@@ -1,21 +1,16 @@
 //! The forms of an object.
 
-use std::borrow::Cow;
-use std::io::{BufRead as _, BufReader, Read, Write as _};
+use std::io::Write as _;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use flate2::Compression;
-use flate2::read::MultiGzDecoder;
 use flate2::write::GzEncoder;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::parquet::{Columns, ObjectEncoder};
 use super::settings::ObjectStoreSettings;
-use crate::base::clock::Timestamp;
 use crate::disposition::Refusal;
-use crate::message::envelope::Identity;
 use crate::message::record::{BYTES_PER_RECORD, PayloadMode, Record, RecordContent, RecordEncoder};
 
 /// The form of the objects. The name is also the extension.
@@ -127,69 +122,4 @@ impl Object {
             Self::Lines { lines, .. } => Ok(lines),
         }
     }
-}
-
-/// What a line says about its message.
-#[derive(Deserialize)]
-struct Line<'line> {
-    stream_sequence: u64,
-    timestamp: &'line str,
-    #[serde(borrow)]
-    subject: Cow<'line, str>,
-}
-
-/// A message in an object.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Entry {
-    pub(super) identity: Identity,
-    pub(super) subject: String,
-}
-
-/// Why the messages of an object are not known.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum ReadError {
-    #[error("its extension is unknown")]
-    UnknownFormat,
-    #[error("{0}")]
-    Damaged(String),
-}
-
-/// The messages of an object with this extension. Blocks.
-pub(super) fn read(extension: &str, bytes: Bytes) -> Result<Vec<Entry>, ReadError> {
-    let text = |error: std::io::Error| ReadError::Damaged(error.to_string());
-    let lines: Box<dyn Read> = match extension {
-        "parquet" => {
-            return super::parquet::read(bytes)
-                .map_err(|error| ReadError::Damaged(error.to_string()));
-        }
-        "ndjson.zst" => Box::new(zstd::stream::read::Decoder::new(&*bytes).map_err(text)?),
-        "ndjson.gz" => Box::new(MultiGzDecoder::new(&*bytes)),
-        "ndjson" => Box::new(&*bytes),
-        _ => return Err(ReadError::UnknownFormat),
-    };
-    let (mut lines, mut line, mut messages) = (BufReader::new(lines), String::new(), Vec::new());
-    while lines.read_line(&mut line).map_err(text)? > 0 {
-        let Line {
-            stream_sequence: sequence,
-            timestamp,
-            subject,
-        } = serde_json::from_str(&line).map_err(|error| {
-            ReadError::Damaged(format!(
-                "line {}, column {}",
-                messages.len() + 1,
-                error.column()
-            ))
-        })?;
-        let stored_at = Timestamp::from_rfc3339(timestamp)
-            .ok_or_else(|| ReadError::Damaged("a line has no valid timestamp".into()))?;
-        messages.push(Entry {
-            identity: Identity {
-                sequence,
-                stored_at,
-            },
-            subject: subject.into_owned(),
-        });
-        line.clear();
-    }
-    Ok(messages)
 }

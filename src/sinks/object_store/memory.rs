@@ -16,11 +16,11 @@ use tokio::time::Instant;
 use tracing::warn;
 
 use super::fault::{fault, is_archived};
-use super::format::{Entry, ReadError, read};
 use super::name::{Name, StreamTag};
 use crate::base::clock::Timestamp;
 use crate::disposition::Fault;
 use crate::message::envelope::Identity;
+use crate::sinks::kit::format::{Entry, FileFormat};
 
 /// The most objects whose messages are remembered.
 const MOST: usize = 1000;
@@ -283,17 +283,13 @@ async fn download(store: &dyn ObjectStore, object: &Path) -> Result<Vec<Entry>, 
         .bytes()
         .await
         .map_err(failed)?;
-    let extension = object
-        .filename()
-        .and_then(|name| name.split_once('.'))
-        .map_or("", |(_, rest)| rest)
-        .to_owned();
-    match spawn_blocking(move || read(&extension, bytes)).await {
-        Ok(Ok(entries)) => Ok(entries),
-        Ok(Err(ReadError::UnknownFormat)) => Err(Fault::sink_down(format!(
-            "object {object} has an unknown format: it was made by a newer jetsink, or renamed; run that version, or restore the name"
-        ))),
-        Ok(Err(ReadError::Damaged(cause))) => Err(unreadable(&cause)),
-        Err(error) => Err(unreadable(&error.to_string())),
-    }
+    let format = object.filename().and_then(FileFormat::of_batch).ok_or_else(|| {
+    Fault::sink_down(format!(
+        "object {object} has an unknown format: it was made by a newer jetsink, or renamed; \
+         run that version, or restore the name"
+    ))
+})?;
+    let entries = spawn_blocking(move || format.read_entries(bytes)).await;
+    let entries = entries.unwrap_or_else(|error| Err(error.to_string()));
+    entries.map_err(|cause| unreadable(&cause))
 }

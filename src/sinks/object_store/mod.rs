@@ -4,12 +4,12 @@
 //! messages it has. So jetsink needs no local state, and any number of daemons can write into one bucket.
 
 mod columns;
+mod download;
 mod fault;
 mod format;
 mod memory;
 mod name;
 mod parquet;
-mod parquet_identities;
 mod provider;
 mod read_back;
 mod settings;

@@ -5,7 +5,6 @@ use object_store::memory::InMemory;
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt as _};
 
-use super::format::read;
 use super::parquet::{ObjectEncoder, Unread};
 use super::stored_types::changed_types;
 use super::*;
@@ -14,6 +13,7 @@ use crate::base::value::Checks;
 use crate::message::envelope::Envelope;
 use crate::message::record::Record;
 use crate::sinks::SinkSettings as _;
+use crate::sinks::kit::format::FileFormat;
 use crate::testing::conformance::{self, EPOCH, Rig, large_message, message, messages, write_now};
 
 fn bucket(store: &Arc<InMemory>, settings: &str) -> Bucket {
@@ -39,7 +39,9 @@ async fn objects(store: &InMemory) -> Vec<(String, Vec<Identity>)> {
         let path = object.unwrap().location;
         let bytes = store.get(&path).await.unwrap().bytes().await.unwrap();
         let extension = path.filename().unwrap().split_once('.').unwrap().1;
-        let messages = read(extension, bytes)
+        let messages = FileFormat::of_batch(&format!(".{extension}"))
+            .unwrap()
+            .read_entries(bytes)
             .unwrap()
             .into_iter()
             .map(|entry| entry.identity);

@@ -1,30 +1,21 @@
 //! Downloads the objects below the URL and reads their records, for `jetsink restore`.
 
-use std::fs::File;
-use std::io::{self, Read, Seek as _, Write as _};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _};
-use object_store::{Error, ObjectMeta, ObjectStore, ObjectStoreExt as _};
-use parquet::file::reader::ChunkReader;
+use object_store::{ObjectMeta, ObjectStore};
 use tokio::task::block_in_place;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::ObjectStoreSettings;
-use super::fault::{fault, is_archived};
+use super::download::{DOWNLOADS, Download, list_objects};
 use super::name::Name;
-use super::read_back::{in_time, list_objects};
 use super::store::Store;
 use crate::base::clock::Timestamp;
 use crate::sinks::ReadBackError;
-use crate::sinks::archive::{
-    ArchiveFormat, ArchiveScope, ArchiveVisitor, read_lines, read_parquet, refuse_iceberg,
-};
+use crate::sinks::kit::format::{ArchiveScope, ArchiveVisitor, Data, FileFormat, refuse_iceberg};
 
-/// Downloads in flight.
-const DOWNLOADS: usize = 8;
 /// A larger object is downloaded into a temporary file.
 const MAX_BYTES_IN_MEMORY: u64 = 4 << 20;
 /// The clock of the store is assumed to be no further behind that of the NATS servers.
@@ -37,8 +28,7 @@ pub(in crate::sinks) struct BucketArchive {
 
 /// What a download gives.
 enum Content {
-    Memory(ArchiveFormat, Bytes),
-    File(ArchiveFormat, File),
+    Records(FileFormat, Data),
     /// The object was not read, for this reason.
     Unread(&'static str),
     /// The name is not that of records.
@@ -66,16 +56,7 @@ impl BucketArchive {
             .boxed();
         while let Some((location, content)) = downloads.try_next().await? {
             let parsed = block_in_place(|| match content {
-                Content::Memory(format, bytes) => parse(
-                    format,
-                    io::Cursor::new(bytes.clone()),
-                    bytes,
-                    &location,
-                    visitor,
-                ),
-                Content::File(format, file) => {
-                    parse(format, file.try_clone()?, file, &location, visitor)
-                }
+                Content::Records(format, data) => format.read_records(data, &location, visitor),
                 Content::Foreign => {
                     visitor.skipped(format!(
                         "{location} is not read: its name is not that of records"
@@ -104,7 +85,7 @@ fn is_wanted(object: &ObjectMeta, scope: &ArchiveScope) -> bool {
         Some(name) => name.overlaps(*scope.sequences.start(), *scope.sequences.end()),
         // Hidden and empty objects mark folders and finished jobs.
         None => {
-            ArchiveFormat::of(file_name).is_some()
+            FileFormat::of(file_name).is_some()
                 || (!file_name.starts_with(['.', '_']) && object.size > 0)
         }
     };
@@ -129,58 +110,14 @@ async fn download(client: &dyn ObjectStore, object: &ObjectMeta) -> Result<Conte
     let path = &object.location;
     let file_name = path.filename().unwrap_or_default();
     refuse_iceberg(file_name)?;
-    let Some(format) = ArchiveFormat::of(file_name) else {
+    let Some(format) = FileFormat::of(file_name) else {
         return Ok(match Name::parse(file_name) {
             Some(_) => Content::Unread("was not read: its extension is unknown"),
             None => Content::Foreign,
         });
     };
-    let response = match in_time(client.get(path)).await? {
-        Ok(response) => response,
-        Err(Error::NotFound { .. }) => return Ok(Content::Unread("was deleted meanwhile")),
-        Err(error) if is_archived(&error) => {
-            return Err(ReadBackError::Unavailable(format!(
-                "object {path} is in an archive storage class; make it readable with the tools of \
-                 the store, or choose other sequences"
-            )));
-        }
-        Err(error) => return Err(fault(&error).into()),
-    };
-    if response.meta.size <= MAX_BYTES_IN_MEMORY {
-        let bytes = in_time(response.bytes()).await?;
-        return Ok(Content::Memory(
-            format,
-            bytes.map_err(|error| fault(&error))?,
-        ));
-    }
-    let no_room = |error: io::Error| {
-        ReadBackError::Unavailable(format!(
-            "cannot write object {path} to a temporary file: {error}; set TMPDIR to a folder with \
-             enough free space"
-        ))
-    };
-    let mut file = tempfile::tempfile().map_err(no_room)?;
-    let mut chunks = response.into_stream();
-    while let Some(chunk) = in_time(chunks.next()).await? {
-        let chunk = chunk.map_err(|error| fault(&error))?;
-        file.write_all(&chunk).map_err(no_room)?;
-    }
-    file.rewind().map_err(no_room)?;
-    Ok(Content::File(format, file))
-}
-
-/// `sequential` and `random` are two ways to read the same data. Blocks.
-fn parse(
-    format: ArchiveFormat,
-    sequential: impl Read,
-    random: impl ChunkReader + 'static,
-    location: &str,
-    visitor: &mut dyn ArchiveVisitor,
-) -> io::Result<()> {
-    match format {
-        ArchiveFormat::Ndjson(encoding) => {
-            read_lines(sequential, encoding, false, location, visitor)
-        }
-        ArchiveFormat::Parquet => read_parquet(random, location, visitor),
-    }
+    Ok(match Download::begin(client, path).await? {
+        Some(download) => Content::Records(format, download.into_data(MAX_BYTES_IN_MEMORY).await?),
+        None => Content::Unread("was deleted meanwhile"),
+    })
 }

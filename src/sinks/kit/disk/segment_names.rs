@@ -5,7 +5,7 @@ use std::path::Path;
 
 use super::walk::each_file;
 use crate::sinks::ReadBackError;
-use crate::sinks::kit::ndjson::Encoding;
+use crate::sinks::kit::format::Encoding;
 
 /// The extension of a segment that a daemon is writing.
 pub(in crate::sinks) const OPEN: &str = ".ndjson.open";

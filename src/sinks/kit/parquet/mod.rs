@@ -17,6 +17,7 @@ mod cell;
 mod columns;
 mod encoder;
 mod field;
+pub(in crate::sinks) mod file;
 mod row_group;
 mod schema;
 #[cfg(test)]

@@ -1,16 +1,17 @@
-//! Reads whole records from Parquet. Columns are found by name, and may be declared as nullable, so
+//! Reads records from Parquet. Columns are found by name, and may be declared as nullable, so
 //! that files which another program has compacted can be read too.
 
 use std::io;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
 use parquet::column::reader::ColumnReaderImpl;
 use parquet::data_type::{ByteArray, ByteArrayType, DataType, Int64Type};
 use parquet::errors::ParquetError;
 use parquet::file::reader::{ChunkReader, FileReader as _, RowGroupReader, SerializedFileReader};
 
-use super::{ArchiveVisitor, ArchivedBody, ArchivedRecord};
+use super::{ArchiveVisitor, ArchivedBody, ArchivedRecord, Entry, unreadable};
 use crate::base::clock::Timestamp;
 use crate::message::envelope::Identity;
 
@@ -18,7 +19,7 @@ use crate::message::envelope::Identity;
 const BATCH_ROWS: usize = 32;
 
 #[derive(Debug, thiserror::Error)]
-enum RowsError {
+pub(super) enum RowsError {
     #[error(transparent)]
     Parquet(#[from] ParquetError),
     #[error("it has no column {0} of the type that jetsink writes")]
@@ -29,18 +30,53 @@ enum RowsError {
     Visitor(io::Error),
 }
 
-/// Reports the records of a Parquet file, and its damage under the name `location`. Blocks.
-pub(in crate::sinks) fn read_parquet(
+/// Reports whole records. Returns the damage as the end of a sentence. Blocks.
+pub(super) fn records(
     data: impl ChunkReader + 'static,
-    location: &str,
     visitor: &mut dyn ArchiveVisitor,
-) -> io::Result<()> {
+) -> io::Result<Option<String>> {
     match read_file(data, visitor) {
-        Ok(()) => {}
-        Err(RowsError::Visitor(error)) => return Err(error),
-        Err(error) => visitor.damage(format!("{location} cannot be read: {error}")),
+        Ok(()) => Ok(None),
+        Err(RowsError::Visitor(error)) => Err(error),
+        Err(error) => Ok(Some(unreadable(&error))),
     }
-    Ok(())
+}
+
+/// Blocks.
+pub(super) fn identities(bytes: Bytes) -> Result<Vec<Identity>, RowsError> {
+    let file = SerializedFileReader::new(bytes)?;
+    let mut identities = Vec::new();
+    for number in 0..file.num_row_groups() {
+        identities.extend(identities_of(&*file.get_row_group(number)?)?);
+    }
+    Ok(identities)
+}
+
+/// Blocks.
+pub(super) fn entries(bytes: Bytes) -> Result<Vec<Entry>, RowsError> {
+    let file = SerializedFileReader::new(bytes)?;
+    let mut entries = Vec::new();
+    for number in 0..file.num_row_groups() {
+        let group = file.get_row_group(number)?;
+        let subjects = Column::<ByteArrayType>::whole(&*group, "subject")?;
+        for (row, identity) in identities_of(&*group)?.into_iter().enumerate() {
+            let subject = subjects.text(row)?.to_owned();
+            entries.push(Entry { identity, subject });
+        }
+    }
+    Ok(entries)
+}
+
+fn identities_of(group: &dyn RowGroupReader) -> Result<Vec<Identity>, RowsError> {
+    let sequences = Column::<Int64Type>::whole(group, "stream_sequence")?;
+    let times = Column::<Int64Type>::whole(group, "timestamp_ns")?;
+    let identity = |row: usize| {
+        Ok(Identity {
+            sequence: u64::try_from(*sequences.required(row)?).unwrap_or(0),
+            stored_at: Timestamp(*times.required(row)?),
+        })
+    };
+    (0..sequences.positions.len()).map(identity).collect()
 }
 
 fn read_file(
@@ -159,6 +195,13 @@ impl<T: DataType> Column<T> {
         })
     }
 
+    /// The column with all rows of the group as its batch.
+    fn whole(group: &dyn RowGroupReader, name: &'static str) -> Result<Self, RowsError> {
+        let mut column = Self::open(group, name)?;
+        column.advance(usize::try_from(group.metadata().num_rows()).unwrap_or(0))?;
+        Ok(column)
+    }
+
     fn advance(&mut self, rows: usize) -> Result<(), RowsError> {
         self.levels.clear();
         self.values.clear();
@@ -192,5 +235,53 @@ impl Column<ByteArrayType> {
     fn text(&self, row: usize) -> Result<&str, RowsError> {
         let bytes: &ByteArray = self.required(row)?;
         std::str::from_utf8(bytes.data()).map_err(|_| RowsError::NoValue(self.name))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use parquet::basic::{Compression, GzipLevel};
+    use parquet::file::properties::WriterProperties;
+    use parquet::file::writer::SerializedFileWriter;
+    use parquet::schema::parser::parse_message_type;
+
+    use super::*;
+
+    /// Two rows as another program writes them. A level of 0 is a NULL.
+    fn rewritten(compression: Compression, levels: [i16; 2]) -> Bytes {
+        let schema = "message m { OPTIONAL INT64 timestamp_ns; OPTIONAL INT64 stream_sequence; }";
+        let schema = Arc::new(parse_message_type(schema).unwrap());
+        let properties = WriterProperties::builder().set_compression(compression);
+        let mut writer =
+            SerializedFileWriter::new(Vec::new(), schema, Arc::new(properties.build())).unwrap();
+        let mut rows = writer.next_row_group().unwrap();
+        for values in [[70, 80], [7, 8]] {
+            let mut column = rows.next_column().unwrap().unwrap();
+            let typed = column.typed::<Int64Type>();
+            typed.write_batch(&values, Some(&levels), None).unwrap();
+            column.close().unwrap();
+        }
+        rows.close().unwrap();
+        writer.into_inner().unwrap().into()
+    }
+
+    #[test]
+    fn the_objects_of_other_programs_are_read() {
+        for compression in [Compression::SNAPPY, Compression::GZIP(GzipLevel::default())] {
+            let messages = identities(rewritten(compression, [1, 1])).unwrap();
+            let messages = messages.iter();
+            let found: Vec<_> = messages
+                .map(|row| (row.sequence, row.stored_at.0))
+                .collect();
+            assert_eq!(found, [(7, 70), (8, 80)]);
+        }
+    }
+
+    #[test]
+    fn a_row_without_its_identity_makes_the_object_unreadable() {
+        let error = identities(rewritten(Compression::UNCOMPRESSED, [0, 1])).unwrap_err();
+        assert!(error.to_string().contains("stream_sequence"), "{error}");
     }
 }

@@ -5,13 +5,11 @@ use std::io::Write;
 use parquet::errors::ParquetError;
 use parquet::file::writer::SerializedFileWriter;
 
-use super::TableOutline;
-use super::kit::parquet::{
-    Encoder, Field, Row, RowGroup, builtin_fields, declared_fields, stream_field,
-};
-use super::kit::table::{DeclaredColumn, DeclaredColumns};
+use super::{Encoder, Field, Row, RowGroup, builtin_fields, declared_fields, stream_field};
 use crate::disposition::Refusal;
 use crate::message::record::{PayloadMode, Record};
+use crate::sinks::TableOutline;
+use crate::sinks::kit::table::{DeclaredColumn, DeclaredColumns};
 
 /// A row group is written when its rows take this much memory.
 const ROW_GROUP_BYTES: usize = 16 << 20;

@@ -1,13 +1,11 @@
 //! Finds and reads the files of an archive on this machine.
 
 use std::fs::{self, File};
-use std::io::{self, Read as _};
+use std::io::{self};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::{
-    ArchiveFormat, ArchiveVisitor, read_lines, read_parquet, refuse_iceberg, split_compression,
-};
+use super::{ArchiveVisitor, Data, Encoding, FileFormat, refuse_iceberg};
 use crate::message::envelope::SourceNames;
 use crate::sinks::ReadBackError;
 use crate::sinks::kit::disk::Directory;
@@ -17,8 +15,8 @@ use crate::sinks::kit::disk::walk::{
 };
 
 /// Where the files are.
-pub(super) enum LocalArchive {
-    File(PathBuf, ArchiveFormat),
+pub(in crate::sinks) enum LocalArchive {
+    File(PathBuf, FileFormat),
     /// A folder with all that is below it.
     Folder(PathBuf),
     /// The directory of a pipeline, without the directories of other pipelines below it.
@@ -26,7 +24,7 @@ pub(super) enum LocalArchive {
 }
 
 impl LocalArchive {
-    pub(super) fn at(path: PathBuf) -> Result<Self, ReadBackError> {
+    pub(in crate::sinks) fn at(path: PathBuf) -> Result<Self, ReadBackError> {
         let metadata = fs::metadata(&path).map_err(|cause| cannot_read(&path, &cause))?;
         if metadata.is_dir() {
             return Ok(Self::Folder(path));
@@ -34,7 +32,7 @@ impl LocalArchive {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         let name = name.to_ascii_lowercase();
         refuse_iceberg(&name)?;
-        let (stem, encoding) = split_compression(&name);
+        let (stem, encoding) = Encoding::split(&name);
         let is_table = [".csv", ".db", ".sqlite"]
             .into_iter()
             .any(|extension| stem.ends_with(extension));
@@ -44,11 +42,11 @@ impl LocalArchive {
                 path.display()
             )));
         }
-        let format = ArchiveFormat::of(&name).unwrap_or(ArchiveFormat::Ndjson(encoding));
+        let format = FileFormat::of(&name).unwrap_or(FileFormat::Ndjson(encoding));
         Ok(Self::File(path, format))
     }
 
-    pub(super) fn of_pipeline(
+    pub(in crate::sinks) fn of_pipeline(
         directory: Directory,
         source: &SourceNames,
     ) -> Result<Self, ReadBackError> {
@@ -58,7 +56,10 @@ impl LocalArchive {
     }
 
     /// Blocks.
-    pub(super) fn read(&self, visitor: &mut dyn ArchiveVisitor) -> Result<(), ReadBackError> {
+    pub(in crate::sinks) fn read(
+        &self,
+        visitor: &mut dyn ArchiveVisitor,
+    ) -> Result<(), ReadBackError> {
         match self {
             Self::File(path, format) => read_listed(path, *format, visitor),
             Self::Folder(root) => {
@@ -78,7 +79,7 @@ fn read_folder(folder: &Path, visitor: &mut dyn ArchiveVisitor) -> Result<(), Re
         let mut is_found = false;
         for (extension, encoding) in EXTENSIONS {
             let path = folder.join(format!("{stem}{extension}"));
-            is_found |= read_file(&path, ArchiveFormat::Ndjson(encoding), visitor)
+            is_found |= read_file(&path, FileFormat::Ndjson(encoding), visitor)
                 .map_err(|cause| cannot_read(&path, &cause))?;
         }
         if !is_found {
@@ -90,7 +91,7 @@ fn read_folder(folder: &Path, visitor: &mut dyn ArchiveVisitor) -> Result<(), Re
         let is_segment = EXTENSIONS
             .iter()
             .any(|(extension, _)| name.ends_with(extension));
-        match ArchiveFormat::of(name) {
+        match FileFormat::of(name) {
             Some(format) if !is_segment => read_listed(&folder.join(name), format, visitor),
             None if !name.contains(".ndjson.") => {
                 visitor.skipped(format!(
@@ -118,7 +119,7 @@ fn read_folder(folder: &Path, visitor: &mut dyn ArchiveVisitor) -> Result<(), Re
 /// Reads a file that existed a moment ago.
 fn read_listed(
     path: &Path,
-    format: ArchiveFormat,
+    format: FileFormat,
     visitor: &mut dyn ArchiveVisitor,
 ) -> Result<(), ReadBackError> {
     if !read_file(path, format, visitor).map_err(|cause| cannot_read(path, &cause))? {
@@ -134,26 +135,19 @@ fn deleted(path: &Path) -> String {
 /// Returns false if the file does not exist.
 fn read_file(
     path: &Path,
-    format: ArchiveFormat,
+    format: FileFormat,
     visitor: &mut dyn ArchiveVisitor,
 ) -> io::Result<bool> {
     let Some(file) = unless_gone(File::open(path))? else {
         return Ok(false);
     };
     let location = path.display().to_string();
-    match format {
-        ArchiveFormat::Ndjson(encoding) => {
-            // A daemon can append faster than the file is read.
-            let length = file.metadata()?.len();
-            let is_open = location.ends_with(OPEN);
-            if length == 0 && !is_open {
-                visitor.skipped(format!(
-                    "{location} is empty; a full disk or an interrupted copy can cause that"
-                ));
-            }
-            read_lines(file.take(length), encoding, is_open, &location, visitor)?;
-        }
-        ArchiveFormat::Parquet => read_parquet(file, &location, visitor)?,
+    let is_open = location.ends_with(OPEN);
+    if format != FileFormat::Parquet && !is_open && file.metadata()?.len() == 0 {
+        visitor.skipped(format!(
+            "{location} is empty; a full disk or an interrupted copy can cause that"
+        ));
     }
+    format.read_records(Data::File { file, is_open }, &location, visitor)?;
     Ok(true)
 }

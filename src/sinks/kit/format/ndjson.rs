@@ -3,9 +3,9 @@
 use std::borrow::Cow;
 use std::io::{self, BufRead as _, BufReader, Read};
 
-use flate2::read::MultiGzDecoder;
 use serde::Deserialize;
 
+use super::Encoding;
 use crate::base::clock::Timestamp;
 use crate::message::envelope::Identity;
 
@@ -23,6 +23,39 @@ struct IdentityFields<'a> {
     timestamp: Cow<'a, str>,
 }
 
+/// The fields by which the object_store sink recognizes a message.
+#[cfg(feature = "object_store")]
+#[derive(Deserialize)]
+struct EntryFields<'a> {
+    stream_sequence: u64,
+    timestamp: &'a str,
+    subject: String,
+}
+
+/// The messages of all lines, and what else the data has. Blocks.
+#[cfg(feature = "object_store")]
+pub(super) fn entries(
+    data: impl Read,
+    encoding: Encoding,
+) -> io::Result<(Vec<super::Entry>, Damage)> {
+    let mut entries = Vec::new();
+    let damage = scan_lines(data, encoding, |line| {
+        let fields = serde_json::from_slice::<EntryFields<'_>>(line).ok();
+        let entry = fields.and_then(|fields| {
+            let identity = Identity {
+                sequence: fields.stream_sequence,
+                stored_at: Timestamp::from_rfc3339(fields.timestamp)?,
+            };
+            Some(super::Entry {
+                identity,
+                subject: fields.subject,
+            })
+        });
+        Ok(entry.map(|entry| entries.push(entry)).is_some())
+    })?;
+    Ok((entries, damage))
+}
+
 /// The stream and the message of a full record; `None` for any other text.
 pub(in crate::sinks) fn identity_of(record: &[u8]) -> Option<(Cow<'_, str>, Identity)> {
     let text = std::str::from_utf8(record).ok()?;
@@ -32,14 +65,6 @@ pub(in crate::sinks) fn identity_of(record: &[u8]) -> Option<(Cow<'_, str>, Iden
         stored_at: Timestamp::from_rfc3339(&fields.timestamp)?,
     };
     Some((fields.stream, identity))
-}
-
-/// The compression of an NDJSON file.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::sinks) enum Encoding {
-    Plain,
-    Gzip,
-    Zstd,
 }
 
 /// What a scan has found besides records.
@@ -105,11 +130,7 @@ pub(in crate::sinks) fn scan_lines(
     encoding: Encoding,
     mut visit: impl FnMut(&[u8]) -> io::Result<bool>,
 ) -> io::Result<Damage> {
-    let decoded: Box<dyn Read + '_> = match encoding {
-        Encoding::Plain => Box::new(data),
-        Encoding::Gzip => Box::new(MultiGzDecoder::new(data)),
-        Encoding::Zstd => Box::new(zstd::stream::read::Decoder::new(data)?),
-    };
+    let decoded = encoding.decoder(data)?;
     let mut reader = BufReader::with_capacity(BUFFER_BYTES, decoded);
     let mut damage = Damage::default();
     let mut line = Vec::new();

@@ -1,0 +1,210 @@
+//! Reads the files and objects that jetsink has written, for deduplication, audit and restore.
+//!
+//! [`FileFormat`] follows from a name, and reads as much of each record as its caller needs. The
+//! caller decides what damage means. Iceberg has a reader of its own, which downloads only ranges.
+
+mod folder;
+mod line;
+pub(in crate::sinks) mod ndjson;
+#[cfg(feature = "object_store")]
+mod parquet;
+mod records;
+
+use std::fs::File;
+use std::io::{self, Read};
+
+use flate2::read::MultiGzDecoder;
+
+pub(in crate::sinks) use self::folder::LocalArchive;
+pub(crate) use self::records::{ArchiveScope, ArchiveVisitor, ArchivedBody, ArchivedRecord};
+#[cfg(feature = "object_store")]
+use crate::message::envelope::Identity;
+use crate::sinks::ReadBackError;
+
+/// The compression of an NDJSON file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::sinks) enum Encoding {
+    Plain,
+    Gzip,
+    Zstd,
+}
+
+impl Encoding {
+    /// The name without the extension of its compression.
+    fn split(file_name: &str) -> (&str, Self) {
+        [(".gz", Self::Gzip), (".zst", Self::Zstd)]
+            .into_iter()
+            .find_map(|(extension, encoding)| Some((file_name.strip_suffix(extension)?, encoding)))
+            .unwrap_or((file_name, Self::Plain))
+    }
+
+    pub(in crate::sinks) fn decoder<'a>(
+        self,
+        data: impl Read + 'a,
+    ) -> io::Result<Box<dyn Read + 'a>> {
+        Ok(match self {
+            Self::Plain => Box::new(data),
+            Self::Gzip => Box::new(MultiGzDecoder::new(data)),
+            Self::Zstd => Box::new(zstd::stream::read::Decoder::new(data)?),
+        })
+    }
+}
+
+/// The formats that hold records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::sinks) enum FileFormat {
+    Ndjson(Encoding),
+    Parquet,
+}
+
+/// The content of a file or an object.
+pub(in crate::sinks) enum Data {
+    #[cfg(feature = "object_store")]
+    Memory(bytes::Bytes),
+    /// Its last line can be incomplete while a daemon has it open.
+    File { file: File, is_open: bool },
+}
+
+/// A message in an object.
+#[cfg(feature = "object_store")]
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::sinks) struct Entry {
+    pub(in crate::sinks) identity: Identity,
+    pub(in crate::sinks) subject: String,
+}
+
+impl FileFormat {
+    /// The format of a name with one of the extensions that jetsink gives to batches.
+    pub(in crate::sinks) fn of_batch(file_name: &str) -> Option<Self> {
+        let (stem, encoding) = Encoding::split(file_name);
+        match stem.rsplit_once('.')?.1 {
+            "ndjson" => Some(Self::Ndjson(encoding)),
+            "parquet" if encoding == Encoding::Plain => Some(Self::Parquet),
+            _ => None,
+        }
+    }
+
+    /// The format of a file among others. Most files that end in `.json` have no records, so only
+    /// those of the files sink count.
+    pub(in crate::sinks) fn of(file_name: &str) -> Option<Self> {
+        let (stem, encoding) = Encoding::split(file_name);
+        let (stem, extension) = stem.rsplit_once('.')?;
+        let has_sequence = |part: &str| part.len() == 20 && part.parse::<u64>().is_ok();
+        match extension {
+            "jsonl" => Some(Self::Ndjson(encoding)),
+            "json" if stem.rsplit('-').take(3).any(has_sequence) => Some(Self::Ndjson(encoding)),
+            _ => Self::of_batch(file_name),
+        }
+    }
+
+    /// Reports whole records, and their damage under the name `location`. Blocks.
+    pub(in crate::sinks) fn read_records(
+        self,
+        data: Data,
+        location: &str,
+        visitor: &mut dyn ArchiveVisitor,
+    ) -> io::Result<()> {
+        let mut record = |text: &[u8]| line::read(text, visitor);
+        let damage = match (self, data) {
+            (Self::Ndjson(encoding), Data::File { file, is_open }) => {
+                // A daemon can append faster than the file is read.
+                let length = file.metadata()?.len();
+                let mut damage = ndjson::scan_lines(file.take(length), encoding, &mut record)?;
+                damage.has_torn_end &= !is_open;
+                damage.describe()
+            }
+            #[cfg(feature = "object_store")]
+            (Self::Ndjson(encoding), Data::Memory(bytes)) => {
+                ndjson::scan_lines(&*bytes, encoding, &mut record)?.describe()
+            }
+            #[cfg(feature = "object_store")]
+            (Self::Parquet, Data::Memory(bytes)) => parquet::records(bytes, visitor)?,
+            #[cfg(feature = "object_store")]
+            (Self::Parquet, Data::File { file, .. }) => parquet::records(file, visitor)?,
+            #[cfg(not(feature = "object_store"))]
+            (Self::Parquet, _) => {
+                Some("was not read: Parquet needs a build with the feature object_store".to_owned())
+            }
+        };
+        if let Some(damage) = damage {
+            visitor.damage(format!("{location} {damage}"));
+        }
+        Ok(())
+    }
+
+    /// The messages of `stream` that can be read, and the damage as the end of a sentence. Blocks.
+    #[cfg(feature = "object_store")]
+    pub(in crate::sinks) fn read_identities(
+        self,
+        bytes: bytes::Bytes,
+        stream: &str,
+    ) -> (Vec<Identity>, Option<String>) {
+        let mut messages = Vec::new();
+        let damage = match self {
+            Self::Ndjson(encoding) => {
+                ndjson::scan(&*bytes, encoding, stream, |message| messages.push(message))
+                    .map_or_else(|error| Some(unreadable(&error)), |damage| damage.describe())
+            }
+            Self::Parquet => parquet::identities(bytes)
+                .map(|identities| messages = identities)
+                .err()
+                .map(|error| unreadable(&error)),
+        };
+        (messages, damage)
+    }
+
+    /// All messages with their subjects, or else the damage as a clause. Blocks.
+    #[cfg(feature = "object_store")]
+    pub(in crate::sinks) fn read_entries(self, bytes: bytes::Bytes) -> Result<Vec<Entry>, String> {
+        match self {
+            Self::Ndjson(encoding) => {
+                let (entries, damage) =
+                    ndjson::entries(&*bytes, encoding).map_err(|error| error.to_string())?;
+                damage
+                    .describe()
+                    .map_or(Ok(entries), |damage| Err(format!("it {damage}")))
+            }
+            Self::Parquet => parquet::entries(bytes).map_err(|error| error.to_string()),
+        }
+    }
+}
+
+#[cfg(feature = "object_store")]
+fn unreadable(error: &dyn std::error::Error) -> String {
+    format!("cannot be read: {error}")
+}
+
+/// Refuses the metadata of an Iceberg table. Its data files include those that were replaced or
+/// never committed.
+pub(in crate::sinks) fn refuse_iceberg(file_name: &str) -> Result<(), ReadBackError> {
+    if file_name.ends_with(".metadata.json") || file_name.ends_with(".metadata.json.gz") {
+        return Err(ReadBackError::Refused(
+            "this location has an Iceberg table, which is no archive and cannot be restored".into(),
+        ));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_name_of_a_file_gives_its_format() {
+        let plain = Some(FileFormat::Ndjson(Encoding::Plain));
+        for (name, format) in [
+            ("a.ndjson", plain),
+            ("a.jsonl.gz", Some(FileFormat::Ndjson(Encoding::Gzip))),
+            (
+                "ORDERS-00000000000000000001-1798271690668138662.json",
+                plain,
+            ),
+            ("a.parquet", Some(FileFormat::Parquet)),
+            ("manifest.json", None),
+            ("a.csv", None),
+            ("_SUCCESS", None),
+        ] {
+            assert_eq!(FileFormat::of(name), format, "{name}");
+        }
+    }
+}

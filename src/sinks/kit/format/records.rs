@@ -1,0 +1,56 @@
+//! A record as a file has it, and the receiver of the records of an archive.
+
+use std::io;
+use std::ops::RangeInclusive;
+
+use crate::base::clock::Timestamp;
+use crate::message::envelope::Identity;
+
+/// What a reader can use to skip whole objects. It may report other records too.
+#[cfg_attr(
+    not(feature = "object_store"),
+    expect(dead_code, reason = "only objects are skipped")
+)]
+pub(crate) struct ArchiveScope {
+    pub(crate) sequences: RangeInclusive<u64>,
+    pub(crate) since: Option<Timestamp>,
+}
+
+/// A message as an archive has it.
+pub(crate) struct ArchivedRecord<'a> {
+    /// `None`: the format does not name the stream.
+    pub(crate) stream: Option<&'a str>,
+    pub(crate) identity: Identity,
+    pub(crate) subject: &'a str,
+    /// A JSON object, as docs/reference/records.md describes it.
+    pub(crate) headers: &'a str,
+    pub(crate) body: ArchivedBody<'a>,
+    /// `None`: the format does not record it.
+    pub(crate) is_transformed: Option<bool>,
+}
+
+/// What an archive has of a body.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ArchivedBody<'a> {
+    /// The bytes that the sink was given.
+    Exact(&'a [u8]),
+    /// The same JSON value, perhaps with other white space or escapes.
+    Json(&'a [u8]),
+    /// The durable delivered only headers.
+    Omitted,
+    /// The body cannot be decoded, or differs from its checksum.
+    Damaged,
+}
+
+/// Receives what an archive has.
+pub(crate) trait ArchiveVisitor: Send {
+    /// # Errors
+    /// The visitor cannot continue, which ends the read.
+    fn record(&mut self, record: &ArchivedRecord<'_>) -> io::Result<()>;
+
+    /// Data that may hold records, but is damaged or was not read. The text names its location.
+    fn damage(&mut self, description: String);
+
+    /// A file or folder that is not read, and probably has no records. The text names it.
+    fn skipped(&mut self, _description: String) {}
+}
