@@ -314,7 +314,7 @@ impl BindingLoop<'_> {
             | NatsError::Settings(_)
             | NatsError::Api(_)
             | NatsError::Drift { .. }
-            | NatsError::Changed(_)
+            | NatsError::Changed(_) | NatsError::StreamReplaced(_)
             | NatsError::Malformed { .. }
             | NatsError::DeadLetterStream(_) => {
                 self.health.not_ready(NotReady::ConsumerUnbound, text)
