@@ -91,6 +91,7 @@ mod console;
 mod daemon;
 pub mod dead_letter;
 pub mod delivery;
+pub mod diagnostics;
 pub mod disposition;
 pub mod jetstream;
 pub mod message;

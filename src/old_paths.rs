@@ -29,6 +29,7 @@ pub(crate) mod jetstream {
 }
 
 pub(crate) mod preflight {
+    pub use crate::diagnostics::{Code, Finding, Level};
     pub use crate::jetstream::api::{
         AccountLimits, ConsumerConfig, ConsumerLimits, StreamConfig, StreamState, WholeConsumer,
         nanoseconds, version,
@@ -51,4 +52,5 @@ pub(crate) mod sinks {
 pub(crate) mod telemetry {
     pub use crate::admin;
     pub use crate::admin::{Change, DeadLetters, Flow, Pipeline, Reason, Series, Status, Stream};
+    pub use crate::diagnostics::{NotReady, Warning};
 }

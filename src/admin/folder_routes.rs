@@ -18,7 +18,8 @@ use super::listener::{
 };
 use super::page;
 use super::status::{Pipeline, Status};
-use crate::telemetry::{Health, Metrics, NotReady, Role};
+use crate::diagnostics::NotReady;
+use crate::telemetry::{Health, Metrics, Role};
 
 /// The pipelines that the listener shows, by name. Clones share the list.
 #[derive(Clone, Debug, Default)]

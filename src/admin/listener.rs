@@ -397,7 +397,7 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
-    use crate::telemetry::{NotReady, Warning};
+    use crate::diagnostics::{NotReady, Warning};
 
     async fn started() -> (Admin, Health, CancellationToken) {
         let health = Health::new();

@@ -4,7 +4,7 @@
 //! the check of `hosts`, and `status` builds the [`Status`], with `counts` and `remedy`. `history` samples the
 //! metrics, and `trends` derives warnings from the samples. `folder_routes` and `folder_status` show
 //! a folder of pipelines, `partition_routes` and `partition_status` the partitions.
-//! `page` renders HTML; it shares `wording`, `symptom` and `human` with the
+//! `page` renders HTML; it shares `wording` and `human` with the
 //! commands `status` and `top`.
 
 mod counts;
@@ -17,9 +17,7 @@ mod listener;
 mod page;
 mod partition_routes;
 mod partition_status;
-mod remedy;
 mod status;
-mod symptom;
 mod trends;
 mod wording;
 

@@ -9,9 +9,9 @@ use super::counts::{Rates, Totals};
 use super::history::{EVERY, History, RECENT, Sample, since};
 use super::human;
 use super::partition_status::PartitionRole;
-use super::remedy;
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
-use crate::telemetry::{Health, Metrics, NotReady, Role, Standing, VERSION};
+use crate::diagnostics::NotReady;
+use crate::telemetry::{Health, Metrics, Role, Standing, VERSION};
 
 /// What never changes while the daemon runs.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -174,7 +174,7 @@ impl Status {
         let reasons = health.standing().into_iter();
         let mut reasons: Vec<_> = reasons
             .map(|(reason, why)| {
-                let remedy = remedy::for_cause(reason, &why.detail);
+                let remedy = reason.remedy_for(&why.detail);
                 Reason::new(reason.as_str(), why, remedy)
             })
             .collect();

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use super::history::{EVERY, History, Sample, since};
 use crate::base::text::counted;
-use crate::telemetry::{Health, Metrics, NEWS, StreamLimit, Warning};
+use crate::diagnostics::{NEWS, Warning};
+use crate::telemetry::{Health, Metrics, StreamLimit};
 
 /// Rejections are counted over this time.
 const LATELY: Duration = Duration::from_secs(600);

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use super::human;
 use super::status::{Pipeline, Reason, Status, whole};
-use super::symptom::Symptom;
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
-use crate::telemetry::{NotReady, Role};
+use crate::diagnostics::NotReady;
+use crate::diagnostics::row_of;
+use crate::telemetry::Role;
 
 /// A pipeline that is fewer seconds behind is up to date.
 const NOTABLE_LAG: u64 = 10;
@@ -180,7 +181,7 @@ impl Status {
 impl Reason {
     /// What the code means, in a few words.
     pub(crate) fn title(&self) -> &str {
-        Symptom::of(&self.reason).map_or(&self.reason, |symptom| symptom.title)
+        row_of(&self.reason).map_or(&self.reason, |row| row.title)
     }
 }
 

@@ -28,7 +28,6 @@ pub(crate) mod log_throttle;
 pub(crate) mod pipeline_name;
 pub mod position;
 pub mod reason;
-pub(crate) mod remedy;
 pub mod secret;
 pub mod subject;
 pub(crate) mod text;

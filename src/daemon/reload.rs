@@ -9,12 +9,10 @@ use tracing::{error, info, warn};
 
 use crate::base::error::chain;
 use crate::config::{self, ConfigError, Effective, Environment, Loaded};
+use crate::diagnostics::Warning;
 use crate::pipeline::{Pipeline, is_reloadable};
 use crate::stages::GateError;
-use crate::telemetry::{Health, Metrics, Reload, Warning};
-
-/// A warning about a reload lasts until another reload ends it.
-pub(super) const UNTIL_ENDED: Duration = Duration::from_secs(100 * 365 * 86_400);
+use crate::telemetry::{Health, Metrics, Reload};
 
 /// The configuration with which a pipeline was started.
 #[derive(Debug)]
@@ -114,15 +112,15 @@ fn apply(
 
 fn note_restart(keys: &[String], health: &Health) {
     let warning = Warning::RestartNeeded;
+    health.end_warning(warning);
     if keys.is_empty() {
-        return health.end_warning(warning);
+        return;
     }
     let detail = format!(
         "jetsink uses the old values of these keys until a restart: {}",
         keys.join(", ")
     );
-    warn!(code = warning.as_str(), "{detail}");
-    health.warn(warning, detail, UNTIL_ENDED);
+    health.raise(warning, "", &detail);
 }
 
 fn summary(key_ids: &[String], need_restart: &[String]) -> String {

@@ -12,12 +12,13 @@ use crate::base::clock::SystemClock;
 use crate::base::error::chain;
 use crate::config::Settings;
 use crate::delivery::{BoxFuture, Gate, Sink, StreamAge, StreamEnd};
+use crate::diagnostics::NotReady;
 use crate::message::envelope::SourceNames;
 use crate::nats::Connection;
 use crate::pipeline::{OpenSinkError, open_sink};
 use crate::runner::{Ports, Replay};
 use crate::sinks::OpenError;
-use crate::telemetry::{Health, Metrics, NotReady};
+use crate::telemetry::{Health, Metrics};
 
 /// How long a redrive or a restore retries a sink that is down, or that a daemon has locked.
 const REDRIVE_OPEN_TIMEOUT: Duration = Duration::from_secs(10);

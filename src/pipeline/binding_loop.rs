@@ -19,9 +19,10 @@ use crate::base::backoff::{Backoff, Rng};
 use crate::base::error::chain;
 use crate::config::Settings;
 use crate::delivery::SourceError;
+use crate::diagnostics::NotReady;
 use crate::nats::{BoundConsumer, NatsError, OnGone};
 use crate::runner::{Ended, RunError, Runner};
-use crate::telemetry::{Health, Metrics, NotReady};
+use crate::telemetry::{Health, Metrics};
 
 /// After a binding that lasted this long, the delays start from the shortest again.
 const HEALTHY: Duration = Duration::from_secs(60);
@@ -314,7 +315,8 @@ impl BindingLoop<'_> {
             | NatsError::Settings(_)
             | NatsError::Api(_)
             | NatsError::Drift { .. }
-            | NatsError::Changed(_) | NatsError::StreamReplaced(_)
+            | NatsError::Changed(_)
+            | NatsError::StreamReplaced(_)
             | NatsError::Malformed { .. }
             | NatsError::DeadLetterStream(_) => {
                 self.health.not_ready(NotReady::ConsumerUnbound, text)

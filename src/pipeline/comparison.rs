@@ -6,22 +6,19 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::sleep;
-use tracing::warn;
 
 use super::backfill::Backfill;
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::delivery::{Sink, SinkNotice};
+use crate::diagnostics::{Code, Finding, Level};
+use crate::diagnostics::{NotReady, Warning};
 use crate::jetstream::api::{ConsumerInfo, StreamInfo, nanoseconds};
-use crate::jetstream::preflight::{
-    Code, Finding, Level, Seen, durable_ahead, new_destination, wrong_transform,
-};
+use crate::jetstream::preflight::{Seen, durable_ahead, new_destination, wrong_transform};
 use crate::nats::BoundConsumer;
-use crate::telemetry::{Health, NEWS, NotReady, Role, Warning};
+use crate::telemetry::{Health, Role};
 
 /// How often the sink is asked for its notices.
 const NOTICE_INTERVAL: Duration = Duration::from_secs(1);
-/// The most causes that stand at once, over all warnings.
-const MOST_CAUSES: usize = 32;
 
 /// The comparison of one pipeline, over all its bindings.
 #[derive(Debug)]
@@ -33,16 +30,6 @@ pub(super) struct Comparison {
     began: Timestamp,
     /// The durable as it was read last. `None` before the first bind.
     durable: Mutex<Option<ConsumerInfo>>,
-    causes: Mutex<Vec<Cause>>,
-}
-
-/// Why a warning stands.
-#[derive(Debug)]
-struct Cause {
-    warning: Warning,
-    /// Stays the same while the figures in the text change.
-    key: String,
-    text: String,
 }
 
 impl Comparison {
@@ -54,7 +41,6 @@ impl Comparison {
             backfill,
             began: SystemClock.now(),
             durable: Mutex::default(),
-            causes: Mutex::default(),
         }
     }
 
@@ -145,41 +131,30 @@ impl Comparison {
                          {memory} lists them as stored. If the destination no longer has them, \
                          {remedy}"
                     );
-                    let warning = Warning::SinkSkipsMessages;
-                    self.raise(warning, warning.as_str(), &memory, text);
+                    self.raise(Warning::SinkSkipsMessages, &memory, &text);
                 }
                 SinkNotice::NeedsAttention { detail } => {
-                    let warning = Warning::SinkNeedsAttention;
-                    self.raise(warning, warning.as_str(), &detail, detail.clone());
+                    self.raise(Warning::SinkNeedsAttention, &detail, &detail);
                 }
             }
         }
     }
 
     fn report(&self, warning: Warning, key: &str, finding: &Finding) {
-        self.raise(warning, finding.code.as_str(), key, finding.text());
+        if self.health.raise_finding(warning, key, finding) {
+            self.note_in_summary(&finding.text());
+        }
     }
 
-    /// Raises or renews a warning. Only the first text with each `key` is logged and shown.
-    fn raise(&self, warning: Warning, code: &str, key: &str, text: String) {
-        let standing = self.health.warnings();
-        let mut causes = self.causes.lock();
-        causes.retain(|cause| standing.contains_key(&cause.warning));
-        let is_known = |cause: &Cause| cause.warning == warning && cause.key == key;
-        if !causes.iter().any(is_known) {
-            warn!(code, "{text}");
-            self.health.changed(text.clone());
-            if let Some(backfill) = &self.backfill {
-                backfill.note_warning(&text);
-            }
-            if causes.len() == MOST_CAUSES {
-                causes.remove(0);
-            }
-            let key = key.to_owned();
-            causes.push(Cause { warning, key, text });
+    fn raise(&self, warning: Warning, key: &str, text: &str) {
+        if self.health.raise(warning, key, text) {
+            self.note_in_summary(text);
         }
-        let own = causes.iter().filter(|cause| cause.warning == warning);
-        let texts: Vec<_> = own.map(|cause| cause.text.replace('\n', " ")).collect();
-        self.health.warn(warning, texts.join("; "), NEWS);
+    }
+
+    fn note_in_summary(&self, text: &str) {
+        if let Some(backfill) = &self.backfill {
+            backfill.note_warning(text);
+        }
     }
 }

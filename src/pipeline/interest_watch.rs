@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::sleep;
-use tracing::warn;
 
 use crate::config::Settings;
+use crate::diagnostics::Warning;
 use crate::jetstream::watch::Census;
 use crate::nats::{BoundConsumer, FactsReader};
-use crate::telemetry::{Health, Metrics, Warning};
+use crate::telemetry::{Health, Metrics};
 
 /// A list of consumers is expensive in a cluster, so it is read at every sixth watch interval.
 const INTERVALS: u32 = 6;
@@ -101,13 +101,11 @@ impl InterestWatch {
         if vanished == 0 {
             return;
         }
-        let warning = Warning::PublishesVanish;
-        let text = census.describe(vanished);
         self.metrics.stream_vanished.add(vanished);
-        if !self.health.warnings().contains_key(&warning) {
-            warn!(code = warning.as_str(), "{text}");
-            self.health.changed(text.clone());
-        }
-        self.health.warn(warning, text, warning.lasts(self.period));
+        self.health.raise(
+            Warning::PublishesVanish,
+            &self.stream,
+            &census.describe(vanished),
+        );
     }
 }

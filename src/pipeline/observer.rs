@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use crate::diagnostics::NotReady;
 use crate::nats::Observer;
-use crate::telemetry::{Health, Metrics, NotReady};
+use crate::telemetry::{Health, Metrics};
 
 /// Updates metrics and readiness.
 #[derive(Debug)]

@@ -10,12 +10,13 @@ use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use crate::base::backoff::{Backoff, Rng};
-use crate::base::remedy;
 use crate::config::Settings;
 use crate::delivery::Sink;
+use crate::diagnostics::NotReady;
+use crate::diagnostics::sink_remedy;
 use crate::message::envelope::SourceNames;
 use crate::sinks::{DestinationCheck, OpenError, SinkTable};
-use crate::telemetry::{Health, NotReady};
+use crate::telemetry::Health;
 
 /// A partition's home must get the lock of a guest that has left before the next guest does.
 const LOCK_RETRY_OF_PARTITION: Duration = Duration::from_millis(250);
@@ -63,7 +64,7 @@ pub(crate) async fn open_sink(
         if cause != logged {
             // In a field its quotes would be escaped, and SQL in it could not be pasted.
             warn!(
-                remedy = remedy::for_sink(&cause),
+                remedy = sink_remedy::for_sink(&cause),
                 "jetsink cannot open the sink yet, and pulls nothing until it can: {cause}"
             );
             logged.clone_from(&cause);

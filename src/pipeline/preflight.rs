@@ -8,8 +8,9 @@ use super::comparison::Comparison;
 use super::open_sink::sink_of;
 use super::restored::repeated_by_new_durable;
 use crate::config::Settings;
+use crate::diagnostics::{Code, Finding, Level};
 use crate::jetstream::preflight::{
-    Code, Finding, LeftOut, LetterPlan, Level, Past, Plan, assess_skips, inspect, judge_left_out,
+    LeftOut, LetterPlan, Past, Plan, assess_skips, inspect, judge_left_out,
 };
 use crate::nats::{
     AckPolicy, BindMode, BoundConsumer, Connection, FactsReader, NatsError, PublisherSettings,

@@ -7,7 +7,8 @@ use tokio::time::timeout;
 
 use crate::base::clock::Timestamp;
 use crate::config::Settings;
-use crate::jetstream::preflight::{Code, Finding, Past};
+use crate::diagnostics::{Code, Finding};
+use crate::jetstream::preflight::Past;
 use crate::message::envelope::{Origin, SourceNames};
 use crate::nats::{ApiError, Connection, StreamReader};
 use crate::sinks::{ReadBackError, stored_sequences};

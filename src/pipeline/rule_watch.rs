@@ -1,11 +1,9 @@
 //! Turns rules and paths that do not fit the messages into findings, lasting warnings, and lines in
 //! the summary of a backfill.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
@@ -13,21 +11,18 @@ use super::backfill::Backfill;
 use crate::base::subject::without_partition;
 use crate::base::text::counted;
 use crate::config::Settings;
+use crate::diagnostics::Warning;
+use crate::diagnostics::{Code, Finding};
 use crate::jetstream::api::{ConsumerInfo, StreamInfo};
-use crate::jetstream::preflight::{Code, Finding};
 use crate::stages::Gate;
 use crate::stages::transform::TransformSettings;
 use crate::stages::watch::{
     Flaw, FlawKind, Horizon, Mismatch, Reach, Role, flaws_of_paths, flaws_of_subjects,
     subject_rules,
 };
-use crate::telemetry::{Health, Warning};
+use crate::telemetry::Health;
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
-/// A warning that is not renewed ends after this time, as when its pipeline has stopped.
-const WARNING_LIFETIME: Duration = Duration::from_secs(60);
-/// The text of a warning names at most this many rules and paths. The log has all of them.
-const MAX_NAMED: usize = 10;
 
 /// The filters of the durable, without the token of its partition.
 pub(crate) fn filters_in_effect(
@@ -121,17 +116,11 @@ fn finding(flaw: Flaw) -> Finding {
 pub(super) struct RuleWatch {
     gate: Arc<Gate>,
     health: Health,
-    /// The mismatches that stand, and are in the log already.
-    logged: Mutex<BTreeSet<String>>,
 }
 
 impl RuleWatch {
     pub(super) fn new(gate: Arc<Gate>, health: Health) -> Self {
-        Self {
-            gate,
-            health,
-            logged: Mutex::default(),
-        }
+        Self { gate, health }
     }
 
     /// Keeps the warnings current until it is dropped.
@@ -168,27 +157,16 @@ impl RuleWatch {
     }
 
     fn report(&self, mismatches: &[Mismatch]) {
-        let ids = mismatches.iter().map(|mismatch| mismatch.id.clone());
-        let logged = std::mem::replace(&mut *self.logged.lock(), ids.collect());
         for warning in [Warning::EverythingSkipped, Warning::RuleUnmatched] {
             let is_about_keep = warning == Warning::EverythingSkipped;
-            let mut texts = Vec::new();
-            for Mismatch { role, id, text } in mismatches {
-                if (*role == Role::Keep) != is_about_keep {
-                    continue;
-                }
-                if !logged.contains(id) {
-                    warn!(code = warning.as_str(), "{text}. {}", warning.remedy());
-                    self.health.changed(text.clone());
-                }
-                texts.push(text.replace('\n', " "));
-            }
-            if texts.is_empty() {
-                self.health.end_warning(warning);
-            } else {
-                texts.truncate(MAX_NAMED);
-                self.health
-                    .warn(warning, texts.join("; "), WARNING_LIFETIME);
+            let own = mismatches
+                .iter()
+                .filter(|mismatch| (mismatch.role == Role::Keep) == is_about_keep);
+            self.health.retain_causes(warning, |key| {
+                own.clone().any(|mismatch| mismatch.id == key)
+            });
+            for mismatch in own {
+                self.health.raise(warning, &mismatch.id, &mismatch.text);
             }
         }
     }

@@ -11,10 +11,11 @@ use tracing::{info, warn};
 use super::comparison::Comparison;
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::delivery::Sink;
+use crate::diagnostics::Warning;
 use crate::jetstream::api::{ConsumerInfo, Look, StreamInfo};
 use crate::jetstream::watch::{Report, Watch, may_be_overtaken};
 use crate::nats::{ApiError, BoundConsumer};
-use crate::telemetry::{Health, Metrics, StreamLimit, Warning};
+use crate::telemetry::{Health, Metrics, StreamLimit};
 
 /// After a denial the next request waits this long. The operator can grant the permission
 /// meanwhile.

@@ -13,7 +13,8 @@ use super::retry::{Breaker, TRIAL, Witnesses};
 use super::settlement::Settler;
 use super::unacked::UnackedMessages;
 use crate::delivery::Budget;
-use crate::telemetry::{Health, Metrics, NotReady, Pause};
+use crate::diagnostics::NotReady;
+use crate::telemetry::{Health, Metrics, Pause};
 
 const ACKS_UNCONFIRMED: &str = "the server does not confirm acknowledgements; check that jetsink can publish to $JS.ACK.>, \
                                 and that its account imports this subject if another account owns the stream";

@@ -11,11 +11,12 @@ use super::fill::ColumnFill;
 use super::outline::TableOutline;
 use super::read_back::{ReadBack, ReadBackError, ReadScope};
 use super::shorthand::Shorthand;
-use crate::base::remedy;
 use crate::base::value::{ByteSize, Checks, Span};
 use crate::delivery::{BoxFuture, Order, Sink};
+use crate::diagnostics::sink_remedy;
+use crate::diagnostics::{Code, Finding};
 use crate::disposition::{PartialOutages, Refusal};
-use crate::jetstream::preflight::{Code, Finding, Past};
+use crate::jetstream::preflight::Past;
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::Record;
 use crate::nats::ConnectionSettings;
@@ -345,9 +346,9 @@ impl DestinationCheck {
     /// The destination does not work now, for this reason. jetsink tries again.
     #[must_use]
     pub fn down(detail: &str) -> Self {
-        let remedy = remedy::for_sink(detail).map_or_else(
+        let remedy = sink_remedy::for_sink(detail).map_or_else(
             || "jetsink tries again until the sink works".to_owned(),
-            remedy::as_clause,
+            sink_remedy::as_clause,
         );
         Self {
             findings: vec![Finding::warning(Code::SinkDown, detail, remedy)],

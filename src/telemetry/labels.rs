@@ -1,10 +1,10 @@
 //! The labels of metrics. Their values come from closed sets, so the number of series is bounded.
 
-use super::health::NotReady;
 use super::measures::Label;
-use super::warning::Warning;
 use crate::base::closed_set::closed_set;
 use crate::base::reason::{ReasonCode, Stage};
+use crate::diagnostics::NotReady;
+use crate::diagnostics::Warning;
 
 closed_set! {
     /// Why a dead letter is not confirmed.

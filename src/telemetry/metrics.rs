@@ -9,7 +9,7 @@ use prometheus::proto::{MetricFamily, MetricType};
 use prometheus::{IntGauge, IntGaugeVec, Opts, Registry, TextEncoder};
 
 use super::build::COMMIT;
-use super::health::{Health, NotReady};
+use super::health::Health;
 use super::labels::{
     AdvisoryOutcome, BatchEnd, Pause, PublishFailure, PullStatus, Reload, StreamLimit,
 };
@@ -18,8 +18,9 @@ use super::measures::{
     SizeHistogram,
 };
 use super::partition::Role;
-use super::warning::Warning;
 use crate::base::reason::{ReasonCode, Stage};
+use crate::diagnostics::NotReady;
+use crate::diagnostics::Warning;
 
 /// Why the metrics could not be set up or shown.
 #[derive(Debug, thiserror::Error)]

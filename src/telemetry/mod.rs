@@ -13,11 +13,10 @@ mod partition;
 mod pipeline_field;
 mod settings;
 mod spans;
-mod warning;
 
 pub use build::VERSION;
+pub use health::Health;
 pub(crate) use health::Standing;
-pub use health::{Health, NotReady};
 pub use labels::{
     AdvisoryOutcome, BatchEnd, Pause, PublishFailure, PullStatus, Reload, StreamLimit,
 };
@@ -30,8 +29,6 @@ pub(crate) use partition::Assignment;
 pub use partition::{Holder, Role};
 pub use settings::{AdminSettings, LogFormat, LoggingSettings};
 pub use spans::{EndedSpan, Span, SpanEnd, Spans};
-pub(crate) use warning::NEWS;
-pub use warning::Warning;
 
 #[doc(hidden)]
 pub use crate::old_paths::telemetry::*;

@@ -5,6 +5,7 @@
 
 pub mod builders;
 mod clock;
+pub mod code_tables;
 pub mod conformance;
 mod fault_plan;
 mod journal;

@@ -1,31 +1,17 @@
 //! The pages that list codes and metrics have every one, and no other.
 
 use jetsink::base::reason::ReasonCode;
-use jetsink::jetstream::preflight::Code;
-use jetsink::telemetry::{Health, Label, Metrics, NotReady, PublishFailure, PullStatus, Warning};
+use jetsink::telemetry::{Health, Label, Metrics, PublishFailure, PullStatus};
+
+use jetsink::testing::code_tables;
 
 use crate::read_page;
+use crate::tests::compare_or_update;
 
 /// The first cell of each row that begins with a code.
 fn listed(page: &str) -> Vec<&str> {
     let rows = page.lines().filter_map(|line| line.strip_prefix("| `"));
     rows.filter_map(|row| row.split('`').next()).collect()
-}
-
-#[test]
-fn every_finding_is_listed_in_order() {
-    let codes: Vec<_> = Code::ALL.iter().map(|code| code.as_str()).collect();
-    assert_eq!(listed(&read_page("docs/reference/findings.md")), codes);
-}
-
-#[test]
-fn every_reason_for_not_being_ready_and_every_warning_has_a_row() {
-    let page = read_page("docs/guides/troubleshooting.md");
-    let listed = listed(&page);
-    let reasons = NotReady::ALL.iter().map(|reason| reason.as_str());
-    for code in reasons.chain(Warning::ALL.iter().map(|warning| warning.as_str())) {
-        assert!(listed.contains(&code), "{code}");
-    }
 }
 
 #[test]
@@ -89,5 +75,23 @@ fn the_label_values_of_failures_are_explained() {
         .flat_map(PublishFailure::values);
     for value in failures.chain(PullStatus::all().into_iter().flat_map(PullStatus::values)) {
         assert!(listed(&pages).contains(&value), "{value}");
+    }
+}
+
+#[test]
+fn the_tables_of_findings_reasons_and_warnings_are_current() {
+    for (page, table) in [
+        ("docs/reference/findings.md", code_tables::findings()),
+        ("docs/guides/troubleshooting.md", code_tables::reasons()),
+        ("docs/guides/troubleshooting.md", code_tables::warnings()),
+    ] {
+        let table = table.replace(concat!("](docs", "/"), "](../");
+        compare_or_update(page, |current| {
+            let (before, rest) = current.split_once(table.lines().next().unwrap()).unwrap();
+            let after = rest
+                .split_once("\n\n")
+                .map(|(_, after)| format!("\n{after}"));
+            format!("{before}{table}{}", after.unwrap_or_default())
+        });
     }
 }

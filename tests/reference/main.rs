@@ -1,5 +1,6 @@
 //! Generates the key tables of docs/reference/configuration.md and all of config/jetsink.toml from
-//! the JSON Schema of the configuration, and tests that both files are current. To rewrite them:
+//! the JSON Schema of the configuration, and the tables of codes from `src/diagnostics/`. It tests
+//! that they are current. To rewrite them:
 //!
 //! ```sh
 //! JETSINK_UPDATE_REFERENCE=1 cargo test -F _full-tests --test reference
@@ -71,7 +72,7 @@ mod tests {
         assert_eq!(loaded.unwrap().settings.warnings, Vec::<String>::new());
     }
 
-    fn compare_or_update(file: &str, generate: impl FnOnce(&str) -> String) {
+    pub(crate) fn compare_or_update(file: &str, generate: impl FnOnce(&str) -> String) {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(file);
         let current = fs::read_to_string(&path).unwrap();
         let generated = generate(&current);
@@ -88,7 +89,7 @@ mod tests {
             .take_while(|(current, generated)| current == generated)
             .count();
         panic!(
-            "{file}:{} differs from the doc comments of the settings\n\
+            "{file}:{} differs from the source\n\
              in the file: {}\n\
              generated:   {}\n\
              Edit the doc comments, then run: {UPDATE_VARIABLE}=1 cargo test -F _full-tests --test reference",

@@ -8,12 +8,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use jetsink::delivery::{ConsumerFacts, Effect, Gate, Guarantee, Judgement};
+use jetsink::diagnostics::NotReady;
 use jetsink::disposition::{Death, LeftBehind};
 use jetsink::envelope::{Envelope, Headers, Identity};
 use jetsink::message::record::Content;
 use jetsink::runner::{Binding, DeliverySettings, Durable, Ended, Ports, RunError, Runner};
 use jetsink::sinks::kit::{Endpoint, Gateway, SimulatedHttp};
-use jetsink::telemetry::{Health, Metrics, NotReady};
+use jetsink::telemetry::{Health, Metrics};
 use jetsink::testing::builders::HeaderGate;
 use jetsink::testing::model_stream::{DurableConfig, ModelConnection, ModelServer, StreamConfig};
 use jetsink::testing::{Journal, ScriptedSink, Step, Warehouse};

@@ -7,14 +7,14 @@ use crate::files::{fail_with, rust_files, text};
 use crate::source::{code, crate_paths, imports, module, without_comments, without_tests};
 
 /// The layers that every layer may import. They import only each other.
-const GROUND: &[&str] = &["base", "message::envelope", "jetstream::api"];
+const GROUND: &[&str] = &["base", "diagnostics", "message::envelope", "jetstream::api"];
 
 /// What a layer may import beside itself and [`GROUND`]. `None`: everything.
 fn may_import(layer: &str) -> Option<&'static [&'static str]> {
     Some(match layer {
         ground if GROUND.contains(&ground) => &[],
         "disposition" | "telemetry" | "jetstream" | "jetstream::preflight" => &[],
-        "jetstream::watch" => &["jetstream::preflight", "telemetry"],
+        "jetstream::watch" => &["jetstream::preflight"],
         "conformance" => &[],
         "admin" => &["telemetry"],
         "message" => &["message::record"],
@@ -131,6 +131,9 @@ const OLD_PATHS: &[(&str, &str)] = &[
     ("envelope", "message::envelope"),
     ("failpoint", "base"),
     ("input", "base"),
+    ("jetstream::preflight::Code", "diagnostics"),
+    ("jetstream::preflight::Finding", "diagnostics"),
+    ("jetstream::preflight::Level", "diagnostics"),
     ("json", "base"),
     ("nats::chain", "base"),
     ("preflight", "jetstream::preflight"),
@@ -141,7 +144,9 @@ const OLD_PATHS: &[(&str, &str)] = &[
     ("sinks::table", "sinks"),
     ("sinks::tls", "sinks"),
     ("subject", "base"),
+    ("telemetry::NotReady", "diagnostics"),
     ("telemetry::Status", "admin"),
+    ("telemetry::Warning", "diagnostics"),
     ("telemetry::admin", "admin"),
     ("text", "base"),
     ("watch", "jetstream::watch"),

@@ -246,7 +246,8 @@ mod tests {
     use super::*;
     use crate::admin::Pipeline;
     use crate::admin::history::History;
-    use crate::telemetry::{Health, Metrics, NotReady};
+    use crate::diagnostics::NotReady;
+    use crate::telemetry::{Health, Metrics};
 
     #[tokio::test]
     async fn strangers_write_text_and_no_html() {

@@ -15,7 +15,8 @@ use crate::cli::output::{self, Format};
 use crate::cli::{Done, EXIT_CONFIG, block_on, fail, folder};
 use crate::config::Settings;
 use crate::config::folder::{Folder, reads_same_stream};
-use crate::jetstream::preflight::{Finding, overlap_on_work_queue};
+use crate::diagnostics::Finding;
+use crate::jetstream::preflight::overlap_on_work_queue;
 
 /// How many pipelines are checked at the server at once.
 pub(super) const CONCURRENCY: usize = 8;

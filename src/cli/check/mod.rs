@@ -20,9 +20,8 @@ use super::{ConfigFile, Done, EXIT_CONFIG, EXIT_UNAVAILABLE, fail, output};
 use crate::base::error::chain;
 use crate::base::text::counted;
 use crate::config::Settings;
-use crate::jetstream::preflight::{
-    Code, Finding, For, Level, describe_partitions, inspect, needed,
-};
+use crate::diagnostics::{Code, Finding, Level};
+use crate::jetstream::preflight::{For, describe_partitions, inspect, needed};
 use crate::nats::{
     Connection, FactsReader, NatsError, advisory_subjects, find_capturing_stream, try_permissions,
 };

@@ -6,7 +6,7 @@ use super::folder::{CONCURRENCY, in_mebibytes, memory};
 use super::{AtServer, at_server};
 use crate::base::text::counted;
 use crate::config::Settings;
-use crate::jetstream::preflight::{Code, Finding};
+use crate::diagnostics::{Code, Finding};
 
 /// Each of these says something else for each partition.
 const NEVER_MERGED: [Code; 2] = [Code::DurableState, Code::PermissionMissing];

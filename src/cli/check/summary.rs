@@ -4,7 +4,7 @@ use serde_json::{Map, Value, json};
 
 use crate::base::text::{counted, on_one_line};
 use crate::cli::EXIT_CONFIG;
-use crate::jetstream::preflight::{Code, Finding, Level};
+use crate::diagnostics::{Code, Finding, Level};
 
 /// There are warnings, and no refusals.
 const EXIT_WARNINGS: u8 = 2;

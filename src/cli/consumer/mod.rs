@@ -71,7 +71,8 @@ pub(super) fn run(command: &Command) -> Done {
 fn report(error: &NatsError) -> ExitCode {
     output::to_stderr(&format!("jetsink consumer: {}\n", chain(error)));
     match error {
-        NatsError::Changed(_) | NatsError::StreamReplaced(_)
+        NatsError::Changed(_)
+        | NatsError::StreamReplaced(_)
         | NatsError::Malformed { .. }
         | NatsError::Api(
             ApiError::Refused { .. } | ApiError::NoJetStream { .. } | ApiError::Server { .. },

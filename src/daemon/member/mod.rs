@@ -21,12 +21,14 @@ use crate::admin::{Pipeline as PipelineStatus, Pipelines};
 use crate::base::error::chain;
 use crate::config::{ConfigError, Effective, Loaded, Settings};
 use crate::daemon::exit::Exit;
-use crate::daemon::reload::{ReloadError, UNTIL_ENDED, reload};
+use crate::daemon::reload::{ReloadError, reload};
 use crate::daemon::supervisor::{forward_stop, report_start};
+use crate::diagnostics::Lifetime;
+use crate::diagnostics::Warning;
 use crate::nats::OwnPulls;
 use crate::pipeline::Pipeline;
 use crate::runner::Turns;
-use crate::telemetry::{Health, Metrics, Spans, Warning};
+use crate::telemetry::{Health, Metrics, Spans};
 
 /// What a pipeline gets beyond its longest stop, before the daemon exits without it.
 pub(super) const STOP_MARGIN: Duration = Duration::from_secs(2);
@@ -107,7 +109,11 @@ impl Telemetry {
     pub(super) fn note_reload(&self, result: Result<(), String>) {
         match result {
             Ok(()) => self.health.end_warning(Warning::ReloadFailed),
-            Err(error) => self.health.warn(Warning::ReloadFailed, error, UNTIL_ENDED),
+            Err(error) => self.health.warn(
+                Warning::ReloadFailed,
+                error,
+                Lifetime::UntilEnded.duration(),
+            ),
         }
     }
 }

@@ -9,8 +9,9 @@ use tracing::{error, info, warn};
 use super::evidence::{Rivalry, Vacancy};
 use super::partition::{End, POLL_INTERVAL, Partition, holder_of};
 use crate::daemon::exit::Exit;
+use crate::diagnostics::NotReady;
 use crate::nats::{BindMode, Occupancy};
-use crate::telemetry::{Holder, NotReady, Role};
+use crate::telemetry::{Holder, Role};
 
 /// Between two reads of a durable while a decision is near.
 const FAST_POLL_INTERVAL: Duration = Duration::from_millis(250);

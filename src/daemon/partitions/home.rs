@@ -9,7 +9,8 @@ use tracing::warn;
 use super::partition::{End, POLL_INTERVAL, Partition, holder_of};
 use crate::base::value::duration;
 use crate::daemon::exit::Exit;
-use crate::telemetry::{Holder, NotReady, Role};
+use crate::diagnostics::NotReady;
+use crate::telemetry::{Holder, Role};
 
 /// A sink can pass its probes and still fail every write. Its home would then take the partition
 /// from a working guest again and again. So it rests: this long at first, then twice as long.

@@ -17,9 +17,10 @@ use crate::config::Settings;
 use crate::daemon::exit::Exit;
 use crate::daemon::member::{Member, STOP_MARGIN, Shared, Telemetry, Threads};
 use crate::daemon::pipeline_status;
+use crate::diagnostics::NotReady;
 use crate::nats::{ConsumerSettings, NatsError, Occupancy, OccupancyReader, OwnPulls};
 use crate::pipeline::longest_stop;
-use crate::telemetry::{Assignment, Holder, Metrics, MetricsError, NotReady, Role};
+use crate::telemetry::{Assignment, Holder, Metrics, MetricsError, Role};
 
 /// Between two reads of a durable while nothing is about to change.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);

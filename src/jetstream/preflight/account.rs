@@ -1,8 +1,8 @@
 //! The account: whether it has JetStream, and how full its limits are.
 
 use super::facts::{Facts, NEARLY_FULL, NoJetStream, Seen, percent};
-use super::finding::{Code, Finding};
 use super::plan::Plan;
+use crate::diagnostics::{Code, Finding};
 use crate::jetstream::api::AccountInfo;
 
 /// What to do when JetStream is off.

@@ -2,8 +2,8 @@
 //! (docs/guides/consumers.md#less-work-for-the-server).
 
 use super::facts::Facts;
-use super::finding::{Code, Finding};
 use super::plan::Plan;
+use crate::diagnostics::{Code, Finding};
 use crate::jetstream::api::{ConsumerConfig, OWN_API, StreamConfig, version};
 
 pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {

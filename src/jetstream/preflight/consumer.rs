@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use super::creation::{IMPOSED_REMEDY, vanished_durable, waiting_work_queue};
 use super::facts::{Facts, Outcome, Seen};
-use super::finding::{Code, Finding};
 use super::plan::{Past, Plan, overlaps, time};
 use crate::base::subject::without_partition;
+use crate::diagnostics::{Code, Finding};
 use crate::jetstream::api::{ConsumerConfig, ConsumerInfo, StreamInfo, limit};
 
 /// The ack wait should be longer than this, so that a lost connection can return before the server delivers everything again.

@@ -1,9 +1,9 @@
 //! Whether the server will refuse the durable that the daemon creates or changes at its start.
 
 use super::facts::{Facts, Seen};
-use super::finding::{Code, Finding};
 use super::plan::{Past, Plan, time};
 use crate::base::text::counted;
+use crate::diagnostics::{Code, Finding};
 use crate::jetstream::api::{StreamInfo, limit};
 
 pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use super::facts::{Facts, NEARLY_FULL, Seen, percent};
-use super::finding::{Code, Finding};
 use super::only_copy;
 use super::plan::{Plan, overlaps, time};
 use crate::base::subject::SubjectPattern;
+use crate::diagnostics::{Code, Finding};
 use crate::jetstream::api::{ConsumerConfig, StreamConfig, StreamInfo, limit};
 
 /// The time that a restart can take.

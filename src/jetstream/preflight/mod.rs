@@ -3,13 +3,14 @@
 //! `nats` reads the [`Facts`] from the server. `jetsink check --connect` shows the [`Finding`]s, and the daemon logs them at its
 //! start. docs/reference/findings.md explains every code; a test compares it with [`Code::ALL`].
 
+use crate::diagnostics::Finding;
+
 mod account;
 mod ack_all;
 mod consumer;
 mod creation;
 mod dead_letters;
 mod facts;
-mod finding;
 mod only_copy;
 mod partitions;
 mod permissions;
@@ -36,7 +37,6 @@ pub use dead_letters::{
 pub use facts::{
     DeadLetterFacts, Exhausted, Facts, NoJetStream, Outcome, Seen, ServerFacts, Trial, percent,
 };
-pub use finding::{Code, Finding, Level};
 pub use only_copy::assess as judge_left_out;
 pub(crate) use only_copy::assess_skips;
 pub(crate) use partitions::{Outside, describe as describe_partitions, wrong_transform};

@@ -1,8 +1,8 @@
 //! What no stream keeps: parts of a message that dead letters leave out, and skipped messages.
 
 use super::facts::{Facts, Seen};
-use super::finding::{Code, Finding};
 use super::plan::LeftOut;
+use crate::diagnostics::{Code, Finding};
 
 /// Whether the stream keeps settled messages, if jetsink may see that; `None` without a stream.
 pub(super) fn keeps_settled(facts: &Facts) -> Option<Option<bool>> {

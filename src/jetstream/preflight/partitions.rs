@@ -1,10 +1,10 @@
 //! Whether the stream's subject transform fits the partitions and the signatures.
 
 use super::facts::{Facts, Seen};
-use super::finding::{Code, Finding};
 use super::plan::{Plan, covered, overlaps};
 use crate::base::subject::without_partition;
 use crate::base::text::counted;
+use crate::diagnostics::{Code, Finding};
 use crate::jetstream::api::{StreamConfig, SubjectTransform, version};
 
 /// The stored messages that belong to no partition.

@@ -2,9 +2,9 @@
 
 use self::Need::{Informs, Required, TellsMore};
 use super::facts::{Facts, Outcome, Seen};
-use super::finding::{Code, Finding};
 use super::plan::Plan;
 use crate::base::closed_set::closed_set;
+use crate::diagnostics::{Code, Finding};
 use crate::jetstream::api::OWN_API;
 
 closed_set! {

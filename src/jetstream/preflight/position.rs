@@ -1,8 +1,8 @@
 //! Whether the position of the durable fits its stream and its destination.
 
 use super::facts::Facts;
-use super::finding::{Code, Finding};
 use super::plan::Plan;
+use crate::diagnostics::{Code, Finding};
 use crate::jetstream::api::{ConsumerInfo, StreamInfo};
 
 pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {

@@ -2,11 +2,11 @@
 
 use super::dead_letters::limits;
 use super::facts::{Exhausted, Facts, Seen, percent};
-use super::finding::{Code, Finding};
 use super::plan::{Plan, covered, overlaps};
 use super::stalled::stalled;
 use crate::base::subject::SubjectPattern;
 use crate::base::text::counted;
+use crate::diagnostics::{Code, Finding};
 use crate::jetstream::api::{ConsumerConfig, ConsumerInfo, StreamInfo, nanoseconds};
 
 /// For this time after its creation a durable counts as new.

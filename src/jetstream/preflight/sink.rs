@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use super::facts::{Facts, Seen};
-use super::finding::{Code, Finding};
 use super::plan::Plan;
+use crate::diagnostics::{Code, Finding};
 use crate::message::envelope::bucket_of;
 
 pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::facts::Facts;
-use super::finding::{Code, Finding};
+use crate::diagnostics::{Code, Finding};
 use crate::jetstream::api::{ConsumerInfo, SequenceInfo, StreamInfo, limit, nanoseconds};
 
 /// A working consumer can be silent for this long, for instance during a restart.

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::facts::{Facts, NEARLY_FULL, Seen, percent};
-use super::finding::{Code, Finding};
 use super::plan::{Plan, time};
+use crate::diagnostics::{Code, Finding};
 use crate::jetstream::api::{StreamInfo, StreamSource, limit, nanoseconds};
 
 /// The names of the MQTT gateway's own streams begin with this (docs/internals/nats.md#mqtt-gateway).

@@ -5,7 +5,7 @@
 //! connected one. Servers since 2.11 write their version into the answer. The versions of the followers are not known.
 
 use super::facts::Facts;
-use super::finding::{Code, Finding};
+use crate::diagnostics::{Code, Finding};
 use crate::jetstream::api::{StreamInfo, Version, version};
 
 /// A fault of some server versions.

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use super::{Look, Notice, Report};
 use crate::base::text::counted;
+use crate::diagnostics::Warning;
 use crate::jetstream::api::{ConsumerConfig, ConsumerInfo};
 use crate::jetstream::preflight::percent;
-use crate::telemetry::Warning;
 
 /// A limit is reported once at each of these percentages.
 const STEPS: [u64; 3] = [80, 90, 100];

@@ -5,10 +5,10 @@
 //! only counters show must survive the next snapshot.
 
 use super::{Look, Notice, Report};
+use crate::diagnostics::Warning;
 use crate::jetstream::api::{StreamInfo, limit};
 use crate::jetstream::preflight::percent;
 use crate::message::envelope::bucket_of;
-use crate::telemetry::Warning;
 
 /// How many sequences one log line names at most.
 const NAMED: usize = 10;

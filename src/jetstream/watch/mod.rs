@@ -13,9 +13,9 @@ pub(crate) use self::interest::Census;
 use self::lost::Losses;
 pub(crate) use self::lost::may_be_overtaken;
 // Hidden, like the re-exports in `old_paths`; it is here because this file uses the name too.
+use crate::diagnostics::Warning;
 #[doc(hidden)]
 pub use crate::jetstream::api::Look;
-use crate::telemetry::Warning;
 
 /// A line for the log.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::connect::{Connection, Observer};
-use crate::telemetry::NotReady;
+use crate::diagnostics::NotReady;
 
 /// Reports a reason to the observer. Clearing costs nothing while it is not raised.
 #[derive(Debug)]

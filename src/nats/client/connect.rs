@@ -14,6 +14,7 @@ use tracing::{debug, info, warn};
 
 use crate::base::error::chain;
 use crate::base::secret::server_url;
+use crate::diagnostics::NotReady;
 use crate::jetstream::api::{ConsumerInfo, StreamInfo};
 use crate::nats::client::api::Api;
 use crate::nats::client::authentication::sign;
@@ -25,7 +26,7 @@ use crate::nats::client::trouble::{Rounds, authentication_key, explained, withou
 use crate::nats::error::{ApiError, NatsError};
 use crate::nats::settings::ConnectionSettings;
 use crate::nats::streams::leaf::LeafReads;
-use crate::telemetry::{Metrics, NotReady};
+use crate::telemetry::Metrics;
 
 /// Learns what happens on the connection. The daemon shows it in metrics and readiness. The tools mostly ignore it, so each
 /// method does nothing by default.

@@ -9,10 +9,10 @@ use tracing::warn;
 
 use crate::base::clock::{Clock as _, SystemClock};
 use crate::base::secret::{SecretSource, server_url};
+use crate::diagnostics::NotReady;
 use crate::nats::client::authentication;
 use crate::nats::client::connect::Observer;
 use crate::nats::settings::{ConnectionSettings, JetStreamApi, SignIn};
-use crate::telemetry::NotReady;
 
 const UNRESOLVED: &str = "a host name in nats.servers cannot be resolved";
 

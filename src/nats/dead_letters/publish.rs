@@ -144,7 +144,8 @@ impl NatsPublisher {
                 | NatsError::Settings(_)
                 | NatsError::Connect(_)
                 | NatsError::Api(_)
-                | NatsError::Changed(_) | NatsError::StreamReplaced(_)
+                | NatsError::Changed(_)
+                | NatsError::StreamReplaced(_)
                 | NatsError::Malformed { .. }
                 | NatsError::Drift { .. } => DeadLetterError::Unavailable(error.to_string()),
             })?;

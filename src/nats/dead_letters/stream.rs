@@ -4,9 +4,10 @@
 use std::time::Duration;
 
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
+use crate::diagnostics::{Finding, Level};
 use crate::jetstream::api::{StreamConfig, StreamInfo};
 use crate::jetstream::preflight::{
-    Finding, LettersStream, Level, captured_elsewhere, judge_dead_letter_stream, limits_in_words,
+    LettersStream, captured_elsewhere, judge_dead_letter_stream, limits_in_words,
     missing_dead_letter_stream, percent,
 };
 use crate::nats::client::connect::Connection;

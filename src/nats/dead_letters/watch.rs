@@ -7,10 +7,10 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use crate::base::backoff::{Backoff, Rng};
+use crate::diagnostics::NotReady;
 use crate::nats::client::alarm::Alarm;
 use crate::nats::dead_letters::publish::NatsPublisher;
 use crate::nats::dead_letters::stream::Intake;
-use crate::telemetry::NotReady;
 
 /// Between two checks of a stream that accepts dead letters. Readiness changes within ten seconds, also if two checks time out.
 const EVERY: Duration = Duration::from_secs(5);

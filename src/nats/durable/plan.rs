@@ -6,8 +6,8 @@
 use serde_json::{Map, Value};
 
 use crate::base::closed_set::closed_set;
+use crate::diagnostics::Finding;
 use crate::jetstream::api::WholeConsumer;
-use crate::jetstream::preflight::Finding;
 use crate::nats::durable::bind::is_old;
 use crate::nats::durable::drift::unusable;
 use crate::nats::durable::fields::{Field, compare, in_words, new_configuration};

@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
+use crate::diagnostics::NotReady;
 use crate::jetstream::api::ClusterInfo;
 use crate::nats::client::alarm::Alarm;
 use crate::nats::durable::bind::BoundConsumer;
 use crate::nats::error::ApiError;
-use crate::telemetry::NotReady;
 
 /// The watch asks only if nobody else has got a response for this time. An idle runner asks every
 /// five seconds. With the timeout, readiness is still correct within ten seconds.

@@ -15,13 +15,13 @@ use tracing::{error, info, warn};
 use super::quarantine::{Quarantine, Verdict};
 use super::search::{Malformed, Search};
 use crate::delivery::{BoxFuture, Budget, Received, Source, SourceError};
+use crate::diagnostics::NotReady;
 use crate::disposition::{Death, LeftBehind};
 use crate::nats::client::alarm::Alarm;
 use crate::nats::durable::bind::BoundConsumer;
 use crate::nats::error::{ApiError, NatsError};
 use crate::nats::pulls::pull::{PullSettings, PullSource};
 use crate::nats::reply::{self, IN_PROGRESS};
-use crate::telemetry::NotReady;
 
 /// How long pulls wait for the settlement of a malformed message. It takes longer only when the dead-letter stream does not
 /// confirm; then in-progress keeps the server from delivering the message again.

@@ -113,7 +113,8 @@ impl OccupancyReader {
                     | NatsError::Api(_)
                     | NatsError::Missing(_)
                     | NatsError::Drift { .. }
-                    | NatsError::Changed(_) | NatsError::StreamReplaced(_)
+                    | NatsError::Changed(_)
+                    | NatsError::StreamReplaced(_)
                     | NatsError::Malformed { .. }
                     | NatsError::DeadLetterStream(_)) => chain(error),
                 },

@@ -9,12 +9,12 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 use tokio::time::{Instant, timeout};
 
+use crate::diagnostics::Finding;
 use crate::jetstream::api::{
     AccountInfo, ConsumerConfig, ConsumerInfo, ConsumerList, StreamInfo, StreamNames,
 };
 use crate::jetstream::preflight::{
-    DeadLetterFacts, Facts, Finding, NoJetStream, Outcome, Plan, Seen, ServerFacts, Trial,
-    refused_by_server,
+    DeadLetterFacts, Facts, NoJetStream, Outcome, Plan, Seen, ServerFacts, Trial, refused_by_server,
 };
 use crate::nats::advisories::names::advisory_subjects;
 use crate::nats::client::connect::Connection;

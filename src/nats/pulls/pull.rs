@@ -17,6 +17,7 @@ use super::responses::Responses;
 use super::throughput::Throughput;
 use crate::base::backoff::Rng;
 use crate::delivery::{BoxFuture, Budget, Received, Source, SourceError};
+use crate::diagnostics::NotReady;
 use crate::jetstream::api::ConsumerInfo;
 use crate::jetstream::preflight::answered_once;
 use crate::nats::client::alarm::Alarm;
@@ -25,7 +26,6 @@ use crate::nats::client::connect::SEND;
 use crate::nats::durable::bind::BoundConsumer;
 use crate::nats::durable::guard::Lost;
 use crate::nats::error::NatsError;
-use crate::telemetry::NotReady;
 
 /// A pull that stays open for less time than this asks for no idle heartbeat: it ends before a heartbeat could be missed.
 const SHORT: Duration = Duration::from_millis(500);

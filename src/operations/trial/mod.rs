@@ -19,7 +19,7 @@ use super::sample::{self, Selection};
 use crate::base::error::chain;
 use crate::base::text::counted;
 use crate::config::Settings;
-use crate::jetstream::preflight::{Code, Finding};
+use crate::diagnostics::{Code, Finding};
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::nats::Connection;
 use crate::sinks::RowCheck;

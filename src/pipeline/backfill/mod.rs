@@ -13,9 +13,10 @@ use tracing::info;
 
 use self::range::Range;
 use crate::base::clock::Timestamp;
+use crate::diagnostics::NotReady;
 use crate::message::envelope::Identity;
 use crate::nats::{BoundConsumer, NatsError};
-use crate::telemetry::{Health, Metrics, NotReady};
+use crate::telemetry::{Health, Metrics};
 
 /// How often a backfill checks whether it can still end.
 const HEALTH_CHECK: Duration = Duration::from_millis(250);

@@ -18,7 +18,7 @@ pub(super) use self::notices::Event;
 pub(super) use self::parking::Parking;
 pub(super) use self::publish_queue::PublishQueue;
 use crate::delivery::Rejected;
-use crate::telemetry::NotReady;
+use crate::diagnostics::NotReady;
 
 /// What the loop knows about rejected messages.
 #[derive(Debug)]

@@ -9,9 +9,10 @@ use tokio::sync::Notify;
 use super::notices::{Event, Notices};
 use super::rejections::RejectionWindow;
 use crate::delivery::{Rejected, Rejection};
+use crate::diagnostics::NotReady;
 use crate::message::envelope::Envelope;
 use crate::runner::settings::BreakerSettings;
-use crate::telemetry::{Metrics, NotReady};
+use crate::telemetry::Metrics;
 
 /// Takes rejected messages from any task, and passes them on to the task that publishes.
 #[derive(Debug)]

@@ -21,12 +21,13 @@ use tracing::{debug, error, info, warn};
 use super::parking::{Backlog, Incoming, Parking};
 use crate::base::clock::Clock;
 use crate::delivery::{DeadLetterError, DeadLettered, Rejected};
+use crate::diagnostics::NotReady;
 use crate::message::envelope::Identity;
 use crate::runner::binding::CurrentBinding;
 use crate::runner::delays::Delays;
 use crate::runner::settlement::Settler;
 use crate::runner::unacked::UnackedMessages;
-use crate::telemetry::{Metrics, NotReady, PublishFailure};
+use crate::telemetry::{Metrics, PublishFailure};
 
 /// How many publishes can run at once.
 const MAX_IN_FLIGHT: usize = 256;

@@ -2,10 +2,11 @@
 
 use super::*;
 use crate::delivery::Guarantee;
+use crate::diagnostics::NotReady;
 use crate::runner::retry::TRIAL;
 use crate::runner::settings::Order;
 use crate::stages::{Gate, GateSettings};
-use crate::telemetry::{NotReady, Pause};
+use crate::telemetry::Pause;
 use crate::testing::{Journal, ModelClock, Warehouse, builders};
 
 const FREE: Budget = Budget {

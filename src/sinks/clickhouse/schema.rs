@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use super::answer::Failure;
 use super::session::Server;
 use super::types::{TimeSupport, column_type, inner_type, sql_type};
+use crate::diagnostics::{Code, Finding};
 use crate::disposition::Fault;
-use crate::jetstream::preflight::{Code, Finding};
 use crate::sinks::kit::table::{
     Dialect, ITEM_INDEX, Layout, Missing, NormalForm, Repertoire, Replacement, Syntax, Table,
     TableColumn, TextRules, list, literal, qualified, quoted,

@@ -7,7 +7,7 @@
 use super::answer::Failure;
 use super::schema::{Schema, json_rows};
 use super::session::Server;
-use crate::jetstream::preflight::{Code, Finding};
+use crate::diagnostics::{Code, Finding};
 use crate::sinks::kit::table::{Table, quoted};
 
 /// ClickHouse's default for `max_query_size`.

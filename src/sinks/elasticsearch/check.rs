@@ -15,7 +15,8 @@ use super::members::{self, Member};
 use super::settings::Search;
 use super::{ElasticsearchSettings, index_name, lookup, payload_text};
 use crate::base::clock::{Clock as _, SystemClock};
-use crate::jetstream::preflight::{Code, Finding, Past};
+use crate::diagnostics::{Code, Finding};
+use crate::jetstream::preflight::Past;
 use crate::message::record::RecordContent;
 use crate::sinks::DestinationCheck;
 

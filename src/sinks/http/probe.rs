@@ -7,8 +7,8 @@ use tokio::time::timeout;
 
 use super::response::{redirect, tls_mistake};
 use super::{HttpSink, Sender};
+use crate::diagnostics::{Code, Finding};
 use crate::disposition::Fault;
-use crate::jetstream::preflight::{Code, Finding};
 use crate::sinks::DestinationCheck;
 use crate::sinks::kit::web;
 

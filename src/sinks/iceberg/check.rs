@@ -6,7 +6,8 @@ use iceberg::spec::TableMetadata;
 use tokio::time::timeout;
 
 use super::catalog::{Catalog, CatalogError, CatalogSettings};
-use crate::jetstream::preflight::{Code, Finding, Past};
+use crate::diagnostics::{Code, Finding};
+use crate::jetstream::preflight::Past;
 use crate::sinks::DestinationCheck;
 
 /// How long all requests of a check can take together.

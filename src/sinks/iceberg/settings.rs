@@ -14,8 +14,8 @@ use super::read_back::TableReader;
 use super::{IcebergSink, check, expiry, partition, schema};
 use crate::base::value::{ByteSize, Checks, Span};
 use crate::delivery::{BoxFuture, Order, Sink};
+use crate::diagnostics::{Code, Finding};
 use crate::disposition::Refusal;
-use crate::jetstream::preflight::{Code, Finding};
 use crate::message::envelope::SourceNames;
 use crate::message::record::{PayloadMode, Record};
 use crate::sinks::kit::parquet::{

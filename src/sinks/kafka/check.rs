@@ -16,7 +16,7 @@ use super::journal::JournalTopic;
 use super::limits::TopicConfig;
 use super::producer::Producer;
 use super::settings::{KafkaSettings, RecordTimestamp};
-use crate::jetstream::preflight::{Code, Finding};
+use crate::diagnostics::{Code, Finding};
 use crate::message::envelope::SourceNames;
 use crate::sinks::DestinationCheck;
 

@@ -9,8 +9,8 @@ use super::faults::{cannot_use, is_denied};
 use super::schema::{Column, Schema};
 use super::time_zone;
 use super::types::TypeName;
+use crate::diagnostics::{Code, Finding, Level};
 use crate::disposition::Fault;
-use crate::jetstream::preflight::{Code, Finding, Level};
 use crate::sinks::DestinationCheck;
 use crate::sinks::kit::table::{
     ColumnType, Converter, Layout, Missing, literal, nullable_warning, qualified, quoted,

@@ -5,7 +5,7 @@ use super::connect::{Connection, cell};
 use super::schema::{Column, Schema};
 use super::types::TypeName;
 use crate::base::value::Checks;
-use crate::jetstream::preflight::{Code, Finding};
+use crate::diagnostics::{Code, Finding};
 use crate::sinks::kit::table::{Layout, Missing};
 
 const UTC: [&str; 2] = ["+00:00", "UTC"];

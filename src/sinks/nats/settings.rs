@@ -14,8 +14,8 @@ use crate::base::subject::{SubjectPattern, is_service};
 use crate::base::value::secret::secret_setting;
 use crate::base::value::{Checks, Name, Server};
 use crate::delivery::{BoxFuture, Sink};
+use crate::diagnostics::{Code, Finding};
 use crate::disposition::Refusal;
-use crate::jetstream::preflight::{Code, Finding};
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::{Record, Template};
 use crate::nats::{

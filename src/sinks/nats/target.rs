@@ -5,8 +5,9 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::base::subject::SubjectPattern;
+use crate::diagnostics::{Code, Finding};
 use crate::jetstream::api::StreamInfo;
-use crate::jetstream::preflight::{Code, Finding, Past, loses_messages, may_forget};
+use crate::jetstream::preflight::{Past, loses_messages, may_forget};
 use crate::nats::ApiError;
 use crate::nats::PublishTarget;
 use crate::sinks::DestinationCheck;
@@ -148,8 +149,8 @@ const LEAST_COPY: u64 = 200;
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::diagnostics::Level;
     use crate::jetstream::api::StreamConfig;
-    use crate::jetstream::preflight::Level;
 
     fn stream(config: StreamConfig) -> StreamInfo {
         let subjects = vec!["archive.>".into()];

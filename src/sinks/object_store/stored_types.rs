@@ -13,7 +13,7 @@ use super::name::Name;
 use super::parquet::ObjectEncoder;
 use super::store::Store;
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
-use crate::jetstream::preflight::{Code, Finding};
+use crate::diagnostics::{Code, Finding};
 use crate::sinks::kit::parquet::{Field, stored_type};
 
 /// The comparison only gives a warning, so it must not delay the start for long.

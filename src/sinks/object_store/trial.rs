@@ -7,8 +7,8 @@ use super::fault::{fault, is_denied, one_line};
 use super::name::Name;
 use super::store::Store;
 use crate::base::value::Url;
+use crate::diagnostics::{Code, Finding};
 use crate::disposition::Fault;
-use crate::jetstream::preflight::{Code, Finding};
 
 /// The object with which jetsink tries whether it can write. It stays if the key may not delete. Most tools for tables ignore a
 /// name that begins with a dot, and polars ignores an empty object.

@@ -3,7 +3,7 @@
 use tokio_postgres::{Client, Error, SimpleQueryMessage};
 
 use super::types::{column_type, sql_type};
-use crate::jetstream::preflight::{Code, Finding};
+use crate::diagnostics::{Code, Finding};
 use crate::sinks::kit::table::{
     Dialect, KeySyntax, Layout, Missing, NormalForm, PADDED_NUMBER, Repertoire, Replacement,
     Syntax, Table, TableColumn, TextRules, literal, nullable_warning, qualified, quoted,

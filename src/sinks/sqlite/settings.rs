@@ -13,8 +13,9 @@ use super::faults::cannot_use;
 use super::fill::SqliteUpdater;
 use super::types::{sql_type, strict_type};
 use crate::base::value::{Checks, is_not_set};
+use crate::diagnostics::{Code, Finding};
 use crate::disposition::Fault;
-use crate::jetstream::preflight::{Code, Finding, Past};
+use crate::jetstream::preflight::Past;
 use crate::message::envelope::SourceNames;
 use crate::sinks::kit::table::{
     Database, Dialect, KeySyntax, Layout, Repertoire, Replacement, SqlSettings, Syntax, Table,

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
 use jetsink::config::{self, Environment};
+use jetsink::diagnostics::NotReady;
 use jetsink::pipeline::{Pipeline, PipelineError, State};
-use jetsink::telemetry::{Health, Metrics, NotReady};
+use jetsink::telemetry::{Health, Metrics};
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 

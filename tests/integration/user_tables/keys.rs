@@ -1,8 +1,8 @@
 //! Tables with `key` in all databases: the spellings of a key, the numbers of a counter, and the
 //! printed SQL, also for partitioned tables.
 
+use jetsink::diagnostics::{Finding, Level};
 use jetsink::disposition::Fault;
-use jetsink::jetstream::preflight::{Finding, Level};
 use jetsink::sinks::SinkSettings;
 use jetsink::sinks::clickhouse::ClickhouseSettings;
 use jetsink::sinks::postgres::PostgresSettings;

@@ -1,6 +1,6 @@
 //! Tables as applications and their ORMs make them in MySQL and MariaDB, on a server in UTC+9.
 
-use jetsink::jetstream::preflight::Level;
+use jetsink::diagnostics::Level;
 
 use super::keys::{
     each_key_has_one_spelling, sql_of, the_printed_sql_works_on_partitions,

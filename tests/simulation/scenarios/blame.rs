@@ -4,9 +4,9 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use jetsink::delivery::Guarantee;
+use jetsink::diagnostics::NotReady;
 use jetsink::reason::ReasonCode;
 use jetsink::runner::DeliverySettings;
-use jetsink::telemetry::NotReady;
 use jetsink::testing::model_stream::DurableConfig;
 use jetsink::testing::{Conduct, RecordFault};
 

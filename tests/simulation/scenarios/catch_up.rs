@@ -5,8 +5,8 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink::diagnostics::NotReady;
 use jetsink::runner::DeliverySettings;
-use jetsink::telemetry::NotReady;
 use jetsink::testing::Step;
 use jetsink::testing::model_stream::{DurableConfig, Network};
 use tokio::time::{Instant, advance};

@@ -3,8 +3,8 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
+use jetsink::diagnostics::NotReady;
 use jetsink::runner::DeliverySettings;
-use jetsink::telemetry::NotReady;
 use jetsink::testing::Step;
 use jetsink::testing::model_stream::{DeadLetterConduct, DurableConfig, Network};
 

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use jetsink::delivery::Guarantee;
+use jetsink::diagnostics::NotReady;
 use jetsink::disposition::GiveUpAfter;
 use jetsink::reason::ReasonCode;
 use jetsink::runner::{DeliverySettings, Order};
-use jetsink::telemetry::NotReady;
 use jetsink::testing::{Conduct, DestinationFault, RecordFault};
 
 use super::until;

@@ -3,8 +3,8 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
+use jetsink::diagnostics::NotReady;
 use jetsink::runner::{BreakerSettings, DeliverySettings};
-use jetsink::telemetry::NotReady;
 use jetsink::testing::model_stream::DurableConfig;
 
 use tokio::time::Instant;

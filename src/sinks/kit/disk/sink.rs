@@ -21,8 +21,9 @@ use crate::base::clock::Timestamp;
 use crate::delivery::{
     BoxFuture, Guarantee, Sink, SinkLimits, SinkNotice, SinkNotices, Turn, WriteBatch, WriteReport,
 };
+use crate::diagnostics::{Code, Finding};
 use crate::disposition::{Destination, Fault, Refusal};
-use crate::jetstream::preflight::{Code, Finding, Past};
+use crate::jetstream::preflight::Past;
 use crate::message::envelope::{Identity, SourceNames};
 use crate::message::record::Record;
 use crate::sinks::kit::driver::{self, Call, Grouping, Writer};

@@ -3,8 +3,8 @@
 use super::layout::{Column, Layout, Source};
 use super::settings::TableSettings;
 use super::sql::{Dialect, Table, TableColumn, quoted};
+use crate::diagnostics::{Code, Finding};
 use crate::disposition::Fault;
-use crate::jetstream::preflight::{Code, Finding};
 
 /// A configured column that the table lacks.
 #[derive(Debug)]

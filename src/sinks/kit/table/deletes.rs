@@ -6,7 +6,7 @@ use super::layout::{Column, DELETED, Layout, Source};
 use super::settings::TableSettings;
 use super::sql::{Dialect, Missing, Table, TableColumn, list, quoted};
 use crate::base::value::DataType;
-use crate::jetstream::preflight::{Code, Finding};
+use crate::diagnostics::{Code, Finding};
 use crate::message::record::FieldPath;
 
 /// The printed SQL keeps the deleted rows of this many messages, which is far more than can be in

@@ -10,7 +10,7 @@ use super::deletes::Replacement;
 use super::layout::{Column, Layout, Source};
 use super::sql::{Dialect, Table, list, quoted};
 use crate::base::value::DataType;
-use crate::jetstream::preflight::{Code, Finding};
+use crate::diagnostics::{Code, Finding};
 
 /// How many rows a check reads, so that it stays short.
 const SAMPLE_ROWS: usize = 100_000;

@@ -8,7 +8,7 @@ use super::layout::{BUILTIN, Column, Layout};
 use super::settings::TableSettings;
 use super::sql::{Dialect, Table, TableColumn, quoted};
 use crate::base::value::{DataType, Digits};
-use crate::jetstream::preflight::{Code, Finding};
+use crate::diagnostics::{Code, Finding};
 use crate::message::record::Record;
 use crate::sinks::DestinationCheck;
 

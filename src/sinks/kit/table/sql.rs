@@ -9,7 +9,7 @@ use super::layout::{Column, ITEM_INDEX, Layout, Source};
 use super::normal_form::{KeySyntax, NormalForm};
 use crate::base::text::nearest;
 use crate::base::value::DataType;
-use crate::jetstream::preflight::{Code, Finding};
+use crate::diagnostics::{Code, Finding};
 
 /// How a database writes what jetsink needs.
 #[derive(Clone, Copy, Debug)]

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use jetsink::delivery::Sink;
+use jetsink::diagnostics::Finding;
 use jetsink::disposition::Fault;
-use jetsink::jetstream::preflight::Finding;
 use jetsink::message::envelope::{Envelope, SourceNames};
 use jetsink::sinks::SinkTable;
 use jetsink::testing::conformance::{message, write_now};

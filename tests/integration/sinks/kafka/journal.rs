@@ -1,7 +1,7 @@
 //! Transactions: who fences whom, and what the journal remembers.
 
+use jetsink::diagnostics::Level;
 use jetsink::disposition::Fault;
-use jetsink::jetstream::preflight::Level;
 use jetsink::testing::conformance::{message, messages, write_now};
 use rdkafka::Message as _;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer as _};

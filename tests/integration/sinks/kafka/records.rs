@@ -1,8 +1,8 @@
 //! What a record is made of, and topics that jetsink did not make.
 
 use jetsink::base::clock::{Clock as _, SystemClock, Timestamp};
+use jetsink::diagnostics::{Code, Level};
 use jetsink::disposition::Fault;
-use jetsink::jetstream::preflight::{Code, Level};
 use jetsink::message::envelope::Envelope;
 use jetsink::testing::conformance::{destinations, large_message, message, messages, write_now};
 use rdkafka::Message as _;

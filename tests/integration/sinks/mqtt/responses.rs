@@ -1,7 +1,7 @@
 //! What the sink makes of reason codes and properties.
 
+use jetsink::diagnostics::Level;
 use jetsink::disposition::Fault;
-use jetsink::jetstream::preflight::Level;
 use jetsink::message::envelope::SourceNames;
 use jetsink::sinks::SinkSettings as _;
 use jetsink::testing::conformance::{message, messages, write_now};

@@ -1,6 +1,8 @@
 //! Chooses the remedy for a failure of the sink, from the words of its cause. The choice only
 //! affects advice, never what happens to a message.
 
+use super::NotReady;
+
 /// Words of the operating system or of a server, in lower case, and the remedy for a sink that
 /// reports them. The first match applies.
 const SINK_CAUSES: [(&[&str], &str); 8] = [
@@ -38,6 +40,16 @@ const SINK_CAUSES: [(&[&str], &str); 8] = [
     ),
 ];
 
+impl NotReady {
+    /// The remedy, or a more exact one for the sink's failure that `detail` describes.
+    pub(crate) fn remedy_for(self, detail: &str) -> &'static str {
+        let is_of_sink = matches!(self, Self::SinkDown | Self::SinkPlaceDown);
+        for_sink(detail)
+            .filter(|_| is_of_sink)
+            .unwrap_or_else(|| self.remedy())
+    }
+}
+
 /// What an operator can do about a failure of the sink, if its cause is a common one.
 pub(crate) fn for_sink(detail: &str) -> Option<&'static str> {
     let detail = detail.to_lowercase();
@@ -57,6 +69,20 @@ pub(crate) fn as_clause(remedy: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_failure_of_the_sink_gets_a_remedy_for_the_sink() {
+        let refused = "Connection refused";
+        for reason in [NotReady::SinkDown, NotReady::SinkPlaceDown] {
+            assert!(reason.remedy_for(refused).contains("[sink]"));
+            assert_eq!(reason.remedy_for("no such table"), reason.remedy());
+        }
+        assert!(
+            NotReady::Disconnected
+                .remedy_for(refused)
+                .contains("[nats]")
+        );
+    }
 
     #[test]
     fn a_clause_keeps_the_capitals_of_names() {

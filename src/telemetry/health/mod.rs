@@ -1,5 +1,7 @@
 //! Whether the daemon is ready, and why not; and whether its loop makes progress.
 
+mod causes;
+
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -9,64 +11,16 @@ use std::time::Duration;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
+use self::causes::Cause;
 use super::partition::Assignment;
-use super::warning::Warning;
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
-use crate::base::closed_set::closed_set;
+use crate::diagnostics::NotReady;
+use crate::diagnostics::Warning;
 
 /// The most changes that `/status` shows.
 const MOST_CHANGES: usize = 30;
 /// `/livez` answers 503 when the loop has made no progress for this long.
 const LIVENESS_WINDOW: Duration = Duration::from_secs(30);
-
-closed_set! {
-    /// Why the daemon is not ready. The texts are lines of `/readyz` and labels of `jetsink_not_ready`, so they never change
-    /// once released.
-    pub enum NotReady {
-        /// The daemon is starting.
-        Starting = "starting",
-        /// The stream or the durable is not found or not verified yet.
-        ConsumerUnbound = "consumer_unbound",
-        /// The stream or the durable was deleted, or replaced by another one of the same name.
-        ConsumerGone = "consumer_gone",
-        /// The durable has no leader that answers, or its leader does not see a majority of the replicas.
-        NoQuorum = "no_quorum",
-        /// There is no connection to a server.
-        Disconnected = "disconnected",
-        /// The server denies something that the daemon needs.
-        PermissionDenied = "permission_denied",
-        /// The sink is down, or no write succeeds.
-        SinkDown = "sink_down",
-        /// A part of the sink, such as the folder of one partition, cannot be written. Its messages wait, and others are written.
-        SinkPlaceDown = "sink_place_down",
-        /// Messages have failed for some time, and nothing shows yet whether they or the destination are to blame.
-        MessagesWaiting = "messages_waiting",
-        /// Another daemon writes to the same place.
-        SinkLocked = "sink_locked",
-        /// Dead letters are not confirmed, so rejected messages wait.
-        DeadLetterUnavailable = "dead_letter_unavailable",
-        /// A message was rejected and there is nowhere to publish its dead letter.
-        DeadLetterNotConfigured = "dead_letter_not_configured",
-        /// Too many of the last messages were rejected, and nothing is pulled.
-        TooManyRejections = "too_many_rejections",
-        /// The server does not confirm acknowledgements.
-        AcksUnconfirmed = "acks_unconfirmed",
-        /// The server refuses the pulls.
-        PullRefused = "pull_refused",
-        /// A malformed message ends the connection. jetsink searches for it, or cannot read it.
-        UndeliverableMessage = "undeliverable_message",
-        /// Messages wait and none is delivered, or no write ends.
-        NoProgress = "no_progress",
-        /// The daemon is stopping.
-        Draining = "draining",
-        /// A pipeline of a folder has ended or could not start, while the others go on.
-        Stopped = "stopped",
-        /// Older messages are unsettled elsewhere, and newer ones wait for them to keep the order.
-        CatchingUp = "catching_up",
-        /// The durable stands after the last message of its stream, so new messages are skipped.
-        DurableAhead = "durable_ahead",
-    }
-}
 
 /// What cannot work without a connection. While there is none, these reasons would be false leads.
 const NEED_A_CONNECTION: [NotReady; 5] = [
@@ -76,65 +30,6 @@ const NEED_A_CONNECTION: [NotReady; 5] = [
     NotReady::AcksUnconfirmed,
     NotReady::NoProgress,
 ];
-
-impl NotReady {
-    /// What an operator can do. docs/guides/troubleshooting.md has the same words and more.
-    #[must_use]
-    pub const fn remedy(self) -> &'static str {
-        match self {
-            Self::Starting => "Wait. If this takes long, the log says what jetsink waits for.",
-            Self::Disconnected => {
-                "Check that the NATS servers are running and reachable, and that the addresses and credentials in [nats] are right."
-            }
-            Self::PermissionDenied => {
-                "Grant the denied subject to the NATS user. jetsink permissions -c FILE prints all subjects that the user needs."
-            }
-            Self::ConsumerUnbound => {
-                "Run jetsink consumer plan to compare the durable with the configuration. If the server does not respond, check its log."
-            }
-            Self::ConsumerGone => {
-                "Find out who deleted or replaced the stream or the durable. Then create what is missing."
-            }
-            Self::NoQuorum => {
-                "Start the NATS servers that are down, so that a majority of the replicas is running."
-            }
-            Self::SinkDown | Self::SinkPlaceDown => {
-                "Correct the error that the sink reports. jetsink keeps retrying."
-            }
-            Self::MessagesWaiting => {
-                "Fix the destination. If the messages are wrong, list them in delivery.dead_letter_sequences and send SIGHUP."
-            }
-            Self::SinkLocked => "Stop one daemon, or give each daemon its own directory.",
-            Self::DeadLetterUnavailable => {
-                "Check that the dead-letter stream exists, has room, is not sealed and captures the subject."
-            }
-            Self::DeadLetterNotConfigured => {
-                "Set dead_letter.subject, run jetsink dlq init, and restart jetsink."
-            }
-            Self::TooManyRejections => "Fix the producer, or fix the policy and restart.",
-            Self::AcksUnconfirmed => {
-                "Check the leader of the durable, and the permission for $JS.ACK."
-            }
-            Self::PullRefused => {
-                "Check the durable's limits for pulls with nats consumer info, and raise the limit that is exceeded."
-            }
-            Self::UndeliverableMessage => {
-                "Wait. If this takes long, grant publishing to $JS.API.STREAM.MSG.GET.<stream>."
-            }
-            Self::NoProgress => {
-                "If no write completes, look for locks or overload at the destination. If nothing is delivered, look for another client of the durable."
-            }
-            Self::CatchingUp => {
-                "Wait. The server redelivers the older messages after the ack wait."
-            }
-            Self::DurableAhead => {
-                "Create the durable again, with a start time before the stream lost its messages."
-            }
-            Self::Draining => "Wait until jetsink has stopped.",
-            Self::Stopped => "Correct the error that stopped the pipeline, then send SIGHUP.",
-        }
-    }
-}
 
 /// The health of the daemon. All parts of the daemon share it. It starts with the reason [`NotReady::Starting`].
 #[derive(Clone, Debug)]
@@ -151,6 +46,7 @@ pub(crate) struct Standing {
 
 #[derive(Debug)]
 struct Shared {
+    causes: Mutex<Vec<Cause>>,
     reasons: Mutex<BTreeMap<NotReady, Standing>>,
     /// The reasons whose beginning is in the log and in `changes`.
     announced: Mutex<BTreeSet<NotReady>>,
@@ -189,6 +85,7 @@ impl Health {
                 since: Mutex::new(now),
                 changes: Mutex::new(VecDeque::from([(now, "started".to_owned())])),
                 warnings: Mutex::default(),
+                causes: Mutex::default(),
                 born: Instant::now(),
                 progressed: AtomicU64::new(0),
                 has_ended: AtomicBool::new(false),
@@ -391,7 +288,7 @@ impl Health {
         self.shared.changes.lock().iter().cloned().collect()
     }
 
-    /// Adds a warning for some time, or renews it. It does not make the daemon less ready.
+    /// Shows a warning for some time without logging it, for a poll that logs changes itself.
     pub fn warn(&self, warning: Warning, detail: String, lasts: Duration) {
         let since = self
             .warnings()

@@ -1,0 +1,268 @@
+//! The codes of findings. A finding has its own remedy, which names figures and settings.
+
+/// Declares the codes, each with the levels that it can have. Its doc comment is its meaning.
+macro_rules! codes {
+    ($($(#[doc = $meaning:literal])* $Member:ident = $code:literal, $levels:literal;)*) => {
+        crate::base::closed_set::closed_set! {
+            /// What was found: a closed set with stable texts (docs/reference/findings.md).
+            pub enum Code {
+                $(#[doc = concat!("`", $code, "`")] $Member = $code,)*
+            }
+        }
+
+        #[cfg(feature = "testing")]
+        impl Code {
+            /// The levels and the meaning, in Markdown.
+            pub(crate) const fn row(self) -> (&'static str, &'static str) {
+                match self {
+                    $(Self::$Member => ($levels, concat!($($meaning),*)),)*
+                }
+            }
+        }
+    };
+}
+
+codes! {
+    /// The stream's retention, limits, usage, sequences and number of consumers.
+    StreamState = "stream_state", "info";
+    /// The durable's backlog and position.
+    DurableState = "durable_state", "info";
+    /// The dead-letter stream and its limits.
+    DeadLetterStream = "dead_letter_stream", "info";
+    /// A check was impossible, because a permission is missing or a server does not respond. Info
+    /// if an MQTT broker refuses the check's client id.
+    NotSeen = "not_seen", "warning or info";
+    /// The destination is unavailable, and the daemon would retry. Info if an endpoint's response
+    /// to HEAD is inconclusive.
+    SinkDown = "sink_down", "warning or info";
+    /// The user may not use a subject that jetsink [needs](docs/guides/connecting.md#permissions).
+    PermissionMissing = "permission_missing", "refusal; warning if optional; info for account limits";
+    /// A signing key is unusable on this machine (a warning without `--connect`), or the sink
+    /// cannot start, for example because its directory belongs to another pipeline.
+    CannotStart = "cannot_start", "refusal";
+    /// JetStream is off, on the server or for the account.
+    JetStreamOff = "jetstream_off", "refusal";
+    /// JetStream does not respond: it is off, its servers are down, or `nats.domain` or
+    /// `nats.api_prefix` is wrong.
+    JetStreamSilent = "jetstream_silent", "refusal";
+    /// The [imported JetStream API](docs/guides/connecting.md#jetstream-of-another-account) allows
+    /// only one response per request.
+    AnsweredOnce = "answered_once", "refusal";
+    /// The account has used 80 % of a limit.
+    AccountNearlyFull = "account_nearly_full", "warning";
+    /// The account's limits and usage.
+    AccountState = "account_state", "info";
+    /// `consumer.stream` does not exist.
+    StreamMissing = "stream_missing", "refusal";
+    /// A file-backed stream's sequences reach 2^63. The server confirms such messages and delivers
+    /// none.
+    SequenceTooHigh = "sequence_too_high", "refusal";
+    /// The durable does not exist and jetsink [may not create
+    /// it](docs/guides/consumers.md#when-the-daemon-starts), or it [has
+    /// vanished](docs/guides/consumers.md#a-durable-that-has-vanished).
+    DurableMissing = "durable_missing", "refusal";
+    /// A new durable would deliver [restored
+    /// messages](docs/guides/restore.md#replacing-a-lost-stream) whose originals the destination
+    /// has, or may have.
+    RestoredMessages = "restored_messages", "refusal, warning";
+    /// The daemon will create the durable.
+    DurableToBeCreated = "durable_to_be_created", "info";
+    /// The daemon will change the durable at startup (`consumer.apply`).
+    DurableToBeChanged = "durable_to_be_changed", "info";
+    /// The server would refuse the durable, ignore part of it, or delete it when idle.
+    DurableRefused = "durable_refused", "refusal";
+    /// Another [domain](docs/guides/connecting.md#domains-and-leaf-nodes) has a stream and a
+    /// durable of the same names, and acknowledgements would settle its messages.
+    DurableNamesake = "durable_namesake", "refusal";
+    /// The durable [differs from the
+    /// configuration](docs/guides/consumers.md#changing-the-settings), or jetsink cannot use it: a
+    /// push consumer, another ack policy, headers only.
+    DurableDiffers = "durable_differs", "refusal";
+    /// With this server, stream or durable, [`ack_policy =
+    /// "all"`](docs/guides/consumers.md#less-work-for-the-server) could lose messages.
+    AckAllRefused = "ack_all_refused", "refusal";
+    /// The stream is fed by a stream of the MQTT gateway. Use a [stream of your
+    /// own](docs/guides/mqtt.md).
+    MqttStream = "mqtt_stream", "refusal";
+    /// The stream is a mirror, and its records name the mirror. Read either the origin or the
+    /// mirror, not both.
+    StreamIsMirror = "stream_is_mirror", "info";
+    /// The stream copies other streams. A message that is copied twice becomes two records.
+    StreamHasSources = "stream_has_sources", "info";
+    /// The stream changes subjects. Checks and records see the new subject.
+    SubjectTransform = "subject_transform", "info";
+    /// The stream changes subjects that signatures cover, so signed messages are rejected.
+    SignedSubjectChanged = "signed_subject_changed", "warning";
+    /// The stream's transform must make as many [partitions](docs/guides/partitions.md) as
+    /// `consumer.partitions.count` says.
+    PartitionTransform = "partition_transform", "info or refusal";
+    /// Stored messages or subjects [belong to no
+    /// partition](docs/guides/partitions.md#messages-outside-the-partitions). Only `check` reports
+    /// this, and it reads at most 500,000 subjects.
+    OutsidePartitions = "outside_partitions", "info or warning";
+    /// After [`count` was lowered](docs/guides/partitions.md#choose-and-change-the-numbers), a
+    /// leftover durable has messages that no daemon stores.
+    PartitionLeftOver = "partition_left_over", "warning";
+    /// The interest stream has no consumer, so it discards published messages.
+    InterestWithoutConsumer = "interest_without_consumer", "warning";
+    /// The durable is the interest stream's only consumer. Never delete it while there are
+    /// producers.
+    InterestSoleConsumer = "interest_sole_consumer", "info";
+    /// The durable is new, so it has missed the earlier messages of the interest stream.
+    InterestNewDurable = "interest_new_durable", "warning";
+    /// The interest stream discards the messages that match no consumer's filter.
+    InterestSubjectUnwanted = "interest_subject_unwanted", "warning; info with several filters";
+    /// The interest stream keeps messages that exceeded `max_deliver`.
+    InterestExhausted = "interest_exhausted", "warning";
+    /// Another consumer does not settle its messages, so the stream cannot delete any.
+    StalledConsumer = "stalled_consumer", "warning";
+    /// Messages that exceed `max_deliver` will stay on the work queue forever.
+    WorkQueueMaxDeliver = "work_queue_max_deliver", "warning";
+    /// The work queue keeps messages that exceeded `max_deliver`.
+    WorkQueueExhausted = "work_queue_exhausted", "warning";
+    /// Messages that match no consumer's filter stay on the work queue forever.
+    WorkQueueSubjectUnwanted = "work_queue_subject_unwanted", "warning; info with several filters";
+    /// Another consumer has an overlapping filter, which a [work
+    /// queue](docs/guides/pipelines.md#work-queues) does not allow.
+    WorkQueueOverlap = "work_queue_overlap", "refusal";
+    /// The durable would acknowledge [schedules](docs/reference/durable.md#streams-with-schedules),
+    /// and the stream would delete them before they fire.
+    ScheduleRemoved = "schedule_removed", "refusal";
+    /// The stream has used 80 % of a limit. When it is full, it refuses publishes.
+    LimitNearlyFull = "limit_nearly_full", "warning";
+    /// A limit can delete unread messages. On a limits stream this appears when unread messages
+    /// fill half of the limit.
+    UnreadAtRisk = "unread_at_risk", "warning";
+    /// The stream is in memory. A restart of its servers loses unread messages.
+    StreamVolatile = "stream_volatile", "warning";
+    /// On a stream with limits retention, messages between the first and the last were deleted.
+    DeletedGaps = "deleted_gaps", "info";
+    /// The stream is sealed and accepts no messages.
+    StreamSealed = "stream_sealed", "warning";
+    /// The `backoff` of the durable replaces its ack wait.
+    BackoffReplacesAckWait = "backoff_replaces_ack_wait", "warning";
+    /// The ack wait is below a second, or a write can outlast it while `delivery.in_progress` is
+    /// off.
+    AckWaitTooShort = "ack_wait_too_short", "refusal or warning";
+    /// Full batches and parked messages do not fit into `max_ack_pending`, so jetsink uses fewer or
+    /// smaller batches.
+    MaxAckPendingTooSmall = "max_ack_pending_too_small", "warning; info if only defaults are affected";
+    /// `max_ack_pending` is reached, so the server delivers nothing new.
+    AckPendingAtLimit = "ack_pending_at_limit", "warning";
+    /// The server may give up on a message before jetsink publishes its dead letter.
+    MaxDeliverTooSmall = "max_deliver_too_small", "warning";
+    /// The durable has a `max_deliver`, and no stream captures its advisories.
+    MaxDeliverUnwatched = "max_deliver_unwatched", "warning";
+    /// The advisory stream or its durable is missing, so messages that exceed `max_deliver` get no
+    /// dead letter.
+    AdvisoriesUnread = "advisories_unread", "warning";
+    /// The durable's `max_bytes`, `max_batch`, `max_waiting` or `max_expires` is below what pulls
+    /// need. Messages above `max_bytes` become [dead
+    /// letters](docs/reference/reason-codes.md#message_too_large).
+    PullLimit = "pull_limit", "warning or refusal; info if only defaults are affected";
+    /// The configured `delivery.batch_bytes` is smaller than the server's largest message.
+    BatchBytesTooSmall = "batch_bytes_too_small", "refusal";
+    /// The durable delivers stored messages as slowly as they were published.
+    ReplayOriginal = "replay_original", "warning";
+    /// The position is in memory. A restart of its servers loses it.
+    DurableVolatile = "durable_volatile", "warning";
+    /// The durable omits bodies, as configured.
+    HeadersOnly = "headers_only", "info";
+    /// The server deletes the durable when it is idle for that long.
+    InactiveThreshold = "inactive_threshold", "warning";
+    /// A filter matches none of the stream's subjects.
+    FilterOutsideStream = "filter_outside_stream", "warning";
+    /// A filter matches no stored message, and the durable has delivered nothing.
+    FilterUnmatched = "filter_unmatched", "warning";
+    /// The subject of a rule is outside the stream's subjects or the durable's filters. Info for a
+    /// rule of a shared file that can be [meant for other
+    /// pipelines](docs/guides/checking-rules.md#what-jetsink-can-prove).
+    RuleUnreachable = "rule_unreachable", "warning or info";
+    /// A rule hides values with `hash`, `mask` or `remove`, but the pipeline can also receive
+    /// subjects that match no transform rule. Such messages are stored unchanged.
+    SubjectUnmasked = "subject_unmasked", "info";
+    /// The Protobuf schema has no field for a path.
+    PathNotInSchema = "path_not_in_schema", "warning";
+    /// An expression compares a value with a literal of another type, or an enum with a name that
+    /// it lacks.
+    ComparisonImpossible = "comparison_impossible", "warning";
+    /// An expression divides values of the message without saying whether the fraction counts, or
+    /// has a format or a replacement in the syntax of another language.
+    ExpressionDoubtful = "expression_doubtful", "warning";
+    /// What the rules and paths do with [recent
+    /// messages](docs/guides/checking-rules.md#before-the-start).
+    Sample = "sample", "info";
+    /// A rule or path matches no recent message, all of them are skipped or rejected, or a mask
+    /// misses a key that differs only in case. Correct the rule, unless it is for rare messages.
+    SampleMismatch = "sample_mismatch", "info";
+    /// No message could be read, so rules and paths were not tried. Publish a message, or grant the
+    /// permission to read the stream.
+    SampleMissing = "sample_missing", "info";
+    /// The durable is paused.
+    DurablePaused = "durable_paused", "warning";
+    /// The durable is [ahead of its
+    /// stream](docs/guides/troubleshooting.md#the-durable-is-ahead-of-its-stream), so the server
+    /// skips new messages. The daemon runs, but is not ready.
+    DurableAhead = "durable_ahead", "warning";
+    /// The table, index or topic is new, but the durable has already settled messages and will not
+    /// deliver them again. Names from a template are not checked.
+    DestinationNew = "destination_new", "warning";
+    /// The durable has settled messages, but the directory never held any, so [its
+    /// disk](docs/guides/file-sink.md#a-disk-of-its-own) may not be mounted. Only the daemon
+    /// reports this.
+    DirectoryUnused = "directory_unused", "warning";
+    /// The stream of the [nats sink](docs/guides/nats-sink.md) is missing, can lose messages, or
+    /// does not capture all subjects.
+    SinkStream = "sink_stream", "refusal or warning";
+    /// The [table](docs/guides/tables.md) lacks a column, an index or a privilege, or could lose or
+    /// merge rows, or miss deletes. Or a Parquet column has changed its type. The finding has the
+    /// SQL to run, if any.
+    SinkTable = "sink_table", "info or warning";
+    /// The [index](docs/guides/elasticsearch-sink.md#indices) is missing or unreadable, does not
+    /// sync its writes, or has an unsuitable mapping.
+    SinkIndex = "sink_index", "info or warning";
+    /// A topic of the [kafka sink](docs/guides/kafka-sink.md#topics), or its journal, would refuse
+    /// records or can lose them.
+    SinkTopic = "sink_topic", "refusal, warning or info";
+    /// Whether the [bucket](docs/guides/object-storage.md#credentials) or
+    /// [Kafka](docs/guides/kafka-sink.md#each-message-once) gets each message once or at least
+    /// once. A warning if the bucket's credentials cannot read.
+    SinkGuarantee = "sink_guarantee", "info or warning";
+    /// A message can be redelivered after the sink's stream has [forgotten
+    /// it](docs/guides/nats-sink.md#each-message-once).
+    SinkForgetsSoon = "sink_forgets_soon", "warning";
+    /// The stream's leader has a [retention
+    /// bug](docs/internals/nats.md#versions-that-lose-or-keep-messages-wrongly) that affects this
+    /// stream.
+    ServerRetentionBug = "server_retention_bug", "warning";
+    /// Rejected messages stay on the stream. To change that, set up [dead
+    /// letters](docs/guides/dead-letters.md).
+    DeadLetterNotConfigured = "dead_letter_not_configured", "info";
+    /// No stream captures the dead-letter subject.
+    DeadLetterStreamMissing = "dead_letter_stream_missing", "refusal";
+    /// The dead-letter stream would not confirm or keep dead letters, is not the expected one, or
+    /// delivers them back to jetsink.
+    DeadLetterStreamRefused = "dead_letter_stream_refused", "refusal";
+    /// The stream deletes settled messages, and dead letters omit the body (refusal), headers, or a
+    /// signature that a redrive needs.
+    DeadLetterOnlyCopy = "dead_letter_only_copy", "refusal or warning";
+    /// A rule of the transform has `keep`, and the stream deletes settled messages or cannot be
+    /// read.
+    SkipOnlyCopy = "skip_only_copy", "refusal";
+    /// The limits of the dead-letter stream can delete dead letters.
+    DeadLetterDiscarded = "dead_letter_discarded", "warning";
+    /// The dead-letter stream is a work queue: acknowledging a dead letter deletes it.
+    DeadLetterWorkQueue = "dead_letter_work_queue", "warning";
+    /// The dead-letter stream is in memory, or flushes asynchronously (`persist_mode` async). A
+    /// crash of its server loses dead letters.
+    DeadLetterVolatile = "dead_letter_volatile", "warning";
+    /// The dead-letter stream has fewer replicas than the source stream.
+    DeadLetterReplicas = "dead_letter_replicas", "warning";
+    /// `max_msg_size` of the dead-letter stream is below the server's `max_payload`.
+    DeadLetterTooLarge = "dead_letter_too_large", "warning";
+    /// The duplicate window is below twice the ack wait plus 30 s, so a crash can store a dead
+    /// letter twice.
+    DeadLetterDuplicateWindow = "dead_letter_duplicate_window", "warning";
+    /// The dead-letter stream has used 80 % of a limit.
+    DeadLetterNearlyFull = "dead_letter_nearly_full", "warning";
+}

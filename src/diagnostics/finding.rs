@@ -1,0 +1,94 @@
+//! A finding: what was seen, and the remedy.
+
+use std::fmt;
+
+use super::Code;
+use crate::base::closed_set::closed_set;
+
+closed_set! {
+    /// How serious a finding is.
+    pub enum Level {
+        /// For information: nothing has to be done.
+        Info = "info",
+        /// The daemon works, but it can lose or repeat messages, or stop.
+        Warning = "warning",
+        /// The daemon must not run.
+        Refusal = "refusal",
+    }
+}
+
+/// One finding.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Finding {
+    /// What it is.
+    pub code: Code,
+    /// How bad it is.
+    pub level: Level,
+    /// What was seen, with its figures.
+    pub seen: String,
+    /// What to do; empty where nothing is to be done.
+    pub remedy: String,
+}
+
+impl Finding {
+    /// For information: nothing has to be done.
+    pub fn info(code: Code, seen: impl Into<String>) -> Self {
+        Self {
+            code,
+            level: Level::Info,
+            seen: seen.into(),
+            remedy: String::new(),
+        }
+    }
+
+    /// The daemon works, but it can lose or repeat messages, or stop.
+    pub fn warning(code: Code, seen: impl Into<String>, remedy: impl Into<String>) -> Self {
+        Self {
+            code,
+            level: Level::Warning,
+            seen: seen.into(),
+            remedy: remedy.into(),
+        }
+    }
+
+    /// The daemon must not run.
+    pub fn refusal(code: Code, seen: impl Into<String>, remedy: impl Into<String>) -> Self {
+        Self {
+            code,
+            level: Level::Refusal,
+            seen: seen.into(),
+            remedy: remedy.into(),
+        }
+    }
+
+    /// Whether the daemon refuses to start. It does so where a person must change something. Where servers may return or a
+    /// permission may be granted, it waits and is not ready.
+    #[must_use]
+    pub const fn ends_the_daemon(&self) -> bool {
+        matches!(self.level, Level::Refusal)
+            && !matches!(self.code, Code::JetStreamSilent | Code::PermissionMissing)
+    }
+
+    /// The text and the remedy, in one line.
+    #[must_use]
+    pub fn text(&self) -> String {
+        let joined = if self.remedy.is_empty() {
+            self.seen.clone()
+        } else {
+            format!("{}; {}", self.seen, self.remedy)
+        };
+        joined.replace('\n', "; ")
+    }
+}
+
+impl fmt::Display for Finding {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            formatter,
+            "{} {}: {}",
+            self.level.as_str(),
+            self.code.as_str(),
+            self.text()
+        )
+    }
+}

@@ -1,0 +1,33 @@
+//! What jetsink tells an operator about a problem. Each code has one row, from which the status,
+//! the logs and the lists of the manual take their words.
+//!
+//! | kind | when | how to report it |
+//! |---|---|---|
+//! | [`Finding`] | `check --connect` and each start inspect server and sink | return it from the check |
+//! | [`NotReady`] | messages do not flow | `Health::not_ready`, and `Health::clear` |
+//! | [`Warning`] | messages flow, but somebody should look | `Health::raise` |
+//!
+//! A sink has no `Health`. It adds a [`SinkNotice`](crate::delivery::SinkNotice), which the pipeline
+//! raises. After you change a row, regenerate the manual as `tests/reference/main.rs` says.
+
+mod code;
+mod condition;
+mod finding;
+mod not_ready;
+pub(crate) mod sink_remedy;
+mod warning;
+
+pub use self::code::Code;
+pub(crate) use self::condition::{Lifetime, NEWS, Part, Row};
+pub use self::finding::{Finding, Level};
+pub use self::not_ready::NotReady;
+pub use self::warning::Warning;
+
+/// The row of a reason or a warning. `None` for a code of a newer daemon.
+pub(crate) fn row_of(code: &str) -> Option<Row> {
+    let reason = NotReady::ALL.iter().find(|known| known.as_str() == code);
+    let warning = Warning::ALL.iter().find(|known| known.as_str() == code);
+    reason
+        .map(|reason| reason.row())
+        .or_else(|| warning.map(|warning| warning.row()))
+}
