@@ -1,8 +1,9 @@
 //! The columns that jetsink adds to an existing table, with `add_columns = true`.
 
+use super::existing::{Table, TableColumn};
 use super::layout::{Column, Layout, Source};
 use super::settings::TableSettings;
-use super::sql::{Dialect, Table, TableColumn, quoted};
+use super::sql::{Dialect, quoted};
 use crate::diagnostics::{Code, Finding};
 use crate::disposition::Fault;
 

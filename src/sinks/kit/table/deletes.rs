@@ -2,9 +2,11 @@
 //! message that is delivered again would bring the row back.
 
 use super::column_type::ColumnType;
+use super::existing::{Table, TableColumn};
 use super::layout::{Column, DELETED, Layout, Source};
+use super::requirements::Missing;
 use super::settings::TableSettings;
-use super::sql::{Dialect, Missing, Table, TableColumn, list, quoted};
+use super::sql::{Dialect, list, quoted};
 use crate::base::value::DataType;
 use crate::diagnostics::{Code, Finding};
 use crate::message::record::FieldPath;

@@ -19,6 +19,7 @@ mod declared;
 mod deletes;
 mod encoder;
 mod epochs;
+mod existing;
 mod fill;
 mod history;
 mod layout;
@@ -30,6 +31,7 @@ mod options;
 mod parents;
 mod preview;
 mod read_back;
+mod requirements;
 mod review;
 mod routing;
 mod row_key;
@@ -55,19 +57,18 @@ pub(in crate::sinks) use convert::{Converter, Repertoire, TextRules, Value};
 pub(in crate::sinks) use declared::{DeclaredColumn, ValueBuffer, ValueReader};
 pub(in crate::sinks) use deletes::Replacement;
 pub(in crate::sinks) use epochs::EpochQuery;
+pub(in crate::sinks) use existing::{Table, TableColumn};
 pub(in crate::sinks) use fill::{Update, Updater};
 pub(in crate::sinks) use layout::{ITEM_INDEX, Layout};
 pub(in crate::sinks) use normal_form::{KeySyntax, NormalForm, PADDED_NUMBER};
 pub(in crate::sinks) use parents::{Literals, Newest};
 pub(in crate::sinks) use read_back::{IntegerRow, Select, TableReader, next_in_time};
+pub(in crate::sinks) use requirements::{Missing, nullable_warning};
 pub(in crate::sinks) use row_key::TimePrecision;
 pub(in crate::sinks) use rows::{Field, Rows};
 pub(in crate::sinks) use search::Search;
 pub(in crate::sinks) use sink::{Database, TableSink};
-pub(in crate::sinks) use sql::{
-    Dialect, Missing, Syntax, Table, TableColumn, list, literal, nullable_warning, qualified,
-    quoted,
-};
+pub(in crate::sinks) use sql::{Dialect, Syntax, list, literal, qualified, quoted};
 pub(in crate::sinks) use sql_settings::SqlSettings;
 pub(in crate::sinks) use version::Version;
 

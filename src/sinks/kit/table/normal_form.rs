@@ -7,8 +7,9 @@
 
 use super::column_type::ColumnType;
 use super::deletes::Replacement;
+use super::existing::Table;
 use super::layout::{Column, Layout, Source};
-use super::sql::{Dialect, Table, list, quoted};
+use super::sql::{Dialect, list, quoted};
 use crate::base::value::DataType;
 use crate::diagnostics::{Code, Finding};
 

@@ -3,9 +3,10 @@
 
 use super::column_type::ColumnType;
 use super::convert::{Converter, Value};
+use super::existing::{Table, TableColumn};
 use super::layout::{Layout, Source};
 use super::settings::TableSettings;
-use super::sql::{Dialect, Table, TableColumn};
+use super::sql::Dialect;
 use crate::disposition::Refusal;
 use crate::message::record::Record;
 use crate::sinks::{RowValue, TableRows};

@@ -6,10 +6,11 @@ use tokio::time::timeout;
 
 use super::convert::TextRules;
 use super::epochs::{Epoch, EpochQuery, MAX_STEPS, Step};
+use super::existing::Table;
 use super::layout::{Layout, Source};
 use super::row_key::{KeyMaker, TimePrecision};
 use super::settings::TableSettings;
-use super::sql::{Table, literal, quoted};
+use super::sql::{literal, quoted};
 use crate::base::clock::Timestamp;
 use crate::delivery::BoxFuture;
 use crate::message::record::Record;

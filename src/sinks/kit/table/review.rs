@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use super::column_type::ColumnType;
 use super::convert::Converter;
+use super::existing::{Table, TableColumn};
 use super::layout::{BUILTIN, Column, Layout};
 use super::settings::TableSettings;
-use super::sql::{Dialect, Table, TableColumn, quoted};
+use super::sql::{Dialect, quoted};
 use crate::base::value::{DataType, Digits};
 use crate::diagnostics::{Code, Finding};
 use crate::message::record::Record;

@@ -7,9 +7,9 @@ use jiff::tz::TimeZone;
 use super::column_type::ColumnType;
 use super::convert::time::TimeReader;
 use super::convert::{Converter, TextRules, Value};
+use super::existing::{Table, TableColumn};
 use super::layout::Layout;
 use super::settings::TableSettings;
-use super::sql::{Table, TableColumn};
 use crate::message::record::Record;
 use crate::sinks::RowKey;
 

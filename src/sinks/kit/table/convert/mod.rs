@@ -18,11 +18,11 @@ use self::cast::Cast;
 use self::number::Number;
 use self::respelling::Respelling;
 use super::column_type::{ColumnType, DurationKind};
+use super::existing::Table;
 use super::layout::{Column, Layout};
 use super::options::ColumnOptions;
 use super::refusal;
 use super::rows::{Field, Rows};
-use super::sql::Table;
 use crate::base::value::DataType;
 use crate::disposition::Refusal;
 

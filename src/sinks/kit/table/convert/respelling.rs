@@ -4,10 +4,10 @@ use super::Value;
 use super::number::Number;
 use crate::base::value::DataType;
 use crate::sinks::kit::table::column_type::ColumnType;
+use crate::sinks::kit::table::existing::{Table, TableColumn};
 use crate::sinks::kit::table::layout::Column;
 use crate::sinks::kit::table::normal_form::NormalForm;
 use crate::sinks::kit::table::rows::Field;
-use crate::sinks::kit::table::sql::{Table, TableColumn};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Respelling {

@@ -1,5 +1,8 @@
 //! Applies the steps of one rule to one message, always in the same order.
 
+mod decoding;
+mod redaction;
+mod rejection;
 mod reshaping;
 
 use std::borrow::Cow;
@@ -7,31 +10,22 @@ use std::fmt::Display;
 use std::sync::Once;
 
 use bytes::Bytes;
-use tracing::warn;
 
 use self::reshaping::expects_deletes;
 use super::TransformError;
 use super::changes::{self, Otherwise};
-use super::decode::{DecodeError, Decoder, Event};
-use super::edit::{self, EditError, Edited, Step};
+use super::decode::Decoder;
+use super::edit::{self, EditError};
 use super::hash::HashKey;
-use super::headers::{self, KV_OPERATION};
 use super::probes::RuleProbes;
-use super::settings::{Assignment, Method, RuleSettings};
-use super::target::Target;
+use super::settings::{Assignment, RuleSettings};
 use super::trace::Trace;
-use crate::base::position::Position;
-use crate::base::reason::{ErrorType, ReasonCode, Stage};
 use crate::base::subject::SubjectPattern;
-use crate::base::text::counted;
 use crate::delivery::{Effect, Rejection};
-use crate::message::envelope::{Envelope, Headers};
+use crate::message::envelope::Envelope;
 use crate::message::expression::{Expression, Failure};
 use crate::message::record::{Change, Content, PathStep, Record, Spelling, follow};
 use crate::stages::watch::{PathProbes, Weight};
-
-const MASK: &str = "***";
-const MASK_AS_JSON: &str = "\"***\"";
 
 /// What all rules of a transform use.
 #[derive(Debug)]
@@ -163,78 +157,6 @@ struct Run<'a> {
 }
 
 impl Run<'_> {
-    /// Returns how many Protobuf fields the new body lacks. `None` for a tombstone of Debezium.
-    fn decode(&mut self, draft: &mut Draft<'_>) -> Result<Option<usize>, Box<Rejection>> {
-        let Some(decoder) = &self.rule.decoder else {
-            return Ok(Some(0));
-        };
-        // As Protobuf its empty body would give zeros.
-        if draft.record.is_delete() {
-            self.trace
-                .note("decode", decoder, "nothing: a delete has no body");
-            return Ok(Some(0));
-        }
-        let event = decoder.event(&draft.record.payload);
-        if let Some(event) = event.map_err(|error| self.not_decoded(&error))? {
-            return Ok(self.take_row(decoder, event, draft)?.then_some(0));
-        }
-        let decoded = decoder.decode(&draft.record.payload);
-        let decoded = decoded.map_err(|error| self.not_decoded(&error))?;
-        if decoded.body.len() > self.shared.max_payload_bytes {
-            return Err(self.not_edited("decode", EditError::TooLarge));
-        }
-        self.trace.note("decode", decoder, decoded.display());
-        draft.replace_body(decoded.body.into());
-        let Some(unknown) = decoded.unknown_fields else {
-            return Ok(Some(0));
-        };
-        self.rule.unknown_fields_warning.call_once(|| {
-            warn!(
-                "{}.decode leaves out {unknown}; update the schema and send SIGHUP",
-                self.rule.key
-            );
-        });
-        Ok(Some(unknown.count))
-    }
-
-    /// Makes the row of a Debezium event the body. Returns whether the event has one.
-    fn take_row(
-        &mut self,
-        decoder: &Decoder,
-        event: Event,
-        draft: &mut Draft<'_>,
-    ) -> Result<bool, Box<Rejection>> {
-        let Event::Row {
-            json,
-            operation,
-            change,
-        } = event
-        else {
-            self.trace
-                .note("decode", decoder, "a tombstone, which is skipped");
-            return Ok(false);
-        };
-        if json.len() > self.shared.max_payload_bytes {
-            return Err(self.not_edited("decode", EditError::TooLarge));
-        }
-        let row = str::from_utf8(&json).unwrap_or_default();
-        self.trace
-            .note("decode", decoder, format_args!("op {operation}: {row}"));
-        draft.record = Cow::Owned(changes::with_operation(&draft.record, operation));
-        draft.replace_body(json.into_boxed_slice().into());
-        self.change = Some(Box::new(change));
-        Ok(true)
-    }
-
-    fn not_decoded(&self, error: &DecodeError) -> Box<Rejection> {
-        let reason = if matches!(error, DecodeError::TooLarge { .. }) {
-            ReasonCode::PayloadTooLarge
-        } else {
-            ReasonCode::DecodeFailed
-        };
-        self.rejection("decode", reason, error).at(error.position())
-    }
-
     /// Whether `decode` or `keep` has made the message a delete, whose body only gives its key.
     fn ends_key(&self) -> bool {
         self.change.as_ref().is_some_and(|change| change.is_delete)
@@ -385,95 +307,6 @@ impl Run<'_> {
         }
     }
 
-    fn redact_body(
-        &mut self,
-        record: &Record,
-        mut edited: Option<String>,
-    ) -> Result<Option<String>, Box<Rejection>> {
-        for (index, redaction) in self.rule.settings.redactions.iter().enumerate() {
-            let Target::Body(path) = &redaction.target else {
-                continue;
-            };
-            // An empty body, such as a delete in a key-value bucket, has nothing to hide.
-            if record.payload.is_empty() {
-                self.trace
-                    .note(redaction.method.key(), &redaction.path, Matches(0));
-                continue;
-            }
-            let step = format_args!("{} ({})", redaction.method.key(), redaction.path);
-            let json = self.body(step, record, edited.as_deref())?;
-            let Edited { json, matches } =
-                self.redact(json, path, redaction.method).map_err(|error| {
-                    self.not_edited(step, error)
-                        .at(Position::Path(redaction.path.to_string()))
-                })?;
-            edited = json.or(edited);
-            self.note_matches(index, matches);
-        }
-        Ok(edited)
-    }
-
-    fn redact(&self, json: &str, path: &[Step], method: Method) -> Result<Edited, EditError> {
-        let max_bytes = self.shared.max_payload_bytes;
-        match (method, &self.shared.hash_key) {
-            (Method::Remove, _) => edit::remove(json, path),
-            (Method::Hash, Some(key)) => {
-                edit::replace(json, path, max_bytes, |value| key.of_json(value))
-            }
-            (Method::Mask, _) | (Method::Hash, None) => {
-                edit::replace(json, path, max_bytes, |_| MASK_AS_JSON)
-            }
-        }
-    }
-
-    /// Gives the headers if they change. A signature does not fit a new body, and could confirm a
-    /// guess at a hidden value, so it goes too.
-    fn redact_headers(
-        &mut self,
-        mut headers: Cow<'_, Headers>,
-        has_new_body: bool,
-        is_delete: bool,
-    ) -> Option<Headers> {
-        for (index, redaction) in self.rule.settings.redactions.iter().enumerate() {
-            let Target::Header(name) = &redaction.target else {
-                continue;
-            };
-            let marks_delete = is_delete && name.eq_ignore_ascii_case(KV_OPERATION);
-            let matches = headers::replace(&mut headers, name, |value| {
-                match (redaction.method, &self.shared.hash_key) {
-                    _ if marks_delete => Some(Bytes::copy_from_slice(value)),
-                    (Method::Remove, _) => None,
-                    (Method::Hash, Some(key)) => Some(key.of_bytes(value).into()),
-                    (Method::Mask, _) | (Method::Hash, None) => Some(MASK.into()),
-                }
-            });
-            self.note_matches(index, matches);
-        }
-        if has_new_body {
-            for name in &self.shared.signature_headers {
-                headers::replace(&mut headers, name, |_| None);
-            }
-        }
-        match headers {
-            Cow::Owned(changed) => Some(changed),
-            Cow::Borrowed(_) => None,
-        }
-    }
-
-    /// Notes how many values the redaction with this index has named.
-    fn note_matches(&mut self, index: usize, matches: usize) {
-        let Rule {
-            settings, probes, ..
-        } = self.rule;
-        if let Some(probe) = probes.redactions.get(index) {
-            probe.note(matches, self.weight);
-        }
-        if let Some(redaction) = settings.redactions.get(index) {
-            self.trace
-                .note(redaction.method.key(), &redaction.path, Matches(matches));
-        }
-    }
-
     /// The JSON that the next edit changes.
     fn body<'json>(
         &self,
@@ -485,66 +318,9 @@ impl Run<'_> {
             .or_else(|| record.json())
             .ok_or_else(|| self.failed(step, &Failure::NotJson, record))
     }
-
-    fn failed(&self, step: impl Display, failure: &Failure, record: &Record) -> Box<Rejection> {
-        if *failure == Failure::NotJson {
-            let why = record.json_body().why_not_json();
-            return self
-                .rejection(
-                    step,
-                    ReasonCode::PayloadNotJson,
-                    format!("{failure}: {why}"),
-                )
-                .at(record.json_body().fault_position());
-        }
-        let rejection = self.rejection(step, ReasonCode::ExpressionFailed, failure);
-        if let Failure::Missing(path) = failure {
-            return rejection.at(Position::Path(path.clone()));
-        }
-        rejection
-    }
-
-    fn not_edited(&self, step: impl Display, error: EditError) -> Box<Rejection> {
-        match error {
-            EditError::Mismatch { .. } => self.rejection(step, ReasonCode::PathMismatch, error),
-            EditError::TooLarge => {
-                let limit = self.shared.max_payload_bytes;
-                let why = format!("the new body exceeds size_policy.max_payload_bytes ({limit})");
-                self.rejection(step, ReasonCode::PayloadTooLarge, why)
-            }
-        }
-    }
-
-    fn rejection(
-        &self,
-        step: impl Display,
-        reason: ReasonCode,
-        why: impl Display,
-    ) -> Box<Rejection> {
-        Box::new(Rejection {
-            stage: Stage::Transform,
-            reason,
-            error_type: ErrorType::Transform,
-            detail: format!("{}.{step}: {why}", self.rule.key),
-            quote: None,
-            position: None,
-        })
-    }
 }
 
 /// Gives spare capacity back, since the byte budgets count only the length.
 fn into_bytes(json: String) -> Bytes {
     json.into_bytes().into_boxed_slice().into()
-}
-
-/// How many values a path has named, in words.
-struct Matches(usize);
-
-impl Display for Matches {
-    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self.0 {
-            0 => formatter.write_str("it matches nothing"),
-            matches => formatter.write_str(&counted(matches, "value")),
-        }
-    }
 }

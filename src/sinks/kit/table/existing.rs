@@ -1,0 +1,125 @@
+//! A table as the database describes it.
+
+use std::collections::BTreeMap;
+
+use super::column_type::ColumnType;
+use super::layout::Layout;
+use super::normal_form::NormalForm;
+use crate::base::text::nearest;
+
+/// A table as it is.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(in crate::sinks) struct Table {
+    pub(in crate::sinks) columns: Vec<TableColumn>,
+    /// For each NOT NULL column, the clause of `ALTER TABLE` that lets it take NULL, in a database
+    /// that needs its whole definition for that.
+    pub(in crate::sinks) allow_null: BTreeMap<String, String>,
+    /// The columns of each unique index.
+    pub(in crate::sinks) unique: Vec<Vec<String>>,
+    /// The columns in which a NULL makes a row different from all others for a unique index.
+    pub(in crate::sinks) nullable: Vec<String>,
+    /// The columns that each unique index must have, because they decide about the partition. An expression has an empty name.
+    pub(in crate::sinks) partitioned_by: Vec<String>,
+    /// Further columns whose types the database cannot change.
+    pub(in crate::sinks) fixed_types: Vec<String>,
+    /// The columns that take the next number of a counter for each row that is offered, also if it
+    /// only updates another one.
+    pub(in crate::sinks) counters: Vec<String>,
+    /// The forms whose marks the table has.
+    pub(in crate::sinks) normal_forms: Vec<NormalForm>,
+}
+
+/// A column of a table.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::sinks) struct TableColumn {
+    pub(in crate::sinks) name: String,
+    /// Its type, as the database names it.
+    pub(in crate::sinks) kind: String,
+    pub(in crate::sinks) column_type: ColumnType,
+    /// The SQL expression of its default.
+    pub(in crate::sinks) default: Option<String>,
+    /// The column is NOT NULL and has no default.
+    pub(in crate::sinks) needs_value: bool,
+}
+
+impl Table {
+    /// The type of a column.
+    pub(in crate::sinks) fn type_of(&self, column: &str) -> Option<&str> {
+        self.column(column).map(|found| found.kind.as_str())
+    }
+
+    /// The SQL for the value of a column: `value`, or the column's default where that applies.
+    pub(in crate::sinks) fn value_or_default(
+        &self,
+        layout: &Layout,
+        name: &str,
+        value: &str,
+    ) -> String {
+        let default = self.column(name).and_then(|column| column.default.as_ref());
+        match default.filter(|_| layout.uses_default(name)) {
+            Some(default) => format!("coalesce({value}, ({default}))"),
+            None => value.to_owned(),
+        }
+    }
+
+    /// The counters whose numbers the updates of a key would use up.
+    pub(in crate::sinks) fn counters_at_risk(&self, layout: &Layout) -> Vec<&str> {
+        let is_written = |name: &str| {
+            layout
+                .names()
+                .any(|written| written.eq_ignore_ascii_case(name))
+        };
+        let counters = self.counters.iter().map(String::as_str);
+        counters
+            .filter(|name| !layout.key.is_empty() && !is_written(name))
+            .collect()
+    }
+
+    /// The column of exactly this name, or else one whose name differs only in case.
+    pub(super) fn column(&self, name: &str) -> Option<&TableColumn> {
+        let exact = self.columns.iter().find(|column| column.name == name);
+        exact.or_else(|| {
+            self.columns
+                .iter()
+                .find(|column| column.name.eq_ignore_ascii_case(name))
+        })
+    }
+
+    /// A column of the unique index that is NULL for a message without its value. The index then does not recognize that message.
+    pub(in crate::sinks) fn nullable_in_index(&self, layout: &Layout) -> Option<&str> {
+        let always_set = layout.unique();
+        let may_be_null = |name: &&String| {
+            self.nullable.contains(name)
+                && !always_set.iter().any(|set| set.eq_ignore_ascii_case(name))
+        };
+        self.index_for(layout)?
+            .iter()
+            .find(may_be_null)
+            .map(String::as_str)
+    }
+
+    /// A column with a similar name, for a name that is perhaps misspelt.
+    pub(super) fn similar(&self, name: &str) -> Option<&str> {
+        let names = self.columns.iter().map(|column| column.name.as_str());
+        nearest(name, names, name.len() / 3)
+    }
+
+    /// The unique index by which the database recognizes a message or its key. An index for messages can have more columns that jetsink
+    /// writes: a partitioned table needs the column of its partitions in each unique index, and a message always has the same value there.
+    pub(in crate::sinks) fn index_for(&self, layout: &Layout) -> Option<&[String]> {
+        let is_in =
+            |names: &[String], name: &str| names.iter().any(|own| own.eq_ignore_ascii_case(name));
+        let written: Vec<_> = layout.names().map(str::to_owned).collect();
+        let wanted = layout.unique();
+        let fits = |index: &&Vec<String>| {
+            wanted.iter().all(|name| is_in(index, name))
+                && index.iter().all(|name| is_in(&written, name))
+                && (layout.key.is_empty() || index.len() == wanted.len())
+        };
+        self.unique
+            .iter()
+            .filter(fits)
+            .min_by_key(|index| index.len())
+            .map(Vec::as_slice)
+    }
+}

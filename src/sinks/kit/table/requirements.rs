@@ -1,0 +1,308 @@
+//! What a table lacks for a layout, and the SQL that adds it.
+
+use super::column_type::ColumnType;
+use super::convert::target_type;
+use super::existing::{Table, TableColumn};
+use super::layout::{ITEM_INDEX, Layout, Source};
+use super::sql::{Dialect, Syntax, list, quoted};
+use crate::diagnostics::{Code, Finding};
+
+/// What a table lacks, and the SQL for it. The SQL is empty if the settings must change instead.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::sinks) struct Missing {
+    pub(in crate::sinks) what: String,
+    pub(in crate::sinks) sql: String,
+}
+
+impl Missing {
+    /// The finding that names what is missing. `run`: where to run the SQL.
+    pub(in crate::sinks) fn finding(self, run: &str) -> Finding {
+        let remedy = if self.sql.is_empty() {
+            String::new()
+        } else {
+            format!("{run}: {}", self.sql)
+        };
+        Finding::warning(Code::SinkTable, self.what, remedy)
+    }
+}
+
+/// The warning for [`Table::nullable_in_index`].
+pub(in crate::sinks) fn nullable_warning(table: &str, column: &str, remedy: String) -> Finding {
+    let seen = format!(
+        "column {column} of table {table} is in the unique index and can be NULL: a message without this value gets a second row when it is \
+         delivered again"
+    );
+    Finding::warning(Code::SinkTable, seen, remedy)
+}
+
+impl Dialect<'_> {
+    /// What the table `name` lacks. `name` is quoted already; `table` is `None` if it does not exist.
+    pub(in crate::sinks) fn missing(
+        &self,
+        name: &str,
+        table: Option<&Table>,
+        layout: &Layout,
+    ) -> Option<Missing> {
+        let Some(table) = table else {
+            let what = format!("table {name} does not exist");
+            return Some(Missing {
+                what,
+                sql: self.create(name, layout, None),
+            });
+        };
+        let absent = layout
+            .columns
+            .iter()
+            .filter(|column| table.type_of(&column.name).is_none());
+        let absent: Vec<_> = absent
+            .map(|column| (column.name.as_str(), self.new_type(column, layout, true)))
+            .collect();
+        if let Some(unfit) = self
+            .unfit(name, table, layout)
+            .or_else(|| unfit_option(name, table, layout))
+            .or_else(|| index_without_item(name, table, layout))
+            .or_else(|| {
+                layout
+                    .parents
+                    .as_ref()
+                    .and_then(|_| self.not_null(name, table, layout))
+            })
+        {
+            return Some(unfit);
+        }
+        let mut sql: Vec<_> = absent
+            .iter()
+            .map(|(column, kind)| {
+                format!("ALTER TABLE {name} ADD COLUMN {} {kind};", quoted(column))
+            })
+            .collect();
+        let has_index = table.index_for(layout).is_some();
+        if !has_index {
+            match create_index(name, table, layout, self.syntax) {
+                Ok(statement) => sql.push(statement),
+                Err(impossible) => return Some(impossible),
+            }
+        }
+        let what = match (absent.as_slice(), has_index) {
+            ([], true) => return None,
+            ([], false) => format!(
+                "table {name} has no unique index on {}",
+                layout.unique().join(", ")
+            ),
+            (absent, _) => {
+                let names = absent
+                    .iter()
+                    .map(|(column, _)| match table.similar(column) {
+                        Some(similar) => format!("{column} (did you mean {similar}?)"),
+                        None => (*column).to_owned(),
+                    });
+                let names: Vec<_> = names.collect();
+                format!("table {name} has no column {}", names.join(", "))
+            }
+        };
+        Some(Missing {
+            what,
+            sql: sql.join(" "),
+        })
+    }
+
+    /// A column that would make jetsink lose or refuse messages.
+    fn unfit(&self, name: &str, table: &Table, layout: &Layout) -> Option<Missing> {
+        let misspelt = layout.names().find_map(|wanted| {
+            let found = &table.column(wanted)?.name;
+            (self.is_case_sensitive && found != wanted).then_some((wanted, found))
+        });
+        if let Some((wanted, found)) = misspelt {
+            let what = format!(
+                "table {name} has no column {wanted}, but {found}, and the case matters: write {found} in the setting columns, or rename \
+                 the column"
+            );
+            return Some(Missing {
+                what,
+                sql: String::new(),
+            });
+        }
+        let written = |column: &TableColumn| {
+            layout
+                .names()
+                .any(|own| own.eq_ignore_ascii_case(&column.name))
+        };
+        if let Some(column) = table
+            .columns
+            .iter()
+            .find(|column| column.needs_value && !written(column))
+        {
+            let what = format!(
+                "column {} of table {name} is NOT NULL and has no default, and jetsink writes no value: name the column in the setting \
+                 columns, or give it a default",
+                column.name
+            );
+            return Some(Missing {
+                what,
+                sql: String::new(),
+            });
+        }
+        layout.columns.iter().find_map(|column| {
+            let is_fit = match column.source {
+                Source::StreamSequence => self.is_number,
+                Source::Timestamp | Source::StreamCreated => self.is_time,
+                Source::ItemIndex => is_whole_number,
+                Source::Stream
+                | Source::Headers
+                | Source::Payload
+                | Source::Other(_)
+                | Source::Computed(_)
+                | Source::Deleted => return None,
+            };
+            let kind = table.type_of(&column.name).filter(|kind| !is_fit(kind))?;
+            let needed = self.type_for(column, false);
+            let what = format!(
+                "column {} of table {name} has the type {kind}; jetsink needs {needed} to tell \
+                 messages apart",
+                column.name
+            );
+            let is_fixed = table.partitioned_by.contains(&column.name)
+                || table.fixed_types.contains(&column.name);
+            let column = quoted(&column.name);
+            let cast = if self.syntax.new_types_need_cast {
+                format!(" USING CAST({column} AS {needed})")
+            } else {
+                String::new()
+            };
+            let sql = format!("ALTER TABLE {name} ALTER COLUMN {column} TYPE {needed}{cast};");
+            Some(Missing {
+                what: if is_fixed {
+                    format!("{what}; create the table again with that type")
+                } else {
+                    what
+                },
+                sql: if self.can_change_types && !is_fixed {
+                    sql
+                } else {
+                    String::new()
+                },
+            })
+        })
+    }
+}
+
+/// Whether a type compares indexes as numbers. The conversion checks its range.
+fn is_whole_number(kind: &str) -> bool {
+    let kind = kind.to_lowercase();
+    kind.contains("int") || kind.contains("numeric")
+}
+
+/// A unique index on values that all items of a message share, which admits only one of them.
+fn index_without_item(name: &str, table: &Table, layout: &Layout) -> Option<Missing> {
+    let is_shared = |column: &String| {
+        layout
+            .names()
+            .any(|written| written.eq_ignore_ascii_case(column))
+            && !layout.differs_by_item(column)
+    };
+    let mut indexes = table.unique.iter().filter(|_| layout.has_items());
+    let index = indexes.find(|index| !index.is_empty() && index.iter().all(is_shared))?;
+    Some(Missing {
+        what: format!(
+            "table {name} has a unique index on {}, which admits only one row of each message: \
+             drop it, or add {ITEM_INDEX} to it",
+            index.join(", ")
+        ),
+        sql: String::new(),
+    })
+}
+
+/// An option that would have no effect on its column, or would double rows.
+fn unfit_option(name: &str, table: &Table, layout: &Layout) -> Option<Missing> {
+    let what = layout.columns.iter().find_map(|column| {
+        let found = table.column(&column.name)?;
+        let options = &column.options;
+        let target = target_type(&found.column_type, options);
+        let is_time = matches!(
+            target.innermost(),
+            ColumnType::Timestamp(_) | ColumnType::Date(_)
+        );
+        let is_duration = matches!(target.innermost(), ColumnType::Duration(_));
+        let is_indexed = table
+            .index_for(layout)
+            .unwrap_or_default()
+            .contains(&found.name);
+        let problem = if is_duration && options.time_format().is_some() {
+            format!(
+                "has the type {}, which has no date: remove format",
+                found.kind
+            )
+        } else if options.describes_time() && !is_time && !is_duration {
+            format!(
+                "has the type {}, which is no time: remove unit and format",
+                found.kind
+            )
+        } else if options.is_base64() && *target.innermost() != ColumnType::Bytes {
+            format!(
+                "has the type {}, which holds no bytes: remove format",
+                found.kind
+            )
+        } else if options.use_default && found.default.is_none() {
+            "has no default: give it one, or remove use_default".to_owned()
+        } else if options.use_default && is_indexed {
+            "is in the unique index, so its value must come from the message: remove use_default"
+                .to_owned()
+        } else {
+            return None;
+        };
+        Some(format!("column {} of table {name} {problem}", found.name))
+    })?;
+    Some(Missing {
+        what,
+        sql: String::new(),
+    })
+}
+
+/// The SQL that creates the unique index, or why the table cannot have it.
+fn create_index(
+    name: &str,
+    table: &Table,
+    layout: &Layout,
+    syntax: Syntax,
+) -> Result<String, Missing> {
+    let mut columns = layout.unique();
+    for column in &table.partitioned_by {
+        let is_same = |name: &str| name.eq_ignore_ascii_case(column);
+        if columns.iter().copied().any(is_same) {
+            continue;
+        }
+        if !layout.key.is_empty() || !layout.names().any(is_same) {
+            let setting = if layout.key.is_empty() {
+                "columns"
+            } else {
+                "key"
+            };
+            let what = format!(
+                "table {name} cannot have the unique index that jetsink needs, since it is partitioned by {}: partition it by a column \
+                 that the setting {setting} names",
+                if column.is_empty() {
+                    "an expression"
+                } else {
+                    column
+                }
+            );
+            return Err(Missing {
+                what,
+                sql: String::new(),
+            });
+        }
+        columns.push(column);
+    }
+    if syntax.names_indexes {
+        return Ok(format!(
+            "ALTER TABLE {name} ADD UNIQUE ({});",
+            list(columns)
+        ));
+    }
+    let unqualified = name.rsplit('.').next().unwrap_or(name).trim_matches('"');
+    let index = quoted(&format!("{unqualified}_{}", layout.unique().join("_")));
+    Ok(format!(
+        "CREATE UNIQUE INDEX {index} ON {name} ({});",
+        list(columns)
+    ))
+}

@@ -1,0 +1,89 @@
+//! The step `decode`.
+
+use std::borrow::Cow;
+
+use tracing::warn;
+
+use super::{Draft, Run};
+use crate::base::reason::ReasonCode;
+use crate::delivery::Rejection;
+use crate::stages::transform::changes;
+use crate::stages::transform::decode::{DecodeError, Decoder, Event};
+use crate::stages::transform::edit::EditError;
+
+impl Run<'_> {
+    /// Returns how many Protobuf fields the new body lacks. `None` for a tombstone of Debezium.
+    pub(super) fn decode(
+        &mut self,
+        draft: &mut Draft<'_>,
+    ) -> Result<Option<usize>, Box<Rejection>> {
+        let Some(decoder) = &self.rule.decoder else {
+            return Ok(Some(0));
+        };
+        // As Protobuf its empty body would give zeros.
+        if draft.record.is_delete() {
+            self.trace
+                .note("decode", decoder, "nothing: a delete has no body");
+            return Ok(Some(0));
+        }
+        let event = decoder.event(&draft.record.payload);
+        if let Some(event) = event.map_err(|error| self.not_decoded(&error))? {
+            return Ok(self.take_row(decoder, event, draft)?.then_some(0));
+        }
+        let decoded = decoder.decode(&draft.record.payload);
+        let decoded = decoded.map_err(|error| self.not_decoded(&error))?;
+        if decoded.body.len() > self.shared.max_payload_bytes {
+            return Err(self.not_edited("decode", EditError::TooLarge));
+        }
+        self.trace.note("decode", decoder, decoded.display());
+        draft.replace_body(decoded.body.into());
+        let Some(unknown) = decoded.unknown_fields else {
+            return Ok(Some(0));
+        };
+        self.rule.unknown_fields_warning.call_once(|| {
+            warn!(
+                "{}.decode leaves out {unknown}; update the schema and send SIGHUP",
+                self.rule.key
+            );
+        });
+        Ok(Some(unknown.count))
+    }
+
+    /// Makes the row of a Debezium event the body. Returns whether the event has one.
+    fn take_row(
+        &mut self,
+        decoder: &Decoder,
+        event: Event,
+        draft: &mut Draft<'_>,
+    ) -> Result<bool, Box<Rejection>> {
+        let Event::Row {
+            json,
+            operation,
+            change,
+        } = event
+        else {
+            self.trace
+                .note("decode", decoder, "a tombstone, which is skipped");
+            return Ok(false);
+        };
+        if json.len() > self.shared.max_payload_bytes {
+            return Err(self.not_edited("decode", EditError::TooLarge));
+        }
+        let row = str::from_utf8(&json).unwrap_or_default();
+        self.trace
+            .note("decode", decoder, format_args!("op {operation}: {row}"));
+        draft.record = Cow::Owned(changes::with_operation(&draft.record, operation));
+        draft.replace_body(json.into_boxed_slice().into());
+        self.change = Some(Box::new(change));
+        Ok(true)
+    }
+
+    fn not_decoded(&self, error: &DecodeError) -> Box<Rejection> {
+        let reason = if matches!(error, DecodeError::TooLarge { .. }) {
+            ReasonCode::PayloadTooLarge
+        } else {
+            ReasonCode::DecodeFailed
+        };
+        self.rejection("decode", reason, error).at(error.position())
+    }
+}

@@ -1,0 +1,123 @@
+//! The steps `hash`, `mask` and `remove`.
+
+use std::borrow::Cow;
+use std::fmt::Display;
+
+use bytes::Bytes;
+
+use super::{Rule, Run};
+use crate::base::position::Position;
+use crate::base::text::counted;
+use crate::delivery::Rejection;
+use crate::message::envelope::Headers;
+use crate::message::record::Record;
+use crate::stages::transform::edit::{self, EditError, Edited, Step};
+use crate::stages::transform::headers::{self, KV_OPERATION};
+use crate::stages::transform::settings::Method;
+use crate::stages::transform::target::Target;
+
+const MASK: &str = "***";
+const MASK_AS_JSON: &str = "\"***\"";
+
+impl Run<'_> {
+    pub(super) fn redact_body(
+        &mut self,
+        record: &Record,
+        mut edited: Option<String>,
+    ) -> Result<Option<String>, Box<Rejection>> {
+        for (index, redaction) in self.rule.settings.redactions.iter().enumerate() {
+            let Target::Body(path) = &redaction.target else {
+                continue;
+            };
+            // An empty body, such as a delete in a key-value bucket, has nothing to hide.
+            if record.payload.is_empty() {
+                self.trace
+                    .note(redaction.method.key(), &redaction.path, Matches(0));
+                continue;
+            }
+            let step = format_args!("{} ({})", redaction.method.key(), redaction.path);
+            let json = self.body(step, record, edited.as_deref())?;
+            let Edited { json, matches } =
+                self.redact(json, path, redaction.method).map_err(|error| {
+                    self.not_edited(step, error)
+                        .at(Position::Path(redaction.path.to_string()))
+                })?;
+            edited = json.or(edited);
+            self.note_matches(index, matches);
+        }
+        Ok(edited)
+    }
+
+    fn redact(&self, json: &str, path: &[Step], method: Method) -> Result<Edited, EditError> {
+        let max_bytes = self.shared.max_payload_bytes;
+        match (method, &self.shared.hash_key) {
+            (Method::Remove, _) => edit::remove(json, path),
+            (Method::Hash, Some(key)) => {
+                edit::replace(json, path, max_bytes, |value| key.of_json(value))
+            }
+            (Method::Mask, _) | (Method::Hash, None) => {
+                edit::replace(json, path, max_bytes, |_| MASK_AS_JSON)
+            }
+        }
+    }
+
+    /// Gives the headers if they change. A signature does not fit a new body, and could confirm a
+    /// guess at a hidden value, so it goes too.
+    pub(super) fn redact_headers(
+        &mut self,
+        mut headers: Cow<'_, Headers>,
+        has_new_body: bool,
+        is_delete: bool,
+    ) -> Option<Headers> {
+        for (index, redaction) in self.rule.settings.redactions.iter().enumerate() {
+            let Target::Header(name) = &redaction.target else {
+                continue;
+            };
+            let marks_delete = is_delete && name.eq_ignore_ascii_case(KV_OPERATION);
+            let matches = headers::replace(&mut headers, name, |value| {
+                match (redaction.method, &self.shared.hash_key) {
+                    _ if marks_delete => Some(Bytes::copy_from_slice(value)),
+                    (Method::Remove, _) => None,
+                    (Method::Hash, Some(key)) => Some(key.of_bytes(value).into()),
+                    (Method::Mask, _) | (Method::Hash, None) => Some(MASK.into()),
+                }
+            });
+            self.note_matches(index, matches);
+        }
+        if has_new_body {
+            for name in &self.shared.signature_headers {
+                headers::replace(&mut headers, name, |_| None);
+            }
+        }
+        match headers {
+            Cow::Owned(changed) => Some(changed),
+            Cow::Borrowed(_) => None,
+        }
+    }
+
+    /// Notes how many values the redaction with this index has named.
+    fn note_matches(&mut self, index: usize, matches: usize) {
+        let Rule {
+            settings, probes, ..
+        } = self.rule;
+        if let Some(probe) = probes.redactions.get(index) {
+            probe.note(matches, self.weight);
+        }
+        if let Some(redaction) = settings.redactions.get(index) {
+            self.trace
+                .note(redaction.method.key(), &redaction.path, Matches(matches));
+        }
+    }
+}
+
+/// How many values a path has named, in words.
+struct Matches(usize);
+
+impl Display for Matches {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self.0 {
+            0 => formatter.write_str("it matches nothing"),
+            matches => formatter.write_str(&counted(matches, "value")),
+        }
+    }
+}

@@ -1,0 +1,63 @@
+//! Turns the failure of a step into a rejection that names the rule and the step.
+
+use std::fmt::Display;
+
+use super::Run;
+use crate::base::position::Position;
+use crate::base::reason::{ErrorType, ReasonCode, Stage};
+use crate::delivery::Rejection;
+use crate::message::expression::Failure;
+use crate::message::record::Record;
+use crate::stages::transform::edit::EditError;
+
+impl Run<'_> {
+    pub(super) fn failed(
+        &self,
+        step: impl Display,
+        failure: &Failure,
+        record: &Record,
+    ) -> Box<Rejection> {
+        if *failure == Failure::NotJson {
+            let why = record.json_body().why_not_json();
+            return self
+                .rejection(
+                    step,
+                    ReasonCode::PayloadNotJson,
+                    format!("{failure}: {why}"),
+                )
+                .at(record.json_body().fault_position());
+        }
+        let rejection = self.rejection(step, ReasonCode::ExpressionFailed, failure);
+        if let Failure::Missing(path) = failure {
+            return rejection.at(Position::Path(path.clone()));
+        }
+        rejection
+    }
+
+    pub(super) fn not_edited(&self, step: impl Display, error: EditError) -> Box<Rejection> {
+        match error {
+            EditError::Mismatch { .. } => self.rejection(step, ReasonCode::PathMismatch, error),
+            EditError::TooLarge => {
+                let limit = self.shared.max_payload_bytes;
+                let why = format!("the new body exceeds size_policy.max_payload_bytes ({limit})");
+                self.rejection(step, ReasonCode::PayloadTooLarge, why)
+            }
+        }
+    }
+
+    pub(super) fn rejection(
+        &self,
+        step: impl Display,
+        reason: ReasonCode,
+        why: impl Display,
+    ) -> Box<Rejection> {
+        Box::new(Rejection {
+            stage: Stage::Transform,
+            reason,
+            error_type: ErrorType::Transform,
+            detail: format!("{}.{step}: {why}", self.rule.key),
+            quote: None,
+            position: None,
+        })
+    }
+}
