@@ -13,34 +13,19 @@
 //!                       dead_letter ─────────────▶ nats: ack or term
 //! ```
 //!
-//! # Map
-//! Read [`delivery`] first, then [`runner`].
+//! # What to use
+//! docs/internals/architecture.md maps the whole crate. These modules are meant for other programs:
 //!
-//! | the way of a message | |
+//! | module | for |
 //! |---|---|
-//! | [`nats`] | Talks to the server: connects, pulls, acknowledges, publishes. |
-//! | [`message`] | The envelope that the server delivered, and the record that stages and sinks read. |
-//! | [`delivery`] | The states of a delivery and the only transitions between them. |
-//! | [`runner`] | The loop that moves batches through these states. |
-//! | [`stages`] | What comes before the sink: authenticity, size, policy, transform. |
-//! | [`sinks`] | The destinations, and the [`kit`](sinks::kit) that they share. |
-//! | [`disposition`] | The reaction to a failed write: retry, wait, slow down or dead-letter. |
-//! | [`dead_letter`] | The format of a dead letter. |
+//! | [`app`], [`config`] | running the daemon inside your program |
+//! | [`stages`] | checking and transforming messages without a server |
+//! | [`sinks`], [`delivery`], [`disposition`] | writing a sink: its settings, its trait, its faults |
+//! | [`message`] | the envelope that the server delivered, and the record that a sink reads |
+//! | [`diagnostics`] | the findings that a sink reports about its destination |
+//! | [`base`] | the types of configuration values, times, secrets and reason codes |
 //!
-//! | around it | |
-//! |---|---|
-//! | `operations` | What an operator can do, without a terminal: preview, redrive, audit, import. |
-//! | [`cli`] | The commands: flags, questions, text and JSON, exit codes. |
-//! | `console` | The dead letters in a browser. Like `cli`, it calls `operations`. |
-//! | `pipeline` | One durable, its stages and one sink, as a value with start, stop and state. |
-//! | `daemon` | The process around a pipeline: signals, systemd, exit codes. [`app::run`] starts it. |
-//! | [`config`] | Loads and validates the settings, which each module declares for itself. |
-//! | [`jetstream`] | Assesses the stream and its consumer, at the start and while jetsink runs. |
-//! | [`telemetry`] | Logs, metrics, traces and health. |
-//! | [`admin`] | Serves metrics, health and status over HTTP. |
-//! | [`base`] | Small building blocks: time, JSON, secrets, subjects, reason codes. |
-//! | `conformance` | The cases that the tests of the sinks share with `jetsink plugin test`. |
-//! | `testing` | JetStream in memory, scripted sinks and builders; only with the feature `testing`. |
+//! The other public modules are hidden. Programs that use them keep compiling.
 //!
 //! # Example
 //! Load a configuration and run two messages through its stages. Neither step needs a server.
@@ -78,35 +63,42 @@
 //! - A message is acknowledged only after the sink has stored it, its dead letter is confirmed, or
 //!   the `keep` of a transform has skipped it.
 //! - Stages check a message without I/O and without the clock. Sinks cannot settle messages.
-//! - Only [`nats`] uses async-nats. Only its pull loop and the test model make deliveries.
+//! - Only `nats` uses async-nats. Only its pull loop and the test model make deliveries.
 //! - Every queue on the data path is bounded. `Drop` never sends. There is no global mutable state.
 
+#[doc(hidden)]
 pub mod admin;
 pub mod app;
 pub mod base;
+#[doc(hidden)]
 pub mod cli;
+mod compat;
 pub mod config;
 mod conformance;
 mod console;
 mod daemon;
+#[doc(hidden)]
 pub mod dead_letter;
 pub mod delivery;
 pub mod diagnostics;
 pub mod disposition;
+#[doc(hidden)]
 pub mod jetstream;
 pub mod message;
+#[doc(hidden)]
 pub mod nats;
-mod old_paths;
 mod operations;
 // Public only for the integration tests: no promise of compatibility covers it yet.
 #[doc(hidden)]
 pub mod pipeline;
+#[doc(hidden)]
 pub mod runner;
 pub mod sinks;
 pub mod stages;
+#[doc(hidden)]
 pub mod telemetry;
 #[cfg(feature = "testing")]
 pub mod testing;
 
 #[doc(hidden)]
-pub use old_paths::root::*;
+pub use compat::old_paths::root::*;

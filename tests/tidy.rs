@@ -33,3 +33,7 @@ mod rust_version;
 #[cfg(test)]
 #[path = "tidy/source.rs"]
 mod source;
+
+#[cfg(test)]
+#[path = "tidy/surface.rs"]
+mod surface;

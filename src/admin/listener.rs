@@ -144,7 +144,7 @@ pub(super) async fn start(
     let tcp = TcpListener::bind(listen).await.map_err(bind_error)?;
     let address = tcp.local_addr().map_err(bind_error)?;
     let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
-    let listener = Narrow {
+    let listener = LimitedListener {
         tcp,
         permits,
         open: VecDeque::new(),
@@ -197,7 +197,7 @@ impl Shown {
         Status::now(&self.metrics, &self.health, &self.history, &self.pipeline)
     }
 
-    /// Every answer shows the warnings of this moment, so that all answers agree.
+    /// Every response shows the warnings of this moment, so that all responses agree.
     pub(super) fn look(&self) {
         trends::update_warnings(&self.metrics, &self.history.samples(), &self.health);
     }
@@ -300,14 +300,14 @@ fn answer(status: StatusCode, content_type: &'static str, text: String) -> Respo
 
 /// A listener with few connections that live for a short time.
 #[derive(Debug)]
-struct Narrow {
+struct LimitedListener {
     tcp: TcpListener,
     permits: Arc<Semaphore>,
     /// The oldest first. Dropping the sender ends the connection.
     open: VecDeque<oneshot::Sender<()>>,
 }
 
-impl Listener for Narrow {
+impl Listener for LimitedListener {
     type Io = Connection;
     type Addr = SocketAddr;
 

@@ -11,7 +11,7 @@ use super::human;
 use super::partition_status::PartitionRole;
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::diagnostics::NotReady;
-use crate::telemetry::{Health, Metrics, Role, Standing, VERSION};
+use crate::telemetry::{ActiveCondition, Health, Metrics, Role, VERSION};
 
 /// What never changes while the daemon runs.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -24,7 +24,7 @@ pub struct Pipeline {
     pub destination: String,
 }
 
-/// The answer of `/status`. Times have the form of RFC 3339.
+/// The response of `/status`. Times have the form of RFC 3339.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Status {
     /// Whether the daemon is ready.
@@ -258,7 +258,7 @@ impl Reason {
         blind.iter().any(|reason| self.reason == reason.as_str())
     }
 
-    fn new(code: &str, why: Standing, remedy: &str) -> Self {
+    fn new(code: &str, why: ActiveCondition, remedy: &str) -> Self {
         Self {
             reason: code.into(),
             since: brief(why.since),

@@ -6,17 +6,17 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use crate::base::value::Span;
+use crate::base::value::ConfigDuration;
 
 /// Delays between tries (`[delivery.retry]`).
 #[derive(Clone, Copy, Debug, PartialEq, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Backoff {
     /// The delay before the first retry. At most `max`.
-    #[serde(with = "Span")]
+    #[serde(with = "ConfigDuration")]
     pub initial: Duration,
     /// The longest delay between two attempts.
-    #[serde(with = "Span")]
+    #[serde(with = "ConfigDuration")]
     pub max: Duration,
     /// Each delay is this many times as long as the previous delay, up to `max`.
     #[schemars(range(min = 1, max = 100))]

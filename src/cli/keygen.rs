@@ -92,7 +92,7 @@ fn generate(arguments: &Arguments) -> Result<String, KeygenError> {
         return Err(KeygenError::NothingPublic);
     }
     write_new(&arguments.out, secret.expose(), 0o600)?;
-    let mut answer = String::new();
+    let mut response = String::new();
     let rule_file = match (&public, &arguments.public) {
         (None, _) => arguments.out.clone(),
         (Some(public), Some(path)) => {
@@ -106,14 +106,14 @@ fn generate(arguments: &Arguments) -> Result<String, KeygenError> {
                 "key_file"
             };
             let public = public.replace('\n', "\n# ");
-            answer.push_str(&format!(
+            response.push_str(&format!(
                 "# The public key, for the file that {setting} names:\n# {public}\n\n"
             ));
             PathBuf::from(format!("{key_id}.pub"))
         }
     };
-    answer.push_str(&snippet(kind, key_id, &rule_file));
-    Ok(answer)
+    response.push_str(&snippet(kind, key_id, &rule_file));
+    Ok(response)
 }
 
 /// Writes a new file; an existing one is an error.

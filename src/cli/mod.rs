@@ -1,7 +1,7 @@
 //! The command line.
 //!
-//! Exit codes: 0 = fine; 1 = the answer is no (a message is not valid, a case failed); 2 = wrong usage, or `check --connect` has
-//! warnings, or `consumer plan` has changes; 65 = an input cannot be read (`EX_DATAERR`); 69 = the server does not answer, or
+//! Exit codes: 0 = fine; 1 = the response is no (a message is not valid, a case failed); 2 = wrong usage, or `check --connect` has
+//! warnings, or `consumer plan` has changes; 65 = an input cannot be read (`EX_DATAERR`); 69 = the server does not respond, or
 //! does not have what was asked for (`EX_UNAVAILABLE`); 78 = the configuration is not valid (`EX_CONFIG`). `run` has some more.
 
 mod audit;
@@ -56,7 +56,7 @@ use crate::telemetry::VERSION;
 pub const EXIT_CONFIG: u8 = 78;
 /// `EX_DATAERR` of sysexits: an input cannot be read, or has the wrong form.
 const EXIT_DATA: u8 = 65;
-/// `EX_UNAVAILABLE` of sysexits: the server does not answer, or does not have what was asked for.
+/// `EX_UNAVAILABLE` of sysexits: the server does not respond, or does not have what was asked for.
 const EXIT_UNAVAILABLE: u8 = 69;
 
 /// The configuration of a command that needs one and has no `-c`.
@@ -145,10 +145,10 @@ fn or_folder(config: clap::Arg) -> clap::Arg {
 pub fn main() -> ExitCode {
     match parse() {
         Ok(cli) => dispatch(&cli.command).unwrap_or_else(|failed| failed),
-        Err(answer) => {
+        Err(response) => {
             // Help and version go to standard output. It is not an error if nobody reads them.
-            drop(answer.print());
-            ExitCode::from(u8::try_from(answer.exit_code()).unwrap_or(2))
+            drop(response.print());
+            ExitCode::from(u8::try_from(response.exit_code()).unwrap_or(2))
         }
     }
 }
@@ -162,7 +162,7 @@ fn parse() -> Result<Cli, clap::Error> {
     Cli::from_arg_matches(&arguments)
 }
 
-/// What a command ends with: the exit code of its answer, or that of a failure that has been reported.
+/// What a command ends with: the exit code of its response, or that of a failure that has been reported.
 type Done = Result<ExitCode, ExitCode>;
 
 fn dispatch(command: &Command) -> Done {

@@ -14,18 +14,18 @@ pub(super) struct Arguments {
     file: ConfigFile,
     /// The command that needs the permissions: `jetsink run` (daemon), `dlq`, `check --connect`,
     /// `consumer` or `audit`
-    #[arg(long = "for", value_parser = one_of(Whom::ALL, Whom::as_str), default_value = For::Daemon.as_str())]
-    whom: Whom,
+    #[arg(long = "for", value_parser = one_of(TargetCommand::ALL, TargetCommand::as_str), default_value = For::Daemon.as_str())]
+    whom: TargetCommand,
 }
 
 /// The command whose permissions are printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Whom {
+enum TargetCommand {
     Command(For),
     Audit,
 }
 
-impl Whom {
+impl TargetCommand {
     const ALL: &'static [Self] = &[
         Self::Command(For::Daemon),
         Self::Command(For::DeadLetters),
@@ -56,7 +56,7 @@ pub(super) fn print(arguments: &Arguments) -> Done {
     let whom = arguments.whom;
     let plans: Vec<_> = settings.pipelines().iter().map(plan).collect();
     let mut text = String::new();
-    if whom != Whom::Command(For::Consumer)
+    if whom != TargetCommand::Command(For::Consumer)
         && settings
             .dead_letter
             .as_ref()
@@ -67,8 +67,8 @@ pub(super) fn print(arguments: &Arguments) -> Done {
         );
     }
     let needed_by = |plan| match whom {
-        Whom::Command(command) => needed(plan, command),
-        Whom::Audit => needed_for_audit(plan),
+        TargetCommand::Command(command) => needed(plan, command),
+        TargetCommand::Audit => needed_for_audit(plan),
     };
     let mut plans = plans.iter();
     let mut permissions = plans.next().map(needed_by).unwrap_or_default();

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::settings::Sections;
 use super::written::Places;
-use crate::base::value::{ByteSize, Defaulted, Span};
+use crate::base::value::{ByteSize, ConfigDuration, Defaulted};
 use crate::nats::ConsumerSettings;
 use crate::runner::{DeliverySettings, Order, TemporaryFailureAction};
 use crate::stages::SizeLimits;
@@ -105,7 +105,7 @@ impl Fitting<'_> {
         if self.gives_way(
             "consumer.priority_timeout",
             partitions,
-            Span(PRIORITY_TIMEOUT),
+            ConfigDuration(PRIORITY_TIMEOUT),
         ) {
             consumer.priority_timeout = Some(PRIORITY_TIMEOUT);
         }
@@ -151,9 +151,9 @@ impl Fitting<'_> {
         let (shutdown, expires) = ("delivery.shutdown_timeout", "consumer.expires");
         let longer = consumer.expires.saturating_add(STOP_AFTER_PULLS);
         let shorter = (delivery.shutdown_timeout / 2).max(SHORTEST);
-        if self.gives_way(shutdown, expires, Span(longer)) {
+        if self.gives_way(shutdown, expires, ConfigDuration(longer)) {
             delivery.shutdown_timeout = longer;
-        } else if self.gives_way(expires, shutdown, Span(shorter)) {
+        } else if self.gives_way(expires, shutdown, ConfigDuration(shorter)) {
             consumer.expires = shorter;
         }
     }
@@ -167,14 +167,14 @@ impl Fitting<'_> {
         let (write, cap) = ("delivery.write_timeout", "delivery.in_progress_cap");
         if !delivery.in_progress && delivery.write_timeout >= ack_wait(consumer) {
             let shorter = (ack_wait(consumer) / 2).max(SHORTEST);
-            if self.gives_way(write, "delivery.in_progress", Span(shorter)) {
+            if self.gives_way(write, "delivery.in_progress", ConfigDuration(shorter)) {
                 delivery.write_timeout = shorter;
             }
         } else if delivery.in_progress && delivery.write_timeout > delivery.in_progress_cap {
             let shorter = delivery.in_progress_cap.max(SHORTEST);
-            if self.gives_way(cap, write, Span(delivery.write_timeout)) {
+            if self.gives_way(cap, write, ConfigDuration(delivery.write_timeout)) {
                 delivery.in_progress_cap = delivery.write_timeout;
-            } else if self.gives_way(write, cap, Span(shorter)) {
+            } else if self.gives_way(write, cap, ConfigDuration(shorter)) {
                 delivery.write_timeout = shorter;
             }
         }
@@ -185,9 +185,9 @@ impl Fitting<'_> {
             return;
         }
         let (initial, max) = ("delivery.retry.initial", "delivery.retry.max");
-        if self.gives_way(max, initial, Span(retry.initial)) {
+        if self.gives_way(max, initial, ConfigDuration(retry.initial)) {
             retry.max = retry.initial;
-        } else if !retry.max.is_zero() && self.gives_way(initial, max, Span(retry.max)) {
+        } else if !retry.max.is_zero() && self.gives_way(initial, max, ConfigDuration(retry.max)) {
             retry.initial = retry.max;
         }
     }

@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_repeated_exempted_or_filtered_out_is_not_lost() {
+    fn repeated_exempted_and_filtered_messages_are_not_lost() {
         for values in [
             "",
             "transform.rules = [{ keep = 'true', mask = ['payload.card', 'payload.pin'] }]",

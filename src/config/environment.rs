@@ -12,7 +12,7 @@ use super::keys::{self, Kind, Table};
 use super::nearest;
 use super::problem::{Place, printable};
 use super::written::{Findings, Written};
-use crate::base::value::Wrong;
+use crate::base::value::InvalidValue;
 
 const PREFIX: &str = "JETSINK_";
 const INSTANCE: &str = "JETSINK_INSTANCE";
@@ -78,15 +78,18 @@ impl Environment {
                 continue;
             }
             let read = match (find(table, &path), value.to_str()) {
-                (None, _) => Err(Wrong::new(
+                (None, _) => Err(InvalidValue::new(
                     "unknown key",
                     nearest::remedy(&path, table, written.sink(table)),
                 )),
-                (Some(_), None) => Err(Wrong::new("is not UTF-8 text", "set text")),
+                (Some(_), None) => Err(InvalidValue::new("is not UTF-8 text", "set text")),
                 (Some(_), Some(_))
                     if matches!(written.places.get(&path), Some(Place::Environment(_))) =>
                 {
-                    Err(Wrong::new("is set by two variables", "unset one of them"))
+                    Err(InvalidValue::new(
+                        "is set by two variables",
+                        "unset one of them",
+                    ))
                 }
                 (Some(kind), Some(text)) => value_of(text, kind),
             };
@@ -100,7 +103,7 @@ impl Environment {
 
 /// Turns the text of a variable into a value. `inspect` reads numbers and booleans from texts, and reports values
 /// that do not fit the key.
-fn value_of(text: &str, kind: &Kind) -> Result<Value, Wrong> {
+fn value_of(text: &str, kind: &Kind) -> Result<Value, InvalidValue> {
     match kind {
         Kind::Text(_) | Kind::Choice(_) | Kind::Boolean | Kind::Integer(_) | Kind::Number(_) => {
             Ok(text.into())
@@ -117,7 +120,7 @@ fn value_of(text: &str, kind: &Kind) -> Result<Value, Wrong> {
         | Kind::Table(_)
         | Kind::Map(_)
         | Kind::ShortOrLong { .. }
-        | Kind::Anything => Err(Wrong::new(
+        | Kind::Anything => Err(InvalidValue::new(
             "cannot be set by a variable",
             "set it in the file, or set one of its keys",
         )),

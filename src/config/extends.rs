@@ -9,7 +9,7 @@ use super::written::{Findings, Written, place_of};
 use super::{document, dropped};
 use crate::base::input::{Input, SMALL_FILE, expand_home};
 use crate::base::secret::kind_of;
-use crate::base::value::Wrong;
+use crate::base::value::InvalidValue;
 
 pub(super) const KEY: &str = "extends";
 
@@ -100,19 +100,19 @@ impl Layers {
         reference: &Value,
         referrer: &Path,
         first: &Path,
-    ) -> Result<(PathBuf, String), (Chain, Wrong)> {
+    ) -> Result<(PathBuf, String), (Chain, InvalidValue)> {
         let path = resolve(reference, referrer).map_err(|wrong| (Chain::Broken, wrong))?;
         let base = identity(&path);
         if base == identity(first) || self.bases.contains(&base) {
             let what = format!("{} is in this chain of files already", path.display());
             let remedy = "remove one `extends`, so that the files form no cycle";
-            return Err((Chain::Circular, Wrong::new(what, remedy)));
+            return Err((Chain::Circular, InvalidValue::new(what, remedy)));
         }
         self.bases.push(base);
         let unreadable = |cause: String| {
             let what = format!("cannot read {}: {cause}", path.display());
             let remedy = "check the path, which is relative to the folder of this file";
-            (Chain::Broken, Wrong::new(what, remedy))
+            (Chain::Broken, InvalidValue::new(what, remedy))
         };
         // Opening a pipe would wait for a writer.
         if path.exists() && !path.is_file() {
@@ -127,12 +127,12 @@ impl Layers {
 
 /// The path that `reference` names. It is relative to the folder of `referrer` as that was named:
 /// the target of a link can be anywhere, as in a Kubernetes volume.
-fn resolve(reference: &Value, referrer: &Path) -> Result<PathBuf, Wrong> {
+fn resolve(reference: &Value, referrer: &Path) -> Result<PathBuf, InvalidValue> {
     let is_path = |text: &&str| {
         !text.is_empty() && !text.contains(char::is_control) && kind_of(text).is_none()
     };
     let Some(text) = reference.as_str().filter(is_path) else {
-        return Err(Wrong::new(
+        return Err(InvalidValue::new(
             "takes the path of one file",
             "write it as \"../common.toml\"; that file can extend another one",
         ));

@@ -13,7 +13,7 @@ use super::problem::printable;
 use super::written::{Findings, Places, Written, place_of};
 use super::{nearest, spelling, suspicious};
 use crate::base::secret::kind_of;
-use crate::base::value::{Form, Wrong, size};
+use crate::base::value::{Form, InvalidValue, size};
 use crate::message::expression::{Expression, RowExpression};
 use crate::message::record::{FieldPath, Template};
 use crate::sinks::SinkTable;
@@ -50,7 +50,7 @@ impl Inspection<'_> {
             let Some(key) = table.get(name) else {
                 self.refuse(
                     &path,
-                    Wrong::new("unknown key", nearest::remedy(&path, self.root, self.sink)),
+                    InvalidValue::new("unknown key", nearest::remedy(&path, self.root, self.sink)),
                 );
                 return false;
             };
@@ -63,7 +63,7 @@ impl Inspection<'_> {
             if !values.contains_key(name) && !self.findings.is_bad(&path) {
                 self.refuse(
                     &path,
-                    Wrong::new("is missing", format!("write it: {about}")),
+                    InvalidValue::new("is missing", format!("write it: {about}")),
                 );
             }
             is_complete &= values.contains_key(name);
@@ -90,7 +90,7 @@ impl Inspection<'_> {
                 .iter()
                 .any(|name| *name == "type" || *name == default)
         {
-            let wrong = Wrong::new(
+            let wrong = InvalidValue::new(
                 "is missing",
                 format!("write type = \"{first}\" to use the settings in sink.{first}"),
             );
@@ -117,7 +117,7 @@ impl Inspection<'_> {
                     secret.replace('_', " "),
                     given.join(", ")
                 );
-                self.refuse(first, Wrong::new(what, "keep one of them"));
+                self.refuse(first, InvalidValue::new(what, "keep one of them"));
             }
         }
     }
@@ -189,38 +189,43 @@ impl Inspection<'_> {
             .push(format!("{}: {warning}", printable(path)));
     }
 
-    fn refuse(&mut self, path: &str, wrong: Wrong) {
+    fn refuse(&mut self, path: &str, wrong: InvalidValue) {
         let place = place_of(self.places, self.file, path);
         self.findings.refuse(place, &printable(path), wrong);
     }
 }
 
-fn sink_is_built(path: &str, value: &Value) -> Result<(), Wrong> {
+fn sink_is_built(path: &str, value: &Value) -> Result<(), InvalidValue> {
     let name = value.as_str().filter(|_| path == "sink.type");
     name.and_then(SinkTable::remedy_if_left_out)
-        .map_or(Ok(()), |remedy| Err(Wrong::new("is not available", remedy)))
+        .map_or(Ok(()), |remedy| {
+            Err(InvalidValue::new("is not available", remedy))
+        })
 }
 
 /// Refuses values that look like a secret, since `show-config` and messages show values. URLs can contain a secret, which
 /// jetsink does not show.
-fn no_secret(value: &Value, kind: &Kind) -> Result<(), Wrong> {
+fn no_secret(value: &Value, kind: &Kind) -> Result<(), InvalidValue> {
     let may_hold_one = matches!(
         kind,
         Kind::Text(Form::Url | Form::Server | Form::SecretText)
     );
     let text = value.as_str().filter(|_| !may_hold_one);
     text.and_then(kind_of).map_or(Ok(()), |kind| {
-        Err(Wrong::new(
+        Err(InvalidValue::new(
             format!("holds {kind}, but jetsink shows this value in plain text"),
             "put the secret in a file, and name that file in a setting such as nats.credentials_file",
         ))
     })
 }
 
-fn leaf(value: &Value, kind: &Kind) -> Result<(), Wrong> {
+fn leaf(value: &Value, kind: &Kind) -> Result<(), InvalidValue> {
     match (kind, value) {
         (Kind::Anything, _) | (Kind::Boolean, Value::Bool(_)) => Ok(()),
-        (_, Value::Null) => Err(Wrong::new("has no value", "give it one, or remove the key")),
+        (_, Value::Null) => Err(InvalidValue::new(
+            "has no value",
+            "give it one, or remove the key",
+        )),
         (Kind::Text(Form::Template), Value::String(text)) => {
             Template::parse(text).map(drop).map_err(|error| {
                 let hint = if text.contains("${") {
@@ -228,23 +233,23 @@ fn leaf(value: &Value, kind: &Kind) -> Result<(), Wrong> {
                 } else {
                     ""
                 };
-                Wrong::new(error.to_string(), format!("{hint}{}", error.remedy()))
+                InvalidValue::new(error.to_string(), format!("{hint}{}", error.remedy()))
             })
         }
         (Kind::Text(Form::FieldPath), Value::String(text)) => FieldPath::parse(text)
             .map(drop)
-            .map_err(|error| Wrong::new(error.to_string(), error.remedy())),
+            .map_err(|error| InvalidValue::new(error.to_string(), error.remedy())),
         (Kind::Text(Form::Expression), Value::String(text)) => Expression::parse(text)
             .map(drop)
-            .map_err(|error| Wrong::new(error.to_string(), error.remedy())),
+            .map_err(|error| InvalidValue::new(error.to_string(), error.remedy())),
         (Kind::Text(Form::RowExpression), Value::String(text)) => RowExpression::parse(text)
             .map(drop)
-            .map_err(|error| Wrong::new(error.to_string(), error.remedy())),
+            .map_err(|error| InvalidValue::new(error.to_string(), error.remedy())),
         (Kind::Text(form), Value::String(text)) => form.check(text),
         (Kind::Choice(choices), Value::String(text)) => choice(text, choices),
         (Kind::Integer(range), Value::Number(number)) => match number.as_i128() {
             Some(number) => within(&number, range, *range.end() >= i64::MAX.into()),
-            None => Err(Wrong::new(
+            None => Err(InvalidValue::new(
                 "takes a whole number of 64 bits",
                 "write digits only",
             )),
@@ -255,7 +260,7 @@ fn leaf(value: &Value, kind: &Kind) -> Result<(), Wrong> {
             *range.end() >= f64::MAX,
         ),
         (Kind::Text(Form::Duration | Form::DurationOrNever), Value::Number(number)) => {
-            Err(Wrong::new(
+            Err(InvalidValue::new(
                 "takes a duration as text, found a number",
                 format!("the unit is missing: write \"{number}s\" if seconds are meant"),
             ))
@@ -265,26 +270,29 @@ fn leaf(value: &Value, kind: &Kind) -> Result<(), Wrong> {
                 .as_u64()
                 .map_or_else(|| format!("{number} B"), size::format);
             let remedy = format!("the unit is missing: write \"{meant}\" if bytes are meant");
-            Err(Wrong::new("takes a size as text, found a number", remedy))
+            Err(InvalidValue::new(
+                "takes a size as text, found a number",
+                remedy,
+            ))
         }
         (Kind::List(member), Value::Object(_)) if matches!(**member, Kind::Table(_)) => {
-            Err(Wrong::new(
+            Err(InvalidValue::new(
                 "takes a list of tables, found one table",
                 "write its name in double brackets, [[like.this]]; in YAML or JSON, put the table into a list",
             ))
         }
         (Kind::List(member), Value::String(_)) if !matches!(**member, Kind::Table(_)) => {
-            Err(Wrong::new(
+            Err(InvalidValue::new(
                 "takes a list, found a text with a comma",
                 "write a list in brackets, with each member in quotes",
             ))
         }
-        (Kind::Text(Form::Expression), Value::Object(_)) => Err(Wrong::new(
+        (Kind::Text(Form::Expression), Value::Object(_)) => Err(InvalidValue::new(
             "takes an expression as text, found a table",
             "write it as text such as \"payload.total\"; a key with dots needs quotes, as in \
              set.\"payload.card.number\"",
         )),
-        (Kind::Text(Form::RowExpression), Value::Array(_)) => Err(Wrong::new(
+        (Kind::Text(Form::RowExpression), Value::Array(_)) => Err(InvalidValue::new(
             "takes an expression as text, found a list",
             "write it as text such as \"payload.total\"; if this is a setting of the sink, such \
              as key, move it above the table of columns",
@@ -292,12 +300,12 @@ fn leaf(value: &Value, kind: &Kind) -> Result<(), Wrong> {
         (kind, value) => {
             let (wanted, example) = takes(kind);
             let what = format!("takes {wanted}, found {}", found(value));
-            Err(Wrong::new(what, format!("write it as {example}")))
+            Err(InvalidValue::new(what, format!("write it as {example}")))
         }
     }
 }
 
-fn choice(text: &str, choices: &[String]) -> Result<(), Wrong> {
+fn choice(text: &str, choices: &[String]) -> Result<(), InvalidValue> {
     if choices.iter().any(|choice| choice == text) {
         return Ok(());
     }
@@ -309,7 +317,7 @@ fn choice(text: &str, choices: &[String]) -> Result<(), Wrong> {
         || "choose one of them".into(),
         |nearest| format!("did you mean \"{nearest}\"?"),
     );
-    Err(Wrong::new(
+    Err(InvalidValue::new(
         format!("is not one of {}", listed.join(", ")),
         remedy,
     ))
@@ -319,7 +327,7 @@ fn within<T: Display + PartialOrd>(
     value: &T,
     range: &RangeInclusive<T>,
     has_no_end: bool,
-) -> Result<(), Wrong> {
+) -> Result<(), InvalidValue> {
     if range.contains(value) {
         return Ok(());
     }
@@ -329,7 +337,10 @@ fn within<T: Display + PartialOrd>(
     } else {
         format!("write a number from {least} to {most}")
     };
-    Err(Wrong::new(format!("{value} is out of range"), remedy))
+    Err(InvalidValue::new(
+        format!("{value} is out of range"),
+        remedy,
+    ))
 }
 
 const fn takes(kind: &Kind) -> (&'static str, &'static str) {

@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 
 use super::keys::{self, Table};
 use super::problem::{Place, Problem};
-use crate::base::value::Wrong;
+use crate::base::value::InvalidValue;
 use crate::stages::RuleContext;
 
 /// Places by path: of keys, of tables, and of list members (`nats.servers[0]`).
@@ -102,13 +102,18 @@ pub(crate) fn insert(tree: &mut Map<String, Value>, path: &str, value: Value) {
 
 impl Findings {
     /// Notes a mistake in a key. Later checks skip it.
-    pub(super) fn refuse(&mut self, place: Place, key: &str, wrong: Wrong) {
+    pub(super) fn refuse(&mut self, place: Place, key: &str, wrong: InvalidValue) {
         self.bad.insert(key.to_owned());
         self.note(place, key, wrong);
     }
 
     /// Notes a mistake. Unlike with [`Self::refuse`], later checks still look at the key.
-    pub(super) fn note(&mut self, place: Place, key: &str, Wrong { what, remedy }: Wrong) {
+    pub(super) fn note(
+        &mut self,
+        place: Place,
+        key: &str,
+        InvalidValue { what, remedy }: InvalidValue,
+    ) {
         self.problems.push(Problem {
             place,
             key: Some(key.to_owned()),

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::backend::Backend;
-use super::pages::text::{Outlook, Row, advice};
+use super::pages::text::{PreviewText, Row, advice};
 use super::params::{Filter, InputError, Params};
 use crate::operations::dead_letters::DlqError;
 use crate::operations::dead_letters::cause::cause_of_error;
@@ -39,12 +39,12 @@ pub(super) enum Action {
 
 /// The choice of the form between the routes of a redrive.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Way {
+pub(super) enum RedriveRoute {
     Publish,
     Pipeline,
 }
 
-impl Way {
+impl RedriveRoute {
     /// Publishing would give a message to the other consumers of its stream a second time.
     pub(super) async fn recommended(
         backend: &Backend,
@@ -91,7 +91,7 @@ pub(super) struct Preview {
     pub(super) letters: Previewed,
     pub(super) durables: Durables,
     /// The oldest of the dead letters. For a redrive, with what the configuration would do.
-    pub(super) listed: Vec<(Row, Option<Outlook>)>,
+    pub(super) listed: Vec<(Row, Option<PreviewText>)>,
     /// Chosen dead letters that a redrive cannot send.
     pub(super) kept: u64,
     /// The first of these, each with the reason.
@@ -128,7 +128,7 @@ impl Preview {
         self.durables.add(&letter.summary);
         if self.listed.len() < MAX_LISTED {
             self.listed
-                .push((Row::of(letter), prediction.map(Outlook::predicted)));
+                .push((Row::of(letter), prediction.map(PreviewText::predicted)));
         }
         match prediction {
             Some(Prediction::Unchecked) => self.unchecked += 1,
@@ -182,7 +182,7 @@ impl Figures {
 
 impl Work {
     /// `default_way` applies to a redrive whose form does not choose one.
-    pub(super) fn of(params: &Params, default_way: Way) -> Result<Self, InputError> {
+    pub(super) fn of(params: &Params, default_way: RedriveRoute) -> Result<Self, InputError> {
         let action = match params.get("action") {
             Some("redrive") => Action::Redrive {
                 route: route(params, default_way)?,
@@ -312,16 +312,16 @@ impl Work {
     }
 }
 
-fn route(params: &Params, default_way: Way) -> Result<Route, InputError> {
+fn route(params: &Params, default_way: RedriveRoute) -> Result<Route, InputError> {
     let way = match params.get("way") {
-        Some("pipeline") => Way::Pipeline,
-        Some("publish") => Way::Publish,
+        Some("pipeline") => RedriveRoute::Pipeline,
+        Some("publish") => RedriveRoute::Publish,
         Some(_) => return Err(InputError::Other("the way must be publish or pipeline")),
         None => default_way,
     };
     Ok(match way {
-        Way::Pipeline => Route::ThroughPipeline,
-        Way::Publish => Route::Publish {
+        RedriveRoute::Pipeline => Route::ThroughPipeline,
+        RedriveRoute::Publish => Route::Publish {
             options: PublishOptions::default(),
             wait: params.get("wait").map(|_| VERDICT_TIMEOUT),
         },

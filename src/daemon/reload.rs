@@ -2,10 +2,9 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
 use tokio::task::{JoinError, spawn_blocking};
-use tracing::{error, info, warn};
+use tracing::{error, info};
 
 use crate::base::error::chain;
 use crate::config::{self, ConfigError, Effective, Environment, Loaded};

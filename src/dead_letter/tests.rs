@@ -222,7 +222,7 @@ fn a_letter_belongs_to_the_trace_of_its_message() {
 }
 
 #[test]
-fn what_is_not_asked_for_is_not_there() {
+fn unrequested_parts_are_absent() {
     let envelope = envelope("hello", &[("X", b"1")]);
     let settings = RecordSettings {
         include_error: false,

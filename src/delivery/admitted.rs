@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::timeout;
 
-use super::batch::{BatchOrder, Circumstances, Origin, Slot, WriteBatch, WriteReport};
+use super::batch::{BatchOrder, FaultContext, Origin, Slot, WriteBatch, WriteReport};
 use super::in_flight::InFlight;
 use super::ports::{Gate, Sink};
 use super::received::Received;
@@ -28,7 +28,7 @@ pub struct Admitted {
     handle: Handle,
     warning: Option<Box<Rejection>>,
     /// Boxed, since most records never fail.
-    last_failure: Option<Box<(Destination, Circumstances)>>,
+    last_failure: Option<Box<(Destination, FaultContext)>>,
     /// The key whose newer records wait for as long as this state lives.
     claimed_key: Option<Arc<u64>>,
 }
@@ -146,11 +146,11 @@ impl Admitted {
     }
 
     /// Asks the sink whether it has the record although its writes failed: the response to one of them can have been lost.
-    pub(crate) async fn recall(self, sink: &dyn Sink, deadline: Duration) -> Recollection {
+    pub(crate) async fn recall(self, sink: &dyn Sink, deadline: Duration) -> LookupResult {
         match timeout(deadline, sink.remembers(self.handle.identity)).await {
-            Ok(Some(true)) => Recollection::Stored(Committed::remembered(self.handle)),
-            Ok(Some(false)) => Recollection::Absent(self),
-            Ok(None) | Err(_) => Recollection::NoResponse(self),
+            Ok(Some(true)) => LookupResult::Stored(Committed::remembered(self.handle)),
+            Ok(Some(false)) => LookupResult::Absent(self),
+            Ok(None) | Err(_) => LookupResult::NoResponse(self),
         }
     }
 
@@ -180,7 +180,7 @@ impl Admitted {
 
 /// What the sink says about a record whose writes failed.
 #[derive(Debug)]
-pub(crate) enum Recollection {
+pub(crate) enum LookupResult {
     Stored(Committed),
     Absent(Admitted),
     NoResponse(Admitted),
@@ -273,7 +273,7 @@ impl CommitProof {
 pub struct WriteOutcome {
     /// The deliveries whose records are stored.
     pub committed: Vec<Committed>,
-    /// The records that failed, each with its fault. A record without an answer has a transient fault.
+    /// The records that failed, each with its fault. A record without a response has a transient fault.
     pub failed: Vec<(Admitted, Fault)>,
 }
 
@@ -292,7 +292,7 @@ impl WriteOutcome {
         mut record: Admitted,
         destination: Destination,
         fault: Fault,
-        circumstances: Circumstances,
+        circumstances: FaultContext,
     ) {
         match &mut record.last_failure {
             // The record was not sent, so the explanation of its last failure still holds.

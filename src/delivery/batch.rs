@@ -99,18 +99,18 @@ impl WriteBatch {
 pub(super) enum Slot {
     Committed,
     /// Boxed, since a report has a slot for each record and failures are rare.
-    Failed(Box<(Fault, Circumstances)>),
+    Failed(Box<(Fault, FaultContext)>),
 }
 
 impl Slot {
-    fn failed(fault: Fault, circumstances: Circumstances) -> Self {
+    fn failed(fault: Fault, circumstances: FaultContext) -> Self {
         Self::Failed(Box::new((fault, circumstances)))
     }
 }
 
 /// What a sink knows about a failure besides its fault.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Circumstances {
+pub(crate) struct FaultContext {
     /// The failure is of this record alone, and not one that it shares with others of its batch.
     pub(crate) is_individual: bool,
     pub(crate) quote: Option<Quote>,
@@ -131,7 +131,7 @@ pub(crate) enum Origin {
     HeldBack(DeferReason),
 }
 
-impl From<Origin> for Circumstances {
+impl From<Origin> for FaultContext {
     fn from(origin: Origin) -> Self {
         Self {
             origin,
@@ -164,7 +164,7 @@ impl WriteReport {
 
     /// All records failed with the same fault.
     pub fn all(batch: &WriteBatch, fault: &Fault) -> Self {
-        let slot = Slot::failed(fault.clone(), Circumstances::default());
+        let slot = Slot::failed(fault.clone(), FaultContext::default());
         Self {
             slots: vec![Some(slot); batch.len()],
             destinations: Vec::new(),
@@ -184,7 +184,7 @@ impl WriteReport {
 
     /// Record `index` failed, perhaps because of another record. jetsink writes it in smaller batches to find out.
     pub fn fail(&mut self, index: usize, fault: Fault) {
-        self.set(index, Slot::failed(fault, Circumstances::default()));
+        self.set(index, Slot::failed(fault, FaultContext::default()));
     }
 
     /// Record `index` failed, and the other records of the batch had no part in that: it had its own request or its own
@@ -194,7 +194,7 @@ impl WriteReport {
             index,
             Slot::failed(
                 fault,
-                Circumstances {
+                FaultContext {
                     is_individual: true,
                     quote,
                     origin: Origin::Response,
@@ -225,7 +225,7 @@ impl WriteReport {
     }
 
     /// Record `index` is not stored.
-    pub(crate) fn fail_in(&mut self, index: usize, fault: Fault, circumstances: Circumstances) {
+    pub(crate) fn fail_in(&mut self, index: usize, fault: Fault, circumstances: FaultContext) {
         self.set(index, Slot::failed(fault, circumstances));
     }
 
@@ -252,7 +252,7 @@ impl WriteReport {
         let missing = || {
             Slot::failed(
                 Fault::transient("the sink gave no answer for this record"),
-                Circumstances::default(),
+                FaultContext::default(),
             )
         };
         let slots = self

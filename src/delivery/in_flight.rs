@@ -3,7 +3,7 @@
 use tokio_util::task::AbortOnDropHandle;
 
 use super::admitted::{Admitted, WriteOutcome};
-use super::batch::{Circumstances, Origin};
+use super::batch::{FaultContext, Origin};
 use crate::disposition::{Destination, Fault, Quote};
 use crate::message::envelope::Identity;
 
@@ -46,7 +46,7 @@ impl InFlight {
         match late.result {
             Ok(()) => outcome.add_committed(self.record, self.destination),
             Err(fault) => {
-                let circumstances = Circumstances {
+                let circumstances = FaultContext {
                     is_individual: true,
                     quote: late.quote,
                     origin: Origin::Response,

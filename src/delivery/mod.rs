@@ -32,9 +32,9 @@ mod skipped;
 mod turn;
 
 pub use admitted::{Admitted, CommitProof, Committed, WriteOutcome, write, write_until};
-pub(crate) use admitted::{Recollection, write_paced};
+pub(crate) use admitted::{LookupResult, write_paced};
 pub use batch::{BatchOrder, WriteBatch, WriteReport};
-pub(crate) use batch::{Circumstances, Origin};
+pub(crate) use batch::{FaultContext, Origin};
 pub use history::{StreamHistory, StreamUnavailable};
 pub(crate) use in_flight::{InFlight, LateResult};
 pub use notices::{SinkNotice, SinkNotices};

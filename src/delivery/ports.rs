@@ -147,7 +147,7 @@ pub enum Presence {
     Stored,
     /// The stream has removed the message.
     Removed,
-    /// The server did not answer, or does not allow the question.
+    /// The server did not respond, or does not allow the question.
     Unknown,
 }
 

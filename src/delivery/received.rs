@@ -196,14 +196,14 @@ enum Stop {
     Skip(Received),
 }
 
-/// The answer of a sink to the question whether it has a message.
+/// The response of a sink to the question whether it has a message.
 #[derive(Debug)]
 pub enum Recalled {
     /// The sink has the record.
     Stored(Committed),
     /// The sink does not remember the message.
     Unknown(Box<Received>),
-    /// The sink could not look, or did not answer in time.
+    /// The sink could not look, or did not respond in time.
     NoAnswer(Box<Received>),
 }
 

@@ -4,7 +4,6 @@
 //! `backpressure` paces the requests to a destination that throttles, for example with HTTP 429.
 
 pub(crate) mod backpressure;
-mod decide;
 mod destinations;
 mod evidence;
 mod fault;
@@ -13,7 +12,6 @@ mod history;
 mod left_behind;
 mod next_step;
 
-pub use decide::{Disposition, Failure, Witness, decide};
 pub(crate) use destinations::{DestinationState, Destinations, Symptom};
 pub(crate) use evidence::{Evidence, FirstTries};
 pub use fault::{Destination, Fault, Quote, Refusal};
@@ -26,3 +24,6 @@ pub(crate) use next_step::{
 };
 
 pub use crate::base::backoff::{Backoff, Rng};
+
+#[doc(hidden)]
+pub use crate::compat::old_paths::disposition::*;

@@ -12,4 +12,4 @@ pub mod preflight;
 pub mod watch;
 
 #[doc(hidden)]
-pub use crate::old_paths::jetstream::*;
+pub use crate::compat::old_paths::jetstream::*;

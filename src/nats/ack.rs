@@ -150,8 +150,9 @@ impl NatsAcker {
         let reply = reply::rebuilt(&self.bound.names, position.message, position.delivery);
         match self.request(&reply, ACK).await {
             AckResponse::NobodyListens if !self.is_over().await => AckResponse::Silent,
-            answer
-            @ (AckResponse::Confirmed | AckResponse::Silent | AckResponse::NobodyListens) => answer,
+            response @ (AckResponse::Confirmed
+            | AckResponse::Silent
+            | AckResponse::NobodyListens) => response,
         }
     }
 
@@ -200,12 +201,12 @@ impl NatsAcker {
         if !self.send_each(others).await {
             return Settled::Unconfirmed(settlements);
         }
-        let answer = self.request(last.reply(), self.payload(last)).await;
+        let response = self.request(last.reply(), self.payload(last)).await;
         // On a new connection the settlements before the last one may be lost, although the last one is confirmed.
         if self.bound.connection.connects() != connection {
             return Settled::Unconfirmed(settlements);
         }
-        match answer {
+        match response {
             AckResponse::Confirmed => Settled::Done,
             AckResponse::NobodyListens if self.is_over().await => Settled::Gone(settlements),
             AckResponse::Silent | AckResponse::NobodyListens => Settled::Unconfirmed(settlements),
@@ -220,18 +221,18 @@ impl NatsAcker {
             .collect();
         let requests = stream::iter(bodies)
             .map(|(reply, payload)| async move { self.request(&reply, payload).await });
-        let answers: Vec<AckResponse> = requests.buffered(PIPELINE).collect().await;
-        if answers
+        let responses: Vec<AckResponse> = requests.buffered(PIPELINE).collect().await;
+        if responses
             .iter()
-            .any(|answer| matches!(answer, AckResponse::NobodyListens))
+            .any(|response| matches!(response, AckResponse::NobodyListens))
             && self.is_over().await
         {
             return Settled::Gone(settlements);
         }
         let silent = settlements
             .into_iter()
-            .zip(answers)
-            .filter(|(_, answer)| !matches!(answer, AckResponse::Confirmed));
+            .zip(responses)
+            .filter(|(_, response)| !matches!(response, AckResponse::Confirmed));
         let silent: Vec<Settlement> = silent.map(|(settlement, _)| settlement).collect();
         if silent.is_empty() {
             Settled::Done
@@ -254,7 +255,7 @@ impl NatsAcker {
             )
             .await
         {
-            Some(Ok(answer)) if answer.status.is_none() && answer.payload.is_empty() => {
+            Some(Ok(response)) if response.status.is_none() && response.payload.is_empty() => {
                 AckResponse::Confirmed
             }
             Some(Err(error)) if error.kind() == RequestErrorKind::NoResponders => {

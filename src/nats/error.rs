@@ -117,7 +117,7 @@ pub enum ApiError {
          nats.domain and nats.api_prefix are right"
     )]
     NoResponders(String),
-    /// No answer came in time. A denied request can look like this too.
+    /// No response came in time. A denied request can look like this too.
     #[error(
         "no response on {0} in time: the server is unreachable or busy, or publishing to this subject is not permitted"
     )]
@@ -131,7 +131,7 @@ pub enum ApiError {
     /// The client is dead.
     #[error("the NATS client has stopped")]
     Dead,
-    /// The answer cannot be read.
+    /// The response cannot be read.
     #[error("the response on {subject} cannot be parsed")]
     Malformed {
         /// The subject asked.

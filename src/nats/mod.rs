@@ -77,4 +77,4 @@ pub use streams::setup::{create_stream, stream_configuration};
 pub use streams::stored::{StreamMessage, StreamReader};
 
 #[doc(hidden)]
-pub use crate::old_paths::nats::*;
+pub use crate::compat::old_paths::nats::*;

@@ -10,7 +10,7 @@ pub use super::client::settings::{ConnectionSettings, JetStreamApi, SignIn, TlsS
 pub use super::partitions::settings::PartitionSettings;
 use crate::base::clock::Timestamp;
 use crate::base::subject::{SubjectError, SubjectPattern};
-use crate::base::value::{Checks, JsonTexts, Name, Span};
+use crate::base::value::{Checks, ConfigDuration, JsonTexts, Name};
 use crate::dead_letter::{LetterSubject, RecordSettings, SubjectToken};
 
 /// The stream and its durable consumer. Keys that are not set are not compared when a durable is bound, and take the
@@ -58,7 +58,7 @@ pub struct ConsumerSettings {
     pub start_time: Option<Timestamp>,
     /// How long the server waits for an acknowledgement before it redelivers. The server's default
     /// is `30s`. Example: `"30s"`.
-    #[serde(with = "Span")]
+    #[serde(with = "ConfigDuration")]
     pub ack_wait: Option<Duration>,
     /// With `explicit`, jetsink acknowledges each message. With `all`, one acknowledgement also
     /// settles all earlier messages, which saves the server work, but only one daemon can use the
@@ -79,8 +79,8 @@ pub struct ConsumerSettings {
     /// The ack wait for each delivery of a message: the first entry applies to the first delivery,
     /// and so on. The list must not have more entries than `max_deliver`. The first entry replaces
     /// `ack_wait`, so set only one of the two keys.
-    #[serde(deserialize_with = "Span::several")]
-    #[schemars(with = "Vec<Span>")]
+    #[serde(deserialize_with = "ConfigDuration::several")]
+    #[schemars(with = "Vec<ConfigDuration>")]
     pub backoff: Vec<Duration>,
     /// How many pulls may wait at the server at once, from all daemons together. The limit cannot
     /// be changed after the durable is created. The server's default is 512. Example: `512`.
@@ -92,7 +92,7 @@ pub struct ConsumerSettings {
     pub priority_group: Option<String>,
     /// How long the pinned daemon may go without pulling before another daemon takes over; at least
     /// 1 s. With `partitions` the default is `15s`. Example: `"1m"`.
-    #[serde(with = "Span")]
+    #[serde(with = "ConfigDuration")]
     pub priority_timeout: Option<Duration>,
     /// The number of replicas of the durable. Example: `3`.
     #[schemars(range(min = 1, max = 5))]
@@ -115,7 +115,7 @@ pub struct ConsumerSettings {
     pub headers_only: HeadersOnly,
     /// How long one pull stays open. If a cluster loses the durable's leader, jetsink needs this
     /// time plus about 5 s to recover.
-    #[serde(with = "Span")]
+    #[serde(with = "ConfigDuration")]
     pub expires: Duration,
     /// Lets several daemons share a stream that has a `partition()` subject transform, and keeps
     /// the order within each partition. Needs nats-server 2.11. See docs/guides/partitions.md.
@@ -469,7 +469,7 @@ pub struct PublisherSettings {
     #[schemars(with = "Name")]
     pub stream: Option<String>,
     /// How long jetsink waits for the stream to confirm a dead letter.
-    #[serde(with = "Span")]
+    #[serde(with = "ConfigDuration")]
     pub timeout: Duration,
     /// Messages that exceed `max_deliver`.
     #[serde(flatten)]

@@ -159,8 +159,8 @@ impl DiscardRecorder {
             let body = record(&self.dead_letter_stream, &self.because, part).to_string();
             requests.publish(SUBJECT, &headers, body.into()).await?;
         }
-        while let Some((_, answer)) = requests.next(CONFIRMATION_TIMEOUT).await? {
-            if let Answer::Published(Err(refused)) = answer {
+        while let Some((_, response)) = requests.next(CONFIRMATION_TIMEOUT).await? {
+            if let Answer::Published(Err(refused)) = response {
                 return Err(refused.into());
             }
         }

@@ -2,6 +2,23 @@
 //!
 //! An operation takes a plain request, and returns a report or an error enum. It knows no flag,
 //! exit code or standard stream: those belong to its callers.
+//! An operation that changes something returns a plan, and runs the plan once its caller has asked
+//! the operator. A restore reads the whole archive first, so its plan has exact numbers and it finds
+//! a damaged file before it publishes anything.
+//!
+//! | module | what it does |
+//! |---|---|
+//! | `preview/` | says what a configuration would do with one message. Its arguments choose the stages, the keys that it may read, and what the sink's settings are asked. |
+//! | `replay.rs` | opens a sink for messages that belong to no durable: those of a redrive, a repair or a restore |
+//! | `dead_letters/` | reads, selects, redrives, discards, exports and imports dead letters, and creates their stream |
+//! | `audit/` | accounts for every message of a range, and repairs. It reads sinks through `sinks/read_back.rs`. |
+//! | `export/` | reads a range of a stream without a durable, runs the stages, and writes one file or a pipe |
+//! | `sample.rs` | reads messages of a durable without consuming them |
+//! | `trial/` | tries the rules and paths on such a sample, for `check --connect` |
+//! | `restore/` | orders the records of an archive, which `sinks/archive.rs` reads, and publishes them or writes them into a sink |
+//! | `discards.rs` | writes and parses the record of a discard |
+//! | `columns/`, `cases/` | propose the columns of a table; run the cases of `jetsink test` |
+//! | `config_import/` | translates a configuration of nats-sinks |
 
 pub(crate) mod arguments;
 pub(crate) mod audit;

@@ -15,7 +15,7 @@ use crate::config::Settings;
 use crate::delivery::{DeadLetterPublisher, Sink};
 use crate::disposition::{Death, LeftBehind};
 use crate::jetstream::api::limit;
-use crate::jetstream::preflight::Past;
+use crate::jetstream::preflight::DestinationHistory;
 use crate::nats::{
     AdvisoryMemory, AdvisoryReader, BindPlan, BoundConsumer, Connection, IsolatingSource,
     LetterEncryption, NatsAcker, NatsError, NatsPublisher, NoDeadLetters, OwnPulls, PullSettings,
@@ -194,7 +194,7 @@ impl<'a> Binder<'a> {
         };
         // A guest finds its directory empty although the durable has settled messages.
         let assignment = self.health.assignment();
-        if let Past::New { empty_directory } = &mut destination.past
+        if let DestinationHistory::New { empty_directory } = &mut destination.past
             && assignment.is_some_and(|assignment| assignment.role == Role::Guest)
         {
             *empty_directory = None;

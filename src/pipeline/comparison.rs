@@ -13,7 +13,7 @@ use crate::delivery::{Sink, SinkNotice};
 use crate::diagnostics::{Code, Finding, Level};
 use crate::diagnostics::{NotReady, Warning};
 use crate::jetstream::api::{ConsumerInfo, StreamInfo, nanoseconds};
-use crate::jetstream::preflight::{Seen, durable_ahead, new_destination, wrong_transform};
+use crate::jetstream::preflight::{FetchResult, durable_ahead, new_destination, wrong_transform};
 use crate::nats::BoundConsumer;
 use crate::telemetry::{Health, Role};
 
@@ -82,14 +82,14 @@ impl Comparison {
             self.report(Warning::PartitionsDiffer, &finding.seen, &finding);
         }
         match connection.stream_behind(durable, stream).await {
-            Seen::Found(stream) => {
+            FetchResult::Found(stream) => {
                 let finding = durable_ahead(&stream, durable);
                 let position = durable.delivered.stream_seq.to_string();
                 self.report(Warning::NewMessagesSkipped, &position, &finding);
                 self.health.not_ready(NotReady::DurableAhead, finding.seen);
             }
-            Seen::Missing => self.health.clear(NotReady::DurableAhead),
-            Seen::Unseen(_) | Seen::NotAsked => {}
+            FetchResult::Missing => self.health.clear(NotReady::DurableAhead),
+            FetchResult::Unseen(_) | FetchResult::NotAsked => {}
         }
     }
 

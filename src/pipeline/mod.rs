@@ -2,6 +2,17 @@
 //!
 //! A pipeline has its own connection, metrics and health, so several can run in one process. It
 //! knows nothing of that process: signals, systemd and exit codes belong to the daemon.
+//!
+//! | file | what it does |
+//! |---|---|
+//! | `mod.rs`, `state.rs` | `Pipeline`; its states and errors |
+//! | `task.rs`, `open_sink.rs` | the task of a running pipeline: opens the sink, runs the binding loop, closes the sink; discards the data keys of encryption each minute |
+//! | `binding_loop.rs` | runs the runner on one binding after another, and decides when the pipeline must end |
+//! | `binder.rs`, `preflight.rs`, `creation.rs` | connect, check the server, create and bind the durable, and make the runner's ports |
+//! | `backfill/` | finds the last message of a range, and reports progress |
+//! | `comparison.rs` | compares stream, durable and sink at each bind and afterwards, and turns the sink's notices into warnings |
+//! | `rule_watch.rs` | turns what `stages/watch/` has counted and proved about rules and paths into findings and warnings |
+//! | `stream_watch.rs`, `interest_watch.rs`, `observer.rs` | turn the state of the stream, its consumers and the events of the connection into metrics and readiness |
 
 mod backfill;
 mod binder;

@@ -10,7 +10,7 @@ use super::restored::repeated_by_new_durable;
 use crate::config::Settings;
 use crate::diagnostics::{Code, Finding, Level};
 use crate::jetstream::preflight::{
-    LeftOut, LetterPlan, Past, Plan, assess_skips, inspect, judge_left_out,
+    DestinationHistory, LeftOut, LetterPlan, Plan, assess_skips, inspect, judge_left_out,
 };
 use crate::nats::{
     AckPolicy, BindMode, BoundConsumer, Connection, FactsReader, NatsError, PublisherSettings,
@@ -91,7 +91,7 @@ pub(crate) fn plan(settings: &Settings) -> Plan {
         first_run_only: consumer.mode == BindMode::CreateForFirstRun
             && consumer.deliver_policy.is_none(),
         defaulted: settings.defaulted,
-        past: Past::Unknown,
+        past: DestinationHistory::Unknown,
         new_destinations: Vec::new(),
         sink_memory: None,
         sink_subjects: sink_of(settings).chosen().publishes_to(),
@@ -158,7 +158,7 @@ fn left_out(letters: &PublisherSettings, authenticity: &Authenticity) -> LeftOut
 pub(super) async fn check_before_binding(
     connection: &Connection,
     settings: &Settings,
-    past: &Past,
+    past: &DestinationHistory,
 ) -> Result<(), NatsError> {
     if !settings.consumer.may_create() {
         return Ok(());

@@ -8,7 +8,7 @@ use tokio::time::timeout;
 use crate::base::clock::Timestamp;
 use crate::config::Settings;
 use crate::diagnostics::{Code, Finding};
-use crate::jetstream::preflight::Past;
+use crate::jetstream::preflight::DestinationHistory;
 use crate::message::envelope::{Origin, SourceNames};
 use crate::nats::{ApiError, Connection, StreamReader};
 use crate::sinks::{ReadBackError, stored_sequences};
@@ -22,13 +22,13 @@ const SEARCH_TIMEOUT: Duration = Duration::from_secs(20);
 pub(crate) async fn repeated_by_new_durable(
     connection: &Connection,
     settings: &Settings,
-    past: &Past,
+    past: &DestinationHistory,
 ) -> Option<Finding> {
     let (consumer, sink) = (&settings.consumer, settings.sink.chosen());
     let is_start_named = consumer.deliver_policy.is_some();
     if is_start_named
         || !consumer.may_create()
-        || matches!(past, Past::New { .. })
+        || matches!(past, DestinationHistory::New { .. })
         || sink.record_key().is_some()
     {
         return None;

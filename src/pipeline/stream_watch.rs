@@ -12,7 +12,7 @@ use super::comparison::Comparison;
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::delivery::Sink;
 use crate::diagnostics::Warning;
-use crate::jetstream::api::{ConsumerInfo, Look, StreamInfo};
+use crate::jetstream::api::{ConsumerInfo, StreamInfo, StreamSnapshot};
 use crate::jetstream::watch::{Report, Watch, may_be_overtaken};
 use crate::nats::{ApiError, BoundConsumer};
 use crate::telemetry::{Health, Metrics, StreamLimit};
@@ -174,7 +174,7 @@ impl StreamWatch {
         self.metrics.acks_sent.value() + self.metrics.terms_sent.value()
     }
 
-    async fn read(&self) -> Result<Look, ApiError> {
+    async fn read(&self) -> Result<StreamSnapshot, ApiError> {
         let snapshot = self
             .bound
             .look_after(

@@ -13,6 +13,34 @@
 //!
 //! A runner outlives its bindings. When a connection or a durable ends, the messages in memory stay
 //! there and are written, and the next [`Binding`] settles them.
+//!
+//! | a part, then its files | what it does |
+//! |---|---|
+//! | `intake/` | pulls, acknowledges markers unless the sink takes them, and decides where each delivery goes |
+//! | `crash_loop_guard.rs`, `probation_batch.rs`, `unread.rs` | pull fewer messages after crashes; form batches of them; settle a message at the crash limit without reading it |
+//! | `catch_up/` | holds arrivals back while older messages are unsettled elsewhere (adr/0032) |
+//! | `output/` | forms batches and starts their rounds |
+//! | `round.rs`, `admit.rs` | one try of one batch, and its checks |
+//! | `waits.rs`, `handover.rs` | end the waits of failed messages; give messages to other daemons |
+//! | `retry/` | decides what follows from a failed write (adr/0027); `circuit.rs` times every pause, probe and trial |
+//! | `queues/`, `writer/` | keep messages in their order, also for each key (adr/0034); call the sink, with timeouts and the rate limit |
+//! | `dead_letters/` | `parking.rs` takes rejected messages, `publish_queue.rs` publishes their dead letters, `rejections.rs` counts them for the breaker, `notices.rs` limits their log lines |
+//! | `settlement/` | acknowledges, terminates and gives back; `sender.rs` sends until the server confirms |
+//! | `lease.rs`, `ownership.rs` | send in-progress for everything in memory (adr/0008); for some sinks, allow writes only while no other daemon can get the messages |
+//!
+//! | around the parts | what it does |
+//! |---|---|
+//! | `event_loop/`, `parts.rs` | the loop, with its bindings, its upkeep, the handover and the graceful stop; the wiring of the parts |
+//! | `flow_control.rs` | how much may be pulled, and why the runner is not ready |
+//! | `monitor.rs`, `standstill.rs` | read the state of the durable, and notice when nothing moves |
+//! | `unacked.rs`, `waiting.rs` | every message in memory: how much there is, whose lease to extend, which deliveries are copies, why it waits |
+//! | `binding.rs`, `limits.rs` | the durable as it is bound now, and the limits that it allows |
+//! | `work.rs`, `attempts.rs`, `delivery_count.rs` | a message on its way to the sink, its failures so far, and what its delivery count allows |
+//! | `backfill/` | limits the pulls to a range, and ends the loop when it is settled |
+//! | `turns.rs` | after crashes, lets pulls and writes alternate, and the pipelines of a daemon take turns |
+//! | `freeze.rs` | notices that the process stood still for longer than the ack wait |
+//! | `unfinished.rs` | reports what a stop could not store |
+//! | `replay.rs` | runs the same checks and rounds for `--through-pipeline` and `audit --repair`, and gives up where the loop would wait |
 
 mod attempts;
 mod backfill;

@@ -36,7 +36,7 @@ pub(super) struct Monitor {
 
 /// Why the state of the durable is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Occasion {
+pub(super) enum PollReason {
     Regular,
     /// To see whether other daemons pull.
     Handover,
@@ -46,7 +46,7 @@ pub(super) enum Occasion {
 #[derive(Debug)]
 pub(super) struct Response {
     pub(super) facts: Result<ConsumerFacts, SourceError>,
-    pub(super) occasion: Occasion,
+    pub(super) occasion: PollReason,
     bound: Arc<Bound>,
 }
 
@@ -86,12 +86,12 @@ impl Monitor {
 
     pub(super) fn request_if_due(&mut self, now: Instant) {
         if self.next_request.take_if(|due| *due <= now).is_some() {
-            self.request(Occasion::Regular);
+            self.request(PollReason::Regular);
         }
     }
 
     /// Asks for the state of the durable, if one is bound.
-    pub(super) fn request(&mut self, occasion: Occasion) {
+    pub(super) fn request(&mut self, occasion: PollReason) {
         let Some(bound) = self.binding.get() else {
             return;
         };
@@ -125,7 +125,7 @@ impl Monitor {
         response: Response,
         now: Instant,
     ) -> Result<Option<ConsumerFacts>, SourceError> {
-        if response.occasion == Occasion::Regular {
+        if response.occasion == PollReason::Regular {
             self.next_request = Some(now + self.interval);
         }
         let facts = match response.facts {

@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::base::backoff::Backoff;
-use crate::base::value::{ByteSize, Checks, Span};
+use crate::base::value::{ByteSize, Checks, ConfigDuration};
 pub use crate::delivery::Order;
 use crate::disposition::{GiveUpAfter, PartialOutages};
 
@@ -26,7 +26,7 @@ pub struct DeliverySettings {
     /// How long jetsink waits for more messages before it writes a batch that is not full. With
     /// `0s`, a single message is written at once, and a steady flow is collected into a batch every
     /// 5 ms.
-    #[serde(with = "Span")]
+    #[serde(with = "ConfigDuration")]
     pub linger: Duration,
     /// The maximum number of batches in flight. Messages use about
     /// `max_in_flight_batches × batch_bytes + parked_bytes` of memory.
@@ -83,20 +83,20 @@ pub struct DeliverySettings {
     /// The longest time for which jetsink sends in-progress replies for one message. The cap does
     /// not apply to messages that are rejected, keep failing, or are within three deliveries of
     /// `crash_limit`.
-    #[serde(with = "Span")]
+    #[serde(with = "ConfigDuration")]
     pub in_progress_cap: Duration,
     /// Confirmation of acknowledgements by the server.
     pub ack_confirmation: AckConfirmation,
     /// The timeout of one request to the destination. At most `in_progress_cap`; with
     /// `in_progress = false`, less than the ack wait.
-    #[serde(with = "Span")]
+    #[serde(with = "ConfigDuration")]
     pub write_timeout: Duration,
     /// The time allowed for a graceful shutdown. Must be longer than `consumer.expires`.
-    #[serde(with = "Span")]
+    #[serde(with = "ConfigDuration")]
     pub shutdown_timeout: Duration,
     /// How often jetsink asks the server for the state of the stream and the durable, for example
     /// to notice that either was changed or deleted.
-    #[serde(with = "Span")]
+    #[serde(with = "ConfigDuration")]
     pub watch_interval: Duration,
     /// How many rejected messages may wait in memory until their dead letters are confirmed. Not
     /// set: a quarter of the durable's `max_ack_pending` or of

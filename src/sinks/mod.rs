@@ -45,7 +45,6 @@ mod shorthand;
 pub mod sqlite;
 pub mod stdout;
 mod stored_sequences;
-mod version_0_1;
 
 pub(crate) use self::nats::{RestoreTarget, StreamCopy};
 pub(crate) use exec::tester as plugin_tester;
@@ -70,7 +69,7 @@ pub use shorthand::{Address, Destination, Shorthand};
 pub(crate) use stored_sequences::{SequenceCollector, stored_sequences};
 
 #[doc(hidden)]
-pub use crate::old_paths::sinks::*;
+pub use crate::compat::old_paths::sinks::*;
 
 registry::sinks! {
     file: file::FileSettings,

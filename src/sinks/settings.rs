@@ -11,12 +11,12 @@ use super::fill::ColumnFill;
 use super::outline::TableOutline;
 use super::read_back::{ReadBack, ReadBackError, ReadScope};
 use super::shorthand::Shorthand;
-use crate::base::value::{ByteSize, Checks, Span};
+use crate::base::value::{ByteSize, Checks, ConfigDuration};
 use crate::delivery::{BoxFuture, Order, Sink};
 use crate::diagnostics::sink_remedy;
 use crate::diagnostics::{Code, Finding};
 use crate::disposition::{PartialOutages, Refusal};
-use crate::jetstream::preflight::Past;
+use crate::jetstream::preflight::DestinationHistory;
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::Record;
 use crate::nats::ConnectionSettings;
@@ -275,7 +275,7 @@ pub struct BatchDefaults {
     /// Bytes of a batch.
     pub batch_bytes: Option<ByteSize>,
     /// How long a batch that is not full waits for more.
-    pub linger: Option<Span>,
+    pub linger: Option<ConfigDuration>,
     /// Batches that jetsink works on at once.
     pub max_in_flight_batches: Option<u64>,
     /// The order in which the sink stores records.
@@ -286,7 +286,7 @@ pub struct BatchDefaults {
 #[derive(Debug, Default)]
 pub struct DestinationCheck {
     /// Whether a durable has written to this destination before.
-    pub past: Past,
+    pub past: DestinationHistory,
     /// What is wrong with the destination, each with the exact remedy.
     pub findings: Vec<Finding>,
     /// How long the destination recognizes a message that is written again; `None` = for ever, or not at all.

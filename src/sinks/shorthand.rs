@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use super::SinkTable;
 use crate::base::input::expand_home;
-use crate::base::value::Wrong;
+use crate::base::value::InvalidValue;
 
 /// How `--to` names a sink.
 #[derive(Clone, Copy, Debug)]
@@ -19,7 +19,7 @@ pub struct Shorthand {
     /// What can stand before the first colon. An empty text stands for a path, and `-` for itself.
     pub schemes: &'static [&'static str],
     /// Translates an address with one of the schemes. Its errors must not quote the address.
-    pub read: fn(&Address<'_>) -> Result<Destination, Wrong>,
+    pub read: fn(&Address<'_>) -> Result<Destination, InvalidValue>,
 }
 
 /// What the command line says about the destination.
@@ -150,7 +150,7 @@ impl<'a> Address<'a> {
     ///
     /// # Errors
     /// No sink of this build has this form, or the sink cannot read the address.
-    pub(crate) fn resolve(&self) -> Result<(&'static str, Destination), Wrong> {
+    pub(crate) fn resolve(&self) -> Result<(&'static str, Destination), InvalidValue> {
         let shorthands = SinkTable::default().shorthands();
         let scheme = self.scheme();
         let chosen = shorthands
@@ -167,7 +167,7 @@ impl<'a> Address<'a> {
                     forms.join(", ")
                 )
             });
-            return Err(Wrong::new("has an unsupported URL scheme", remedy));
+            return Err(InvalidValue::new("has an unsupported URL scheme", remedy));
         };
         Ok((name, (shorthand.read)(self)?))
     }
@@ -203,9 +203,10 @@ impl<'a> Address<'a> {
     ///
     /// # Errors
     /// It is empty, or the working directory cannot be read.
-    pub fn path(&self) -> Result<String, Wrong> {
-        let path = std::path::absolute(expand_home(Path::new(self.rest())))
-            .map_err(|error| Wrong::new(format!("is not a path: {error}"), "write a path"))?;
+    pub fn path(&self) -> Result<String, InvalidValue> {
+        let path = std::path::absolute(expand_home(Path::new(self.rest()))).map_err(|error| {
+            InvalidValue::new(format!("is not a path: {error}"), "write a path")
+        })?;
         let mut resolved = PathBuf::new();
         for component in path.components() {
             resolved.push(component);
@@ -213,10 +214,9 @@ impl<'a> Address<'a> {
                 resolved = existing;
             }
         }
-        resolved
-            .into_os_string()
-            .into_string()
-            .map_err(|_| Wrong::new("leads to a path that is not UTF-8", "choose another path"))
+        resolved.into_os_string().into_string().map_err(|_| {
+            InvalidValue::new("leads to a path that is not UTF-8", "choose another path")
+        })
     }
 }
 

@@ -442,7 +442,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_read_for_other_subjects_is_no_obstacle() {
+    fn unreadable_values_for_other_subjects_are_no_obstacle() {
         assert!(Gate::open(settings()).is_err());
         let open = builders::envelope(1)
             .subject("src.open")

@@ -15,7 +15,7 @@ closed_set! {
         Unavailable = "unavailable",
         /// The stream refused the dead letter.
         Refused = "refused",
-        /// No answer came in time.
+        /// No response came in time.
         Unconfirmed = "unconfirmed",
         /// The dead letter is larger than the server or the stream allows.
         TooLarge = "too_large",

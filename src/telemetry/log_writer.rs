@@ -83,7 +83,7 @@ impl<W: Write + AsFd> LogWriter<W> {
 impl<W: Write + AsFd> Outlet<W> {
     /// Returns whether the whole line was written.
     fn write(&mut self, line: &[u8]) -> io::Result<bool> {
-        let patience = if self.left_out == 0 {
+        let longest_wait = if self.left_out == 0 {
             WRITE_TIMEOUT
         } else {
             Duration::ZERO
@@ -94,7 +94,7 @@ impl<W: Write + AsFd> Outlet<W> {
             .chain(line.chunks(AT_ONCE))
             .enumerate()
         {
-            if !self.takes_more(patience) {
+            if !self.takes_more(longest_wait) {
                 self.is_torn |= number > 0;
                 return Ok(false);
             }
@@ -105,11 +105,11 @@ impl<W: Write + AsFd> Outlet<W> {
     }
 
     /// Whether the reader takes more. If `poll` fails, the write itself will return the error.
-    fn takes_more(&self, patience: Duration) -> bool {
-        let patience = Timespec::try_from(patience).ok();
+    fn takes_more(&self, longest_wait: Duration) -> bool {
+        let longest_wait = Timespec::try_from(longest_wait).ok();
         poll(
             &mut [PollFd::new(&self.to, PollFlags::OUT)],
-            patience.as_ref(),
+            longest_wait.as_ref(),
         )
         .map_or(true, |ready| ready > 0)
     }

@@ -10,9 +10,9 @@ use tracing_subscriber::filter::LevelFilter;
 
 use super::Counter;
 use super::log_writer::LogWriter;
-use super::moved_targets;
 use super::pipeline_field::{InJson, InText};
 use super::settings::{LogFormat, LoggingSettings};
+use crate::compat::moved_targets;
 
 /// The log target of the NATS client.
 const CLIENT: &str = "async_nats";
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn what_would_silence_the_logs_by_mistake_is_refused() {
+    fn filter_that_silences_the_logs_is_refused() {
         for text in [
             "",
             "inof",

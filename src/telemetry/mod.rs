@@ -8,15 +8,14 @@ mod log_writer;
 pub mod logs;
 mod measures;
 mod metrics;
-mod moved_targets;
 mod partition;
 mod pipeline_field;
 mod settings;
 mod spans;
 
 pub use build::VERSION;
+pub(crate) use health::ActiveCondition;
 pub use health::Health;
-pub(crate) use health::Standing;
 pub use labels::{
     AdvisoryOutcome, BatchEnd, Pause, PublishFailure, PullStatus, Reload, StreamLimit,
 };
@@ -31,4 +30,4 @@ pub use settings::{AdminSettings, LogFormat, LoggingSettings};
 pub use spans::{EndedSpan, Span, SpanEnd, Spans};
 
 #[doc(hidden)]
-pub use crate::old_paths::telemetry::*;
+pub use crate::compat::old_paths::telemetry::*;

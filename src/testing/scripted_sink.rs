@@ -44,7 +44,7 @@ pub enum Conduct {
     Hangs,
     /// The first half of a batch is stored, the rest fails with a transient fault.
     StoresHalf,
-    /// All records are stored, but the answer is lost. So every record is reported with a transient fault.
+    /// All records are stored, but the response is lost. So every record is reported with a transient fault.
     LosesAnswer,
     /// All records are stored, but the write does not end.
     HangsAfterStoring,
@@ -675,7 +675,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_a_dead_daemon_writes_is_not_stored() {
+    async fn writes_of_a_dead_daemon_are_not_stored() {
         let warehouse = Warehouse::new(Journal::open(), Guarantee::AtLeastOnce);
         let sink = warehouse.open();
         sink.kill();

@@ -20,7 +20,8 @@ git archive "$commit" | tar -x -C "$source"
     mapfile -t features < <(sed -nE 's/^(iceberg|kafka) = \[.*/--features=\1/p' Cargo.toml)
     cargo build --locked "${features[@]}" --target-dir "$builds"
     # The JSON output of rustdoc is unstable.
-    RUSTC_BOOTSTRAP=jetsink cargo rustdoc --locked "${features[@]}" --lib --target-dir "$builds" -- -Z unstable-options --output-format json
+    RUSTC_BOOTSTRAP=jetsink cargo rustdoc --locked "${features[@]}" --lib --target-dir "$builds" -- -Z unstable-options --output-format json \
+        --document-hidden-items
 )
 
 tests/tools.sh

@@ -460,7 +460,7 @@ async fn a_dry_run_says_what_the_run_does() {
 }
 
 #[tokio::test]
-async fn what_was_published_and_not_deleted_is_there_already() {
+async fn published_but_undeleted_letter_is_a_duplicate() {
     let plan = RigPlan::default().server(
         "authorization { users: [ { user: admin, password: admin }, { user: sender, password: secret, permissions: \
          { publish: { deny: \"$JS.API.STREAM.MSG.DELETE.>\" } } } ] }",

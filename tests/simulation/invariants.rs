@@ -1,4 +1,24 @@
-//! Checks the invariants (docs/internals/architecture.md#how-it-is-proved) on the journal of a run.
+//! Checks the invariants on the journal of a run.
+//!
+//! | | |
+//! |---|---|
+//! | I1 | Nothing is settled without proof: a commit, a dead letter or a skip. |
+//! | I2 | In the end every message is in the sink, in the dead-letter stream, or skipped and acknowledged. |
+//! | I3 | No rejected or skipped message reaches a sink. |
+//! | I4 | The messages in memory stay within their limit. |
+//! | I5 | Each delivery is settled at most once. Sending the same settlement again does not count. |
+//! | I6 | A bad message never harms a good one. |
+//! | I7 | The daemon works, says that it is not ready, or has ended. |
+//! | I8 | A message leaves the memory only when it is stored or skipped, has its dead letter, was given back while the stream still has it, or is counted as lost. |
+//! | I9 | No good message gets a dead letter, whether the sink fails at random, throttles, or reports an outage as it reports a bad message. |
+//! | I10 | With a sink that works, every good message is stored within a bound, if good messages keep coming and the waiting ones fit the window. |
+//! | I11 | With `strict`, messages are first stored in order, also across crashes, unless a daemon reports that it gave up. |
+//! | I12 | With `give_up_after`, the messages for healthy destinations are stored within a bound and get no dead letter, while other destinations refuse, hang, throttle or are down, also across restarts that leave room for witnesses. |
+//! | I13 | With a sink that has keys and one daemon, the messages of each key are first stored in order, however the sink fails. |
+//! | I14 | The good messages behind a burst of refused ones are stored within a bound. |
+//!
+//! I9 and I10 have seeds of their own (`blame.rs`), without crashes. So do I12 (`destinations.rs`),
+//! with the real driver and pacer, I13 (`keys.rs`) and I14 (`bursts.rs`).
 
 #![expect(
     clippy::wildcard_enum_match_arm,

@@ -13,7 +13,7 @@ use crate::harness::Client;
 
 /// Much shorter than the ack wait: messages that a fault leaves unsettled stay outstanding for at least an ack wait.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
-/// How long to wait for an answer. No server answers until a new leader is elected.
+/// How long to wait for a response. No server answers until a new leader is elected.
 const ANSWER: Duration = Duration::from_millis(200);
 
 /// Watches how many messages of the durable are delivered and not settled.

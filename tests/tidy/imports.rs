@@ -117,12 +117,12 @@ fn may_import(layer: &str) -> Option<&'static [&'static str]> {
             "sinks",
             "stages",
         ],
-        "app" | "daemon" | "cli" | "main" | "lib" | "old_paths" => return None,
+        "app" | "daemon" | "cli" | "main" | "lib" | "compat" => return None,
         _ => panic!("src/{layer} is new: add it to `may_import` in tests/tidy/imports.rs"),
     })
 }
 
-/// The paths of earlier releases (src/old_paths.rs), each with the layer that has its items now.
+/// The paths of earlier releases (src/compat/old_paths.rs), each with the layer that has its items now.
 const OLD_PATHS: &[(&str, &str)] = &[
     ("backpressure", "disposition"),
     ("checks", "stages"),
@@ -192,7 +192,7 @@ fn layers_import_only_what_they_may() {
             .collect();
         for layer in layers {
             let is_allowed = layer == importer
-                || layer == "old_paths"
+                || layer == "compat"
                 || GROUND.contains(&&*layer)
                 || allowed.contains(&&*layer);
             if !is_allowed {
@@ -264,8 +264,12 @@ fn only_the_list_of_sinks_names_them() {
     let sinks = sinks();
     assert!(sinks.len() > 1, "{sinks:?}");
     let mut broken = Vec::new();
-    // The second one translates the keys of another program.
-    let may = ["src/sinks", "src/operations/config_import/keys.rs"];
+    // The last one translates the keys of another program.
+    let may = [
+        "src/sinks",
+        "src/compat/version_0_1.rs",
+        "src/operations/config_import/keys.rs",
+    ];
     let others = rust_files("src").into_iter();
     for path in others.filter(|path| !may.iter().any(|folder| path.starts_with(folder))) {
         let imports = imports(&path)

@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn what_readers_would_refuse_is_no_strict_json() {
+    fn json_that_readers_refuse_is_not_strict() {
         for text in [
             "",
             " ",

@@ -44,7 +44,7 @@ fn numbers_keep_their_kind() {
 }
 
 #[test]
-fn what_is_not_json_is_refused_with_its_place() {
+fn invalid_json_is_refused_with_its_position() {
     for (text, column) in [
         ("", 0),
         ("{", 1),
@@ -84,7 +84,7 @@ fn what_is_not_json_is_refused_with_its_place() {
 }
 
 #[test]
-fn what_json_allows_and_a_limit_forbids_is_refused_by_name() {
+fn json_beyond_a_limit_is_refused_by_name() {
     for (text, error) in [
         ("[]", "not a JSON object"),
         (" 1 ", "not a JSON object"),

@@ -4,7 +4,7 @@ use std::net::Ipv6Addr;
 
 use super::{REDACTED, Secret, kind_of};
 
-/// A server, and the sign-in of its URL.
+/// A server, and the authentication of its URL.
 pub(crate) struct Server {
     /// `host`, `host:port`, `nats://…`, `tls://…`, `ws://…` or `wss://…`, without user and password.
     pub(crate) address: String,
@@ -12,7 +12,7 @@ pub(crate) struct Server {
     pub(crate) user_info: Option<UserInfo>,
 }
 
-/// The sign-in of a URL, percent-decoded.
+/// The authentication of a URL, percent-decoded.
 #[derive(PartialEq, Eq)]
 pub(crate) enum UserInfo {
     /// `token@`
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_a_server_is_refused_with_its_reason() {
+    fn invalid_server_is_refused_with_its_reason() {
         for (text, error) in [
             ("ws://h/nats?token=x", ServerError::Trailing),
             ("http://h", ServerError::Scheme),

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::{Wrong, duration, instance, is_not_set};
+use super::{InvalidValue, duration, instance, is_not_set};
 use crate::base::input::expand_home;
 
 /// Collects what is wrong in one section. Keys are those of the section, without its name.
@@ -25,7 +25,7 @@ pub struct Mistake {
     /// The key with the value, or several keys that do not fit together.
     pub keys: Vec<String>,
     /// What is wrong, and what to do.
-    pub wrong: Wrong,
+    pub wrong: InvalidValue,
 }
 
 impl<'a> Checks<'a> {
@@ -96,7 +96,7 @@ impl<'a> Checks<'a> {
         let keys = keys.iter().map(|key| self.path_of(key)).collect();
         self.mistakes.push(Mistake {
             keys,
-            wrong: Wrong::new(what, remedy),
+            wrong: InvalidValue::new(what, remedy),
         });
     }
 
@@ -141,7 +141,7 @@ impl<'a> Checks<'a> {
     pub fn replace_instance(&mut self, key: &str, text: &mut String) {
         match instance::expand_with_partition(text, self.instance, self.partition) {
             Ok(expanded) => *text = expanded,
-            Err(Wrong { what, remedy }) => self.refuse(key, what, remedy),
+            Err(InvalidValue { what, remedy }) => self.refuse(key, what, remedy),
         }
     }
 

@@ -6,6 +6,9 @@ use jiff::SpanRelativeTo;
 use jiff::fmt::friendly::{Spacing, SpanParser, SpanPrinter};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+#[doc(hidden)]
+pub use crate::compat::old_paths::duration::*;
+
 /// The longest duration. NATS sends durations as a signed 64-bit number of nanoseconds.
 const LONGEST: Duration = Duration::from_nanos(i64::MAX.unsigned_abs());
 
@@ -14,7 +17,7 @@ pub(crate) const NEVER: &str = "never";
 
 /// A duration as a setting: text such as `1h30m` in the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Span(pub Duration);
+pub struct ConfigDuration(pub Duration);
 
 /// The text is not a duration, or the duration is too long. The message does not quote the text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -45,21 +48,21 @@ pub fn format(duration: Duration) -> String {
         .unsigned_duration_to_string(&duration.min(LONGEST))
 }
 
-impl Serialize for Span {
+impl Serialize for ConfigDuration {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_str(&format(self.0))
     }
 }
 
-impl<'de> Deserialize<'de> for Span {
+impl<'de> Deserialize<'de> for ConfigDuration {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = String::deserialize(deserializer)?;
         parse(&text).map(Self).map_err(serde::de::Error::custom)
     }
 }
 
-/// Lets a `Duration`, or an `Option` of one, be text in the file: `#[serde(with = "Span")]`.
-impl Span {
+/// Lets a `Duration`, or an `Option` of one, be text in the file: `#[serde(with = "ConfigDuration")]`.
+impl ConfigDuration {
     /// Writes the duration.
     ///
     /// # Errors
@@ -92,8 +95,8 @@ impl Span {
     }
 }
 
-impl From<Span> for Duration {
-    fn from(span: Span) -> Self {
+impl From<ConfigDuration> for Duration {
+    fn from(span: ConfigDuration) -> Self {
         span.0
     }
 }
@@ -121,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_a_duration_is_refused() {
+    fn invalid_duration_is_refused() {
         for text in [
             "",
             "  ",

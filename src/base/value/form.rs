@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer};
 
-use super::{ByteSize, DataType, Span, Url, duration, size};
+use super::{ByteSize, ConfigDuration, DataType, Url, duration, size};
 use crate::base::clock::Timestamp;
 use crate::base::closed_set::closed_set;
 use crate::base::json;
@@ -71,14 +71,14 @@ closed_set! {
 
 /// What is wrong with a value.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Wrong {
+pub struct InvalidValue {
     /// What is wrong. It quotes no text that could be a secret.
     pub what: String,
     /// What to do.
     pub remedy: String,
 }
 
-impl Wrong {
+impl InvalidValue {
     /// Says what is wrong, and what to do.
     pub fn new(what: impl Into<String>, remedy: impl Into<String>) -> Self {
         Self {
@@ -93,7 +93,7 @@ impl Form {
     ///
     /// # Errors
     /// The text does not have this form.
-    pub fn check(self, text: &str) -> Result<(), Wrong> {
+    pub fn check(self, text: &str) -> Result<(), InvalidValue> {
         let may_have_lines = matches!(
             self,
             Self::JsonObject
@@ -103,13 +103,16 @@ impl Form {
                 | Self::SecretText
         );
         if !may_have_lines && text.contains(char::is_control) {
-            return Err(Wrong::new(
+            return Err(InvalidValue::new(
                 "holds a control character",
                 "remove it; use one line only",
             ));
         }
         if !matches!(self, Self::JsonObject | Self::TextOrNothing) && text.trim().is_empty() {
-            return Err(Wrong::new("is empty", "give it a value, or remove the key"));
+            return Err(InvalidValue::new(
+                "is empty",
+                "give it a value, or remove the key",
+            ));
         }
         let (wrong, remedy) = match self {
             Self::Line
@@ -193,7 +196,7 @@ impl Form {
                 "write the name that LoadCredential= gives it in the unit",
             ),
         };
-        wrong.map_or(Ok(()), |what: String| Err(Wrong::new(what, remedy)))
+        wrong.map_or(Ok(()), |what: String| Err(InvalidValue::new(what, remedy)))
     }
 
     pub(crate) fn schema(self) -> Schema {
@@ -302,7 +305,7 @@ forms! {
 }
 
 has_form! {
-    Span: Duration,
+    ConfigDuration: Duration,
     ByteSize: Size,
     Timestamp: Time,
     SubjectPattern: Subject,

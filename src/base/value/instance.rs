@@ -1,7 +1,7 @@
 //! `{instance}` in a setting stands for `JETSINK_INSTANCE`, or for the host name. `{partition}`
 //! stands for the number of a partition.
 
-use super::Wrong;
+use super::InvalidValue;
 
 const PLACEHOLDER: &str = "{instance}";
 
@@ -16,12 +16,12 @@ pub(super) fn expand_with_partition(
     text: &str,
     instance: Option<&str>,
     partition: Option<&str>,
-) -> Result<String, Wrong> {
+) -> Result<String, InvalidValue> {
     let parts = text.split("{partition}").map(|part| expand(part, instance));
     let parts = parts.collect::<Result<Vec<_>, _>>()?;
     if partition.is_none() && parts.len() > 1 {
         let remedy = "set consumer.partitions, or remove {partition}";
-        return Err(Wrong::new(
+        return Err(InvalidValue::new(
             "contains braces for {partition}, but there are no partitions",
             remedy,
         ));
@@ -33,10 +33,13 @@ pub(super) fn expand_with_partition(
 ///
 /// # Errors
 /// The name is not known or not plain, or there are other braces.
-fn expand(text: &str, instance: Option<&str>) -> Result<String, Wrong> {
+fn expand(text: &str, instance: Option<&str>) -> Result<String, InvalidValue> {
     if text.replace(PLACEHOLDER, "").contains(['{', '}']) {
         let remedy = "write {instance} in lower case, or remove the braces";
-        return Err(Wrong::new("contains braces other than {instance}", remedy));
+        return Err(InvalidValue::new(
+            "contains braces other than {instance}",
+            remedy,
+        ));
     }
     if !text.contains(PLACEHOLDER) {
         return Ok(text.to_owned());
@@ -44,7 +47,7 @@ fn expand(text: &str, instance: Option<&str>) -> Result<String, Wrong> {
     let remedy = "set JETSINK_INSTANCE to a plain name, or remove {instance}";
     let Some(instance) = instance else {
         let what = "contains {instance}, but neither JETSINK_INSTANCE nor the host name is known";
-        return Err(Wrong::new(what, remedy));
+        return Err(InvalidValue::new(what, remedy));
     };
     let is_plain = |other: char| other.is_ascii_alphanumeric() || "._-".contains(other);
     if !(1..=LONGEST).contains(&instance.len())
@@ -53,7 +56,7 @@ fn expand(text: &str, instance: Option<&str>) -> Result<String, Wrong> {
     {
         let what = "contains {instance}, and its value must be 1 to 128 of A-Z, a-z, 0-9, `.`, `_`, `-`, and must not begin with \
             `.`";
-        return Err(Wrong::new(what, remedy));
+        return Err(InvalidValue::new(what, remedy));
     }
     Ok(text.replace(PLACEHOLDER, instance))
 }

@@ -17,16 +17,19 @@ pub use checks::{Checks, Mistake};
 pub(crate) use data_type::DataType;
 pub(crate) use data_type::Digits;
 pub use defaulted::Defaulted;
-pub use duration::Span;
+pub use duration::ConfigDuration;
 pub use form::{
-    Address, CredentialName, DataTypeName, FilePath, Form, HeaderName, JsonObject, JsonTexts, Name,
-    SecretText, Server, TextOrNothing, VariableName, Wrong,
+    Address, CredentialName, DataTypeName, FilePath, Form, HeaderName, InvalidValue, JsonObject,
+    JsonTexts, Name, SecretText, Server, TextOrNothing, VariableName,
 };
 pub use secret::Password;
 pub use size::ByteSize;
 #[cfg(feature = "postgres")]
 pub(crate) use url::PostgresUrl;
 pub use url::Url;
+
+#[doc(hidden)]
+pub use crate::compat::old_paths::value::*;
 
 /// Whether a path is not set. For `#[serde(skip_serializing_if)]` on a path that has no default.
 #[must_use]

@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_be_a_part_of_a_password_is_not_taken_for_a_host() {
+    fn possible_part_of_a_password_is_not_taken_for_a_host() {
         assert_shown(&[
             ("postgres://me:hun/te?r@2@db/app", "postgres://[redacted]"),
             ("postgres://me:12?a=b@db/app", "postgres://[redacted]"),

@@ -6,7 +6,7 @@ use crate::cli::output::{self, on_one_line};
 use crate::config::Settings;
 use crate::operations::audit::{Outcome, RepairPlan};
 
-/// Returns whether the repair may run. A plan that writes nothing needs no answer.
+/// Returns whether the repair may run. A plan that writes nothing needs no response.
 pub(super) fn confirm(
     plan: &RepairPlan,
     settings: &Settings,

@@ -3,7 +3,7 @@
 //!
 //! Exit codes of `plan`: 0 = nothing to do, 2 = changes are pending, 78 = jetsink refuses a change. Of `apply`: 0 = the durable
 //! is what the file says, 1 = the operator did not agree, the server refuses the change, or somebody else has changed the
-//! durable, 78 = jetsink refuses a change, and has changed nothing. Of all: 69 = the server does not answer, or does not have the
+//! durable, 78 = jetsink refuses a change, and has changed nothing. Of all: 69 = the server does not respond, or does not have the
 //! stream or the durable.
 
 mod print;

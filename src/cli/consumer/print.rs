@@ -1,4 +1,4 @@
-//! Writes the answers of `jetsink consumer`.
+//! Writes the responses of `jetsink consumer`.
 
 use std::process::ExitCode;
 

@@ -109,7 +109,7 @@ impl Failure {
             Self::Operation(error) => error,
         };
         let code = match error {
-            // The program that reads the answer has ended (`| head`). That is not an error.
+            // The program that reads the response has ended (`| head`). That is not an error.
             DlqError::Output(error) if error.kind() == io::ErrorKind::BrokenPipe => {
                 return ExitCode::SUCCESS;
             }

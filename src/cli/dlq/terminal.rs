@@ -25,7 +25,7 @@ const MAX_NOTES: usize = 20;
 pub(in crate::cli) struct Terminal(Mutex<Screen>);
 
 struct Screen {
-    /// Dropped first, so that the progress line is erased before the rest of the answer is written.
+    /// Dropped first, so that the progress line is erased before the rest of the response is written.
     phase: Option<Phase>,
     answer: BufWriter<Stdout>,
     is_answer_on_terminal: bool,
@@ -61,7 +61,7 @@ impl Terminal {
         })))
     }
 
-    /// Writes whole lines of the answer.
+    /// Writes whole lines of the response.
     pub(super) fn answer(&self, text: &str) -> io::Result<()> {
         let mut screen = self.0.lock();
         let overflows = screen.answer.buffer().len() + text.len() >= screen.answer.capacity();
@@ -72,7 +72,7 @@ impl Terminal {
         }
     }
 
-    /// Ends the phase, and makes sure that the answer is written.
+    /// Ends the phase, and makes sure that the response is written.
     pub(super) fn flush(&self) -> io::Result<()> {
         let mut screen = self.0.lock();
         screen.phase = None;

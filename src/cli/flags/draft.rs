@@ -7,7 +7,7 @@ use sha2::{Digest as _, Sha256};
 use super::PipelineFlags;
 use super::server::{Secrets, Server};
 use super::text::Text;
-use crate::base::value::{Url, Wrong};
+use crate::base::value::{InvalidValue, Url};
 use crate::cli::output::{quoted, to_stderr};
 use crate::cli::{EXIT_CONFIG, fail};
 use crate::operations::arguments::WrittenTime;
@@ -44,7 +44,8 @@ impl Draft {
     pub(super) fn new(flags: &PipelineFlags, stream: &str, to: &Url) -> Result<Self, ExitCode> {
         let plain_name = plain_name(stream);
         let table = flags.table.as_deref().unwrap_or(&plain_name);
-        let refuse = |Wrong { what, remedy }| fail(EXIT_CONFIG, &format!("--to: {what}; {remedy}"));
+        let refuse =
+            |InvalidValue { what, remedy }| fail(EXIT_CONFIG, &format!("--to: {what}; {remedy}"));
         let (sink, destination) = Address::new(to.expose(), table).resolve().map_err(refuse)?;
         if flags.table.is_some() && !destination.keys().iter().any(|(key, _)| *key == "table") {
             let text = format!("--table: the {sink} sink has no tables; remove the flag");

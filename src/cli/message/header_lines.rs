@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_client_could_send_is_refused_and_not_quoted() {
+    fn invalid_header_is_refused_and_not_quoted() {
         for json in [
             r#"["CANARY"]"#,
             r#"["A B: CANARY"]"#,

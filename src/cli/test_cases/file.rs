@@ -21,7 +21,7 @@ pub(super) enum CasesError {
     #[error("{}: there is no [[case]]", path.display())]
     Empty { path: PathBuf },
     #[error("{}:{line}: {what}", path.display())]
-    Wrong {
+    InvalidValue {
         path: PathBuf,
         line: usize,
         what: String,
@@ -102,7 +102,7 @@ impl CaseFile<'_> {
             .take(offset)
             .filter(|byte| *byte == b'\n')
             .count();
-        CasesError::Wrong {
+        CasesError::InvalidValue {
             path: self.path.to_path_buf(),
             line,
             what,

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::base::value::Wrong;
+use crate::base::value::InvalidValue;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Language {
@@ -16,11 +16,11 @@ impl Language {
     ///
     /// # Errors
     /// The text is in another language than the extension says.
-    pub(super) fn choose(path: &Path, text: &str) -> Result<Self, Wrong> {
+    pub(super) fn choose(path: &Path, text: &str) -> Result<Self, InvalidValue> {
         match (Self::of_name(path), Self::of_text(text)) {
             // JSON is a subset of YAML.
             (Some(Self::Yaml), Some(Self::Json)) => Ok(Self::Yaml),
-            (Some(named), Some(found)) if named != found => Err(Wrong::new(
+            (Some(named), Some(found)) if named != found => Err(InvalidValue::new(
                 format!(
                     "the text begins as {}, but the file name says {}",
                     found.name(),

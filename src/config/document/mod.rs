@@ -10,7 +10,7 @@ use self::language::Language;
 use super::problem::{ConfigError, Place, Problem, printable};
 use super::written::{Findings, Written};
 use crate::base::input::{Input, InputError, SMALL_FILE};
-use crate::base::value::Wrong;
+use crate::base::value::InvalidValue;
 
 /// The text of the file.
 ///
@@ -40,7 +40,7 @@ pub(super) fn parse(text: &str, path: &Path, findings: &mut Findings) -> Written
         Ok(Language::Toml) => document.toml(),
         Ok(Language::Yaml) => document.yaml(),
         Ok(Language::Json) => document.json(),
-        Err(Wrong { what, remedy }) => {
+        Err(InvalidValue { what, remedy }) => {
             document.findings.problems.push(Problem {
                 place: document.place(None),
                 key: None,
@@ -85,7 +85,7 @@ impl Document<'_> {
             .insert(path.to_owned(), self.place(line));
     }
 
-    fn refuse(&mut self, path: &str, line: Option<usize>, wrong: Wrong) {
+    fn refuse(&mut self, path: &str, line: Option<usize>, wrong: InvalidValue) {
         self.findings
             .refuse(self.place(line), &printable(path), wrong);
     }
@@ -118,7 +118,7 @@ impl Document<'_> {
             self.refuse(
                 path,
                 line,
-                Wrong::new("is not a finite number", "write a number such as 1.5"),
+                InvalidValue::new("is not a finite number", "write a number such as 1.5"),
             );
         }
         serde_json::Number::from_f64(number).map(Into::into)

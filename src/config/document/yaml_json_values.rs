@@ -12,7 +12,7 @@ use serde_json::{Map, Value};
 
 use super::Document;
 use crate::base::json;
-use crate::base::value::Wrong;
+use crate::base::value::InvalidValue;
 use crate::config::keys::join;
 
 /// The most bytes of paths and strings in a document. YAML aliases can multiply a small file.
@@ -225,7 +225,7 @@ impl<'de> Visitor<'de> for Node<'_, '_> {
                 self.document.refuse(
                     &path,
                     line,
-                    Wrong::new("is written twice", "keep one of them"),
+                    InvalidValue::new("is written twice", "keep one of them"),
                 );
             }
         }

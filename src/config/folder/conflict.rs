@@ -1,6 +1,6 @@
 //! What two pipelines cannot both use.
 
-use crate::base::value::Wrong;
+use crate::base::value::InvalidValue;
 use crate::config::{Problem, Settings};
 
 use super::PipelineFile;
@@ -12,7 +12,7 @@ pub(crate) fn conflict(file: &PipelineFile, other: &str, theirs: &Settings) -> O
         .or_else(|| shared_stdout(ours, theirs))
         .or_else(|| shared_destination(ours, theirs))?;
     let what = format!("the pipeline {other} uses {resource} too");
-    Some(file.problem(&key, Wrong::new(what, remedy)))
+    Some(file.problem(&key, InvalidValue::new(what, remedy)))
 }
 
 /// The key that names a resource, the resource in words, and the remedy.

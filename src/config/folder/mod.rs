@@ -14,7 +14,7 @@ pub(crate) use self::conflict::{conflict, reads_same_stream, uses_same_account};
 use super::extends::{Chain, Layers, identity};
 use super::{ConfigError, Environment, Loaded, Origin, Place, Problem, Settings, document};
 use crate::base::input::{Input, expand_home};
-use crate::base::value::Wrong;
+use crate::base::value::InvalidValue;
 use crate::telemetry::{AdminSettings, LoggingSettings};
 
 /// The configuration of a folder.
@@ -166,7 +166,7 @@ impl PipelineFile {
             .find(|place| matches!(place, Place::File { .. }))
     }
 
-    fn problem(&self, key: &str, Wrong { what, remedy }: Wrong) -> Problem {
+    fn problem(&self, key: &str, InvalidValue { what, remedy }: InvalidValue) -> Problem {
         let mut entries = self.loaded.effective.entries().iter();
         let entry = entries.find(|entry| entry.path == key);
         let place = entry.and_then(|entry| written_at(&entry.origin));
@@ -214,7 +214,7 @@ fn check(
     let loaded = super::check(layers?, &path, environment)?;
     let file = PipelineFile { path, loaded };
     if file.loaded.settings.partitioned.is_some() {
-        let wrong = Wrong::new(
+        let wrong = InvalidValue::new(
             "a pipeline of a folder cannot have partitions",
             "move the file out of the folder, and run it in daemons of its own with -c FILE",
         );

@@ -551,7 +551,7 @@ fn headers_have_one_meaning() {
 }
 
 #[test]
-fn what_is_allowed_and_yet_worth_a_word() {
+fn risky_settings_warn() {
     let text = MINIMAL.replace(
         "[consumer]",
         "[consumer]\nfilter_subjects = [\"a.b\", \"c.>\", \"d\"]",
@@ -614,7 +614,7 @@ fn rules_have_their_lines() {
 }
 
 #[test]
-fn what_show_config_writes_of_rules_loads_again_to_the_same_settings() {
+fn shown_rules_load_to_the_same_settings() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/config/signed.toml");
     let loaded = crate::config::load(std::path::Path::new(path), &Environment::default()).unwrap();
     let text = loaded.effective.to_toml();
@@ -639,7 +639,7 @@ fn what_show_config_writes_of_rules_loads_again_to_the_same_settings() {
 }
 
 #[test]
-fn what_a_dead_letter_hides_and_where_it_goes() {
+fn dead_letter_settings_choose_redaction_and_subject() {
     let dead_letter = |lines: &str| {
         let lines = format!("[dead_letter]\nsubject = \"dlq\"\n{lines}");
         settings(&lines).dead_letter.unwrap()

@@ -193,7 +193,7 @@ fn order_and_deadlines() {
 }
 
 #[test]
-fn what_rests_on_a_wrong_value_is_not_judged() {
+fn checks_that_need_an_invalid_value_are_skipped() {
     let found = problems(with(&[
         ("delivery.batch_size", "many"),
         ("size_policy.max_batch_messages", "5"),
@@ -528,7 +528,7 @@ fn where_a_durable_starts_and_what_it_carries() {
 }
 
 #[test]
-fn what_is_allowed_and_yet_worth_a_word() {
+fn risky_settings_warn() {
     for (overrides, word) in [
         (&[] as &[(&str, &str)], "dead_letter: not configured"),
         (

@@ -15,7 +15,7 @@ use crate::stages::GateSettings;
 use crate::telemetry::{AdminSettings, LoggingSettings};
 
 #[test]
-fn what_is_not_written_has_the_defaults_of_the_components() {
+fn missing_keys_have_the_defaults_of_the_components() {
     let settings = with(&[]).unwrap().settings;
     assert_eq!(
         settings.delivery,
@@ -328,7 +328,7 @@ fn every_value_says_where_it_comes_from() {
 }
 
 #[test]
-fn what_show_config_writes_loads_again_to_the_same_settings() {
+fn shown_configuration_loads_to_the_same_settings() {
     let loaded = with(&[
         ("dead_letter.subject", "dlq.x"),
         ("delivery.linger", "1s500ms"),

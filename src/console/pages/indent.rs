@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_strict_json_is_left_alone() {
+    fn body_that_is_not_strict_json_is_left_alone() {
         for body in [r#"{"a":1,"a":2}"#, "{\"a\":", "text", ""] {
             assert!(indent(body.as_bytes(), &(0..0)).is_none(), "{body}");
         }

@@ -15,7 +15,7 @@ use crate::console::Console;
 use crate::console::job::{Job, State as JobState};
 use crate::console::params::Params;
 use crate::console::transcript::Line;
-use crate::console::work::{Action, Figures, MAX_LETTERS, Preview, Way, Work};
+use crate::console::work::{Action, Figures, MAX_LETTERS, Preview, RedriveRoute, Work};
 use crate::operations::dead_letters::DlqError;
 
 const MAX_CAUSES: usize = 5;
@@ -75,9 +75,9 @@ pub(super) async fn start(
     let params = Params::of_form(&form);
     let backend = &console.backend;
     let default_way = if params.get("action") == Some("redrive") && params.get("way").is_none() {
-        Way::recommended(backend, backend.pipelines()?).await?
+        RedriveRoute::recommended(backend, backend.pipelines()?).await?
     } else {
-        Way::Publish
+        RedriveRoute::Publish
     };
     let work = Work::of(&params, default_way)?;
     Ok(to_page(&console.jobs.start(work, backend)))

@@ -8,7 +8,7 @@ use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse as _, Response};
 
 use super::body::Body;
-use super::text::{Outlook, Row, age, long, short, time};
+use super::text::{PreviewText, Row, age, long, short, time};
 use super::{Page, Problem, render};
 use crate::base::position::Position;
 use crate::config::Settings;
@@ -57,7 +57,7 @@ struct Header {
 
 /// What the current configuration makes of the message.
 struct Now {
-    outlook: Outlook,
+    outlook: PreviewText,
     /// The body after a transform that changes the message.
     transformed: Option<Body>,
     /// Columns and values, for a table.
@@ -153,7 +153,7 @@ pub(super) async fn download(
 impl Now {
     fn unknown(why: &str) -> Self {
         Self {
-            outlook: Outlook::unknown(why),
+            outlook: PreviewText::unknown(why),
             transformed: None,
             row: Vec::new(),
             rejection: None,
@@ -164,7 +164,7 @@ impl Now {
         let mut originals = Originals::new(&session.connection);
         let forecast = forecast(original, &mut originals, settings).await;
         let mut now = Self {
-            outlook: Outlook::of(&forecast, settings),
+            outlook: PreviewText::of(&forecast, settings),
             transformed: None,
             row: Vec::new(),
             rejection: None,

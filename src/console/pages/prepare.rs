@@ -9,7 +9,7 @@ use super::text::letters;
 use super::{Page, render};
 use crate::console::Console;
 use crate::console::params::Params;
-use crate::console::work::{MAX_LETTERS, Scope, Way};
+use crate::console::work::{MAX_LETTERS, RedriveRoute, Scope};
 use crate::operations::dead_letters::pipelines::Pipelines;
 
 #[derive(Template)]
@@ -57,8 +57,8 @@ pub(super) async fn show(State(console): State<Arc<Console>>, RawQuery(query): R
         .all()
         .iter()
         .any(|pipeline| pipeline.settings().dead_letter.is_some());
-    let prefers_pipeline =
-        sink.is_some() && Way::recommended(backend, pipelines).await? == Way::Pipeline;
+    let prefers_pipeline = sink.is_some()
+        && RedriveRoute::recommended(backend, pipelines).await? == RedriveRoute::Pipeline;
     let chosen = match (
         scope.sequences.as_slice(),
         scope.filter.conditions.as_slice(),

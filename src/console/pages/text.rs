@@ -106,14 +106,14 @@ impl Row {
 
 /// What the current configuration would do with a message.
 #[derive(Clone)]
-pub(in crate::console) struct Outlook {
+pub(in crate::console) struct PreviewText {
     /// The class of the theme: `good`, `warn` or `bad`.
     pub(super) state: &'static str,
     pub(super) verdict: &'static str,
     pub(super) detail: String,
 }
 
-impl Outlook {
+impl PreviewText {
     pub(in crate::console) fn of(forecast: &Result<Outcome, Kept>, settings: &Settings) -> Self {
         let (state, verdict, detail) = match forecast {
             Ok(Outcome::Stored(_)) => {

@@ -265,7 +265,7 @@ fn a_letter_of_nats_sinks_tells_what_it_has() {
 }
 
 #[test]
-fn what_is_no_letter_is_none() {
+fn foreign_message_is_no_letter() {
     let with_schema =
         |schema: &str| format!(r#"{{"schema":"{schema}","subject":"a","payload":{{}}}}"#);
     assert!(summarise(&Headers::new(), with_schema(SCHEMA).as_bytes()).is_some());

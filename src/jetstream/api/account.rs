@@ -6,7 +6,7 @@ use serde::Deserialize;
 
 use super::{StreamConfig, limit};
 
-/// The answer to `INFO`: the usage and the limits of an account, or of one of its tiers.
+/// The response to `INFO`: the usage and the limits of an account, or of one of its tiers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 #[expect(missing_docs, reason = "the names are the server's")]

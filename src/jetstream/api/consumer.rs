@@ -13,7 +13,7 @@ use crate::base::subject::SubjectPattern;
 const DEFAULT_ACK_WAIT: u64 = 30_000_000_000;
 const DEFAULT_MAX_WAITING: u64 = 512;
 
-/// The answer to `CONSUMER.INFO`.
+/// The response to `CONSUMER.INFO`.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[expect(missing_docs, reason = "the names are the server's")]
 pub struct ConsumerInfo {
@@ -100,7 +100,7 @@ fn none_negative<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<u64>,
         .collect())
 }
 
-/// The answer to `CONSUMER.INFO` with the whole configuration. An update sends it back, so it must keep the fields that jetsink
+/// The response to `CONSUMER.INFO` with the whole configuration. An update sends it back, so it must keep the fields that jetsink
 /// does not know.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct WholeConsumer {
@@ -112,9 +112,9 @@ pub struct WholeConsumer {
 
 impl<'de> Deserialize<'de> for WholeConsumer {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let answer = Value::deserialize(deserializer)?;
-        let facts = ConsumerInfo::deserialize(&answer).map_err(D::Error::custom)?;
-        let config = answer
+        let response = Value::deserialize(deserializer)?;
+        let facts = ConsumerInfo::deserialize(&response).map_err(D::Error::custom)?;
+        let config = response
             .get("config")
             .and_then(Value::as_object)
             .cloned()

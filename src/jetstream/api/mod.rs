@@ -11,11 +11,14 @@ mod transform;
 
 pub use account::{AccountInfo, AccountLimits};
 pub use consumer::{ConsumerConfig, ConsumerInfo, SequenceInfo, WholeConsumer};
-pub use response::{ConsumerList, Failure, Look, PubAck, StreamNames};
+pub use response::{ConsumerList, Failure, PubAck, StreamNames, StreamSnapshot};
 pub use stream::{
     ClusterInfo, ConsumerLimits, PeerInfo, StreamConfig, StreamInfo, StreamSource, StreamState,
 };
 pub(crate) use transform::SubjectTransform;
+
+#[doc(hidden)]
+pub use crate::compat::old_paths::api::*;
 
 /// The prefix of the account's own API. Domains and imported APIs have other prefixes.
 pub const OWN_API: &str = "$JS.API";

@@ -27,7 +27,7 @@ impl fmt::Display for Failure {
     }
 }
 
-/// The answer of a stream to a publish.
+/// The response of a stream to a publish.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct PubAck {
@@ -45,7 +45,7 @@ pub struct PubAck {
 
 /// A stream and its durable at one time.
 #[derive(Clone, Debug, Default)]
-pub struct Look {
+pub struct StreamSnapshot {
     /// The stream.
     pub stream: StreamInfo,
     /// The durable, read after the stream.
@@ -62,7 +62,7 @@ pub struct Look {
     pub at: Duration,
 }
 
-/// The answer to `STREAM.NAMES`.
+/// The response to `STREAM.NAMES`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct StreamNames {

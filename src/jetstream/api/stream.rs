@@ -10,7 +10,7 @@ use super::{limit, nanoseconds};
 /// The clocks of the servers in a cluster are assumed to differ by less than this, in nanoseconds.
 const CLOCK_SKEW: i64 = 500_000_000;
 
-/// The answer to `STREAM.INFO`.
+/// The response to `STREAM.INFO`.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 pub struct StreamInfo {
     /// When the stream was created. Some servers move this time forward when they restart.
@@ -24,7 +24,7 @@ pub struct StreamInfo {
     pub cluster: Option<ClusterInfo>,
     /// The JetStream domain, if the server has one.
     pub domain: Option<String>,
-    /// The number of subjects on all pages of the answer.
+    /// The number of subjects on all pages of the response.
     #[serde(default)]
     pub total: usize,
     /// The time of the server at this response. Empty before version 2.10.

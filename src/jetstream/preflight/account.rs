@@ -1,6 +1,6 @@
 //! The account: whether it has JetStream, and how full its limits are.
 
-use super::facts::{Facts, NEARLY_FULL, NoJetStream, Seen, percent};
+use super::facts::{Facts, FetchResult, NEARLY_FULL, NoJetStream, percent};
 use super::plan::Plan;
 use crate::diagnostics::{Code, Finding};
 use crate::jetstream::api::AccountInfo;
@@ -9,7 +9,7 @@ use crate::jetstream::api::AccountInfo;
 pub const NO_JETSTREAM_REMEDY: &str =
     "enable JetStream on the server and for the account, or use the credentials of another account";
 
-/// Whether JetStream is off or does not answer. Then nothing else is known.
+/// Whether JetStream is off or does not respond. Then nothing else is known.
 pub(super) fn is_without_jetstream(
     plan: &Plan,
     facts: &Facts,
@@ -31,7 +31,7 @@ pub(super) fn is_without_jetstream(
     true
 }
 
-/// The finding for an API that sends only one answer to each request.
+/// The finding for an API that sends only one response to each request.
 #[must_use]
 pub fn answered_once() -> Finding {
     Finding::refusal(
@@ -46,13 +46,13 @@ pub(super) fn assess(facts: &Facts, findings: &mut Vec<Finding>) {
         findings.push(answered_once());
     }
     let account = match &facts.account {
-        Seen::Found(account) => account,
-        Seen::Unseen(why) => {
+        FetchResult::Found(account) => account,
+        FetchResult::Unseen(why) => {
             let seen = format!("jetsink cannot read the account's usage and limits: {why}");
             findings.push(Finding::info(Code::AccountState, seen));
             return;
         }
-        Seen::Missing | Seen::NotAsked => return,
+        FetchResult::Missing | FetchResult::NotAsked => return,
     };
     let mut used = Vec::new();
     for (tier, usage) in &account.tiers {

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::creation::{IMPOSED_REMEDY, vanished_durable, waiting_work_queue};
-use super::facts::{Facts, Outcome, Seen};
-use super::plan::{Past, Plan, overlaps, time};
+use super::facts::{Facts, FetchResult, Outcome};
+use super::plan::{DestinationHistory, Plan, overlaps, time};
 use crate::base::subject::without_partition;
 use crate::diagnostics::{Code, Finding};
 use crate::jetstream::api::{ConsumerConfig, ConsumerInfo, StreamInfo, limit};
@@ -46,7 +46,7 @@ pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
         findings.push(Finding::info(Code::DurableToBeChanged, seen));
     }
     match &facts.durable {
-        Seen::Found(durable) => {
+        FetchResult::Found(durable) => {
             findings.push(standpoint(durable));
             state(durable, findings);
             configuration(
@@ -56,10 +56,10 @@ pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
                 findings,
             );
         }
-        Seen::Missing if plan.may_create && has_lost_its_position(&plan.past, facts) => {
+        FetchResult::Missing if plan.may_create && has_lost_its_position(&plan.past, facts) => {
             findings.push(vanished_durable(stream, name));
         }
-        Seen::Missing if plan.first_run_only && may_repeat(plan, facts) => {
+        FetchResult::Missing if plan.first_run_only && may_repeat(plan, facts) => {
             let seen = format!(
                 "durable {name} does not exist; a new one would deliver every message that stream {stream} holds, and the sink \
                  may already have some of them"
@@ -68,7 +68,7 @@ pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
                 consumer.deliver_policy";
             findings.push(Finding::refusal(Code::DurableMissing, seen, remedy));
         }
-        Seen::Missing if plan.may_create => {
+        FetchResult::Missing if plan.may_create => {
             let guarded = facts.stream.found().filter(|_| plan.defaulted.mode);
             if let Some(refusal) = guarded.and_then(|stream| waiting_work_queue(stream, name)) {
                 return findings.push(refusal);
@@ -80,12 +80,12 @@ pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
                 None => outside(&plan.filters, plan, facts, findings),
             }
         }
-        Seen::Missing => findings.push(Finding::refusal(
+        FetchResult::Missing => findings.push(Finding::refusal(
             Code::DurableMissing,
             format!("durable {name} of stream {stream} does not exist"),
             "create it (jetsink consumer apply), or set consumer.mode = \"create_if_missing\"",
         )),
-        Seen::Unseen(why) => {
+        FetchResult::Unseen(why) => {
             let denied = facts
                 .trials
                 .iter()
@@ -98,13 +98,13 @@ pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
             };
             findings.push(Finding::warning(Code::NotSeen, seen, remedy));
         }
-        Seen::NotAsked => {}
+        FetchResult::NotAsked => {}
     }
 }
 
 /// Whether the sink has records of an earlier durable of this stream.
-fn has_lost_its_position(past: &Past, facts: &Facts) -> bool {
-    let Past::FedBy { stream_created } = past else {
+fn has_lost_its_position(past: &DestinationHistory, facts: &Facts) -> bool {
+    let DestinationHistory::FedBy { stream_created } = past else {
         return false;
     };
     let stream = facts
@@ -118,7 +118,7 @@ fn has_lost_its_position(past: &Past, facts: &Facts) -> bool {
 fn may_repeat(plan: &Plan, facts: &Facts) -> bool {
     let keeps =
         |stream: &StreamInfo| stream.config.keeps_what_is_settled() && stream.state.messages > 0;
-    !matches!(plan.past, Past::New { .. }) && facts.stream.found().is_none_or(keeps)
+    !matches!(plan.past, DestinationHistory::New { .. }) && facts.stream.found().is_none_or(keeps)
 }
 
 /// The configuration of the durable, present or planned.
@@ -309,9 +309,9 @@ fn deliveries(plan: &Plan, config: &ConsumerConfig, facts: &Facts, findings: &mu
         findings.push(Finding::warning(Code::MaxDeliverTooSmall, seen, remedy));
     }
     let unwatched = match &facts.advisory_streams {
-        Seen::Found(streams) => streams.is_empty(),
-        Seen::Missing => true,
-        Seen::Unseen(_) | Seen::NotAsked => false,
+        FetchResult::Found(streams) => streams.is_empty(),
+        FetchResult::Missing => true,
+        FetchResult::Unseen(_) | FetchResult::NotAsked => false,
     };
     if unwatched {
         let seen = format!(

@@ -1,7 +1,7 @@
 //! Whether the server will refuse the durable that the daemon creates or changes at its start.
 
-use super::facts::{Facts, Seen};
-use super::plan::{Past, Plan, time};
+use super::facts::{Facts, FetchResult};
+use super::plan::{DestinationHistory, Plan, time};
 use crate::base::text::counted;
 use crate::diagnostics::{Code, Finding};
 use crate::jetstream::api::{StreamInfo, limit};
@@ -45,7 +45,7 @@ fn against_the_stream(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
         return;
     };
     let (name, durable, retention) = (&plan.stream, &plan.durable, &stream.config.retention);
-    if facts.durable == Seen::Missing {
+    if facts.durable == FetchResult::Missing {
         let policy = &wanted.deliver_policy;
         if retention == "workqueue" && policy != "all" {
             let seen = format!(
@@ -82,7 +82,7 @@ fn against_the_stream(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
         }
     }
     let pending = wanted.max_ack_pending;
-    let gives_way = plan.defaulted.max_ack_pending && facts.durable == Seen::Missing;
+    let gives_way = plan.defaulted.max_ack_pending && facts.durable == FetchResult::Missing;
     let most = limit(stream.config.consumer_limits.max_ack_pending).filter(|_| !gives_way);
     if let Some(most) = most.filter(|most| limit(pending).is_some_and(|wanted| wanted > *most)) {
         let seen = format!(
@@ -110,7 +110,7 @@ fn against_the_stream(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
 /// An empty directory, although the durable has settled messages: perhaps its disk is not mounted. Files that are written below
 /// the mount point are hidden as soon as the disk is there.
 pub(super) fn directory(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
-    let Past::New {
+    let DestinationHistory::New {
         empty_directory: Some(directory),
     } = &plan.past
     else {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::facts::{Facts, NEARLY_FULL, Seen, percent};
+use super::facts::{Facts, FetchResult, NEARLY_FULL, percent};
 use super::only_copy;
 use super::plan::{Plan, overlaps, time};
 use crate::base::subject::SubjectPattern;
@@ -274,7 +274,7 @@ pub(super) fn advisories(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>
         format!(
             "stream {stream} does not exist, or does not capture the advisories of durable {own}"
         )
-    } else if facts.advisory_durable == Seen::Missing && !plan.may_create {
+    } else if facts.advisory_durable == FetchResult::Missing && !plan.may_create {
         format!("stream {stream} captures the advisories, but its durable {durable} does not exist")
     } else {
         return;
@@ -303,11 +303,11 @@ pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
             .flat_map(|keeps| only_copy::assess(&plan.stream, keeps, letters.left_out)),
     );
     match &facts.dead_letters.capturing {
-        Seen::Found(streams) if streams.is_empty() => {
+        FetchResult::Found(streams) if streams.is_empty() => {
             findings.push(missing(letters.stream.as_deref(), &letters.pattern));
             return;
         }
-        Seen::Found(streams) => {
+        FetchResult::Found(streams) => {
             if let Some(elsewhere) =
                 captured_elsewhere(letters.stream.as_deref(), &letters.pattern, streams)
             {
@@ -315,10 +315,10 @@ pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
                 return;
             }
         }
-        Seen::Missing | Seen::Unseen(_) | Seen::NotAsked => {}
+        FetchResult::Missing | FetchResult::Unseen(_) | FetchResult::NotAsked => {}
     }
     match &facts.dead_letters.stream {
-        Seen::Found(stream) => {
+        FetchResult::Found(stream) => {
             let source = facts.stream.found().map(|stream| &stream.config);
             let durable = facts.configuration();
             let filters = durable.map_or_else(|| plan.filters.clone(), ConsumerConfig::filters);
@@ -343,13 +343,13 @@ pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
                 format!("dead letters go to {pattern} in stream {name}: {limits}, {stored} stored");
             findings.push(Finding::info(Code::DeadLetterStream, seen));
         }
-        Seen::Missing => findings.push(missing(letters.stream.as_deref(), &letters.pattern)),
-        Seen::Unseen(why) => {
+        FetchResult::Missing => findings.push(missing(letters.stream.as_deref(), &letters.pattern)),
+        FetchResult::Unseen(why) => {
             let seen = format!("the dead-letter stream cannot be read: {why}");
             let remedy = "grant what jetsink permissions prints, and set dead_letter.stream to the stream's name";
             findings.push(Finding::warning(Code::NotSeen, seen, remedy));
         }
-        Seen::NotAsked => {}
+        FetchResult::NotAsked => {}
     }
 }
 

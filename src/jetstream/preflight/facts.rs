@@ -6,7 +6,7 @@ use crate::jetstream::api::{AccountInfo, ConsumerConfig, ConsumerInfo, StreamInf
 
 /// The result of a request.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub enum Seen<T> {
+pub enum FetchResult<T> {
     /// It exists.
     Found(T),
     /// It does not exist.
@@ -18,8 +18,8 @@ pub enum Seen<T> {
     NotAsked,
 }
 
-impl<T> Seen<T> {
-    /// The answer, if there is one.
+impl<T> FetchResult<T> {
+    /// The response, if there is one.
     #[must_use]
     pub const fn found(&self) -> Option<&T> {
         match self {
@@ -37,13 +37,13 @@ pub struct Facts {
     /// Why JetStream does not work, if it does not.
     pub without_jetstream: Option<NoJetStream>,
     /// The usage of the account. Only `jetsink check` reads it.
-    pub account: Seen<AccountInfo>,
-    /// The API sends only the first answer to each request. Only `jetsink check` tries this, and not every stream can show it.
+    pub account: FetchResult<AccountInfo>,
+    /// The API sends only the first response to each request. Only `jetsink check` tries this, and not every stream can show it.
     pub answers_once: bool,
     /// The stream.
-    pub stream: Seen<StreamInfo>,
+    pub stream: FetchResult<StreamInfo>,
     /// The durable.
-    pub durable: Seen<ConsumerInfo>,
+    pub durable: FetchResult<ConsumerInfo>,
     /// The stream as it was read after the durable, if it ends before the durable's position.
     pub stream_behind_durable: Option<StreamInfo>,
     /// The daemon has just created the durable.
@@ -59,7 +59,7 @@ pub struct Facts {
     /// Why the server has refused a dry run of the durable that is to be created or changed.
     pub refused: Option<String>,
     /// All consumers of the stream, with the durable.
-    pub consumers: Seen<Vec<ConsumerInfo>>,
+    pub consumers: FetchResult<Vec<ConsumerInfo>>,
     /// Messages that are stored and will not be delivered again.
     pub exhausted: Exhausted,
     /// The sequence and the subject of the oldest message of a work queue, unless it is a schedule.
@@ -73,9 +73,9 @@ pub struct Facts {
     /// The dead-letter stream.
     pub dead_letters: DeadLetterFacts,
     /// Streams that capture the advisories of the durable.
-    pub advisory_streams: Seen<Vec<String>>,
+    pub advisory_streams: FetchResult<Vec<String>>,
     /// The durable on the advisory stream.
-    pub advisory_durable: Seen<ConsumerInfo>,
+    pub advisory_durable: FetchResult<ConsumerInfo>,
     /// Permissions that were tried.
     pub trials: Vec<Trial>,
     /// The present time, in nanoseconds since 1970.
@@ -87,7 +87,7 @@ pub struct Facts {
 pub enum NoJetStream {
     /// The server says that it is disabled.
     Off(String),
-    /// No answer: it is disabled, in another domain, or its servers are down.
+    /// No response: it is disabled, in another domain, or its servers are down.
     Silent(String),
 }
 
@@ -115,9 +115,9 @@ pub struct Exhausted {
 #[derive(Clone, Debug, Default)]
 pub struct DeadLetterFacts {
     /// Streams that capture the subject of dead letters.
-    pub capturing: Seen<Vec<String>>,
+    pub capturing: FetchResult<Vec<String>>,
     /// The stream itself.
-    pub stream: Seen<StreamInfo>,
+    pub stream: FetchResult<StreamInfo>,
 }
 
 /// The test of one permission.
@@ -136,7 +136,7 @@ pub enum Outcome {
     Granted,
     /// It is denied.
     Denied,
-    /// The server did not answer.
+    /// The server did not respond.
     NoAnswer,
 }
 

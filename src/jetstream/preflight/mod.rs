@@ -1,9 +1,7 @@
 //! Finds what is wrong with a stream, its durable and the dead-letter stream. Pure: it does not talk to the server.
 //!
-//! `nats` reads the [`Facts`] from the server. `jetsink check --connect` shows the [`Finding`]s, and the daemon logs them at its
-//! start. docs/reference/findings.md explains every code; a test compares it with [`Code::ALL`].
-
-use crate::diagnostics::Finding;
+//! `nats` reads the [`Facts`] from the server. `jetsink check --connect` shows the findings, and the daemon logs them at its
+//! start. docs/reference/findings.md explains every code.
 
 mod account;
 mod ack_all;
@@ -35,7 +33,8 @@ pub use dead_letters::{
     limits as limits_in_words, loses_messages, may_forget, missing as missing_dead_letter_stream,
 };
 pub use facts::{
-    DeadLetterFacts, Exhausted, Facts, NoJetStream, Outcome, Seen, ServerFacts, Trial, percent,
+    DeadLetterFacts, Exhausted, Facts, FetchResult, NoJetStream, Outcome, ServerFacts, Trial,
+    percent,
 };
 pub use only_copy::assess as judge_left_out;
 pub(crate) use only_copy::assess_skips;
@@ -43,18 +42,20 @@ pub(crate) use partitions::{Outside, describe as describe_partitions, wrong_tran
 pub(crate) use permissions::needed_for_audit;
 pub use permissions::{Direction, For, Need, Permission, block, needed};
 pub(crate) use plan::covered;
-pub use plan::{LeftOut, LetterPlan, Past, Plan};
+pub use plan::{DestinationHistory, LeftOut, LetterPlan, Plan};
 pub(crate) use position::{durable_ahead, is_ahead, new_destination};
 pub use retention::removed_schedule;
 pub(crate) use retention::{OVERLAP_REMEDY, overlap_on_work_queue};
 pub use target::{forgets, refuses};
 
+use crate::diagnostics;
+
 #[doc(hidden)]
-pub use crate::old_paths::preflight::*;
+pub use crate::compat::old_paths::preflight::*;
 
 /// Why the server would refuse the durable that is to be created or changed.
 #[must_use]
-pub fn refused_by_server(plan: &Plan, facts: &Facts) -> Vec<Finding> {
+pub fn refused_by_server(plan: &Plan, facts: &Facts) -> Vec<diagnostics::Finding> {
     let mut findings = Vec::new();
     creation::assess(plan, facts, &mut findings);
     retention::overlap(plan, facts, &mut findings);
@@ -63,7 +64,7 @@ pub fn refused_by_server(plan: &Plan, facts: &Facts) -> Vec<Finding> {
 
 /// All findings, the worst first.
 #[must_use]
-pub fn inspect(plan: &Plan, facts: &Facts) -> Vec<Finding> {
+pub fn inspect(plan: &Plan, facts: &Facts) -> Vec<diagnostics::Finding> {
     let mut findings = Vec::new();
     permissions::assess(plan, facts, &mut findings);
     if account::is_without_jetstream(plan, facts, &mut findings) {

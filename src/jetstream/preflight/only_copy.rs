@@ -1,15 +1,15 @@
 //! What no stream keeps: parts of a message that dead letters leave out, and skipped messages.
 
-use super::facts::{Facts, Seen};
+use super::facts::{Facts, FetchResult};
 use super::plan::LeftOut;
 use crate::diagnostics::{Code, Finding};
 
 /// Whether the stream keeps settled messages, if jetsink may see that; `None` without a stream.
 pub(super) fn keeps_settled(facts: &Facts) -> Option<Option<bool>> {
     match &facts.stream {
-        Seen::Found(stream) => Some(Some(stream.config.keeps_what_is_settled())),
-        Seen::Unseen(_) => Some(None),
-        Seen::Missing | Seen::NotAsked => None,
+        FetchResult::Found(stream) => Some(Some(stream.config.keeps_what_is_settled())),
+        FetchResult::Unseen(_) => Some(None),
+        FetchResult::Missing | FetchResult::NotAsked => None,
     }
 }
 

@@ -1,6 +1,6 @@
 //! Whether the stream's subject transform fits the partitions and the signatures.
 
-use super::facts::{Facts, Seen};
+use super::facts::{Facts, FetchResult};
 use super::plan::{Plan, covered, overlaps};
 use crate::base::subject::without_partition;
 use crate::base::text::counted;
@@ -64,7 +64,7 @@ fn left_over(plan: &Plan, count: u32, facts: &Facts) -> Option<Finding> {
 }
 
 /// What only `jetsink check` reports, once for all partitions.
-pub(crate) fn describe(plan: &Plan, facts: &Facts, outside: &Seen<Outside>) -> Vec<Finding> {
+pub(crate) fn describe(plan: &Plan, facts: &Facts, outside: &FetchResult<Outside>) -> Vec<Finding> {
     let (Some(count), Some(stream)) = (plan.partitions, facts.stream.found()) else {
         return Vec::new();
     };
@@ -209,14 +209,14 @@ fn uncovered_subjects(
     Some(Finding::warning(Code::OutsidePartitions, seen, remedy))
 }
 
-fn stored_outside(stream: &str, outside: &Seen<Outside>) -> Option<Finding> {
+fn stored_outside(stream: &str, outside: &FetchResult<Outside>) -> Option<Finding> {
     let outside = match outside {
-        Seen::Found(outside) => outside,
-        Seen::Unseen(why) => {
+        FetchResult::Found(outside) => outside,
+        FetchResult::Unseen(why) => {
             let seen = format!("the messages outside all partitions cannot be counted: {why}");
             return Some(Finding::info(Code::NotSeen, seen));
         }
-        Seen::Missing | Seen::NotAsked => return None,
+        FetchResult::Missing | FetchResult::NotAsked => return None,
     };
     let Some(example) = &outside.example else {
         let seen = if outside.is_complete {

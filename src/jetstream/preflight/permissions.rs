@@ -1,7 +1,7 @@
 //! The permissions that a configuration needs, and no more. `jetsink check` tests them, `jetsink permissions` prints them.
 
 use self::Need::{Informs, Required, TellsMore};
-use super::facts::{Facts, Outcome, Seen};
+use super::facts::{Facts, FetchResult, Outcome};
 use super::plan::Plan;
 use crate::base::closed_set::closed_set;
 use crate::diagnostics::{Code, Finding};
@@ -465,5 +465,5 @@ fn is_silent_by_nature(plan: &Plan, facts: &Facts, subject: &str) -> bool {
     // The durable of the advisory stream may not exist yet. The daemon creates it.
     facts.without_jetstream.is_some()
         || subject.contains(".DIRECT.GET.")
-        || concerns_one && (!is_own || facts.durable == Seen::Missing)
+        || concerns_one && (!is_own || facts.durable == FetchResult::Missing)
 }

@@ -31,7 +31,7 @@ pub struct Plan {
     /// Subjects to which the sink publishes.
     pub sink_subjects: Vec<String>,
     /// What the sink's destination tells about earlier runs.
-    pub past: Past,
+    pub past: DestinationHistory,
     /// The destinations that are new, such as `table orders`.
     pub new_destinations: Vec<String>,
     /// How long the destination recognizes a message that is written again; `None` = for ever, or not at all.
@@ -80,7 +80,7 @@ pub struct Plan {
 
 /// What a sink's destination tells about earlier runs. jetsink creates a missing durable only where that cannot repeat old messages.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Past {
+pub enum DestinationHistory {
     /// The sink cannot tell which durable has written there, if any. Examples: a pipe, a webhook, a table with rows.
     #[default]
     Unknown,
@@ -96,7 +96,7 @@ pub enum Past {
     },
 }
 
-impl Past {
+impl DestinationHistory {
     /// When the stream was created whose records the destination has, if it has any.
     pub(crate) const fn fed_by(&self) -> Option<i64> {
         match self {

@@ -1,7 +1,7 @@
 //! The contents of the stream, and the risks of a retention that deletes what is settled (docs/internals/nats.md#retention).
 
 use super::dead_letters::limits;
-use super::facts::{Exhausted, Facts, Seen, percent};
+use super::facts::{Exhausted, Facts, FetchResult, percent};
 use super::plan::{Plan, covered, overlaps};
 use super::stalled::stalled;
 use crate::base::subject::SubjectPattern;
@@ -39,7 +39,7 @@ pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
                 remedy,
             ));
         }
-        (1, Seen::Found(_)) => {
+        (1, FetchResult::Found(_)) => {
             let seen = format!(
                 "stream {name} has interest retention and no other consumer: without this durable, published messages are \
                  confirmed and not stored"
@@ -49,16 +49,16 @@ pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
         _ => {}
     }
     match &facts.durable {
-        Seen::Found(durable) => {
+        FetchResult::Found(durable) => {
             new_durable(stream, durable, facts, findings);
             stalled(durable, stream, facts, findings);
         }
-        Seen::Missing if plan.may_create && last > 0 => {
+        FetchResult::Missing if plan.may_create && last > 0 => {
             let what = "no durable yet: messages published before it exists will not reach it";
             let since = format!("durable {durable} is still to be created");
             findings.push(earlier_is_gone(stream, what, &since));
         }
-        Seen::Missing | Seen::Unseen(_) | Seen::NotAsked => {}
+        FetchResult::Missing | FetchResult::Unseen(_) | FetchResult::NotAsked => {}
     }
     exhausted(Code::InterestExhausted, facts, findings);
     unwanted(
@@ -258,7 +258,7 @@ fn unwanted(code: Code, what: &str, plan: &Plan, facts: &Facts, findings: &mut V
     };
     let mut configs: Vec<&ConsumerConfig> =
         consumers.iter().map(|consumer| &consumer.config).collect();
-    if facts.durable == Seen::Missing {
+    if facts.durable == FetchResult::Missing {
         configs.extend(&facts.wanted);
     }
     if configs.is_empty() || configs.iter().any(|config| config.filters().is_empty()) {

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::facts::{Facts, Seen};
+use super::facts::{Facts, FetchResult};
 use super::plan::Plan;
 use crate::diagnostics::{Code, Finding};
 use crate::message::envelope::bucket_of;
@@ -30,7 +30,7 @@ pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
 
 /// A key-value bucket whose keys can expire without a marker, so that its table keeps them.
 pub(super) fn unmarked_expiry(plan: &Plan, facts: &Facts) -> Option<Finding> {
-    let Seen::Found(stream) = &facts.stream else {
+    let FetchResult::Found(stream) = &facts.stream else {
         return None;
     };
     let bucket = bucket_of(&plan.stream)?;

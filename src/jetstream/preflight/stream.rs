@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::facts::{Facts, NEARLY_FULL, Seen, percent};
+use super::facts::{Facts, FetchResult, NEARLY_FULL, percent};
 use super::plan::{Plan, time};
 use crate::diagnostics::{Code, Finding};
 use crate::jetstream::api::{StreamInfo, StreamSource, limit, nanoseconds};
@@ -30,17 +30,17 @@ fn sequence_too_high(stream: &StreamInfo) -> Option<Finding> {
 pub(super) fn origin(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
     let name = &plan.stream;
     let config = match &facts.stream {
-        Seen::Found(stream) => {
+        FetchResult::Found(stream) => {
             findings.extend(sequence_too_high(stream));
             &stream.config
         }
-        Seen::Missing => {
+        FetchResult::Missing => {
             let seen = format!("stream {name} does not exist");
             let remedy = "create it, or correct consumer.stream";
             findings.push(Finding::refusal(Code::StreamMissing, seen, remedy));
             return;
         }
-        Seen::Unseen(why) => {
+        FetchResult::Unseen(why) => {
             let seen = format!("stream {name} cannot be read: {why}");
             let remedy = format!(
                 "grant publishing to {}.STREAM.INFO.{name}, and check that the user may subscribe \
@@ -50,7 +50,7 @@ pub(super) fn origin(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
             findings.push(Finding::warning(Code::NotSeen, seen, remedy));
             return;
         }
-        Seen::NotAsked => return,
+        FetchResult::NotAsked => return,
     };
     let feeds: Vec<&StreamSource> = config.mirror.iter().chain(&config.sources).collect();
     // The gateway's streams themselves are refused when the file is read.

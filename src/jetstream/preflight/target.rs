@@ -1,6 +1,6 @@
 //! Whether a stream will store a message, as far as its configuration shows.
 
-use super::facts::Seen;
+use super::facts::FetchResult;
 use crate::base::subject::SubjectPattern;
 use crate::jetstream::api::limit;
 use crate::jetstream::api::{ConsumerInfo, StreamInfo, SubjectTransform};
@@ -9,7 +9,7 @@ use crate::jetstream::api::{ConsumerInfo, StreamInfo, SubjectTransform};
 #[must_use]
 pub fn refuses(
     stream: &StreamInfo,
-    consumers: &Seen<Vec<ConsumerInfo>>,
+    consumers: &FetchResult<Vec<ConsumerInfo>>,
     subject: &str,
     bytes: usize,
 ) -> Option<String> {
@@ -30,7 +30,7 @@ pub fn refuses(
 #[must_use]
 pub fn forgets(
     stream: &StreamInfo,
-    consumers: &Seen<Vec<ConsumerInfo>>,
+    consumers: &FetchResult<Vec<ConsumerInfo>>,
     subject: &str,
 ) -> Option<String> {
     let name = &stream.config.name;

@@ -90,14 +90,14 @@ fn facts() -> Facts {
             version: "2.15.1".into(),
             max_payload: 1 << 20,
         },
-        stream: Seen::Found(stream()),
-        durable: Seen::Found(durable("w")),
-        consumers: Seen::Found(vec![durable("w")]),
+        stream: FetchResult::Found(stream()),
+        durable: FetchResult::Found(durable("w")),
+        consumers: FetchResult::Found(vec![durable("w")]),
         dead_letters: DeadLetterFacts {
-            capturing: Seen::Found(vec!["DLQ".into()]),
-            stream: Seen::Found(letters()),
+            capturing: FetchResult::Found(vec!["DLQ".into()]),
+            stream: FetchResult::Found(letters()),
         },
-        advisory_streams: Seen::Found(vec!["ADV".into()]),
+        advisory_streams: FetchResult::Found(vec!["ADV".into()]),
         now: 1_796_078_187_000_000_000,
         ..Facts::default()
     }
@@ -114,9 +114,9 @@ fn after(
         .found()
         .is_some_and(|consumers| consumers.len() == 1);
     if alone {
-        facts.consumers = Seen::Found(vec![durable.clone()]);
+        facts.consumers = FetchResult::Found(vec![durable.clone()]);
     }
-    (facts.stream, facts.durable) = (Seen::Found(stream), Seen::Found(durable));
+    (facts.stream, facts.durable) = (FetchResult::Found(stream), FetchResult::Found(durable));
     inspect(&plan, &facts)
 }
 
@@ -137,7 +137,7 @@ fn says(findings: &[Finding], code: Code, level: Level, words: &[&str]) {
 }
 
 #[test]
-fn what_is_healthy_has_no_warning() {
+fn healthy_setup_has_no_warning() {
     let findings = after(|_, _, _, _| {});
     assert!(
         findings.iter().all(|finding| finding.level == Level::Info),
@@ -201,11 +201,11 @@ fn an_interest_stream_forgets_what_no_consumer_filters() {
             filters.iter().map(|filter| (*filter).to_owned()).collect();
         consumer
     };
-    let forgets = |stream: &StreamInfo, consumers: &Seen<Vec<ConsumerInfo>>, subject: &str| {
-        refuses(stream, consumers, subject, 10)
-    };
+    let forgets = |stream: &StreamInfo,
+                   consumers: &FetchResult<Vec<ConsumerInfo>>,
+                   subject: &str| { refuses(stream, consumers, subject, 10) };
     let mut interest = stream();
-    let some = Seen::Found(vec![filtering(&["s.a", "s.b.>"]), filtering(&["s.c"])]);
+    let some = FetchResult::Found(vec![filtering(&["s.a", "s.b.>"]), filtering(&["s.c"])]);
     assert_eq!(
         forgets(&interest, &some, "s.x"),
         None,
@@ -226,10 +226,10 @@ fn an_interest_stream_forgets_what_no_consumer_filters() {
         );
     }
     assert_eq!(
-        forgets(&interest, &Seen::Found(vec![durable("all")]), "s.x"),
+        forgets(&interest, &FetchResult::Found(vec![durable("all")]), "s.x"),
         None
     );
-    let unseen = forgets(&interest, &Seen::Unseen("denied".into()), "s.a").unwrap();
+    let unseen = forgets(&interest, &FetchResult::Unseen("denied".into()), "s.a").unwrap();
     assert!(unseen.contains("CONSUMER.LIST.S"), "{unseen}");
     interest.config.subject_transform = Some(serde_json::json!({ "src": ">" }));
     assert!(
@@ -239,7 +239,7 @@ fn an_interest_stream_forgets_what_no_consumer_filters() {
     );
     interest.state.consumer_count = 0;
     assert!(
-        forgets(&interest, &Seen::NotAsked, "s.a")
+        forgets(&interest, &FetchResult::NotAsked, "s.a")
             .unwrap()
             .contains("no consumer")
     );
@@ -249,22 +249,22 @@ fn an_interest_stream_forgets_what_no_consumer_filters() {
 fn a_stream_takes_what_fits() {
     let mut limited = stream();
     limited.config.max_msg_size = 10;
-    assert_eq!(refuses(&limited, &Seen::NotAsked, "s.a", 10), None);
+    assert_eq!(refuses(&limited, &FetchResult::NotAsked, "s.a", 10), None);
     assert!(
-        refuses(&limited, &Seen::NotAsked, "s.a", 11)
+        refuses(&limited, &FetchResult::NotAsked, "s.a", 11)
             .unwrap()
             .contains("max_msg_size")
     );
     limited.config.sealed = true;
     assert!(
-        refuses(&limited, &Seen::NotAsked, "s.a", 1)
+        refuses(&limited, &FetchResult::NotAsked, "s.a", 1)
             .unwrap()
             .contains("sealed")
     );
 }
 
 #[test]
-fn what_only_a_dead_letter_would_have_is_not_left_out() {
+fn dead_letter_keeps_the_parts_that_only_it_would_have() {
     let left_out = |retention: &str, left_out: LeftOut| {
         let mut plan = plan();
         plan.dead_letters.as_mut().unwrap().left_out = left_out;
@@ -272,9 +272,9 @@ fn what_only_a_dead_letter_would_have_is_not_left_out() {
         let mut stream = stream();
         stream.config.retention = retention.into();
         facts.stream = if retention.is_empty() {
-            Seen::Unseen("denied".into())
+            FetchResult::Unseen("denied".into())
         } else {
-            Seen::Found(stream)
+            FetchResult::Found(stream)
         };
         let findings = inspect(&plan, &facts);
         findings
@@ -339,7 +339,7 @@ fn a_stalled_consumer_is_named() {
             other.num_ack_pending,
             other.ack_floor.stream_seq,
         ) = (0, 7, 1, 2);
-        facts.consumers = Seen::Found(vec![own.clone(), other]);
+        facts.consumers = FetchResult::Found(vec![own.clone(), other]);
     });
     says(
         &findings,
@@ -365,7 +365,7 @@ fn work_queues() {
             sequences: vec![2, 5],
             in_hand: 0,
         };
-        facts.advisory_streams = Seen::Found(Vec::new());
+        facts.advisory_streams = FetchResult::Found(Vec::new());
     });
     says(
         &findings,
@@ -393,7 +393,7 @@ fn work_queues() {
     );
     let overlap = after(|_, stream, own, facts| {
         stream.config.retention = "workqueue".into();
-        facts.consumers = Seen::Found(vec![own.clone(), durable("other")]);
+        facts.consumers = FetchResult::Found(vec![own.clone(), durable("other")]);
     });
     says(&overlap, Code::WorkQueueOverlap, Level::Refusal, &["other"]);
     let unwanted = after(|_, stream, durable, _| {
@@ -605,9 +605,9 @@ fn shape_of_the_durable() {
 }
 
 #[test]
-fn what_is_not_there() {
+fn missing_resources_are_reported() {
     let (mut plan, mut facts) = (plan(), facts());
-    facts.durable = Seen::Missing;
+    facts.durable = FetchResult::Missing;
     says(
         &inspect(&plan, &facts),
         Code::DurableMissing,
@@ -624,15 +624,15 @@ fn what_is_not_there() {
         Level::Warning,
         &["t.a", "s.>"],
     );
-    facts.stream = Seen::Missing;
+    facts.stream = FetchResult::Missing;
     says(
         &inspect(&plan, &facts),
         Code::StreamMissing,
         Level::Refusal,
         &["S"],
     );
-    facts.stream = Seen::Unseen("denied".into());
-    facts.durable = Seen::Unseen("denied".into());
+    facts.stream = FetchResult::Unseen("denied".into());
+    facts.durable = FetchResult::Unseen("denied".into());
     says(
         &inspect(&plan, &facts),
         Code::NotSeen,
@@ -647,7 +647,7 @@ fn dead_letter_streams() {
         let mut stream = letters();
         change(&mut stream);
         let mut facts = facts();
-        facts.dead_letters.stream = Seen::Found(stream);
+        facts.dead_letters.stream = FetchResult::Found(stream);
         inspect(&plan(), &facts)
     };
     for broken in [
@@ -683,8 +683,8 @@ fn dead_letter_streams() {
         &["1000 bytes"],
     );
     let mut replicated = facts();
-    replicated.dead_letters.stream = Seen::Found(letters());
-    if let Seen::Found(source) = &mut replicated.stream {
+    replicated.dead_letters.stream = FetchResult::Found(letters());
+    if let FetchResult::Found(source) = &mut replicated.stream {
         source.config.num_replicas = 3;
     }
     let weaker = inspect(&plan(), &replicated);
@@ -705,7 +705,7 @@ fn dead_letter_streams() {
         change(|stream| (stream.config.max_msgs, stream.config.discard) = (11, "new".into()));
     says(&full, Code::DeadLetterNearlyFull, Level::Warning, &["90 %"]);
     let mut none = facts();
-    none.dead_letters.capturing = Seen::Found(Vec::new());
+    none.dead_letters.capturing = FetchResult::Found(Vec::new());
     says(
         &inspect(&plan(), &none),
         Code::DeadLetterStreamMissing,

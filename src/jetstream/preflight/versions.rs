@@ -2,7 +2,7 @@
 //! (docs/internals/nats.md#versions-that-lose-or-keep-messages-wrongly).
 //!
 //! The version of the stream's leader counts. With a domain, or while a cluster is upgraded, this can be another server than the
-//! connected one. Servers since 2.11 write their version into the answer. The versions of the followers are not known.
+//! connected one. Servers since 2.11 write their version into the response. The versions of the followers are not known.
 
 use super::facts::Facts;
 use crate::diagnostics::{Code, Finding};

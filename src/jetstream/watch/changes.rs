@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Look, Notice, Report};
+use super::{Notice, Report, StreamSnapshot};
 use crate::base::text::counted;
 use crate::diagnostics::Warning;
 use crate::jetstream::api::{ConsumerConfig, ConsumerInfo};
@@ -26,7 +26,7 @@ struct Fill {
     refuses: bool,
 }
 
-fn fills(look: &Look) -> [Fill; 3] {
+fn fills(look: &StreamSnapshot) -> [Fill; 3] {
     let config = &look.stream.config;
     let fill = |owner: &str, (name, limit, used): (_, Option<u64>, _), refuses| {
         let limit = limit.unwrap_or(0);
@@ -52,7 +52,7 @@ fn fills(look: &Look) -> [Fill; 3] {
     [messages, bytes, fill("the account", account, true)]
 }
 
-pub(super) fn limits(look: &Look, reported: &mut [u64; 3], report: &mut Report) {
+pub(super) fn limits(look: &StreamSnapshot, reported: &mut [u64; 3], report: &mut Report) {
     let fills = fills(look);
     report.fill = fills.each_ref().map(|fill| fill.percent);
     for (
@@ -88,7 +88,7 @@ pub(super) fn limits(look: &Look, reported: &mut [u64; 3], report: &mut Report) 
     }
 }
 
-pub(super) fn ack_pending(look: &Look, reported: &mut bool, report: &mut Report) {
+pub(super) fn ack_pending(look: &StreamSnapshot, reported: &mut bool, report: &mut Report) {
     let (pending, limit) = (
         look.durable.num_ack_pending,
         look.durable.config.max_ack_pending,
@@ -112,7 +112,12 @@ pub(super) fn ack_pending(look: &Look, reported: &mut bool, report: &mut Report)
 }
 
 /// A work-queue or interest stream that keeps its first message although the durable has settled it.
-pub(super) fn clogged(look: &Look, stands: Duration, reported: &mut bool, report: &mut Report) {
+pub(super) fn clogged(
+    look: &StreamSnapshot,
+    stands: Duration,
+    reported: &mut bool,
+    report: &mut Report,
+) {
     let (config, state) = (&look.stream.config, &look.stream.state);
     let floor = look.durable.ack_floor.stream_seq;
     let is_clogged = config.retention != "limits"
@@ -135,7 +140,7 @@ pub(super) fn clogged(look: &Look, stands: Duration, reported: &mut bool, report
     *reported = is_clogged;
 }
 
-pub(super) fn compare(before: &Look, look: &Look, report: &mut Report) {
+pub(super) fn compare(before: &StreamSnapshot, look: &StreamSnapshot, report: &mut Report) {
     let (old, new) = (
         before.stream.state.consumer_count,
         look.stream.state.consumer_count,
@@ -185,7 +190,7 @@ pub(super) fn compare(before: &Look, look: &Look, report: &mut Report) {
 }
 
 /// A paused durable. `before`: whether it was paused at the last look.
-pub(super) fn paused(look: &Look, before: bool, report: &mut Report) {
+pub(super) fn paused(look: &StreamSnapshot, before: bool, report: &mut Report) {
     let durable = &look.durable;
     if durable.paused {
         let minutes = Duration::from_nanos(durable.pause_remaining)
@@ -209,7 +214,12 @@ fn own_configuration(durable: &ConsumerInfo) -> ConsumerConfig {
 
 /// Whether the durable was reset, or its store was restored. It counts its deliveries from the start then, so the numbers cannot
 /// be compared with the last look.
-pub(super) fn reset(before: &Look, look: &Look, reported: &mut bool, report: &mut Report) -> bool {
+pub(super) fn reset(
+    before: &StreamSnapshot,
+    look: &StreamSnapshot,
+    reported: &mut bool,
+    report: &mut Report,
+) -> bool {
     let (old, new) = (&before.durable, &look.durable);
     let counts_anew = new.delivered.consumer_seq < old.delivered.consumer_seq;
     // The delivery count and `reset_to` can show the same reset at two looks. jetsink reports it once.
@@ -252,7 +262,7 @@ pub(super) fn reset(before: &Look, look: &Look, reported: &mut bool, report: &mu
 }
 
 /// Finds a reset while no daemon ran: the durable has delivered nothing, and does not begin with the first message.
-pub(super) fn reset_while_away(look: &Look, report: &mut Report) {
+pub(super) fn reset_while_away(look: &StreamSnapshot, report: &mut Report) {
     let (durable, position) = (&look.durable, &look.durable.delivered);
     let begins_behind =
         position.consumer_seq == 0 && position.stream_seq >= look.stream.state.first_seq.max(1);

@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_consumer_has_got_has_vanished() {
+    fn publishes_that_no_consumer_got_have_vanished() {
         let mut before = census(10, [("o.a", 5), ("o.b", 5)]);
         let mut now = census(40, [("o.a", 15), ("o.b", 10)]);
         now.consumers[1].num_pending = 3;

@@ -4,7 +4,7 @@
 //! a message leaves `num_pending` a moment before it appears in `delivered`. So a difference that
 //! only counters show must survive the next snapshot.
 
-use super::{Look, Notice, Report};
+use super::{Notice, Report, StreamSnapshot};
 use crate::diagnostics::Warning;
 use crate::jetstream::api::{StreamInfo, limit};
 use crate::jetstream::preflight::percent;
@@ -28,7 +28,12 @@ pub(super) struct Losses {
 }
 
 impl Losses {
-    pub(super) fn compare(&mut self, before: &Look, look: &Look, report: &mut Report) {
+    pub(super) fn compare(
+        &mut self,
+        before: &StreamSnapshot,
+        look: &StreamSnapshot,
+        report: &mut Report,
+    ) {
         if before.durable.num_pending == 0 {
             self.caught_up_to = before.stream.state.last_seq;
         }
@@ -44,8 +49,8 @@ fn confirm(
     difference: u64,
     by_positions: u64,
     suspected: &mut u64,
-    before: &Look,
-    look: &Look,
+    before: &StreamSnapshot,
+    look: &StreamSnapshot,
 ) -> u64 {
     let cluster = look.durable.cluster.as_ref();
     if cluster.is_none_or(|cluster| cluster.replicas.is_empty()) {
@@ -63,7 +68,7 @@ fn confirm(
 }
 
 /// The sequences that the durable has passed without delivering them.
-fn skipped(before: &Look, look: &Look) -> u64 {
+fn skipped(before: &StreamSnapshot, look: &StreamSnapshot) -> u64 {
     let (old, new) = (&before.durable.delivered, &look.durable.delivered);
     let passed = new.stream_seq.saturating_sub(old.stream_seq);
     passed.saturating_sub(deliveries(before, look))
@@ -71,7 +76,7 @@ fn skipped(before: &Look, look: &Look) -> u64 {
 
 /// Warns of removed messages. In a stream that keeps the last values of each key they were
 /// overwritten, which is only logged.
-fn warn_of_removed(warning: Warning, text: String, look: &Look, report: &mut Report) {
+fn warn_of_removed(warning: Warning, text: String, look: &StreamSnapshot, report: &mut Report) {
     let config = &look.stream.config;
     let keeps_last_values = config.max_msgs_per_subject == 1 || bucket_of(&config.name).is_some();
     if keeps_last_values && !is_at_limit(&look.stream) {
@@ -101,7 +106,12 @@ fn is_at_limit(stream: &StreamInfo) -> bool {
 /// Messages that an interest stream dropped since no consumer wants them: they were published since the last look, and are
 /// neither delivered nor pending. Only for a stream with one consumer; `interest.rs` counts with several. Redeliveries make the
 /// number too low.
-fn vanished(before: &Look, look: &Look, losses: &mut Losses, report: &mut Report) {
+fn vanished(
+    before: &StreamSnapshot,
+    look: &StreamSnapshot,
+    losses: &mut Losses,
+    report: &mut Report,
+) {
     let (old, new) = (&before.stream.state, &look.stream.state);
     let published = new.last_seq.saturating_sub(old.last_seq);
     let is_interest = look.stream.config.retention == "interest";
@@ -138,7 +148,7 @@ fn vanished(before: &Look, look: &Look, losses: &mut Losses, report: &mut Report
 /// Messages that were deleted while they were delivered and not settled. A limits stream keeps settled messages, so every message
 /// that goes between the ack floor and the last delivery counts. jetsink cannot tell which of them were settled out of order, so
 /// these count too. Messages at the front of the stream count only if the durable did not move.
-fn deleted_in_flight(before: &Look, look: &Look, report: &mut Report) {
+fn deleted_in_flight(before: &StreamSnapshot, look: &StreamSnapshot, report: &mut Report) {
     if look.stream.config.retention != "limits" || before.durable.num_ack_pending == 0 {
         return;
     }
@@ -184,7 +194,12 @@ fn deleted_in_flight(before: &Look, look: &Look, report: &mut Report) {
 }
 
 /// Messages that were removed before the durable delivered them: by a limit, by `max_age`, or by a person.
-fn removed_unread(before: &Look, look: &Look, losses: &mut Losses, report: &mut Report) {
+fn removed_unread(
+    before: &StreamSnapshot,
+    look: &StreamSnapshot,
+    losses: &mut Losses,
+    report: &mut Report,
+) {
     if before.durable.created != look.durable.created
         || before.durable.config != look.durable.config
     {
@@ -226,7 +241,7 @@ fn removed_unread(before: &Look, look: &Look, losses: &mut Losses, report: &mut 
 }
 
 /// Whether the stream has removed its oldest messages while the durable was working off a backlog.
-fn was_backlog_overtaken(before: &Look, look: &Look) -> bool {
+fn was_backlog_overtaken(before: &StreamSnapshot, look: &StreamSnapshot) -> bool {
     let backlog = before.durable.num_pending;
     let is_left = backlog > deliveries(before, look);
     let is_behind = is_behind_front(look);
@@ -239,14 +254,14 @@ fn was_backlog_overtaken(before: &Look, look: &Look) -> bool {
 }
 
 /// Whether the durable has a backlog, and the stream begins after its position.
-fn is_behind_front(look: &Look) -> bool {
+fn is_behind_front(look: &StreamSnapshot) -> bool {
     let durable = &look.durable;
     durable.num_pending > 0 && look.stream.state.first_seq > durable.delivered.stream_seq + 1
 }
 
 /// Whether limits can have removed messages of a filtered durable while no daemon ran. A filter
 /// that was quiet for a long time looks the same, and only its next message tells them apart.
-pub(crate) fn may_be_overtaken(look: &Look) -> bool {
+pub(crate) fn may_be_overtaken(look: &StreamSnapshot) -> bool {
     let can_be_limit = look.stream.config.keeps_what_is_settled() || is_at_limit(&look.stream);
     look.durable.delivered.consumer_seq > 0
         && !is_handed_all(look)
@@ -255,7 +270,7 @@ pub(crate) fn may_be_overtaken(look: &Look) -> bool {
 }
 
 /// The server does not say which of the removed messages matched the filter of the durable.
-pub(super) fn may_be_lost(position: u64, look: &Look, report: &mut Report) {
+pub(super) fn may_be_lost(position: u64, look: &StreamSnapshot, report: &mut Report) {
     let text = format!(
         "messages of stream {} may be lost: it removed sequences {} to {} while durable {} had a backlog, and jetsink cannot \
          know which of them matched the filter. If the sink lacks messages of that time, raise the limits of the stream",
@@ -269,7 +284,7 @@ pub(super) fn may_be_lost(position: u64, look: &Look, report: &mut Report) {
 
 /// Finds messages that were removed while no daemon ran: the stream begins after the position of the durable. A durable that has
 /// never delivered has no position.
-pub(super) fn removed_while_away(look: &Look, in_sink: u64, report: &mut Report) {
+pub(super) fn removed_while_away(look: &StreamSnapshot, in_sink: u64, report: &mut Report) {
     let (first, delivered) = (look.stream.state.first_seq, &look.durable.delivered);
     if delivered.consumer_seq > 0 && is_handed_all(look) {
         let removed = first.saturating_sub(1).saturating_sub(delivered.stream_seq);
@@ -277,7 +292,12 @@ pub(super) fn removed_while_away(look: &Look, in_sink: u64, report: &mut Report)
     }
 }
 
-fn report_removed(removed: u64, before: &Look, look: &Look, report: &mut Report) {
+fn report_removed(
+    removed: u64,
+    before: &StreamSnapshot,
+    look: &StreamSnapshot,
+    report: &mut Report,
+) {
     report.removed_unread = removed;
     if report.removed_unread > 0 {
         let text = format!(
@@ -294,7 +314,7 @@ fn report_removed(removed: u64, before: &Look, look: &Look, report: &mut Report)
 
 /// The sequences that went from the front of the stream ahead of the durable, less the deliveries since the last look.
 /// Redeliveries make the number too low.
-fn overtaken(before: &Look, look: &Look, caught_up_to: u64) -> u64 {
+fn overtaken(before: &StreamSnapshot, look: &StreamSnapshot, caught_up_to: u64) -> u64 {
     let first = look.stream.state.first_seq;
     let read_before = before
         .durable
@@ -311,12 +331,12 @@ fn overtaken(before: &Look, look: &Look, caught_up_to: u64) -> u64 {
 }
 
 /// Whether the durable delivers every stored message. An interest stream can drop messages at once.
-fn is_handed_all(look: &Look) -> bool {
+fn is_handed_all(look: &StreamSnapshot) -> bool {
     look.stream.config.retention != "interest" && look.durable.config.filters().is_empty()
 }
 
 /// The decrease of pending messages that deliveries do not explain. New messages make the number too low, never too high.
-fn no_longer_pending(before: &Look, look: &Look) -> u64 {
+fn no_longer_pending(before: &StreamSnapshot, look: &StreamSnapshot) -> u64 {
     // With this replay policy the next message is already taken out, and neither pending nor delivered.
     if look.durable.config.replays_at_its_pace() {
         return 0;
@@ -328,7 +348,7 @@ fn no_longer_pending(before: &Look, look: &Look) -> u64 {
     fewer.saturating_sub(deliveries(before, look))
 }
 
-fn deliveries(before: &Look, look: &Look) -> u64 {
+fn deliveries(before: &StreamSnapshot, look: &StreamSnapshot) -> u64 {
     look.durable
         .delivered
         .consumer_seq

@@ -15,7 +15,7 @@ pub(crate) use self::lost::may_be_overtaken;
 // Hidden, like the re-exports in `old_paths`; it is here because this file uses the name too.
 use crate::diagnostics::Warning;
 #[doc(hidden)]
-pub use crate::jetstream::api::Look;
+pub use crate::jetstream::api::StreamSnapshot;
 
 /// A line for the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -81,7 +81,7 @@ impl Report {
 /// Remembers the last look.
 #[derive(Debug, Default)]
 pub struct Watch {
-    before: Option<Look>,
+    before: Option<StreamSnapshot>,
     floor_since: Duration,
     first_since: Duration,
     reported: Reported,
@@ -108,7 +108,7 @@ impl Watch {
 
     /// Takes the look from before the first pull. It also shows what was deleted while no daemon ran. `in_sink`: how many of the
     /// removed messages behind the position of the durable the sink has.
-    pub fn take_first(&mut self, look: Look, in_sink: u64) -> Report {
+    pub fn take_first(&mut self, look: StreamSnapshot, in_sink: u64) -> Report {
         let mut report = self.take(look);
         if let Some(look) = &self.before {
             lost::removed_while_away(look, in_sink, &mut report);
@@ -125,12 +125,12 @@ impl Watch {
     }
 
     /// The last look.
-    pub(crate) const fn last(&self) -> Option<&Look> {
+    pub(crate) const fn last(&self) -> Option<&StreamSnapshot> {
         self.before.as_ref()
     }
 
     /// Compares a look with the last one.
-    pub fn take(&mut self, mut look: Look) -> Report {
+    pub fn take(&mut self, mut look: StreamSnapshot) -> Report {
         let before = self.before.take();
         // One missing answer does not mean that there is room again.
         look.account = look.account.or_else(|| before.as_ref()?.account.clone());
@@ -160,7 +160,7 @@ impl Watch {
         report
     }
 
-    fn note_times(&mut self, before: Option<&Look>, look: &Look) {
+    fn note_times(&mut self, before: Option<&StreamSnapshot>, look: &StreamSnapshot) {
         let Some(before) = before else {
             (self.floor_since, self.first_since) = (look.at, look.at);
             return;

@@ -4,8 +4,8 @@ use serde_json::{Value, json};
 
 use super::*;
 
-fn look(retention: &str) -> Look {
-    let mut look = Look::default();
+fn look(retention: &str) -> StreamSnapshot {
+    let mut look = StreamSnapshot::default();
     look.stream.config.name = "S".into();
     look.stream.config.retention = retention.into();
     look.stream.config.discard = "new".into();
@@ -19,7 +19,11 @@ fn codes(report: &Report) -> Vec<&'static str> {
 }
 
 /// Takes a first look and a second one that differs. Returns the report of the second look.
-fn second(retention: &str, first: impl Fn(&mut Look), then: impl Fn(&mut Look)) -> Report {
+fn second(
+    retention: &str,
+    first: impl Fn(&mut StreamSnapshot),
+    then: impl Fn(&mut StreamSnapshot),
+) -> Report {
     let mut watch = Watch::default();
     let mut one = look(retention);
     first(&mut one);
@@ -51,7 +55,7 @@ fn publishes_that_vanish_are_counted_at_every_look_and_said_once() {
 }
 
 #[test]
-fn what_vanishes_beside_wanted_traffic_is_counted() {
+fn vanished_publishes_beside_wanted_traffic_are_counted() {
     let report = second(
         "interest",
         |look| (look.stream.state.last_seq, look.delivered_before) = (100, 50),
@@ -159,7 +163,7 @@ fn a_work_queue_whose_first_message_stands_is_said_after_a_minute() {
 
 #[test]
 fn messages_deleted_in_flight_are_named() {
-    let in_flight = |look: &mut Look| {
+    let in_flight = |look: &mut StreamSnapshot| {
         look.stream.state.first_seq = 1;
         look.durable.num_ack_pending = 5;
         look.durable.ack_floor.stream_seq = 2;
@@ -204,7 +208,7 @@ fn messages_deleted_in_flight_are_named() {
 
 #[test]
 fn messages_removed_before_they_were_read_are_counted() {
-    let behind = |look: &mut Look| {
+    let behind = |look: &mut StreamSnapshot| {
         look.stream.state.first_seq = 1;
         look.durable.num_pending = 100;
         look.durable.delivered.stream_seq = 10;
@@ -234,7 +238,7 @@ fn messages_removed_before_they_were_read_are_counted() {
         ) = (110, 100);
     });
     assert_eq!(report.removed_unread, 0, "all were read");
-    let slow = |look: &mut Look| {
+    let slow = |look: &mut StreamSnapshot| {
         behind(look);
         look.durable.config.replay_policy = "original".into();
     };
@@ -267,7 +271,7 @@ fn messages_removed_before_they_were_read_are_counted() {
 
 #[test]
 fn messages_removed_while_no_daemon_was_there_are_counted() {
-    let first = |retention: &str, then: fn(&mut Look)| {
+    let first = |retention: &str, then: fn(&mut StreamSnapshot)| {
         let mut look = look(retention);
         look.stream.state.first_seq = 61;
         (
@@ -306,7 +310,7 @@ fn messages_removed_while_no_daemon_was_there_are_counted() {
         nothing,
         "a new durable"
     );
-    let filtered = |look: &mut Look| look.durable.config.filter_subject = "a".into();
+    let filtered = |look: &mut StreamSnapshot| look.durable.config.filter_subject = "a".into();
     assert_eq!(
         first("limits", filtered),
         nothing,
@@ -330,7 +334,7 @@ fn the_ack_floors_age_counts_only_while_something_is_open() {
 }
 
 #[test]
-fn what_changed_is_said_once() {
+fn each_change_is_reported_once() {
     let lead = |name: &str| {
         Some(crate::jetstream::api::ClusterInfo {
             leader: name.into(),
@@ -428,7 +432,7 @@ fn warnings(report: &Report) -> Vec<Warning> {
         .collect()
 }
 
-fn replicated(retention: &str) -> Look {
+fn replicated(retention: &str) -> StreamSnapshot {
     let mut look = look(retention);
     look.durable.cluster =
         serde_json::from_value(json!({ "replicas": [{ "name": "b" }, { "name": "c" }] })).unwrap();
@@ -470,7 +474,7 @@ fn positions_of_replicas_show_vanished_publishes_at_once() {
 
 #[test]
 fn a_filtered_backlog_that_limits_overtake_may_be_lost() {
-    let backlog = |look: &mut Look| {
+    let backlog = |look: &mut StreamSnapshot| {
         look.durable.config.filter_subject = "a".into();
         (look.stream.state.first_seq, look.stream.state.last_seq) = (1, 500);
         (look.durable.delivered.stream_seq, look.durable.num_pending) = (10, 490);
@@ -499,7 +503,7 @@ fn a_quiet_filter_behind_the_front_of_the_stream_is_no_loss() {
 #[test]
 fn overwritten_keys_are_logged_and_expired_ones_are_a_loss() {
     for (max_age, expected) in [(0, vec![]), (1, vec![Warning::RemovedUnread])] {
-        let bucket = |look: &mut Look| {
+        let bucket = |look: &mut StreamSnapshot| {
             look.stream.config.name = "KV_state".into();
             look.stream.config.max_age = max_age;
             (look.stream.state.first_seq, look.durable.num_pending) = (1, 100);

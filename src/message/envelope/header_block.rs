@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_client_takes_is_read_as_the_client_reads_it() {
+    fn valid_header_block_is_read_as_the_client_reads_it() {
         type Lines<'a> = &'a [(&'a str, &'a str)];
         let table: [(&[u8], Lines<'_>); 18] = [
             (b"NATS/1.0\r\n\r\n", &[]),
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn what_ends_the_client_is_named_by_its_place() {
+    fn malformed_header_block_is_named_by_its_position() {
         let table: [(&[u8], HeaderBlockError); 15] = [
             (b"", HeaderBlockError::NoVersionLine),
             (b"NATS/2.0\r\n\r\n", HeaderBlockError::NoVersionLine),

@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_topic() {
+    fn invalid_topics_are_recognized() {
         let long = "x".repeat(MAX_TOPIC + 1);
         for topic in ["", "x/+", "#", "a b", "a\tb", "a\u{7f}", "a\0", &long] {
             assert!(!is_topic(topic));
@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn what_did_not_come_through_the_gateway_has_no_mqtt_facts() {
+    fn message_of_a_nats_client_has_no_mqtt_facts() {
         assert_eq!(envelope("sens.a", &[]).mqtt(), None);
         for name in ["nmqtt-pub", "NMQTT-PUB", "Nmqtt-Pub "] {
             assert_eq!(envelope("sens.a", &[(name, "1")]).mqtt(), None, "{name}");

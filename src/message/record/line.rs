@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn what_came_through_the_mqtt_gateway_says_so() {
+    fn message_of_the_mqtt_gateway_is_marked() {
         let message = |subject: &str| {
             envelope(7)
                 .subject(subject)

@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn what_servers_write_is_read() {
+    fn advisories_of_servers_are_read() {
         let advisory = read(
             EXHAUSTED,
             r#"{"type":"io.nats.jetstream.advisory.v1.max_deliver","id":"qpQBar5QWWgvq1hHwbdLqJ",
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_forged_badly_is_malformed_and_what_is_another_kind_is_not_ours() {
+    fn bad_forgeries_are_malformed_and_other_kinds_are_foreign() {
         let right = r#"{"type":"io.nats.jetstream.advisory.v1.max_deliver","stream":"S","consumer":"C","stream_seq":1}"#;
         assert!(read(EXHAUSTED, right).is_ok());
         for body in [

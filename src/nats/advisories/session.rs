@@ -14,7 +14,7 @@ use crate::jetstream::api::nanoseconds;
 use crate::nats::advisories::advisory::{Advisory, NoAdvisory};
 use crate::nats::advisories::given_up::{given_up, lost};
 use crate::nats::advisories::reader::AdvisoryReader;
-use crate::nats::advisories::validation::{Belief, Facts, believe, believe_message};
+use crate::nats::advisories::validation::{AdvisoryValidity, Facts, believe, believe_message};
 use crate::nats::durable::bind::BoundConsumer;
 use crate::nats::error::ApiError;
 use crate::nats::reply::{self, ACK, IN_PROGRESS, nak};
@@ -73,7 +73,7 @@ impl AdvisoryReader {
                     }
                 };
                 drop(validating);
-                let (outcome, answer) = match judged {
+                let (outcome, response) = match judged {
                     Validated::HandedOver(outcome) => (outcome, None),
                     Validated::Done(outcome) => (outcome, Some(ACK)),
                     Validated::Forged(outcome, why) => {
@@ -93,11 +93,11 @@ impl AdvisoryReader {
                     .connection
                     .observer
                     .count(&|metrics| metrics.advisories.increment(outcome));
-                // If this answer is lost, the server delivers the advisory again, and jetsink judges it again.
-                if let Some(answer) = answer.filter(|_| advisories.guard.is_verified()) {
+                // If this response is lost, the server delivers the advisory again, and jetsink judges it again.
+                if let Some(response) = response.filter(|_| advisories.guard.is_verified()) {
                     advisories
                         .connection
-                        .settle(captured.lease().reply().clone(), answer)
+                        .settle(captured.lease().reply().clone(), response)
                         .await;
                 }
             }
@@ -127,7 +127,7 @@ impl AdvisoryReader {
         let (sequence, settled) = (advisory.stream_sequence, &self.bound.guard.settled);
         let mut belief = believe(&advisory, &facts, settled.has(sequence));
         let mut found = None;
-        if matches!(belief, Belief::Read { .. }) {
+        if matches!(belief, AdvisoryValidity::Read { .. }) {
             match self.stored.get(sequence).await {
                 Ok(message) => {
                     belief =
@@ -135,9 +135,9 @@ impl AdvisoryReader {
                     found = Some(message);
                 }
                 Err(ApiError::MessageNotFound) => match self.is_in_sink(&advisory, &facts).await {
-                    Some(true) => belief = Belief::Settled,
+                    Some(true) => belief = AdvisoryValidity::Settled,
                     // The loop can still have the message in memory, or has settled it a moment ago.
-                    Some(false) if envelope.delivery_count > 1 => belief = Belief::Lost,
+                    Some(false) if envelope.delivery_count > 1 => belief = AdvisoryValidity::Lost,
                     Some(false) | None => return Validated::Later(LATER),
                 },
                 Err(error) => {
@@ -155,7 +155,7 @@ impl AdvisoryReader {
         let (names, incarnation) = (&self.bound.names, self.bound.incarnation());
         let reply = |message: Bytes| reply::with_advisory(&message, captured.lease().reply());
         match (belief, found) {
-            (Belief::Read { may_settle }, Some(mut message)) => {
+            (AdvisoryValidity::Read { may_settle }, Some(mut message)) => {
                 message.subject = self.bound.as_published(message.subject);
                 let may_settle = may_settle && self.settings.remove_exhausted;
                 let own = if may_settle {
@@ -167,7 +167,7 @@ impl AdvisoryReader {
                 self.bound.guard.note_read(received.identity());
                 self.hand_over(received, AdvisoryOutcome::HandedOver).await
             }
-            (Belief::Lost, _) => {
+            (AdvisoryValidity::Lost, _) => {
                 let filters = self.bound.info.config.filters().into_iter();
                 let filters: Vec<_> = filters.map(|one| self.bound.as_published(one)).collect();
                 let received = lost(
@@ -179,13 +179,13 @@ impl AdvisoryReader {
                 );
                 self.hand_over(received, AdvisoryOutcome::Lost).await
             }
-            (Belief::Settled, _) => Validated::Done(AdvisoryOutcome::Settled),
-            (Belief::Superseded, _) => Validated::Done(AdvisoryOutcome::Superseded),
-            (Belief::NotBelieved, _) => Validated::Forged(
+            (AdvisoryValidity::Settled, _) => Validated::Done(AdvisoryOutcome::Settled),
+            (AdvisoryValidity::Superseded, _) => Validated::Done(AdvisoryOutcome::Superseded),
+            (AdvisoryValidity::NotBelieved, _) => Validated::Forged(
                 AdvisoryOutcome::NotBelieved,
                 "it contradicts the state of the stream or the durable".into(),
             ),
-            (Belief::Read { .. }, None) => Validated::Later(LATER),
+            (AdvisoryValidity::Read { .. }, None) => Validated::Later(LATER),
         }
     }
 
@@ -197,10 +197,10 @@ impl AdvisoryReader {
             return Some(false);
         };
         let sequence = advisory.stream_sequence;
-        let answer = self
+        let response = self
             .sink
             .count_remembered(sequence..=sequence, created..=advisory.at);
-        let is_there = timeout(LOOKUP_TIMEOUT, answer).await.ok().flatten()? > 0;
+        let is_there = timeout(LOOKUP_TIMEOUT, response).await.ok().flatten()? > 0;
         if is_there {
             info!(
                 stream_sequence = sequence,

@@ -29,7 +29,7 @@ pub(super) struct Facts {
 
 /// What follows from an advisory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Belief {
+pub(super) enum AdvisoryValidity {
     /// The server gave up on the message. jetsink reads it from the stream.
     Read {
         /// jetsink may settle the message afterwards, since the advisory is about the present durable.
@@ -46,31 +46,31 @@ pub(super) enum Belief {
 }
 
 /// Judges an advisory. `settled_here`: this process has settled this sequence for the present durable.
-pub(super) fn believe(advisory: &Advisory, facts: &Facts, settled_here: bool) -> Belief {
+pub(super) fn believe(advisory: &Advisory, facts: &Facts, settled_here: bool) -> AdvisoryValidity {
     if advisory.kind == Kind::TerminatedByUs {
-        return Belief::Settled;
+        return AdvisoryValidity::Settled;
     }
     if facts
         .stream_created
         .is_some_and(|created| facts.is_before(advisory.at, created))
     {
-        return Belief::Lost;
+        return AdvisoryValidity::Lost;
     }
     if settled_here {
-        return Belief::Settled;
+        return AdvisoryValidity::Settled;
     }
     let is_of_another_durable = facts.is_before(advisory.at, facts.durable_created);
     if advisory.stream_sequence > facts.delivered {
         return if is_of_another_durable {
-            Belief::Superseded
+            AdvisoryValidity::Superseded
         } else {
-            Belief::NotBelieved
+            AdvisoryValidity::NotBelieved
         };
     }
     if is_of_another_durable && facts.is_work_queue {
-        return Belief::Superseded;
+        return AdvisoryValidity::Superseded;
     }
-    Belief::Read {
+    AdvisoryValidity::Read {
         may_settle: !is_of_another_durable,
     }
 }
@@ -80,13 +80,13 @@ pub(super) fn believe_message(
     advisory: &Advisory,
     facts: &Facts,
     stored_at: Timestamp,
-) -> Option<Belief> {
+) -> Option<AdvisoryValidity> {
     if facts.is_before(advisory.at, stored_at) {
         // Another message has the sequence now.
-        return Some(Belief::Lost);
+        return Some(AdvisoryValidity::Lost);
     }
     // The advisory says that the message was deleted, but the stream still has it.
-    (advisory.kind == Kind::Deleted).then_some(Belief::NotBelieved)
+    (advisory.kind == Kind::Deleted).then_some(AdvisoryValidity::NotBelieved)
 }
 
 impl Facts {
@@ -131,18 +131,18 @@ mod tests {
             stream_created: None,
             ..FACTS
         };
-        let read = |may_settle| Belief::Read { may_settle };
+        let read = |may_settle| AdvisoryValidity::Read { may_settle };
         for (sequence, at, facts, settled, expected) in [
             (50, 3000, FACTS, false, read(true)),
             (50, 3000, queue, false, read(true)),
-            (50, 3000, FACTS, true, Belief::Settled),
-            (51, 3000, FACTS, false, Belief::NotBelieved),
+            (50, 3000, FACTS, true, AdvisoryValidity::Settled),
+            (51, 3000, FACTS, false, AdvisoryValidity::NotBelieved),
             (50, 1500, FACTS, false, read(false)),
-            (50, 1500, queue, false, Belief::Superseded),
-            (51, 1500, FACTS, false, Belief::Superseded),
-            (50, 500, FACTS, false, Belief::Lost),
-            (50, 500, FACTS, true, Belief::Lost),
-            (51, 500, FACTS, false, Belief::Lost),
+            (50, 1500, queue, false, AdvisoryValidity::Superseded),
+            (51, 1500, FACTS, false, AdvisoryValidity::Superseded),
+            (50, 500, FACTS, false, AdvisoryValidity::Lost),
+            (50, 500, FACTS, true, AdvisoryValidity::Lost),
+            (51, 500, FACTS, false, AdvisoryValidity::Lost),
             (50, 500, blind, false, read(false)),
         ] {
             let found = believe(&advisory(Kind::Exhausted, sequence, at), &facts, settled);
@@ -150,7 +150,7 @@ mod tests {
         }
         assert_eq!(
             believe(&advisory(Kind::TerminatedByUs, 99, 1), &FACTS, false),
-            Belief::Settled
+            AdvisoryValidity::Settled
         );
     }
 
@@ -164,8 +164,8 @@ mod tests {
             ..FACTS
         };
         let at = |at| believe(&advisory(Kind::Exhausted, 1, at), &facts, false);
-        assert_eq!(at(0), Belief::Read { may_settle: true });
-        assert_eq!(at(-1), Belief::Read { may_settle: false });
+        assert_eq!(at(0), AdvisoryValidity::Read { may_settle: true });
+        assert_eq!(at(-1), AdvisoryValidity::Read { may_settle: false });
     }
 
     #[test]
@@ -174,12 +174,12 @@ mod tests {
         assert_eq!(believe_message(&exhausted, &FACTS, Timestamp(3000)), None);
         assert_eq!(
             believe_message(&exhausted, &FACTS, Timestamp(3001)),
-            Some(Belief::Lost)
+            Some(AdvisoryValidity::Lost)
         );
         let deleted = advisory(Kind::Deleted, 1, 3000);
         assert_eq!(
             believe_message(&deleted, &FACTS, Timestamp(2999)),
-            Some(Belief::NotBelieved)
+            Some(AdvisoryValidity::NotBelieved)
         );
     }
 }

@@ -98,7 +98,7 @@ impl Api {
         Ok(names.streams.unwrap_or_default())
     }
 
-    /// Sends a request and reads the answer.
+    /// Sends a request and reads the response.
     pub(in crate::nats) async fn call<T: DeserializeOwned>(
         &self,
         operation: &str,
@@ -139,7 +139,7 @@ impl Api {
         }
     }
 
-    /// Sends a request and returns the bytes of the answer without parsing them.
+    /// Sends a request and returns the bytes of the response without parsing them.
     pub(in crate::nats) async fn ask(
         &self,
         operation: &str,
@@ -199,7 +199,7 @@ const BAD_REQUEST: u64 = 400;
 impl From<Failure> for ApiError {
     fn from(failure: Failure) -> Self {
         match failure.err_code {
-            // 10149 is the answer to an update.
+            // 10149 is the response to an update.
             10014 | 10149 => Self::ConsumerNotFound,
             10148 => Self::ConsumerExists,
             10059 => Self::StreamNotFound,

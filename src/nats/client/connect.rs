@@ -1,4 +1,4 @@
-//! The connection: sign-in, TLS, reconnects, and messages that the server sends by itself.
+//! The connection: authentication, TLS, reconnects, and messages that the server sends by itself.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -18,11 +18,11 @@ use crate::diagnostics::NotReady;
 use crate::jetstream::api::{ConsumerInfo, StreamInfo};
 use crate::nats::client::api::Api;
 use crate::nats::client::authentication::sign;
+use crate::nats::client::connect_error::{Rounds, authentication_key, explained, without_advice};
 use crate::nats::client::denied::Denied;
 use crate::nats::client::link::Link;
 use crate::nats::client::reconnect::ReconnectDelay;
 use crate::nats::client::tls_files;
-use crate::nats::client::trouble::{Rounds, authentication_key, explained, without_advice};
 use crate::nats::error::{ApiError, NatsError};
 use crate::nats::settings::ConnectionSettings;
 use crate::nats::streams::leaf::LeafReads;
@@ -35,7 +35,7 @@ pub trait Observer: Send + Sync + std::fmt::Debug {
     fn count(&self, _write: &dyn Fn(&Metrics)) {}
     /// The daemon is not ready for this reason, with a detail for the operator. `None`: the reason is gone.
     fn readiness(&self, _reason: NotReady, _detail: Option<&str>) {}
-    /// The server denied a permission. It reports this to the connection, and not in an answer to the request
+    /// The server denied a permission. It reports this to the connection, and not in a response to the request
     /// (docs/internals/nats.md#connection-and-permissions).
     fn permission_violation(&self, _text: &str) {}
 }
@@ -173,7 +173,7 @@ impl Connection {
         self.max_payload() + 1024
     }
 
-    /// Sends a settlement, and does not wait for an answer. Returns false if the client did not take it.
+    /// Sends a settlement, and does not wait for a response. Returns false if the client did not take it.
     pub(in crate::nats) async fn settle(&self, reply: Bytes, payload: Bytes) -> bool {
         self.settle_each(vec![(reply, payload)]).await
     }
@@ -272,10 +272,10 @@ impl Connection {
             let operation = self.round_trip.lock().take();
             if let Some(operation) = operation.filter(|_| self.is_connected()) {
                 // Any answer will do, even an error.
-                let answer = self
+                let response = self
                     .api
                     .call::<serde_json::Value>(&operation, &serde_json::Value::Null);
-                let _answered = timeout(deadline / 2, answer).await;
+                let _answered = timeout(deadline / 2, response).await;
             }
             let closed = self.closed.notified();
             if self.client.drain().await.is_ok() {
@@ -296,7 +296,7 @@ impl Connection {
         }
     }
 
-    /// Whether the server has denied the reply subjects of this client. No answer arrives any more. Only a new client subscribes
+    /// Whether the server has denied the reply subjects of this client. No response arrives any more. Only a new client subscribes
     /// again.
     pub(in crate::nats) fn has_lost_inbox(&self) -> bool {
         self.denied.has_lost_subscription(&self.inbox_prefix)

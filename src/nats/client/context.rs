@@ -1,4 +1,4 @@
-//! Reads contexts of the `nats` command: the servers and the sign-in that its users have set up.
+//! Reads contexts of the `nats` command: the servers and the authentication that its users have set up.
 //!
 //! The fields mean the same as for that command. Each field can contain a secret, so jetsink shows none.
 
@@ -55,7 +55,7 @@ pub fn apply_context(name: &str, settings: &mut ConnectionSettings) -> Result<()
     apply_from(&directory, name, settings)
 }
 
-/// Sets the servers from a list with commas. A user and a password in a URL become the sign-in.
+/// Sets the servers from a list with commas. A user and a password in a URL become the authentication.
 ///
 /// # Errors
 /// One of them is not a server address.
@@ -441,7 +441,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_supported_is_named_with_its_remedy() {
+    fn unsupported_input_is_named_with_its_remedy() {
         for (text, words) in [
             (r#"{"nsc":"nsc://o/a/u"}"#, ["nsc", "creds"]),
             (r#"{"creds":"op://vault/CANARY"}"#, ["creds", "name a file"]),
@@ -464,7 +464,7 @@ mod tests {
     }
 
     #[test]
-    fn what_would_leave_the_directory_is_refused() {
+    fn path_that_leaves_the_directory_is_refused() {
         for name in ["../one", "a/b", "", "..", "a\\b"] {
             let error = apply_from(
                 Path::new("/nowhere"),

@@ -1,4 +1,4 @@
-//! Remembers what the server has denied. A denied request gets no answer: the server reports the denial separately, as a text
+//! Remembers what the server has denied. A denied request gets no response: the server reports the denial separately, as a text
 //! (docs/internals/nats.md#connection-and-permissions). `Denied` lets a request fail at once, and not at its deadline.
 
 use std::collections::VecDeque;
@@ -12,12 +12,12 @@ const KEPT: usize = 64;
 /// The last denials of one connection.
 #[derive(Debug, Default)]
 pub(in crate::nats) struct Denied {
-    lately: Mutex<Lately>,
+    lately: Mutex<RecentDenials>,
     more: Notify,
 }
 
 #[derive(Debug, Default)]
-struct Lately {
+struct RecentDenials {
     /// The number of forgotten denials.
     dropped: u64,
     texts: VecDeque<String>,

@@ -1,4 +1,4 @@
-//! Sends many requests one after the other without waiting for the answers.
+//! Sends many requests one after the other without waiting for the responses.
 //!
 //! A redrive must keep the order of the dead letters. The client's own requests run side by side and have no order.
 
@@ -29,7 +29,7 @@ enum Kind {
     Delete,
 }
 
-/// An answer.
+/// A response.
 #[derive(Debug)]
 pub enum Answer {
     /// To a publish: where the message is stored.
@@ -68,7 +68,7 @@ pub enum Refused {
     /// The user has no permission for the subject.
     #[error("publishing is denied; grant the user that permission")]
     Denied,
-    /// The answer cannot be read.
+    /// The response cannot be read.
     #[error("the response cannot be parsed")]
     Malformed,
 }
@@ -87,7 +87,7 @@ pub enum SendError {
     Dead,
 }
 
-/// Requests, and the inbox for their answers.
+/// Requests, and the inbox for their responses.
 #[derive(Debug)]
 pub struct Requests {
     connection: Connection,
@@ -124,12 +124,12 @@ impl Requests {
         })
     }
 
-    /// Ignores the answers that are still to come.
+    /// Ignores the responds that are still to come.
     pub fn forget(&mut self) {
         self.waiting.clear();
     }
 
-    /// The number of answers that are still to come.
+    /// The number of responds that are still to come.
     #[must_use]
     pub fn waiting(&self) -> usize {
         self.waiting.len()
@@ -187,7 +187,7 @@ impl Requests {
         body: Bytes,
     ) -> Result<Ticket, SendError> {
         if self.waiting.is_empty() {
-            // A loss before this request does not concern its answer.
+            // A loss before this request does not concern its response.
             self.losses.mark_unchanged();
         }
         let ticket = self.next;
@@ -218,7 +218,7 @@ impl Requests {
     /// Waits for the next answer, in any order; `None` when no request is open.
     ///
     /// # Errors
-    /// No answer came in time, or the connection was lost. The server may have done what was asked.
+    /// No response came in time, or the connection was lost. The server may have done what was asked.
     pub async fn next(
         &mut self,
         deadline: Duration,
@@ -254,7 +254,7 @@ impl Requests {
         Ok(None)
     }
 
-    /// The first open request that the server has denied. It will get no answer.
+    /// The first open request that the server has denied. It will get no response.
     fn denied(&mut self) -> Option<(Ticket, Answer)> {
         let denied = &self.connection.denied;
         let seen = denied.count();
@@ -270,11 +270,11 @@ impl Requests {
             return None;
         };
         let (kind, _) = self.waiting.remove(&ticket)?;
-        let answer = match kind {
+        let response = match kind {
             Kind::Publish => Answer::Published(Err(Refused::Denied)),
             Kind::Delete => Answer::Deleted(Err(Refused::Denied)),
         };
-        Some((ticket, answer))
+        Some((ticket, response))
     }
 }
 
@@ -358,11 +358,11 @@ mod tests {
             domain: None,
         };
         assert!(matches!(published, Answer::Published(Ok(found)) if found == stored));
-        for answer in [&b"{}"[..], b"", b"+OK"] {
-            let answer = read(Kind::Publish, false, answer);
+        for response in [&b"{}"[..], b"", b"+OK"] {
+            let response = read(Kind::Publish, false, response);
             assert!(
-                matches!(answer, Answer::Published(Err(Refused::Malformed))),
-                "{answer:?}"
+                matches!(response, Answer::Published(Err(Refused::Malformed))),
+                "{response:?}"
             );
         }
         let nobody = read(Kind::Publish, true, b"");

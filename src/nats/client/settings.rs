@@ -11,7 +11,7 @@ use crate::base::secret::SecretSource;
 use crate::base::secret::server_url::{self, UserInfo};
 use crate::base::subject::SubjectPattern;
 use crate::base::value::secret::secret_setting;
-use crate::base::value::{Checks, FilePath, Name, Password, Server, Span};
+use crate::base::value::{Checks, ConfigDuration, FilePath, Name, Password, Server};
 use crate::jetstream::api::OWN_API;
 
 /// How to reach and sign in to the servers.
@@ -25,7 +25,7 @@ pub struct ConnectionSettings {
     pub servers: Vec<String>,
     /// The connection name that the server shows.
     pub name: String,
-    /// How to sign in.
+    /// How to authenticate.
     #[serde(flatten)]
     pub sign_in: SignIn,
     /// The name of a context of the `nats` command. jetsink takes the servers, the authentication
@@ -41,14 +41,14 @@ pub struct ConnectionSettings {
     #[serde(flatten)]
     pub api: JetStreamApi,
     /// The timeout of one connection attempt.
-    #[serde(with = "Span")]
+    #[serde(with = "ConfigDuration")]
     pub connect_timeout: Duration,
     /// The timeout of one request to the server.
-    #[serde(with = "Span")]
+    #[serde(with = "ConfigDuration")]
     pub request_timeout: Duration,
     /// How often jetsink pings the server on an idle connection. At the third ping without a
     /// response, jetsink reconnects.
-    #[serde(with = "Span")]
+    #[serde(with = "ConfigDuration")]
     pub ping_interval: Duration,
 }
 
@@ -70,7 +70,7 @@ impl Default for ConnectionSettings {
 }
 
 impl ConnectionSettings {
-    /// Finds values that are wrong, or do not fit together. Moves a sign-in in the URLs of servers to `sign_in`.
+    /// Finds values that are wrong, or do not fit together. Moves a authentication in the URLs of servers to `sign_in`.
     pub fn check_values(&mut self, checks: &mut Checks<'_>) {
         self.check_context(checks);
         self.check_sign_in(checks);
@@ -125,7 +125,7 @@ impl ConnectionSettings {
         ))
     }
 
-    /// A context gives servers, sign-in and TLS files. Setting them here as well is refused, since it would be unclear which counts.
+    /// A context gives servers, authentication and TLS files. Setting them here as well is refused, since it would be unclear which counts.
     fn check_context(&self, checks: &mut Checks<'_>) {
         let Some(name) = &self.context else {
             if self.servers.is_empty() {
@@ -312,12 +312,12 @@ impl JetStreamApi {
     }
 }
 
-/// How to sign in.
+/// How to authenticate.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
-#[serde(from = "SignInKeys")]
-#[schemars(with = "SignInKeys")]
+#[serde(from = "AuthenticationKeys")]
+#[schemars(with = "AuthenticationKeys")]
 pub enum SignIn {
-    /// Without a sign-in.
+    /// Without a authentication.
     #[default]
     Anonymous,
     /// User and password.
@@ -366,7 +366,7 @@ impl SignIn {
 /// [`SignIn`] as it is written.
 #[derive(Default, Deserialize, JsonSchema)]
 #[serde(default)]
-struct SignInKeys {
+struct AuthenticationKeys {
     /// The user name for password authentication. Example: `"jetsink"`.
     user: Option<String>,
     #[serde(flatten)]
@@ -386,8 +386,8 @@ secret_setting! {
     "credentials_file", "credentials_env", "credentials_credential"
 }
 
-impl From<SignInKeys> for SignIn {
-    fn from(keys: SignInKeys) -> Self {
+impl From<AuthenticationKeys> for SignIn {
+    fn from(keys: AuthenticationKeys) -> Self {
         let password = keys.user.zip(keys.password.source());
         password
             .map(|(user, password)| Self::UserPassword { user, password })

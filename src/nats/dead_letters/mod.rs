@@ -1,7 +1,7 @@
 //! The dead-letter stream: how it is verified, watched and published to.
 
-mod allowance;
 pub(super) mod encryption;
+mod loop_rate_limiter;
 pub(super) mod publish;
 mod repeat;
 pub(super) mod stream;

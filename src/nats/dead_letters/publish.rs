@@ -18,8 +18,8 @@ use crate::dead_letter::{
 use crate::delivery::{BoxFuture, DeadLetterError, DeadLetterPublisher, PublishReceipt, Rejection};
 use crate::jetstream::api::PubAck;
 use crate::message::envelope::Envelope;
-use crate::nats::dead_letters::allowance::Allowance;
 use crate::nats::dead_letters::encryption::LetterEncryption;
+use crate::nats::dead_letters::loop_rate_limiter::LoopRateLimiter;
 use crate::nats::dead_letters::stream::DeadLetterStream;
 use crate::nats::durable::bind::BoundConsumer;
 use crate::nats::error::NatsError;
@@ -39,7 +39,7 @@ pub struct NatsPublisher {
     looked_on: AtomicU64,
     looking: Mutex<()>,
     sink: &'static str,
-    coming_back: Allowance,
+    coming_back: LoopRateLimiter,
     encryption: Option<Arc<LetterEncryption>>,
 }
 
@@ -66,7 +66,7 @@ impl NatsPublisher {
             looked_on: AtomicU64::new(0),
             looking: Mutex::default(),
             sink,
-            coming_back: Allowance::default(),
+            coming_back: LoopRateLimiter::default(),
             encryption: None,
         }
     }
@@ -220,37 +220,38 @@ impl NatsPublisher {
         stream: &DeadLetterStream,
     ) -> Result<PublishReceipt, DeadLetterError> {
         let headers = header_map(part.headers);
-        // One deadline for sending the request and for its answer.
+        // One deadline for sending the request and for its response.
         let request = Request::new()
             .headers(headers)
             .payload(part.body)
             .timeout(None);
-        let answer = self
+        let response = self
             .bound
             .connection
             .client
             .send_request(subject.to_owned(), request);
-        let answer = self
+        let response = self
             .bound
             .connection
             .link
-            .timeout(self.settings.timeout, answer)
+            .timeout(self.settings.timeout, response)
             .await;
-        let answer = answer
-            .ok_or(DeadLetterError::Unconfirmed)?
-            .map_err(|error| match error.kind() {
-                RequestErrorKind::TimedOut => DeadLetterError::Unconfirmed,
-                RequestErrorKind::NoResponders => {
-                    DeadLetterError::Unavailable(format!("no stream captures {subject}"))
-                }
-                RequestErrorKind::MaxPayloadExceeded => {
-                    DeadLetterError::TooLarge("above the server's max_payload".into())
-                }
-                RequestErrorKind::InvalidSubject | RequestErrorKind::Other => {
-                    DeadLetterError::Unavailable("there is no connection".into())
-                }
-            })?;
-        let ack: PubAck = serde_json::from_slice(&answer.payload)
+        let response =
+            response
+                .ok_or(DeadLetterError::Unconfirmed)?
+                .map_err(|error| match error.kind() {
+                    RequestErrorKind::TimedOut => DeadLetterError::Unconfirmed,
+                    RequestErrorKind::NoResponders => {
+                        DeadLetterError::Unavailable(format!("no stream captures {subject}"))
+                    }
+                    RequestErrorKind::MaxPayloadExceeded => {
+                        DeadLetterError::TooLarge("above the server's max_payload".into())
+                    }
+                    RequestErrorKind::InvalidSubject | RequestErrorKind::Other => {
+                        DeadLetterError::Unavailable("there is no connection".into())
+                    }
+                })?;
+        let ack: PubAck = serde_json::from_slice(&response.payload)
             .map_err(|_| DeadLetterError::Refused("the response is not a PubAck".into()))?;
         receipt(ack, stream)
     }

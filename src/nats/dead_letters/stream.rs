@@ -39,7 +39,7 @@ pub(super) enum Intake {
     Open,
     /// No, for this reason.
     Closed(String),
-    /// The server does not answer, which can last only a moment.
+    /// The server does not respond, which can last only a moment.
     Silent(String),
     /// Reading the stream is not permitted.
     #[default]

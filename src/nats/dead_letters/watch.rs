@@ -16,7 +16,7 @@ use crate::nats::dead_letters::stream::Intake;
 const EVERY: Duration = Duration::from_secs(5);
 /// Deadline of one check.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
-/// Between two checks of a stream that accepts none, or does not answer.
+/// Between two checks of a stream that accepts none, or does not respond.
 const AGAIN: Backoff = Backoff {
     initial: Duration::from_secs(1),
     max: Duration::from_secs(8),

@@ -107,7 +107,7 @@ pub struct BindPlan {
 ///
 /// # Errors
 /// The durable is missing and must not be created. It is a push consumer. It differs from the
-/// configuration (all differences are named). The server does not answer. With `ack_policy = "all"`: a malformed message
+/// configuration (all differences are named). The server does not respond. With `ack_policy = "all"`: a malformed message
 /// has ended the last binding.
 pub async fn bind(
     connection: &Connection,

@@ -380,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn what_an_earlier_binding_has_settled_counts_when_it_comes_again() {
+    fn settlement_of_an_earlier_binding_counts_at_redelivery() {
         let cumulative = delivered(&[2]);
         assert_eq!(settle(&cumulative, 5), Next::Wait);
         settle(&cumulative, 2);

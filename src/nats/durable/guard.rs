@@ -2,7 +2,7 @@
 //!
 //! In both cases the server uses sequences again, so a late acknowledgement would settle a new message. So jetsink pulls and
 //! settles only on a connection on which it has verified the durable: the durable has the same `created`, and is not behind what
-//! it has delivered to this process (`past.rs`). A restored store has the same `created`, and a server that was killed can have
+//! it has delivered to this process (`high_water_mark.rs`). A restored store has the same `created`, and a server that was killed can have
 //! lost its last writes. If the durable is behind, this binding ends. Messages in memory are still written, but not acknowledged.
 //!
 //! A short time between the check of the connection and the socket remains; docs/internals/guarantees.md explains it.
@@ -22,8 +22,8 @@ use crate::jetstream::api::{ConsumerConfig, ConsumerInfo, nanoseconds};
 use crate::message::envelope::{Identity, Incarnation, SourceNames};
 use crate::nats::client::connect::Connection;
 use crate::nats::durable::cumulative::Cumulative;
-use crate::nats::durable::past::Past;
-use crate::nats::durable::settled::SettledLately;
+use crate::nats::durable::high_water_mark::HighWaterMark;
+use crate::nats::durable::settled::RecentSettlements;
 use crate::nats::error::ApiError;
 use crate::nats::reply::DeliveryFacts;
 use crate::nats::streams::stored::StreamReader;
@@ -35,7 +35,7 @@ pub(in crate::nats) enum Lost {
     Gone,
     /// The durable is behind what it has delivered to this process: its store was restored to an earlier state.
     SetBack,
-    /// The server did not answer.
+    /// The server did not respond.
     Unknown,
 }
 
@@ -63,7 +63,7 @@ const BETWEEN_LOOKS: Duration = Duration::from_millis(250);
 /// How often a lost connection is checked while a request waits for it, and for how long.
 const RECONNECT_LOOK: Duration = Duration::from_millis(100);
 const RECONNECT_WAIT: Duration = Duration::from_secs(5);
-/// If no answer comes within this time, jetsink sends the request once more.
+/// If no response comes within this time, jetsink sends the request once more.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
 
 /// Changes of these fields do not matter to a daemon that runs.
@@ -89,7 +89,7 @@ pub(in crate::nats) struct Guard {
     config: ConsumerConfig,
     /// The number of the connection on which the durable was verified last; 0 after a doubt.
     verified_connects: AtomicU64,
-    past: parking_lot::Mutex<Past>,
+    past: parking_lot::Mutex<HighWaterMark>,
     /// What the server said when the durable was verified last.
     verified: parking_lot::Mutex<Arc<ConsumerInfo>>,
     /// The latest response about the durable, whoever asked.
@@ -100,7 +100,7 @@ pub(in crate::nats) struct Guard {
     last_count: AtomicU64,
     /// The stream sequence at which the durable continued after a reset; 0 for no reset, or once the reset was reported.
     reset_to: AtomicU64,
-    pub(in crate::nats) settled: SettledLately,
+    pub(in crate::nats) settled: RecentSettlements,
     /// Where one acknowledgement settles many messages.
     pub(in crate::nats) cumulative: Option<Cumulative>,
 }
@@ -121,8 +121,8 @@ impl Guard {
         let was_set_back = last.is_some_and(|last| last.ended() == Some(Lost::SetBack));
         let past = last
             .filter(|_| !was_set_back)
-            .map_or_else(Past::default, |last| *last.past.lock());
-        let is_compared = past == Past::default();
+            .map_or_else(HighWaterMark::default, |last| *last.past.lock());
+        let is_compared = past == HighWaterMark::default();
         Self {
             connection,
             names,
@@ -146,7 +146,7 @@ impl Guard {
             asking: Mutex::default(),
             last_count: AtomicU64::new(0),
             reset_to: AtomicU64::new(0),
-            settled: SettledLately::default(),
+            settled: RecentSettlements::default(),
         }
     }
 
@@ -154,7 +154,7 @@ impl Guard {
         Incarnation::of(self.created, self.set_backs)
     }
 
-    /// Whether the server's answer is about the durable that was bound.
+    /// Whether the server's response is about the durable that was bound.
     pub(in crate::nats) fn is_same(&self, info: &ConsumerInfo) -> bool {
         nanoseconds(&info.created) == self.created
     }
@@ -251,7 +251,7 @@ impl Guard {
         }
     }
 
-    /// Verifies the durable by a request that is sent after this call. So the answer holds for everything that has arrived by now.
+    /// Verifies the durable by a request that is sent after this call. So the response holds for everything that has arrived by now.
     pub(in crate::nats) async fn verify_anew(&self) -> Result<Arc<ConsumerInfo>, Lost> {
         let _one_at_a_time = self.asking.lock().await;
         self.look().await
@@ -272,7 +272,7 @@ impl Guard {
             .map_err(|_| Lost::Unknown)?;
         for look in 1..=LOOKS {
             let connects = self.connection.connects();
-            // Read before the request: deliveries that arrive during the request are not in the answer.
+            // Read before the request: deliveries that arrive during the request are not in the response.
             let past = *self.past.lock();
             let info = match self.ask().await {
                 Ok(info) => Arc::new(info),
@@ -310,7 +310,7 @@ impl Guard {
     }
 
     /// Sends CONSUMER.INFO. During an election nobody receives the request, and the new leader does not get it later. So it is
-    /// sent again and again, and the first answer counts.
+    /// sent again and again, and the first response counts.
     pub(in crate::nats) async fn ask(&self) -> Result<ConsumerInfo, ApiError> {
         let mut questions = FuturesUnordered::new();
         loop {
@@ -319,15 +319,15 @@ impl Guard {
                 .api
                 .consumer(&self.names.stream, &self.names.consumer);
             questions.push(self.connection.link.measure(request));
-            if let Ok(Some(answer)) = timeout(ASK_AGAIN, questions.next()).await {
-                if let Ok(info) = &answer {
+            if let Ok(Some(response)) = timeout(ASK_AGAIN, questions.next()).await {
+                if let Ok(info) = &response {
                     let info = Arc::new(info.clone());
                     self.latest.send_replace(Polled {
                         at: Instant::now(),
                         info,
                     });
                 }
-                return answer;
+                return response;
             }
         }
     }

@@ -79,10 +79,10 @@ impl Reconciler {
         }
     }
 
-    /// The answer of the server to `CONSUMER.INFO`; `None` where the durable does not exist.
+    /// The response of the server to `CONSUMER.INFO`; `None` where the durable does not exist.
     ///
     /// # Errors
-    /// The stream does not exist, or the server does not answer.
+    /// The stream does not exist, or the server does not respond.
     pub async fn read<T: DeserializeOwned>(&self) -> Result<Option<T>, NatsError> {
         let ConsumerSettings {
             stream, durable, ..
@@ -145,7 +145,7 @@ impl Reconciler {
     /// # Errors
     /// [`NatsError::Drift`]: the plan is refused, and nothing was changed. [`NatsError::Changed`]: somebody else has changed the
     /// durable since the plan was made, or the durable is not what was asked for afterwards. Also where the server refuses the
-    /// change or does not answer.
+    /// change or does not respond.
     pub async fn apply(&self, plan: &ConsumerPlan) -> Result<Applied, NatsError> {
         let Outcome {
             applied,

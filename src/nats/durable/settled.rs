@@ -11,9 +11,9 @@ const SLOTS: usize = 1 << 16;
 
 /// The last sequences that were settled. The acker of a durable and the reader of its advisories share it.
 #[derive(Default)]
-pub(in crate::nats) struct SettledLately(OnceLock<Box<[AtomicU64]>>);
+pub(in crate::nats) struct RecentSettlements(OnceLock<Box<[AtomicU64]>>);
 
-impl SettledLately {
+impl RecentSettlements {
     /// Notes settlements that are sent now: their records or dead letters are stored.
     pub(in crate::nats) fn note(&self, settlements: &[Settlement]) {
         let slots = self
@@ -42,7 +42,7 @@ fn slot(sequence: u64) -> usize {
     usize::try_from(sequence).unwrap_or(usize::MAX) % SLOTS
 }
 
-impl fmt::Debug for SettledLately {
+impl fmt::Debug for RecentSettlements {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str("SettledLately")
     }

@@ -20,7 +20,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// Watches the durable for half a second. `first` is its state now. Returns its state at the end.
 ///
 /// # Errors
-/// A pull is open, or the server has delivered a message meanwhile. The server does not answer.
+/// A pull is open, or the server has delivered a message meanwhile. The server does not respond.
 pub(super) async fn refuse_other_client(
     connection: &Connection,
     settings: &ConsumerSettings,

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use crate::delivery::{BoxFuture, ConsumerFacts, ConsumerWatch, Presence, SourceError};
-use crate::jetstream::api::{AccountInfo, ConsumerInfo, Look, StreamInfo};
+use crate::jetstream::api::{AccountInfo, ConsumerInfo, StreamInfo, StreamSnapshot};
 use crate::jetstream::preflight::judge_ack_all;
 use crate::message::envelope::Identity;
 use crate::nats::client::api::in_memory;
@@ -24,10 +24,10 @@ const ANSWERS: Duration = Duration::from_secs(5);
 const ACCOUNT: Duration = Duration::from_secs(1);
 /// How often the limits of an account are read while it has none.
 const ACCOUNT_PERIOD: Duration = Duration::from_secs(60);
-/// Requests at a time. Each answer has a whole message.
+/// Requests at a time. Each response has a whole message.
 const QUESTIONS: usize = 16;
 
-/// The most deleted sequences that are read. With more gaps the answer would be too long.
+/// The most deleted sequences that are read. With more gaps the response would be too long.
 const LISTED: u64 = 10_000;
 
 impl BoundConsumer {
@@ -36,17 +36,21 @@ impl BoundConsumer {
     ///
     /// # Errors
     /// One of the two cannot be read.
-    pub async fn look(&self, deleted_before: Option<u64>, at: Duration) -> Result<Look, ApiError> {
+    pub async fn look(
+        &self,
+        deleted_before: Option<u64>,
+        at: Duration,
+    ) -> Result<StreamSnapshot, ApiError> {
         self.look_after(None, deleted_before, at).await
     }
 
     /// As [`look`](Self::look). What cannot have changed since the `last` look costs no request.
     pub(crate) async fn look_after(
         &self,
-        last: Option<&Look>,
+        last: Option<&StreamSnapshot>,
         deleted_before: Option<u64>,
         at: Duration,
-    ) -> Result<Look, ApiError> {
+    ) -> Result<StreamSnapshot, ApiError> {
         let api = &self.connection.api;
         let name = &self.names.stream;
         let polled = self.guard.responses().borrow().clone();
@@ -75,12 +79,12 @@ impl BoundConsumer {
             deleted = details.state.deleted.unwrap_or_default();
         }
         // An account without limits can get some, but rarely does.
-        let has_no_limit = |last: &Look| {
+        let has_no_limit = |last: &StreamSnapshot| {
             last.account
                 .as_ref()
                 .is_some_and(|account| account.fill_for(&stream.config).1.is_none())
         };
-        let is_new_period = |last: &Look| {
+        let is_new_period = |last: &StreamSnapshot| {
             last.at.as_secs() / ACCOUNT_PERIOD.as_secs() != at.as_secs() / ACCOUNT_PERIOD.as_secs()
         };
         let account = match last {
@@ -88,7 +92,7 @@ impl BoundConsumer {
             _ => self.account().await,
         };
         let reset_to = self.guard.take_reset();
-        Ok(Look {
+        Ok(StreamSnapshot {
             stream,
             durable,
             delivered_before,
@@ -135,7 +139,7 @@ impl BoundConsumer {
         Ok(info)
     }
 
-    /// Fails if somebody has changed the stream so that `ack_policy = "all"` could lose messages. Without an answer the next check decides.
+    /// Fails if somebody has changed the stream so that `ack_policy = "all"` could lose messages. Without a response the next check decides.
     async fn check_stream_for_ack_all(&self) -> Result<(), SourceError> {
         let Ok(stream) = self.connection.api.stream(&self.names.stream).await else {
             return Ok(());

@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_settled_is_known_until_the_floor_passes_it() {
+    fn settled_messages_are_known_until_the_floor_passes_them() {
         let (quarantine, now) = (Quarantine::default(), Instant::now());
         quarantine.bind(Incarnation(1));
         quarantine.found(3, now);
@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_settled_is_suspected_again_when_nothing_else_is_to_blame() {
+    fn settled_messages_are_suspected_again_without_another_cause() {
         let (quarantine, now) = (Quarantine::default(), Instant::now());
         quarantine.found(3, now);
         quarantine.found(4, now);

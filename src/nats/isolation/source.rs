@@ -32,7 +32,7 @@ const SHORT_LOOK: Duration = Duration::from_millis(20);
 const LOOK: Duration = Duration::from_millis(500);
 /// Where reading is denied, jetsink pulls one message at a time for this long.
 const DENIED: Duration = Duration::from_secs(60);
-/// When no answer came, jetsink pulls one message at a time for this long. A server recovers sooner than somebody grants a
+/// When no response came, jetsink pulls one message at a time for this long. A server recovers sooner than somebody grants a
 /// permission.
 const SILENT: Duration = Duration::from_secs(5);
 /// The most malformed messages that one pull fetches.

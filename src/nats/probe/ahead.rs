@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 use crate::jetstream::api::{ConsumerInfo, StreamInfo};
-use crate::jetstream::preflight::{Seen, is_ahead};
+use crate::jetstream::preflight::{FetchResult, is_ahead};
 use crate::nats::client::connect::Connection;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
@@ -16,33 +16,33 @@ const BETWEEN_READS: Duration = Duration::from_millis(500);
 
 impl Connection {
     /// The state of the stream, if it is proven to end before the position of the durable.
-    /// [`Seen::Missing`] if it does not. `stream` may have been read before `durable`.
+    /// [`FetchResult::Missing`] if it does not. `stream` may have been read before `durable`.
     pub(crate) async fn stream_behind(
         &self,
         durable: &ConsumerInfo,
         stream: &StreamInfo,
-    ) -> Seen<StreamInfo> {
+    ) -> FetchResult<StreamInfo> {
         if !is_ahead(durable, stream) {
-            return Seen::Missing;
+            return FetchResult::Missing;
         }
         let is_replicated = stream.config.num_replicas > 1;
         let mut reads = 0;
         loop {
             let request = self.api.stream(&stream.config.name);
             let Ok(Ok(later)) = timeout(REQUEST_TIMEOUT, request).await else {
-                return Seen::Unseen("the stream cannot be read".into());
+                return FetchResult::Unseen("the stream cannot be read".into());
             };
             reads += 1;
             // The durable of a stream that was created again is gone, which the runner reports.
             if !is_ahead(durable, &later) || !later.is_same_as(stream.created_at()) {
-                return Seen::Missing;
+                return FetchResult::Missing;
             }
             let cluster = later.cluster.as_ref();
             if is_replicated && cluster.is_some_and(|cluster| cluster.leader.is_empty()) {
-                return Seen::Unseen("the stream has no leader".into());
+                return FetchResult::Unseen("the stream has no leader".into());
             }
             if !is_replicated || reads == READS_WITH_REPLICAS {
-                return Seen::Found(later);
+                return FetchResult::Found(later);
             }
             sleep(BETWEEN_READS).await;
         }

@@ -6,7 +6,7 @@ use futures_util::StreamExt as _;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::jetstream::api::{ConsumerInfo, StreamInfo};
-use crate::jetstream::preflight::{Exhausted, Seen};
+use crate::jetstream::preflight::{Exhausted, FetchResult};
 use crate::nats::client::connect::Connection;
 use crate::nats::streams::stored::{SCHEDULE, StreamMessage, StreamReader};
 
@@ -19,9 +19,9 @@ const NAMED: usize = 10;
 /// ones.
 pub(super) async fn exhausted(
     connection: &Connection,
-    stream: &Seen<StreamInfo>,
-    durable: &Seen<ConsumerInfo>,
-    consumers: &Seen<Vec<ConsumerInfo>>,
+    stream: &FetchResult<StreamInfo>,
+    durable: &FetchResult<ConsumerInfo>,
+    consumers: &FetchResult<Vec<ConsumerInfo>>,
     ends: Instant,
 ) -> Exhausted {
     let (Some(stream), Some(durable)) = (stream.found(), durable.found()) else {
@@ -29,7 +29,7 @@ pub(super) async fn exhausted(
     };
     let others: Vec<_> = match (stream.config.retention.as_str(), consumers) {
         ("workqueue", _) => Vec::new(),
-        ("interest", Seen::Found(all)) => all
+        ("interest", FetchResult::Found(all)) => all
             .iter()
             .filter(|other| other.name != durable.name)
             .collect(),
@@ -79,7 +79,7 @@ fn classify(found: &[u64], durable: &ConsumerInfo) -> Exhausted {
 /// The oldest message of a work queue, unless it is a schedule: schedules stay.
 pub(super) async fn oldest(
     connection: &Connection,
-    stream: &Seen<StreamInfo>,
+    stream: &FetchResult<StreamInfo>,
     ends: Instant,
 ) -> Option<(u64, String)> {
     let stream = stream
@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_in_hand_is_counted_off() {
+    fn exhausted_count_excludes_unacked() {
         let mut durable: ConsumerInfo = serde_json::from_value(serde_json::json!({
             "created": "", "config": {}, "delivered": { "stream_seq": 9 }, "ack_floor": { "stream_seq": 3 }
         }))

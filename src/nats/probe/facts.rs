@@ -14,7 +14,8 @@ use crate::jetstream::api::{
     AccountInfo, ConsumerConfig, ConsumerInfo, ConsumerList, StreamInfo, StreamNames,
 };
 use crate::jetstream::preflight::{
-    DeadLetterFacts, Facts, NoJetStream, Outcome, Plan, Seen, ServerFacts, Trial, refused_by_server,
+    DeadLetterFacts, Facts, FetchResult, NoJetStream, Outcome, Plan, ServerFacts, Trial,
+    refused_by_server,
 };
 use crate::nats::advisories::names::advisory_subjects;
 use crate::nats::client::connect::Connection;
@@ -81,13 +82,15 @@ impl FactsReader {
             exhausted(&self.connection, &stream, &facts.durable, &consumers, ends).await;
         let oldest = oldest(&self.connection, &stream, ends).await;
         let has_namesake = match &facts.durable {
-            Seen::Found(own) => has_namesake(&self.connection, consumer, Some(&own.created)).await,
-            Seen::Missing => has_namesake(&self.connection, consumer, None).await,
-            Seen::Unseen(_) | Seen::NotAsked => false,
+            FetchResult::Found(own) => {
+                has_namesake(&self.connection, consumer, Some(&own.created)).await
+            }
+            FetchResult::Missing => has_namesake(&self.connection, consumer, None).await,
+            FetchResult::Unseen(_) | FetchResult::NotAsked => false,
         };
         let behind = match (facts.durable.found(), stream.found()) {
             (Some(durable), Some(stream)) => self.connection.stream_behind(durable, stream).await,
-            (None, _) | (_, None) => Seen::NotAsked,
+            (None, _) | (_, None) => FetchResult::NotAsked,
         };
         let mut facts = Facts {
             stream_behind_durable: behind.found().cloned(),
@@ -109,11 +112,11 @@ impl FactsReader {
     }
 
     /// The usage of the account.
-    pub async fn account(&self) -> Seen<AccountInfo> {
+    pub async fn account(&self) -> FetchResult<AccountInfo> {
         self.one("INFO", &Value::Null).await
     }
 
-    /// Whether the API sends only the first answer to each request, since another account exports it wrongly. Tried with a direct
+    /// Whether the API sends only the first response to each request, since another account exports it wrongly. Tried with a direct
     /// get of a batch: it has two answers. Returns false where the stream allows no direct gets.
     pub async fn answers_once(&self, stream: &str) -> bool {
         let Connection {
@@ -127,7 +130,7 @@ impl FactsReader {
             return false;
         }
         let inbox = client.new_inbox();
-        let Ok(mut answers) = client.subscribe(inbox.clone()).await else {
+        let Ok(mut responses) = client.subscribe(inbox.clone()).await else {
             return false;
         };
         let body = json!({ "seq": 1, "batch": 1 }).to_string();
@@ -139,15 +142,21 @@ impl FactsReader {
         if asked.await.is_err() {
             return false;
         }
-        let first = timeout(self.deadline, answers.next()).await.ok().flatten();
+        let first = timeout(self.deadline, responses.next())
+            .await
+            .ok()
+            .flatten();
         let headers = first.and_then(|first| first.headers);
         // Only servers that know batches tell how many messages are still to come.
         let is_batch = headers.is_some_and(|headers| headers.get("Nats-Num-Pending").is_some());
-        is_batch && timeout(self.deadline, answers.next()).await.is_err()
+        is_batch && timeout(self.deadline, responses.next()).await.is_err()
     }
 
     /// A stream that a message will be published to. With interest retention also its consumers, since they decide what it keeps.
-    pub async fn target(&self, stream: &str) -> (Seen<StreamInfo>, Seen<Vec<ConsumerInfo>>) {
+    pub async fn target(
+        &self,
+        stream: &str,
+    ) -> (FetchResult<StreamInfo>, FetchResult<Vec<ConsumerInfo>>) {
         let found = self.stream(stream).await;
         let is_interest = found
             .found()
@@ -155,7 +164,7 @@ impl FactsReader {
         let consumers = if is_interest {
             self.consumers(stream).await
         } else {
-            Seen::NotAsked
+            FetchResult::NotAsked
         };
         (found, consumers)
     }
@@ -170,9 +179,9 @@ impl FactsReader {
                 stream,
                 consumers,
                 durable: if durable.creates() {
-                    Seen::Missing
+                    FetchResult::Missing
                 } else {
-                    Seen::NotAsked
+                    FetchResult::NotAsked
                 },
                 wanted: configuration(durable.wanted.clone()),
                 ..Facts::default()
@@ -205,33 +214,37 @@ impl FactsReader {
         if self.trials.iter().any(|trial| fails(&trial)) {
             return Err(ApiError::TimedOut(subject));
         }
-        let answer = timeout(self.deadline, api.call(operation, body)).await;
-        let answer = answer.unwrap_or(Err(ApiError::TimedOut(subject)));
-        let why = match &answer {
+        let response = timeout(self.deadline, api.call(operation, body)).await;
+        let response = response.unwrap_or(Err(ApiError::TimedOut(subject)));
+        let why = match &response {
             Err(ApiError::NoJetStream(failure)) => {
                 NoJetStream::Off(format!("the server responds with {failure}"))
             }
             Err(error @ ApiError::NoResponders(_)) => NoJetStream::Silent(error.to_string()),
-            Ok(_) | Err(_) => return answer,
+            Ok(_) | Err(_) => return response,
         };
         self.without_jetstream.get_or_init(|| why);
-        answer
+        response
     }
 
     pub(super) fn may_cross_leaf(&self) -> bool {
         self.connection.leaf_reads.may_cross_leaf(&self.connection)
     }
 
-    pub(super) async fn one<T: DeserializeOwned>(&self, operation: &str, body: &Value) -> Seen<T> {
+    pub(super) async fn one<T: DeserializeOwned>(
+        &self,
+        operation: &str,
+        body: &Value,
+    ) -> FetchResult<T> {
         seen(self.call(operation, body).await)
     }
 
-    async fn stream(&self, name: &str) -> Seen<StreamInfo> {
+    async fn stream(&self, name: &str) -> FetchResult<StreamInfo> {
         self.one(&format!("STREAM.INFO.{name}"), &Value::Null).await
     }
 
     /// One consumer.
-    pub async fn consumer(&self, stream: &str, name: &str) -> Seen<ConsumerInfo> {
+    pub async fn consumer(&self, stream: &str, name: &str) -> FetchResult<ConsumerInfo> {
         self.one(&format!("CONSUMER.INFO.{stream}.{name}"), &Value::Null)
             .await
     }
@@ -250,8 +263,8 @@ impl FactsReader {
             ..Facts::default()
         };
         let found = match &facts.durable {
-            Seen::Found(found) => found,
-            Seen::Missing if consumer.may_create() => {
+            FetchResult::Found(found) => found,
+            FetchResult::Missing if consumer.may_create() => {
                 let dry_run = Box::pin(try_creation(
                     &connection.api,
                     consumer,
@@ -264,7 +277,7 @@ impl FactsReader {
                 facts.cannot_make = refused.err().map(|error| error.to_string());
                 return facts;
             }
-            Seen::Missing | Seen::Unseen(_) | Seen::NotAsked => return facts,
+            FetchResult::Missing | FetchResult::Unseen(_) | FetchResult::NotAsked => return facts,
         };
         facts.differences = differences(consumer, &found.config);
         if !consumer.may_change() {
@@ -284,7 +297,7 @@ impl FactsReader {
         facts
     }
 
-    pub(crate) async fn consumers(&self, stream: &str) -> Seen<Vec<ConsumerInfo>> {
+    pub(crate) async fn consumers(&self, stream: &str) -> FetchResult<Vec<ConsumerInfo>> {
         let operation = format!("CONSUMER.LIST.{stream}");
         let mut found = Vec::new();
         loop {
@@ -299,13 +312,13 @@ impl FactsReader {
             let is_last = more.is_empty() || found.len() + more.len() >= page.total.min(CONSUMERS);
             found.extend(more);
             if is_last {
-                return Seen::Found(found);
+                return FetchResult::Found(found);
             }
         }
     }
 
     /// The streams that capture a subject.
-    pub async fn capturing(&self, subject: &str) -> Seen<Vec<String>> {
+    pub async fn capturing(&self, subject: &str) -> FetchResult<Vec<String>> {
         let names = self
             .call::<StreamNames>("STREAM.NAMES", &json!({ "subject": subject }))
             .await;
@@ -324,14 +337,19 @@ impl FactsReader {
             .filter(|name| capturing.found().is_none_or(|all| all.contains(name)));
         let stream = match (name.or(captured_by), &capturing) {
             (Some(name), _) => self.stream(name).await,
-            (None, Seen::Unseen(why)) => Seen::Unseen(why.clone()),
-            (None, Seen::Found(_) | Seen::Missing | Seen::NotAsked) => Seen::NotAsked,
+            (None, FetchResult::Unseen(why)) => FetchResult::Unseen(why.clone()),
+            (None, FetchResult::Found(_) | FetchResult::Missing | FetchResult::NotAsked) => {
+                FetchResult::NotAsked
+            }
         };
         DeadLetterFacts { capturing, stream }
     }
 
     /// The streams that capture the advisories, and the durable that reads them.
-    async fn advisories(&self, plan: &Plan) -> (Seen<Vec<String>>, Seen<ConsumerInfo>) {
+    async fn advisories(
+        &self,
+        plan: &Plan,
+    ) -> (FetchResult<Vec<String>>, FetchResult<ConsumerInfo>) {
         let [exhausted, _] = advisory_subjects(&plan.stream, &plan.durable);
         let place = plan
             .dead_letters
@@ -340,18 +358,18 @@ impl FactsReader {
         let durable = async {
             match place.filter(|(stream, _)| stream != "*") {
                 Some((stream, durable)) => self.consumer(stream, durable).await,
-                None => Seen::NotAsked,
+                None => FetchResult::NotAsked,
             }
         };
         join(self.capturing(&exhausted), durable).await
     }
 }
 
-fn seen<T>(answer: Result<T, ApiError>) -> Seen<T> {
-    match answer {
-        Ok(found) => Seen::Found(found),
-        Err(ApiError::StreamNotFound | ApiError::ConsumerNotFound) => Seen::Missing,
-        Err(error) => Seen::Unseen(error.to_string()),
+fn seen<T>(response: Result<T, ApiError>) -> FetchResult<T> {
+    match response {
+        Ok(found) => FetchResult::Found(found),
+        Err(ApiError::StreamNotFound | ApiError::ConsumerNotFound) => FetchResult::Missing,
+        Err(error) => FetchResult::Unseen(error.to_string()),
     }
 }
 

@@ -4,16 +4,20 @@ use serde_json::json;
 
 use super::facts::FactsReader;
 use crate::jetstream::api::StreamInfo;
-use crate::jetstream::preflight::{Outside, Seen};
+use crate::jetstream::preflight::{FetchResult, Outside};
 
 /// The server lists 100,000 subjects a page, and sorts all of them for each page.
 const MOST_PAGES: usize = 5;
 
 impl FactsReader {
     /// The messages of the stream that belong to none of `count` partitions.
-    pub(crate) async fn outside_partitions(&self, stream: &str, count: u32) -> Seen<Outside> {
+    pub(crate) async fn outside_partitions(
+        &self,
+        stream: &str,
+        count: u32,
+    ) -> FetchResult<Outside> {
         if self.may_cross_leaf() {
-            return Seen::Unseen("the list of subjects could close a leaf link".into());
+            return FetchResult::Unseen("the list of subjects could close a leaf link".into());
         }
         let operation = format!("STREAM.INFO.{stream}");
         let mut outside = Outside::default();
@@ -21,9 +25,9 @@ impl FactsReader {
         for _ in 0..MOST_PAGES {
             let request = json!({ "subjects_filter": ">", "offset": offset });
             let page: StreamInfo = match self.one(&operation, &request).await {
-                Seen::Found(page) => page,
-                Seen::Unseen(why) => return Seen::Unseen(why),
-                Seen::Missing | Seen::NotAsked => return Seen::Missing,
+                FetchResult::Found(page) => page,
+                FetchResult::Unseen(why) => return FetchResult::Unseen(why),
+                FetchResult::Missing | FetchResult::NotAsked => return FetchResult::Missing,
             };
             let subjects = page.state.subjects.unwrap_or_default();
             offset += subjects.len();
@@ -38,7 +42,7 @@ impl FactsReader {
                 break;
             }
         }
-        Seen::Found(outside)
+        FetchResult::Found(outside)
     }
 }
 

@@ -1,6 +1,6 @@
 //! Tests permissions. Each request is made so that the server refuses it for another reason, and nothing changes.
 //!
-//! The server reports a denial separately. So each test waits for an answer or a denial, whichever comes first.
+//! The server reports a denial separately. So each test waits for a response or a denial, whichever comes first.
 
 use std::time::Duration;
 
@@ -116,7 +116,7 @@ async fn send(connection: &Connection, plan: &Plan, probe: Probe, deadline: Dura
     if let Some(headers) = headers {
         request = request.headers(headers);
     }
-    let answer = timeout(
+    let response = timeout(
         deadline,
         connection.client.send_request(subject.clone(), request),
     );
@@ -128,9 +128,9 @@ async fn send(connection: &Connection, plan: &Plan, probe: Probe, deadline: Dura
     let denied = [subject.as_str()];
     tokio::select! {
         () = connection.denied.since(0, &denied) => Outcome::Denied,
-        // The user receives no answers, and the request itself was not denied.
+        // The user receives no responses, and the request itself was not denied.
         () = without_answers => Outcome::Granted,
-        answer = answer => match answer {
+        response = response => match response {
             Ok(Ok(_)) => Outcome::Granted,
             Ok(Err(error)) if error.kind() == RequestErrorKind::NoResponders => Outcome::Granted,
             Ok(Err(_)) | Err(_) => Outcome::NoAnswer,

@@ -20,7 +20,7 @@ use crate::telemetry::PullStatus;
 const MOST_AT_ONCE: usize = 1024;
 
 /// The meaning of a message in the inbox.
-pub(super) enum Heard {
+pub(super) enum InboxEvent {
     Delivery(Received),
     /// Nothing follows from it.
     Nothing,
@@ -41,20 +41,20 @@ impl PullSource {
         self.heard = Instant::now();
         while let Some(frame) = next {
             match self.read(frame) {
-                Heard::Delivery(delivery) => received.push(delivery),
-                Heard::Nothing => {}
-                Heard::Ended => has_ended = true,
+                InboxEvent::Delivery(delivery) => received.push(delivery),
+                InboxEvent::Nothing => {}
+                InboxEvent::Ended => has_ended = true,
                 // The loop gets the deliveries first. If the failure lasts, the next pull shows it again.
-                Heard::Failed(_) if !received.is_empty() => break,
-                Heard::Failed(error) => return Some(Err(error)),
-                Heard::Schedule(frame) if received.is_empty() => {
+                InboxEvent::Failed(_) if !received.is_empty() => break,
+                InboxEvent::Failed(error) => return Some(Err(error)),
+                InboxEvent::Schedule(frame) if received.is_empty() => {
                     return Some(Err(self.refuse_schedule(&frame.message)));
                 }
-                Heard::Schedule(frame) => {
+                InboxEvent::Schedule(frame) => {
                     self.inbox.put_back(frame);
                     break;
                 }
-                Heard::Doubtful(frame) => {
+                InboxEvent::Doubtful(frame) => {
                     self.inbox.put_back(frame);
                     self.has_doubt = true;
                     break;
@@ -74,7 +74,7 @@ impl PullSource {
     pub(super) fn read_rest(&mut self) -> Vec<Received> {
         let mut received = Vec::new();
         while let Some(frame) = self.inbox.ready() {
-            if let Heard::Delivery(delivery) = self.read(frame) {
+            if let InboxEvent::Delivery(delivery) = self.read(frame) {
                 received.push(delivery);
             }
         }
@@ -89,7 +89,7 @@ impl PullSource {
         looks_omitted != self.bound.info.config.headers_only
     }
 
-    fn read(&mut self, frame: Frame) -> Heard {
+    fn read(&mut self, frame: Frame) -> InboxEvent {
         if self.responses.came() {
             self.single_responses.clear();
         }
@@ -103,7 +103,7 @@ impl PullSource {
                 return self.read_status(class, message, description);
             }
             warn!("ignored a message that is neither a delivery nor a status of the server");
-            return Heard::Nothing;
+            return InboxEvent::Nothing;
         };
         let headers = message
             .headers
@@ -111,10 +111,10 @@ impl PullSource {
             .map(read_headers)
             .unwrap_or_default();
         if !frame.is_confirmed && self.is_doubtful(message, &headers) {
-            return Heard::Doubtful(frame);
+            return InboxEvent::Doubtful(frame);
         }
         if headers.get(SCHEDULE).is_some() && self.removes_schedules() != Some(false) {
-            return Heard::Schedule(frame);
+            return InboxEvent::Schedule(frame);
         }
         let message = frame.message;
         self.served();
@@ -143,7 +143,7 @@ impl PullSource {
         };
         let reply = message.reply.map(reply::into_bytes).unwrap_or_default();
         let incarnation = self.bound.guard.incarnation();
-        Heard::Delivery(
+        InboxEvent::Delivery(
             match was_pulled_alone
                 .then(|| self.too_large(message.length))
                 .flatten()

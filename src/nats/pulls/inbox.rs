@@ -105,17 +105,17 @@ impl Inbox {
         self.kept.push_front(frame);
     }
 
-    /// Waits for an answer of the server, and keeps what arrives meanwhile.
+    /// Waits for a response of the server, and keeps what arrives meanwhile.
     pub(super) async fn keep_until<T>(
         &mut self,
-        answer: &mut BoxFuture<'static, T>,
+        response: &mut BoxFuture<'static, T>,
     ) -> Result<T, SourceError> {
         loop {
             tokio::select! {
                 // The guard must know everything that has arrived before jetsink asks the server.
                 biased;
                 frame = self.next(), if self.kept.len() < MOST_KEPT => self.kept.push_back(frame?),
-                answer = answer.as_mut() => return Ok(answer),
+                response = response.as_mut() => return Ok(response),
             }
         }
     }

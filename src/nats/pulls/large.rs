@@ -4,7 +4,7 @@
 //! message without a limit in bytes gets it, whatever `max_bytes` the durable has (measured with 2.9.10 and 2.15.1). So jetsink
 //! pulls such a message alone. If somebody has set the limit, jetsink dead-letters the message: nobody wants one of this size here.
 
-use super::open_pulls::Ask;
+use super::open_pulls::PullRequest;
 use super::pull::PullSource;
 use crate::base::reason::{ErrorType, ReasonCode, Stage};
 use crate::delivery::{Budget, Rejection};
@@ -15,7 +15,7 @@ const PIN_HEADER: usize = 64;
 
 impl PullSource {
     /// The next pull, if one may be sent now.
-    pub(super) fn next_ask(&self, budget: Budget) -> Option<Ask> {
+    pub(super) fn next_ask(&self, budget: Budget) -> Option<PullRequest> {
         if self.is_next_large {
             // It may exceed `batch_bytes`. Then nothing else may be in memory.
             let room = self

@@ -10,13 +10,13 @@ mod closing;
 mod congestion;
 mod inbox;
 mod large;
-mod meaning;
 pub(super) mod open_pulls;
 mod pace;
 mod pin;
 pub(super) mod pull;
 mod responses;
 mod status;
+mod status_handler;
 mod throughput;
 mod unpin;
 

@@ -42,7 +42,7 @@ pub(crate) enum End {
 
 /// What a pull asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Ask {
+pub(crate) struct PullRequest {
     pub(crate) number: u64,
     pub(crate) messages: usize,
     pub(crate) bytes: usize,
@@ -64,7 +64,7 @@ pub(crate) struct PullLimits {
 /// A pull is open while it may bring more.
 #[derive(Clone, Copy, Debug)]
 struct Pull {
-    ask: Ask,
+    ask: PullRequest,
     messages_left: usize,
     bytes_left: usize,
     sent: Instant,
@@ -107,7 +107,7 @@ impl OpenPulls {
     }
 
     /// The next pull, if one may be sent now. `budget` is the free room in memory.
-    pub(crate) fn next(&self, budget: Budget) -> Option<Ask> {
+    pub(crate) fn next(&self, budget: Budget) -> Option<PullRequest> {
         if self.count() >= MOST_OPEN.min(self.limits.waiting.max(1)) {
             return None;
         }
@@ -129,7 +129,7 @@ impl OpenPulls {
                 return None;
             }
         }
-        Some(Ask {
+        Some(PullRequest {
             number: self.last_number + 1,
             messages,
             bytes,
@@ -137,9 +137,9 @@ impl OpenPulls {
     }
 
     /// A pull for one message of any size, if `room` bytes are free and no other pull is open.
-    pub(super) fn next_of_any_size(&self, budget: Budget, room: usize) -> Option<Ask> {
+    pub(super) fn next_of_any_size(&self, budget: Budget, room: usize) -> Option<PullRequest> {
         let may_go_out = self.count() == 0 && budget.messages > 0 && budget.bytes >= room;
-        may_go_out.then_some(Ask {
+        may_go_out.then_some(PullRequest {
             number: self.last_number + 1,
             messages: 1,
             bytes: ANY_SIZE,
@@ -163,7 +163,7 @@ impl OpenPulls {
     }
 
     /// The pull was sent.
-    pub(crate) fn sent(&mut self, ask: Ask, now: Instant, lasts: Duration) {
+    pub(crate) fn sent(&mut self, ask: PullRequest, now: Instant, lasts: Duration) {
         self.last_number = ask.number;
         self.awaits_any_size |= ask.bytes == ANY_SIZE;
         self.pulls.push_back(Pull {
@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn what_an_ended_pull_did_not_use_corrects_the_other() {
+    fn unused_part_of_an_ended_pull_corrects_the_other() {
         let mut pulls = OpenPulls::new(PullLimits {
             messages: 10,
             ..LIMITS
@@ -447,7 +447,7 @@ mod tests {
 
     #[derive(Clone, Debug)]
     enum Step {
-        Ask,
+        PullRequest,
         Arrive(usize),
         End(u64, Option<usize>),
         Forget,
@@ -455,9 +455,9 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_may_come_never_exceeds_what_was_asked(
+        fn expected_messages_never_exceed_the_request(
             steps in proptest::collection::vec(prop_oneof![
-                Just(Step::Ask),
+                Just(Step::PullRequest),
                 (0usize..2000).prop_map(Step::Arrive),
                 (0u64..20, any::<Option<u8>>()).prop_map(|(number, unused)| Step::End(number, unused.map(usize::from))),
                 Just(Step::Forget),
@@ -467,7 +467,7 @@ mod tests {
             let budget = Budget { messages: 25, bytes: 1 << 20 };
             for step in steps {
                 match step {
-                    Step::Ask => if let Some(ask) = pulls.next(budget) { pulls.sent(ask, Instant::now(), LASTS); },
+                    Step::PullRequest => if let Some(ask) = pulls.next(budget) { pulls.sent(ask, Instant::now(), LASTS); },
                     Step::Arrive(bytes) => pulls.arrived(bytes),
                     Step::End(number, unused) => {
                         let before = pulls.messages_left();
@@ -491,7 +491,7 @@ mod tests {
             largest_message: 1024,
             waiting: 2,
         });
-        let ask = Ask {
+        let ask = PullRequest {
             number: 1,
             messages: 1,
             bytes: ANY_SIZE,

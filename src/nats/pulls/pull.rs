@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use super::closing::Closing;
 use super::congestion::Congestion;
 use super::inbox::{Inbox, dead};
-use super::open_pulls::{Ask, GRACE, OpenPulls, PullLimits, QUORUM_TIMEOUT};
+use super::open_pulls::{GRACE, OpenPulls, PullLimits, PullRequest, QUORUM_TIMEOUT};
 use super::pace::Pace;
 use super::pin::GroupPin;
 use super::responses::Responses;
@@ -80,7 +80,7 @@ pub(in crate::nats) struct PullSource {
     /// The durable cannot be verified.
     unverified: Alarm,
     /// The running CONSUMER.INFO request that checks whether the durable is still the same. The number says how many
-    /// messages the inbox held when the request began. The answer covers only those. If the caller cancels a pull,
+    /// messages the inbox held when the request began. The response covers only those. If the caller cancels a pull,
     /// the next pull continues this request.
     verification: Option<(usize, Verification)>,
     /// The number of the last connection on which the durable was verified.
@@ -196,9 +196,9 @@ impl PullSource {
                 return Ok(vec![given_up]);
             }
             if let Some(frame) = self.inbox.ready()
-                && let Some(answer) = self.take(frame)
+                && let Some(response) = self.take(frame)
             {
-                return answer;
+                return response;
             }
             if !self.has_doubt && self.continue_closing().await? {
                 return Ok(Vec::new());
@@ -213,8 +213,8 @@ impl PullSource {
             tokio::select! {
                 Some(given_up) = self.given_up.recv(), if has_room => return Ok(vec![given_up]),
                 frame = self.inbox.next() => {
-                    if let Some(answer) = self.take(frame?) {
-                        return answer;
+                    if let Some(response) = self.take(frame?) {
+                        return response;
                     }
                 }
                 () = self.bound.connection.denied.since(self.denials_seen, &subjects), if self.pulls.count() > 0 => {
@@ -223,8 +223,8 @@ impl PullSource {
                 () = self.closing.advance() => {}
                 () = self.bound.own_pulls.resumed() => {}
                 () = sleep_until(wake) => {
-                    if let Some(answer) = self.take_silence() {
-                        return answer;
+                    if let Some(response) = self.take_silence() {
+                        return response;
                     }
                 }
             }
@@ -303,7 +303,7 @@ impl PullSource {
         Ok(())
     }
 
-    /// The server denies the pulls or their answers. The observer knows which subject.
+    /// The server denies the pulls or their responses. The observer knows which subject.
     fn denied(&mut self) -> SourceError {
         self.denials_seen = self.bound.connection.denied.count();
         self.pulls.forget();
@@ -362,7 +362,7 @@ impl PullSource {
         }
     }
 
-    /// Sends a pull request. `token` is the last token of the subject of the answers.
+    /// Sends a pull request. `token` is the last token of the subject of the responses.
     pub(super) async fn request(&mut self, token: &str, body: Bytes) -> Result<(), SourceError> {
         let reply = format!("{}{token}", self.inbox.prefix());
         let request =
@@ -378,7 +378,7 @@ impl PullSource {
         }
     }
 
-    fn body(&self, ask: Ask) -> Bytes {
+    fn body(&self, ask: PullRequest) -> Bytes {
         Bytes::from(format!(
             "{{\"batch\":{},\"expires\":{},\"idle_heartbeat\":{},\"max_bytes\":{}{}}}",
             ask.messages,

@@ -23,7 +23,7 @@ const PAGE_BYTES: usize = 2 << 20;
 const PAGE_MESSAGES: usize = 500;
 /// The most messages that are read at a time.
 const AT_ONCE: usize = 128;
-/// The most bytes of all answers that are awaited at a time. The size of a message is known only when it is there, so each counts
+/// The most bytes of all responds that are awaited at a time. The size of a message is known only when it is there, so each counts
 /// as the largest possible one.
 const UNDER_WAY_BYTES: usize = 48 << 20;
 /// Shorter ranges are faster to read than to search.
@@ -293,7 +293,7 @@ async fn fill_page(
     Ok(page)
 }
 
-/// The number of reads at a time. Their answers are a third longer than the messages, for base64.
+/// The number of reads at a time. Their responses are a third longer than the messages, for base64.
 fn at_once(largest: usize) -> usize {
     (UNDER_WAY_BYTES / largest.saturating_mul(4).div_ceil(3).max(1)).clamp(1, AT_ONCE)
 }

@@ -1,6 +1,6 @@
 //! Reads single messages of a stream: `STREAM.MSG.GET`.
 //!
-//! The answer has headers and body in base64, so messages that the client cannot receive are readable too. Only the subject is
+//! The response has headers and body in base64, so messages that the client cannot receive are readable too. Only the subject is
 //! text: the server writes U+FFFD for each byte that is not UTF-8. Over a leaf link large messages are read in another way (`leaf`).
 
 use std::fmt;
@@ -71,7 +71,7 @@ impl Query<'_> {
     }
 }
 
-/// The answer of the server. It borrows the texts, since a body can be large.
+/// The response of the server. It borrows the texts, since a body can be large.
 #[derive(Deserialize)]
 struct GetResponse<'a> {
     error: Option<Failure>,
@@ -187,9 +187,10 @@ impl StreamReader {
                     return Ok(None);
                 };
                 let last = up_to.min(from.saturating_add(more));
-                let answers: Vec<_> = (from..=last).map(|sequence| reader.get(sequence)).collect();
-                let answers: Vec<_> = stream::iter(answers).buffered(at_once).collect().await;
-                let messages = answers
+                let responses: Vec<_> =
+                    (from..=last).map(|sequence| reader.get(sequence)).collect();
+                let responses: Vec<_> = stream::iter(responses).buffered(at_once).collect().await;
+                let messages = responses
                     .into_iter()
                     .filter_map(|answer| found(answer).transpose());
                 let messages = messages.collect::<Result<Vec<_>, _>>()?;
@@ -351,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_is_empty() {
+    fn missing_value_is_empty() {
         let message = answer(r#"{"message":{"subject":"s","seq":1,"time":"x"}}"#);
         assert!(message.readable_headers().unwrap().is_empty() && message.body.is_empty());
         assert_eq!(message.stored_at.0, 0);

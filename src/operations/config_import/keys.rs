@@ -1,6 +1,6 @@
 //! The keys of nats-sinks 0.4.3, and what jetsink has for each.
 
-use super::translate::Here::{
+use super::translate::Equivalent::{
     self, Always, Combined, Is, List, Named, Never, OneOf, Secret, Servers, Tables, Templates,
     Text, Url,
 };
@@ -98,7 +98,7 @@ const NEWEST_WINS: &str = "with key, the newest message replaces all columns of 
 const OVER_HTTP: &str = "add a [sink]: its http sink can send to a service that passes messages on";
 
 /// In a list of tables, the names of jetsink are those within the table. A key can have two lines.
-pub(super) const KEYS: &[(&str, Here)] = &[
+pub(super) const KEYS: &[(&str, Equivalent)] = &[
     ("nats.url", Servers),
     ("nats.urls", Servers),
     ("nats.stream", Is("consumer.stream")),

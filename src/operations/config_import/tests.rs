@@ -3,7 +3,7 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use super::keys::KEYS;
-use super::translate::{Here, Translation, translate};
+use super::translate::{Equivalent, Translation, translate};
 use crate::config::{self, Environment, Loaded};
 
 /// What jetsink makes of a configuration of nats-sinks: the text, the keys that it leaves out, and the settings.
@@ -188,7 +188,7 @@ fn the_same_messages_pass_the_checks() {
 }
 
 #[test]
-fn what_jetsink_lacks_is_named_with_a_remedy() {
+fn missing_feature_is_named_with_a_remedy() {
     let theirs = example(
         &json!({ "type": "file", "directory": "/a", "compression": "gzip", "colour": "red" }),
         &json!({
@@ -331,13 +331,13 @@ fn no_secret_is_printed() {
 fn each_key_leads_to_a_setting() {
     let schema = config::schema();
     for (theirs, here) in KEYS.iter().filter(|(theirs, _)| !theirs.contains("[]")) {
-        let (Here::Is(own)
-        | Here::Combined(own)
-        | Here::Named(own, _)
-        | Here::List(own)
-        | Here::Tables(own)
-        | Here::Url(_, own)
-        | Here::Secret(own, _)) = here
+        let (Equivalent::Is(own)
+        | Equivalent::Combined(own)
+        | Equivalent::Named(own, _)
+        | Equivalent::List(own)
+        | Equivalent::Tables(own)
+        | Equivalent::Url(_, own)
+        | Equivalent::Secret(own, _)) = here
         else {
             continue;
         };

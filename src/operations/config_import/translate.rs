@@ -15,7 +15,7 @@ use crate::config::insert;
 type Table = Map<String, Value>;
 
 /// What jetsink has for a key.
-pub(super) enum Here {
+pub(super) enum Equivalent {
     /// This key.
     Is(&'static str),
     /// This key, for a value that has jetsink's form already.
@@ -32,7 +32,7 @@ pub(super) enum Here {
     Templates(&'static str),
     /// This key for a URL, or the second one for a file with a URL that has credentials or a query.
     Url(&'static str, &'static str),
-    /// The servers, and the sign-in that a URL can have.
+    /// The servers, and the authentication that a URL can have.
     Servers,
     /// This key for a file with the secret, and the name of the file.
     Secret(&'static str, &'static str),
@@ -222,17 +222,20 @@ impl Translator {
         }
     }
 
-    fn translate(&mut self, here: &Here, key: &str, value: &Value, ours: &mut Table) {
+    fn translate(&mut self, here: &Equivalent, key: &str, value: &Value, ours: &mut Table) {
         match (here, value) {
-            (Here::Text(own), Value::Null) => insert(ours, own, "".into()),
-            (Here::List(own), Value::Null) => insert(ours, own, json("[]")),
+            (Equivalent::Text(own), Value::Null) => insert(ours, own, "".into()),
+            (Equivalent::List(own), Value::Null) => insert(ours, own, json("[]")),
             (_, Value::Null) => {}
-            (Here::Never(_) | Here::Secret(..), _) if [json("{}"), json("[]")].contains(value) => {}
-            (Here::List(own), Value::String(_)) => insert(ours, own, vec![value.clone()].into()),
-            (Here::Is(own) | Here::Text(own) | Here::List(own), _) => {
+            (Equivalent::Never(_) | Equivalent::Secret(..), _)
+                if [json("{}"), json("[]")].contains(value) => {}
+            (Equivalent::List(own), Value::String(_)) => {
+                insert(ours, own, vec![value.clone()].into())
+            }
+            (Equivalent::Is(own) | Equivalent::Text(own) | Equivalent::List(own), _) => {
                 insert(ours, own, in_our_form(key, value))
             }
-            (Here::Named(own, names), _) => {
+            (Equivalent::Named(own, names), _) => {
                 let text = value
                     .as_str()
                     .map_or_else(|| value.to_string(), str::to_owned);
@@ -242,8 +245,8 @@ impl Translator {
                 let name = name.map_or_else(|| text.to_lowercase(), |(_, name)| (*name).to_owned());
                 insert(ours, own, name.into());
             }
-            (Here::Tables(own), _) => self.tables(own, key, value, ours),
-            (Here::Templates(own), _) => {
+            (Equivalent::Tables(own), _) => self.tables(own, key, value, ours),
+            (Equivalent::Templates(own), _) => {
                 let escaped = value.to_string().replace('{', "{{").replace('}', "}}");
                 // The braces of the table itself are no text.
                 let table = escaped
@@ -251,10 +254,10 @@ impl Translator {
                     .and_then(|text| text.strip_suffix('}'));
                 insert(ours, own, json(table.unwrap_or_default()));
             }
-            (Here::Url(_, in_file), Value::String(url)) if url.contains(['@', '?']) => {
+            (Equivalent::Url(_, in_file), Value::String(url)) if url.contains(['@', '?']) => {
                 self.secret(in_file, "sink-url", key, ours);
             }
-            (Here::Url(own, _), Value::String(url)) => {
+            (Equivalent::Url(own, _), Value::String(url)) => {
                 // Here braces would be a template.
                 insert(
                     ours,
@@ -262,14 +265,19 @@ impl Translator {
                     url.replace('{', "%7B").replace('}', "%7D").into(),
                 );
             }
-            (Here::Url(own, _) | Here::Combined(own), _) => insert(ours, own, value.clone()),
-            (Here::Servers, _) => self.servers(key, value, ours),
-            (Here::Secret(own, file), _) => self.secret(own, file, key, ours),
-            (Here::Always(same, _), _) if *value == json(same) => {}
-            (Here::OneOf(same, _), Value::String(text)) if same.contains(&text.as_str()) => {}
-            (Here::Always(_, remedy) | Here::OneOf(_, remedy) | Here::Never(remedy), _) => {
-                self.leave_out(key, remedy)
+            (Equivalent::Url(own, _) | Equivalent::Combined(own), _) => {
+                insert(ours, own, value.clone())
             }
+            (Equivalent::Servers, _) => self.servers(key, value, ours),
+            (Equivalent::Secret(own, file), _) => self.secret(own, file, key, ours),
+            (Equivalent::Always(same, _), _) if *value == json(same) => {}
+            (Equivalent::OneOf(same, _), Value::String(text)) if same.contains(&text.as_str()) => {}
+            (
+                Equivalent::Always(_, remedy)
+                | Equivalent::OneOf(_, remedy)
+                | Equivalent::Never(remedy),
+                _,
+            ) => self.leave_out(key, remedy),
         }
     }
 

@@ -132,7 +132,7 @@ impl Session {
         Ok(())
     }
 
-    /// All answers to the requests that were sent. The second result is the error that ended the wait.
+    /// All responses to the requests that were sent. The second result is the error that ended the wait.
     pub(super) async fn answers(
         &self,
         requests: &mut Requests,
@@ -147,7 +147,7 @@ impl Session {
                     Answer::Published(Err(denied @ Refused::Denied))
                     | Answer::Deleted(Err(denied @ Refused::Denied)),
                 ))) => refused = Some(denied),
-                Ok(Some((ticket, answer))) => drop(answers.insert(ticket, answer)),
+                Ok(Some((ticket, response))) => drop(answers.insert(ticket, response)),
                 Ok(None) => {
                     break refused
                         .map_or(Ok(()), |denied| Err(NatsError::Missing(denied.to_string())));

@@ -7,7 +7,7 @@ use super::contents::Contents;
 use super::{Obstacle, RestoreError};
 use crate::base::text::counted;
 use crate::delivery::Sink;
-use crate::jetstream::preflight::Past;
+use crate::jetstream::preflight::DestinationHistory;
 use crate::sinks::{ReadBackError, SinkSettings, stored_sequences};
 
 /// What a destination has of the selected messages.
@@ -26,7 +26,7 @@ impl CatchUp {
         warnings: &mut Vec<String>,
     ) -> Result<Self, RestoreError> {
         let past = sink.check_destination(&contents.names).await.past;
-        if matches!(past, Past::New { .. }) {
+        if matches!(past, DestinationHistory::New { .. }) {
             return Ok(Self::default());
         }
         let summary = &contents.summary;
@@ -72,7 +72,7 @@ impl CatchUp {
         }
         Ok(Self {
             stored,
-            is_directory: matches!(past, Past::FedBy { .. }),
+            is_directory: matches!(past, DestinationHistory::FedBy { .. }),
         })
     }
 

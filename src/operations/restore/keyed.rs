@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::{Obstacle, RestoreError, Summary};
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::delivery::StreamAge;
-use crate::jetstream::preflight::Past;
+use crate::jetstream::preflight::DestinationHistory;
 use crate::message::envelope::{Identity, SourceNames};
 use crate::nats::{ApiError, Connection, StreamReader};
 use crate::sinks::{
@@ -101,7 +101,10 @@ pub(super) async fn check_table(
     summary: &Summary,
     lineage: Lineage,
 ) -> Result<Table, Obstacle> {
-    if matches!(sink.check_destination(source).await.past, Past::New { .. }) {
+    if matches!(
+        sink.check_destination(source).await.past,
+        DestinationHistory::New { .. }
+    ) {
         return Ok(Table::New);
     }
     let read = async |created: Timestamp, existed_at: Timestamp| {

@@ -11,7 +11,7 @@ use crate::base::clock::Timestamp;
 use crate::base::subject::SubjectPattern;
 use crate::base::text::counted;
 use crate::jetstream::api::{ConsumerInfo, StreamInfo, limit};
-use crate::jetstream::preflight::Seen;
+use crate::jetstream::preflight::FetchResult;
 use crate::message::envelope::bucket_of;
 use crate::nats::{ApiError, Connection, FactsReader, NatsError, stream_configuration};
 
@@ -173,7 +173,7 @@ pub(super) async fn audience(
         return Some(Vec::new());
     }
     let reader = FactsReader::new(connection, LIST_TIMEOUT);
-    let Seen::Found(consumers) = reader.consumers(&target.config.name).await else {
+    let FetchResult::Found(consumers) = reader.consumers(&target.config.name).await else {
         return None;
     };
     // Consumers filter on the subjects that the transform of the stream has made.

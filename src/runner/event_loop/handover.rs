@@ -5,7 +5,7 @@ use tracing::info;
 
 use super::Runner;
 use crate::delivery::ConsumerFacts;
-use crate::runner::monitor::Occasion;
+use crate::runner::monitor::PollReason;
 
 impl Runner {
     /// Why messages wait here that another daemon could write.
@@ -33,7 +33,7 @@ impl Runner {
             self.intake.withdraw_pulls();
         } else {
             self.output.handover().begin();
-            self.monitor.request(Occasion::Handover);
+            self.monitor.request(PollReason::Handover);
         }
     }
 

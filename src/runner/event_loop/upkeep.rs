@@ -4,14 +4,14 @@ use tokio::time::Instant;
 
 use super::Runner;
 use crate::delivery::{ConsumerFacts, SourceError};
-use crate::runner::monitor::{Occasion, Response};
+use crate::runner::monitor::{PollReason, Response};
 use crate::runner::standstill::Position;
 use crate::runner::unacked::Load;
 
 impl Runner {
     pub(super) fn accept_response(&mut self, response: Response) -> Result<(), SourceError> {
         let now = Instant::now();
-        if response.occasion == Occasion::Handover {
+        if response.occasion == PollReason::Handover {
             self.hand_over_if_others_pull(response.facts.as_ref().ok(), now);
         }
         let Some(facts) = self.monitor.accept(response, now)? else {

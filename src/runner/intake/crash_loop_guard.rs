@@ -8,7 +8,7 @@
 //!
 //! jetsink learns the count of a message only when it arrives, together with the others of the same
 //! pull. So after two crashes in a row the process is on probation: each pull asks for one message,
-//! until everything that was unsettled at its start has come back. `gathered.rs` forms batches of
+//! until everything that was unsettled at its start has come back. `probation_batch.rs` forms batches of
 //! them.
 
 use std::time::Duration;

@@ -2,7 +2,7 @@
 
 mod catch_up;
 mod crash_loop_guard;
-mod gathered;
+mod probation_batch;
 mod unread;
 
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use tracing::{debug, info};
 use self::catch_up::CatchUp;
 pub(super) use self::catch_up::Situation;
 use self::crash_loop_guard::CrashLoopGuard;
-use self::gathered::Gathered;
+use self::probation_batch::ProbationBatch;
 pub(super) use self::unread::Unread;
 use super::binding::{CurrentBinding, Durable, Unbound};
 use super::dead_letters::Parking;
@@ -38,7 +38,7 @@ pub(super) struct Intake {
     ending: Option<SourceError>,
     crash_loop_guard: CrashLoopGuard,
     catch_up: CatchUp,
-    gathered: Gathered,
+    gathered: ProbationBatch,
     /// How many messages the batches can have together.
     permits: usize,
     /// Whether the stream of the bound durable, or of the last one, makes deletion markers.
@@ -84,7 +84,7 @@ impl Intake {
             ending: None,
             crash_loop_guard: CrashLoopGuard::new(0, binding.crash_limit()),
             catch_up: CatchUp::new(settings, binding, unacked, metrics),
-            gathered: Gathered::new(settings),
+            gathered: ProbationBatch::new(settings),
             permits: 0,
             stream_makes_markers: false,
             sink_takes_markers: unread.sink_takes_markers(),

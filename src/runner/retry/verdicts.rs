@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tracing::warn;
 
 use crate::base::reason::{ErrorType, ReasonCode, Stage};
-use crate::delivery::{Admitted, Committed, Recollection, Rejection};
+use crate::delivery::{Admitted, Committed, LookupResult, Rejection};
 use crate::runner::dead_letters::{Event, Parking};
 use crate::runner::unacked::UnackedMessages;
 use crate::runner::writer::Writer;
@@ -57,9 +57,9 @@ impl Verdicts {
         error: &str,
     ) -> Exhaustion {
         let record = match self.writer.recall(record).await {
-            Recollection::Stored(committed) => return Exhaustion::Stored(committed),
-            Recollection::NoResponse(record) => return Exhaustion::Undecided(record),
-            Recollection::Absent(record) => record,
+            LookupResult::Stored(committed) => return Exhaustion::Stored(committed),
+            LookupResult::NoResponse(record) => return Exhaustion::Undecided(record),
+            LookupResult::Absent(record) => record,
         };
         warn!(
             stream_sequence = record.identity().sequence,
@@ -93,9 +93,9 @@ impl Verdicts {
     /// Returns the proof if the sink has the record after all.
     pub(in crate::runner) async fn abandon(&self, record: Admitted) -> Option<Committed> {
         let record = match self.writer.recall(record).await {
-            Recollection::Stored(committed) => return Some(committed),
+            LookupResult::Stored(committed) => return Some(committed),
             // The operator has decided. At worst the message is in the sink too.
-            Recollection::Absent(record) | Recollection::NoResponse(record) => record,
+            LookupResult::Absent(record) | LookupResult::NoResponse(record) => record,
         };
         let error = self.take_error(&record);
         warn!(

@@ -10,7 +10,7 @@ use tokio::time::{Instant, timeout};
 
 use self::writes::Writes;
 use crate::delivery::{
-    self, Admitted, BatchOrder, InFlight, Order, Recollection, Sink, SinkLimits, Turn, WriteOutcome,
+    self, Admitted, BatchOrder, InFlight, LookupResult, Order, Sink, SinkLimits, Turn, WriteOutcome,
 };
 use crate::disposition::Fault;
 use crate::disposition::backpressure::{Isolation, Pacer, Pacing};
@@ -163,7 +163,7 @@ impl Writer {
     }
 
     /// Asks the sink whether it has a record whose writes failed.
-    pub(super) async fn recall(&self, record: Admitted) -> Recollection {
+    pub(super) async fn recall(&self, record: Admitted) -> LookupResult {
         record.recall(&*self.sink, self.timeout).await
     }
 

@@ -1,10 +1,10 @@
 //! The clickhouse sink: inserts each message as a row of a table (docs/guides/clickhouse-sink.md).
 //!
-//! ClickHouse refuses no row that is there already. So before an insert jetsink asks for the rows that the table can have (`known.rs`,
+//! ClickHouse refuses no row that is there already. So before an insert jetsink asks for the rows that the table can have (`dedup.rs`,
 //! adr/0025).
 
-mod answer;
-mod known;
+mod dedup;
+mod error;
 mod read_back;
 mod rivals;
 mod row;
@@ -25,8 +25,8 @@ pub use settings::ClickhouseSettings;
 use tokio::time::timeout;
 use tracing::error;
 
-use self::answer::Failure;
-use self::known::Known;
+use self::dedup::DedupWindow;
+use self::error::Failure;
 use self::session::Session;
 use crate::delivery::BoxFuture;
 use crate::disposition::Fault;
@@ -42,7 +42,7 @@ struct Clickhouse {
     settings: ClickhouseSettings,
     /// `None` before the first use, and after a failure of the server: jetsink reads passwords, certificates and the table again.
     session: Mutex<Option<Arc<Session>>>,
-    known: Known,
+    known: DedupWindow,
     is_new: bool,
 }
 
@@ -54,7 +54,7 @@ impl Clickhouse {
             settings,
             is_new: session.has_created_table,
             session: Mutex::new(Some(Arc::new(session))),
-            known: Known::default(),
+            known: DedupWindow::default(),
         })
     }
 

@@ -1,6 +1,6 @@
 //! Runs the query of `jetsink audit`, and parses the response while it arrives.
 
-use super::answer::code_in_body;
+use super::error::code_in_body;
 use super::schema::{Schema, dialect};
 use super::session::Server;
 use super::{Clickhouse, ClickhouseSettings};
@@ -54,7 +54,7 @@ impl Select for ClickhouseSettings {
             let mut unparsed = Vec::new();
             while let Some(chunk) = next_in_time(table, response.chunk())
                 .await?
-                .map_err(|error| failure(web::no_answer(error).detail()))?
+                .map_err(|error| failure(web::no_response(error).detail()))?
             {
                 unparsed.extend_from_slice(&chunk);
                 let parsed = parse_rows(&unparsed, visit);

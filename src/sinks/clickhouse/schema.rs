@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::answer::Failure;
+use super::error::Failure;
 use super::session::Server;
 use super::types::{TimeSupport, column_type, inner_type, sql_type};
 use crate::diagnostics::{Code, Finding};

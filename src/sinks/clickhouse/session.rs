@@ -9,7 +9,7 @@ use reqwest::{Client, Response, Url};
 use tokio::time::Instant;
 
 use super::ClickhouseSettings;
-use super::answer::{Failure, Names, code_in_body};
+use super::error::{Failure, Names, code_in_body};
 use super::rivals::{RivalQuery, write_literal};
 use super::row;
 use super::schema::{Schema, create, dialect};
@@ -133,7 +133,7 @@ impl Server {
 
     async fn post(&self, url: Url, body: Bytes) -> Result<Response, Fault> {
         let request = self.client.post(url).body(body);
-        request.send().await.map_err(web::no_answer)
+        request.send().await.map_err(web::no_response)
     }
 
     async fn text(&self, answer: Response) -> Result<String, Failure> {
@@ -142,7 +142,7 @@ impl Server {
             .headers()
             .get("x-clickhouse-exception-code")
             .and_then(|code| code.to_str().ok()?.parse().ok());
-        // A part of the answer could name a sequence that the table does not have.
+        // A part of the response could name a sequence that the table does not have.
         let body = web::body(answer).await?;
         let text = String::from_utf8_lossy(&body);
         // The server can fail after it has sent its status and headers.

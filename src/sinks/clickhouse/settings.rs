@@ -10,9 +10,9 @@ use super::Clickhouse;
 use super::schema::{Schema, dialect};
 use super::session::Server;
 use super::views::Views;
-use crate::base::value::{Checks, Password, Span, Url};
+use crate::base::value::{Checks, ConfigDuration, Password, Url};
 use crate::disposition::Fault;
-use crate::jetstream::preflight::Past;
+use crate::jetstream::preflight::DestinationHistory;
 use crate::message::envelope::SourceNames;
 use crate::sinks::kit::table::{
     Database, Dialect, Layout, SqlSettings, TableSettings, Updater, qualified,
@@ -73,7 +73,7 @@ impl ClickhouseSettings {
                 schema.table.as_ref(),
                 &layout,
             ),
-            past: Past::New {
+            past: DestinationHistory::New {
                 empty_directory: None,
             },
             ..DestinationCheck::default()
@@ -116,7 +116,7 @@ impl ClickhouseSettings {
             .ask(layout.has_rows(&qualified(name), &source.stream))
             .await;
         if has_rows.map_err(super::Failure::into_fault)?.trim() != "0" {
-            check.past = Past::Unknown;
+            check.past = DestinationHistory::Unknown;
         }
         Ok(check)
     }
@@ -152,7 +152,7 @@ impl SqlSettings for ClickhouseSettings {
     fn preferred_batches() -> BatchDefaults {
         BatchDefaults {
             batch_size: Some(5000),
-            linger: Some(Span(Duration::from_secs(1))),
+            linger: Some(ConfigDuration(Duration::from_secs(1))),
             ..BatchDefaults::default()
         }
     }

@@ -2,7 +2,7 @@
 
 use url::Url;
 
-use crate::base::value::Wrong;
+use crate::base::value::InvalidValue;
 use crate::sinks::{Address, Destination, Shorthand};
 
 pub(super) const SHORTHAND: Shorthand = Shorthand {
@@ -11,9 +11,9 @@ pub(super) const SHORTHAND: Shorthand = Shorthand {
     read,
 };
 
-fn read(address: &Address<'_>) -> Result<Destination, Wrong> {
+fn read(address: &Address<'_>) -> Result<Destination, InvalidValue> {
     let mut url = http_url(address).ok_or_else(|| {
-        Wrong::new(
+        InvalidValue::new(
             "is not a URL of ClickHouse",
             "write it like clickhouse://user@host:8123/database, without a query; in a password, \
              write / as %2F, ? as %3F and # as %23",

@@ -4,7 +4,7 @@
 //! keep the whole batch while the view gets none of it. So jetsink first runs the query of each view
 //! on the batch, which stores nothing.
 
-use super::answer::Failure;
+use super::error::Failure;
 use super::schema::{Schema, json_rows};
 use super::session::Server;
 use crate::diagnostics::{Code, Finding};

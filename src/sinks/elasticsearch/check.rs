@@ -16,12 +16,12 @@ use super::settings::Search;
 use super::{ElasticsearchSettings, index_name, lookup, payload_text};
 use crate::base::clock::{Clock as _, SystemClock};
 use crate::diagnostics::{Code, Finding};
-use crate::jetstream::preflight::Past;
+use crate::jetstream::preflight::DestinationHistory;
 use crate::message::record::RecordContent;
 use crate::sinks::DestinationCheck;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
-const NEW: Past = Past::New {
+const NEW: DestinationHistory = DestinationHistory::New {
     empty_directory: None,
 };
 

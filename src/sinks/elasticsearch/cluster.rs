@@ -227,7 +227,7 @@ impl Cluster {
 
     async fn exchange(&self, request: Request, limit: usize) -> Result<Vec<u8>, RequestError> {
         let response = self.connection.client.execute(request).await;
-        let response = response.map_err(web::no_answer)?;
+        let response = response.map_err(web::no_response)?;
         let status = response.status();
         if status.is_success() {
             return Ok(web::body_up_to(response, limit).await?);

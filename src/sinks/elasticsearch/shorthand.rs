@@ -2,7 +2,7 @@
 
 use url::Url;
 
-use crate::base::value::Wrong;
+use crate::base::value::InvalidValue;
 use crate::sinks::{Address, Destination, Shorthand};
 
 const DEFAULT_PORT: u16 = 9200;
@@ -18,9 +18,9 @@ pub(super) const SHORTHAND: Shorthand = Shorthand {
     read,
 };
 
-fn read(address: &Address<'_>) -> Result<Destination, Wrong> {
+fn read(address: &Address<'_>) -> Result<Destination, InvalidValue> {
     let (mut url, index) = url_and_index(address).ok_or_else(|| {
-        Wrong::new(
+        InvalidValue::new(
             "is not a URL of Elasticsearch or OpenSearch",
             "write it like elasticsearch://user@host:9200/index, without a query; in a password, \
              write / as %2F, ? as %3F and # as %23",

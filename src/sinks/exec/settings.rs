@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use super::ExecSink;
 use super::supervisor::Supervisor;
 use crate::base::value::secret::secret_setting;
-use crate::base::value::{Checks, Form, Span, duration};
+use crate::base::value::{Checks, ConfigDuration, Form, duration};
 use crate::delivery::{BoxFuture, Sink};
 use crate::disposition::{Fault, PartialOutages, Refusal};
 use crate::message::envelope::{Envelope, SourceNames};
@@ -47,7 +47,7 @@ pub struct ExecSettings {
     /// How a record holds the payload. See docs/reference/records.md#payloads.
     pub(super) payload_mode: PayloadMode,
     /// How long the plug-in may take to print its greeting.
-    #[serde(with = "Span")]
+    #[serde(with = "ConfigDuration")]
     pub(super) start_timeout: Duration,
     /// Whether the plug-in's standard error always goes to the `log`, or only
     /// `until_first_record`, for a plug-in that may print payloads there.

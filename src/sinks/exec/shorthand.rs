@@ -1,6 +1,6 @@
 //! `--to 'exec:PROGRAM ARGUMENT…'`.
 
-use crate::base::value::Wrong;
+use crate::base::value::InvalidValue;
 use crate::sinks::{Address, Destination, Shorthand};
 
 pub(super) const SHORTHAND: Shorthand = Shorthand {
@@ -9,12 +9,12 @@ pub(super) const SHORTHAND: Shorthand = Shorthand {
     read,
 };
 
-fn read(address: &Address<'_>) -> Result<Destination, Wrong> {
+fn read(address: &Address<'_>) -> Result<Destination, InvalidValue> {
     if address
         .rest()
         .contains(['\'', '"', '\\', '|', '<', '>', ';'])
     {
-        return Err(Wrong::new(
+        return Err(InvalidValue::new(
             "has a character that only a shell understands, and the command is only split at spaces",
             "write sink.exec.command in a configuration file, or put the command into a script",
         ));
@@ -22,7 +22,7 @@ fn read(address: &Address<'_>) -> Result<Destination, Wrong> {
     let words = address.rest().split_whitespace();
     let command: Vec<_> = words.map(str::to_owned).collect();
     if command.is_empty() {
-        return Err(Wrong::new(
+        return Err(InvalidValue::new(
             "names no program",
             "write it like 'exec:python3 plugin.py'",
         ));

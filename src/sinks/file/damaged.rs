@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::compress::Closed;
+use super::dedup::{SegmentKey, index_name};
 use super::indexed::Ends;
-use super::memory::{SegmentKey, index_name};
 use super::segment::{SegmentFiles, open_name};
 use crate::sinks::kit::disk::{FileFailure, Folder};
 

@@ -292,7 +292,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_was_written_is_read_and_a_torn_frame_ends_it(
+        fn frames_are_read_up_to_a_torn_one(
             created_at in any::<i64>(), partition in ".*",
             batches in proptest::collection::vec((1u64.., any::<u32>(), proptest::collection::vec((any::<u64>(), any::<i64>()), 1..20)), 0..5),
             closed in any::<bool>(), cut in 0usize..40,

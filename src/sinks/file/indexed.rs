@@ -5,9 +5,9 @@ use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 
+use super::dedup::index_name;
 use super::index::Frame;
 use super::index_reader::open_index;
-use super::memory::index_name;
 use crate::sinks::kit::disk::{FileFailure, Folder};
 
 const CHUNK_BYTES: u64 = 256 << 10;

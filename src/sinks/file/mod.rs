@@ -6,26 +6,23 @@
 //! - After a failed write or sync a file is cut to the last proven record and never written again. Nothing of that batch is
 //!   remembered.
 
-mod aside;
 mod compare;
 mod compress;
 mod damaged;
+mod dedup;
 mod forgotten;
 mod index;
 mod index_reader;
 mod indexed;
 mod lines;
-mod memory;
-mod mend;
 mod read_back;
+mod recovery;
 mod removed;
-mod repair;
 mod rotation;
 mod segment;
 mod segments;
 mod settings;
 mod shorthand;
-mod strays;
 
 #[cfg(test)]
 pub(super) mod tests;

@@ -10,9 +10,9 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::aside::put_ranges_aside;
 use super::compress::Closed;
 use super::lines::copy_without;
+use super::recovery::orphans::put_ranges_aside;
 use super::segment::{Segment, final_name, open_name};
 use crate::sinks::kit::disk::{FileFailure, Folder, temporary_name};
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::compress::Closed;
+use super::dedup::SegmentKey;
 use super::forgotten::Forgotten;
-use super::memory::SegmentKey;
 use super::removed::restore;
 use super::segment::{Segment, give_final_name};
 use super::segments::SegmentStore;

@@ -10,9 +10,9 @@ use rustix::io::Errno;
 use tokio::time::Instant;
 
 use super::compare::begins_with;
+use super::dedup::{SegmentKey, index_name};
 use super::index::{self, Cut, Header};
 use super::indexed::Ends;
-use super::memory::{SegmentKey, index_name};
 use crate::base::clock::Timestamp;
 use crate::message::envelope::Identity;
 use crate::message::record::RecordContent;

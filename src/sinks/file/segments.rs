@@ -13,12 +13,12 @@ use tokio::time::Instant;
 
 use super::compress::{Closed, Compressor, compressed_names, tell_of_copies};
 use super::damaged::Damaged;
+use super::dedup::{DedupIndex, index_name};
 use super::forgotten::Forgotten;
 use super::index::{Cut, Header};
 use super::indexed::Ends;
-use super::memory::{Memory, index_name};
+use super::recovery::{Found, OpenSegment, Repair};
 use super::removed::restore;
-use super::repair::{Found, OpenSegment, Repair};
 use super::rotation::Unnamed;
 use super::segment::{Segment, SegmentFiles, final_name, open_name};
 use super::settings::{Compression, FileSettings};
@@ -28,8 +28,8 @@ use crate::disposition::Fault;
 use crate::message::envelope::Identity;
 use crate::message::record::RecordContent;
 use crate::sinks::kit::disk::{
-    Crew, EncodedBatch, FileFailure, Folder, Job, Lock, Opened, Outcome, Part, Trouble, stem,
-    with_parents,
+    EncodedBatch, FailureProbe, FileFailure, Folder, FsyncPool, Job, Lock, Opened, Outcome, Part,
+    stem, with_parents,
 };
 
 /// Threads that sync side by side when a batch goes to several segments.
@@ -45,18 +45,18 @@ pub(super) struct SegmentStore {
     stream: String,
     pub(super) base: Arc<Folder>,
     pub(super) state: Arc<Folder>,
-    pub(super) memory: Memory,
+    pub(super) memory: DedupIndex,
     pub(super) forgotten: Forgotten,
     pub(super) notices: Arc<SinkNotices>,
     pub(super) segments: HashMap<Arc<str>, Segment>,
     damaged: Vec<Damaged>,
     pub(super) unnamed: Vec<Unnamed>,
     cuts: Vec<Cut>,
-    trouble: Option<Trouble>,
+    trouble: Option<FailureProbe>,
     /// How many segments can have open files. Each has two.
     most_open: usize,
     uses: u64,
-    crew: Crew,
+    fsync_pool: FsyncPool,
     pub(super) compressor: Compressor,
     #[expect(dead_code, reason = "the store keeps the lock")]
     lock: Arc<Lock>,
@@ -103,7 +103,7 @@ impl SegmentStore {
         } else {
             MAX_THREADS
         };
-        let crew = Crew::start(threads)?;
+        let fsync_pool = FsyncPool::start(threads)?;
         let compressor =
             Compressor::start(Arc::clone(&base), settings.compression, Arc::clone(&lock))?;
         let Found {
@@ -127,7 +127,7 @@ impl SegmentStore {
             trouble: None,
             most_open: most_open_segments(settings.max_open_files),
             uses: 0,
-            crew,
+            fsync_pool,
             compressor,
             lock,
         };
@@ -191,7 +191,7 @@ impl SegmentStore {
             Ok(known) => known,
             Err(failure) => {
                 self.trouble = Some(
-                    Trouble::of(&batch.parts, &self.settings.partition)
+                    FailureProbe::of(&batch.parts, &self.settings.partition)
                         .joined_with(self.trouble.as_ref()),
                 );
                 let records = batch
@@ -253,7 +253,7 @@ impl SegmentStore {
             .iter()
             .map(|part| Arc::clone(&part.partition))
             .collect();
-        let needs = Trouble::of(&parts, &self.settings.partition);
+        let needs = FailureProbe::of(&parts, &self.settings.partition);
         let (mut failed, mut again) = (false, Vec::new());
         let mut has_written = false;
         for part in parts {
@@ -274,7 +274,7 @@ impl SegmentStore {
         }
         let writes = jobs.len();
         jobs.extend(self.name_jobs(&writing));
-        let mut results = self.crew.run(jobs);
+        let mut results = self.fsync_pool.run(jobs);
         let names = results.split_off(writes).into_iter().find_map(Result::err);
         let mut results = VecDeque::from(results);
         for Writing { part, growth, jobs } in writing {
@@ -590,7 +590,7 @@ impl SegmentStore {
     }
 
     #[cfg(test)]
-    pub(super) const fn memory(&self) -> &Memory {
+    pub(super) const fn memory(&self) -> &DedupIndex {
         &self.memory
     }
 }

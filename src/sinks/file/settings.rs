@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::FileSink;
 use super::read_back::SegmentReader;
-use crate::base::value::{ByteSize, Checks, Span, is_not_set};
+use crate::base::value::{ByteSize, Checks, ConfigDuration, is_not_set};
 use crate::delivery::{BoxFuture, Sink};
 use crate::disposition::{PartialOutages, Refusal};
 use crate::message::envelope::{Envelope, SourceNames};
@@ -47,11 +47,11 @@ pub struct FileSettings {
     /// The size at which a segment is closed.
     pub rotate_bytes: ByteSize,
     /// The age at which a segment is closed.
-    pub rotate_age: Span,
+    pub rotate_age: ConfigDuration,
     /// The compression of closed segments.
     pub compression: Compression,
     /// How long the sink still recognizes a duplicate after the ack floor has passed the message.
-    pub dedup_horizon: Span,
+    pub dedup_horizon: ConfigDuration,
     /// How many files the sink keeps open when `partition` is set. jetsink uses at most a quarter
     /// of the process's limit on open files.
     #[schemars(range(min = 1, max = 65_536))]
@@ -80,9 +80,9 @@ impl Default for FileSettings {
             payload_mode: PayloadMode::default(),
             partition: Partition::default(),
             rotate_bytes: ByteSize(128 << 20),
-            rotate_age: Span(Duration::from_secs(3600)),
+            rotate_age: ConfigDuration(Duration::from_secs(3600)),
             compression: Compression::default(),
-            dedup_horizon: Span(Duration::from_secs(15 * 60)),
+            dedup_horizon: ConfigDuration(Duration::from_secs(15 * 60)),
             max_open_files: 64,
         }
     }

@@ -1,6 +1,6 @@
 //! `--to FOLDER`.
 
-use crate::base::value::Wrong;
+use crate::base::value::InvalidValue;
 use crate::sinks::{Address, Destination, Shorthand};
 
 pub(super) const SHORTHAND: Shorthand = Shorthand {
@@ -9,7 +9,7 @@ pub(super) const SHORTHAND: Shorthand = Shorthand {
     read,
 };
 
-fn read(address: &Address<'_>) -> Result<Destination, Wrong> {
+fn read(address: &Address<'_>) -> Result<Destination, InvalidValue> {
     let path = address.path()?;
     let warning = file_name_warning(address.text);
     let destination = Destination::new(path.clone()).with("directory", path);

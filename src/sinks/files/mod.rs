@@ -4,7 +4,7 @@
 //! else to remember. jetsink writes a file again only if it contains just the beginning of its record, as after an
 //! interrupted copy.
 
-mod memory;
+mod dedup;
 mod read_back;
 mod settings;
 mod store;

@@ -9,7 +9,7 @@ use serde::de::IgnoredAny;
 use tokio::task::block_in_place;
 
 use super::FilesSettings;
-use super::memory::identity_in_name;
+use super::dedup::identity_in_name;
 use crate::delivery::BoxFuture;
 use crate::message::envelope::SourceNames;
 use crate::message::record::RecordContent;

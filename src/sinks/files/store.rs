@@ -5,11 +5,11 @@
 use std::os::unix::fs::FileExt as _;
 use std::sync::Arc;
 
-use super::memory::{Memory, readable};
+use super::dedup::{DedupIndex, readable};
 use super::settings::FilesSettings;
 use crate::sinks::kit::disk::{
-    Crew, EncodedBatch, FileFailure, Folder, Job, Line, Lock, Opened, Outcome, Part, Partition,
-    Trouble, side_by_side, temporary_name,
+    EncodedBatch, FailureProbe, FileFailure, Folder, FsyncPool, Job, Line, Lock, Opened, Outcome,
+    Part, Partition, side_by_side, temporary_name,
 };
 
 /// Threads that write and sync files side by side.
@@ -18,12 +18,12 @@ const THREADS: usize = 8;
 /// The files of a directory.
 #[derive(Debug)]
 pub(in crate::sinks) struct FilesStore {
-    pub(super) memory: Memory,
+    pub(super) memory: DedupIndex,
     partition: Partition,
     base: Arc<Folder>,
     state: Arc<Folder>,
-    trouble: Option<Trouble>,
-    crew: Crew,
+    trouble: Option<FailureProbe>,
+    fsync_pool: FsyncPool,
     #[expect(dead_code, reason = "the store keeps the lock")]
     lock: Lock,
 }
@@ -49,12 +49,12 @@ impl FilesStore {
         base.sync()?;
         state.sync()?;
         Ok(Self {
-            memory: Memory::new(settings, &base, &stream),
+            memory: DedupIndex::new(settings, &base, &stream),
             partition: settings.partition.clone(),
             base,
             state,
             trouble: None,
-            crew: Crew::start(THREADS)?,
+            fsync_pool: FsyncPool::start(THREADS)?,
             lock,
         })
     }
@@ -63,7 +63,7 @@ impl FilesStore {
         let mut outcome = Outcome::default();
         let mut failed = None;
         for part in batch.parts {
-            let needs = Trouble::of(std::slice::from_ref(&part), &self.partition);
+            let needs = FailureProbe::of(std::slice::from_ref(&part), &self.partition);
             let partition = Arc::clone(&part.partition);
             let records: Vec<usize> = part.lines.iter().map(|line| line.record).collect();
             match self.folder_of(&part.partition) {
@@ -150,7 +150,7 @@ impl FilesStore {
                 job
             })
             .collect();
-        if let Some(failure) = self.crew.run(jobs).into_iter().find_map(Result::err) {
+        if let Some(failure) = self.fsync_pool.run(jobs).into_iter().find_map(Result::err) {
             for file in &files {
                 workshop.remove(&temporary_name(&file.name))?;
             }

@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::response::Meaning;
+use super::error::Meaning;
 use crate::base::value::Checks;
 
 /// `[sink.http.response]`.

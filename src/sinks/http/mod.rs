@@ -4,9 +4,9 @@
 
 mod body_rule;
 mod echo;
+mod error;
 mod probe;
 mod request;
-mod response;
 mod secrets;
 mod settings;
 mod shorthand;
@@ -19,11 +19,11 @@ use parking_lot::Mutex;
 use reqwest::header::AUTHORIZATION;
 use reqwest::{Client, Method, Response, StatusCode};
 
-pub use response::Meaning;
+pub use error::Meaning;
 pub use settings::{Batching, HttpSettings};
 
+use self::error::Classifier;
 use self::request::{Draft, Request};
-use self::response::Classifier;
 use self::secrets::Secrets;
 use self::url::UrlTemplate;
 use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
@@ -74,7 +74,7 @@ async fn send(
     tokens: Option<&Tokens>,
 ) -> Result<Response, Fault> {
     let Some(tokens) = tokens else {
-        return request.build(client).send().await.map_err(web::no_answer);
+        return request.build(client).send().await.map_err(web::no_response);
     };
     let token = tokens.authorization(client, None).await?;
     let response = request
@@ -82,7 +82,7 @@ async fn send(
         .header(AUTHORIZATION, &token)
         .send()
         .await
-        .map_err(web::no_answer)?;
+        .map_err(web::no_response)?;
     if response.status() != StatusCode::UNAUTHORIZED {
         return Ok(response);
     }
@@ -93,7 +93,7 @@ async fn send(
         .header(AUTHORIZATION, token)
         .send()
         .await
-        .map_err(web::no_answer)
+        .map_err(web::no_response)
 }
 
 fn client(settings: &HttpSettings) -> Result<Client, Fault> {

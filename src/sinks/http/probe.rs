@@ -5,7 +5,7 @@ use std::time::Duration;
 use reqwest::{Method, Response, StatusCode};
 use tokio::time::timeout;
 
-use super::response::{redirect, tls_mistake};
+use super::error::{redirect, tls_mistake};
 use super::{HttpSink, Sender};
 use crate::diagnostics::{Code, Finding};
 use crate::disposition::Fault;
@@ -32,7 +32,7 @@ impl HttpSink {
         }
         match timeout(TIMEOUT, request.send())
             .await
-            .map(|sent| sent.map_err(web::no_answer))
+            .map(|sent| sent.map_err(web::no_response))
         {
             Ok(Ok(response)) => Ok(Some(response)),
             Ok(Err(fault @ Fault::SinkDown { .. })) => Err(fault),

@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use super::HttpSink;
 use super::body_rule::BodyRule;
+use super::error::Meaning;
 use super::request::Draft;
-use super::response::Meaning;
 use super::url::UrlTemplate;
 use crate::base::value::secret::secret_setting;
 use crate::base::value::{Checks, Url};

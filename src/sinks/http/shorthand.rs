@@ -3,7 +3,7 @@
 use url::{Position, Url};
 
 use super::url::UrlError;
-use crate::base::value::Wrong;
+use crate::base::value::InvalidValue;
 use crate::sinks::{Address, Destination, Shorthand};
 
 /// A query parameter with one of these in its name is taken for a credential.
@@ -26,9 +26,10 @@ pub(super) const SHORTHAND: Shorthand = Shorthand {
     read,
 };
 
-fn read(address: &Address<'_>) -> Result<Destination, Wrong> {
-    let url = Url::parse(address.text)
-        .map_err(|_| Wrong::new(UrlError::Invalid.to_string(), UrlError::Invalid.remedy()))?;
+fn read(address: &Address<'_>) -> Result<Destination, InvalidValue> {
+    let url = Url::parse(address.text).map_err(|_| {
+        InvalidValue::new(UrlError::Invalid.to_string(), UrlError::Invalid.remedy())
+    })?;
     let destination = Destination::new(identity(&url)).with("url", address.text);
     // An `@` anywhere, since a password with a slash in it is parsed as a path.
     let may_have_secret = address.text.contains(['@', '?', '#'])

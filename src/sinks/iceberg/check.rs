@@ -7,7 +7,7 @@ use tokio::time::timeout;
 
 use super::catalog::{Catalog, CatalogError, CatalogSettings};
 use crate::diagnostics::{Code, Finding};
-use crate::jetstream::preflight::Past;
+use crate::jetstream::preflight::DestinationHistory;
 use crate::sinks::DestinationCheck;
 
 /// How long all requests of a check can take together.
@@ -50,7 +50,7 @@ async fn check_table(
         }
     };
     if metadata.is_none_or(|metadata| metadata.current_snapshot().is_none()) {
-        check.past = Past::New {
+        check.past = DestinationHistory::New {
             empty_directory: None,
         };
     }

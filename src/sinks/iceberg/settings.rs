@@ -12,7 +12,7 @@ use super::error::{LayoutError, TableError};
 use super::layout::Layout;
 use super::read_back::TableReader;
 use super::{IcebergSink, check, expiry, partition, schema};
-use crate::base::value::{ByteSize, Checks, Span};
+use crate::base::value::{ByteSize, Checks, ConfigDuration};
 use crate::delivery::{BoxFuture, Order, Sink};
 use crate::diagnostics::{Code, Finding};
 use crate::disposition::Refusal;
@@ -167,7 +167,7 @@ impl SinkSettings for IcebergSettings {
         BatchDefaults {
             batch_size: Some(50_000),
             batch_bytes: Some(ByteSize(32 << 20)),
-            linger: Some(Span(Duration::from_secs(60))),
+            linger: Some(ConfigDuration(Duration::from_secs(60))),
             max_in_flight_batches: Some(2),
             order: Some(Order::Any),
         }

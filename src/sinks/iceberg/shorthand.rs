@@ -1,7 +1,7 @@
 //! `--to iceberg:FOLDER` for the embedded catalog, and `--to iceberg:URL` for a REST catalog.
 
 use super::catalog::TableName;
-use crate::base::value::Wrong;
+use crate::base::value::InvalidValue;
 use crate::sinks::{Address, Destination, Shorthand};
 
 /// The name of the embedded catalog in its folder.
@@ -13,7 +13,7 @@ pub(super) const SHORTHAND: Shorthand = Shorthand {
     read,
 };
 
-fn read(address: &Address<'_>) -> Result<Destination, Wrong> {
+fn read(address: &Address<'_>) -> Result<Destination, InvalidValue> {
     let catalog = catalog(address)?;
     // The check of the settings reports a name that is wrong.
     let table = TableName::parse(address.table)
@@ -23,11 +23,11 @@ fn read(address: &Address<'_>) -> Result<Destination, Wrong> {
         .with("table", table))
 }
 
-fn catalog(address: &Address<'_>) -> Result<String, Wrong> {
+fn catalog(address: &Address<'_>) -> Result<String, InvalidValue> {
     let rest = address.rest();
     if rest.starts_with("http://") || rest.starts_with("https://") {
         if rest.contains(['@', '?']) {
-            return Err(Wrong::new(
+            return Err(InvalidValue::new(
                 "has credentials or a query",
                 "remove them; set JETSINK_SINK__ICEBERG__TOKEN_FILE for a token, and \
                  JETSINK_SINK__ICEBERG__WAREHOUSE for a warehouse",
@@ -36,7 +36,7 @@ fn catalog(address: &Address<'_>) -> Result<String, Wrong> {
         return Ok(rest.trim_end_matches('/').to_owned());
     }
     if rest.is_empty() || rest.contains(':') {
-        return Err(Wrong::new(
+        return Err(InvalidValue::new(
             "names neither a local folder nor a REST catalog",
             "write it like iceberg:lake or iceberg:https://catalog.example.com; with a folder, \
              JETSINK_SINK__ICEBERG__WAREHOUSE=s3://BUCKET puts the table into a bucket",

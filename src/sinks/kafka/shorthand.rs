@@ -1,7 +1,7 @@
 //! `--to kafka://HOST/TOPIC`.
 
 use super::settings::parse_brokers;
-use crate::base::value::Wrong;
+use crate::base::value::InvalidValue;
 use crate::sinks::{Address, Destination, Shorthand};
 
 pub(super) const SHORTHAND: Shorthand = Shorthand {
@@ -10,11 +10,11 @@ pub(super) const SHORTHAND: Shorthand = Shorthand {
     read,
 };
 
-fn read(address: &Address<'_>) -> Result<Destination, Wrong> {
+fn read(address: &Address<'_>) -> Result<Destination, InvalidValue> {
     let wrong = |what| {
         let remedy = "write it like kafka://host:9092/orders; to authenticate, set \
              JETSINK_SINK__KAFKA__USER and JETSINK_SINK__KAFKA__PASSWORD_FILE";
-        Wrong::new(what, remedy)
+        InvalidValue::new(what, remedy)
     };
     let (brokers, topic) = address.rest().split_once('/').unwrap_or_default();
     if topic.is_empty() {

@@ -245,7 +245,7 @@ impl Tokens {
     async fn fetch(&self, client: &Client) -> Result<Cached, TokenError> {
         let asked_at = Instant::now();
         let response = self.request(client)?.send().await;
-        let response = response.map_err(|error| TokenError::Connection(web::no_answer(error)))?;
+        let response = response.map_err(|error| TokenError::Connection(web::no_response(error)))?;
         let status = response.status();
         let retry_after = web::retry_after(response.headers());
         let body = web::body(response).await.map_err(TokenError::Connection)?;

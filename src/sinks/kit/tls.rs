@@ -44,7 +44,7 @@ pub struct TlsFiles {
 
 /// What the certificate of the server must prove.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::sinks) enum Proof {
+pub(in crate::sinks) enum VerifyMode {
     /// Its host name and its CA.
     Host,
     /// Its CA.
@@ -105,7 +105,7 @@ impl TlsFiles {
     pub(in crate::sinks) fn client(
         &self,
         sink: &str,
-        proof: Proof,
+        proof: VerifyMode,
     ) -> Result<ClientConfig, String> {
         let wrong = |key: &str, file: &Path, fault: &str| {
             format!(
@@ -134,7 +134,7 @@ impl TlsFiles {
         let client = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()
             .map_err(|error| error.to_string())?;
-        let client = if proof == Proof::Host {
+        let client = if proof == VerifyMode::Host {
             client.with_root_certificates(roots)
         } else {
             let verifier = Lenient::new(proof, roots, trusted, provider)?;
@@ -185,12 +185,12 @@ struct Lenient {
 
 impl Lenient {
     fn new(
-        proof: Proof,
+        proof: VerifyMode,
         roots: RootCertStore,
         trusted: Vec<CertificateDer<'static>>,
         provider: Arc<CryptoProvider>,
     ) -> Result<Self, String> {
-        let authorities = (proof != Proof::Nothing).then(|| {
+        let authorities = (proof != VerifyMode::Nothing).then(|| {
             WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider))
                 .build()
         });

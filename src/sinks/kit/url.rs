@@ -3,7 +3,7 @@
 use crate::base::error::chain;
 use crate::base::secret::SecretSource;
 use crate::base::value::secret::secret_setting;
-use crate::base::value::{Checks, Mistake, Url, Wrong};
+use crate::base::value::{Checks, InvalidValue, Mistake, Url};
 
 secret_setting! {
     pub(in crate::sinks) UrlSource, "the URL, instead of `url`": "url_file", "url_env", "url_credential"
@@ -46,7 +46,7 @@ pub(in crate::sinks) trait UrlSettings {
             let (mistakes, warnings) = check_secret_url(self, &url, &source);
             mistakes
                 .into_iter()
-                .for_each(|Wrong { what, remedy }| checks.refuse(key, what, remedy));
+                .for_each(|InvalidValue { what, remedy }| checks.refuse(key, what, remedy));
             warnings
                 .into_iter()
                 .for_each(|warning| checks.warn(warning));
@@ -65,7 +65,7 @@ pub(in crate::sinks) trait UrlSettings {
         let with_key = |cause: String| format!("{}.{}: {cause}", Self::SECTION, key_of(&source));
         let url = read(&source).map_err(with_key)?;
         match check_secret_url(self, &url, &source).0.first() {
-            Some(Wrong { what, remedy }) => Err(with_key(format!("{what}; {remedy}"))),
+            Some(InvalidValue { what, remedy }) => Err(with_key(format!("{what}; {remedy}"))),
             None => Ok(url),
         }
     }
@@ -108,7 +108,7 @@ fn check_secret_url<S: UrlSettings + ?Sized>(
     settings: &S,
     url: &Url,
     source: &SecretSource,
-) -> (Vec<Wrong>, Vec<String>) {
+) -> (Vec<InvalidValue>, Vec<String>) {
     let place = source.place();
     // A URL parser would drop the line breaks and join the lines.
     if url.is_not_set() || url.expose().contains(char::is_control) {
@@ -119,7 +119,7 @@ fn check_secret_url<S: UrlSettings + ?Sized>(
         };
         let remedy = format!("write only the URL there, like {}", S::EXAMPLE);
         return (
-            vec![Wrong::new(format!("{place} {what}"), remedy)],
+            vec![InvalidValue::new(format!("{place} {what}"), remedy)],
             Vec::new(),
         );
     }
@@ -128,7 +128,7 @@ fn check_secret_url<S: UrlSettings + ?Sized>(
     let (mistakes, warnings) = checks.into_findings();
     let with_place = |Mistake { keys, wrong }| {
         let key = keys.into_iter().next().unwrap_or_default();
-        Wrong::new(
+        InvalidValue::new(
             format!("with the URL in {place}, {key}: {}", wrong.what),
             wrong.remedy,
         )

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use reqwest::{Client, Proxy, Response, redirect};
 
-use super::tls::{Proof, TlsFiles};
+use super::tls::{TlsFiles, VerifyMode};
 use crate::base::value::{Checks, Url};
 use crate::disposition::Fault;
 
@@ -16,8 +16,8 @@ const KEEPALIVE: Duration = Duration::from_secs(15);
 /// A destination that does not even confirm packets is gone after this time.
 #[cfg(target_os = "linux")]
 const DEAD: Duration = Duration::from_secs(30);
-/// jetsink reads at most this much of an answer.
-const LONGEST_ANSWER: usize = 256 << 10;
+/// jetsink reads at most this much of a response.
+const MAX_RESPONSE_BYTES: usize = 256 << 10;
 
 /// Refuses a text that is not an HTTP or HTTPS URL. Returns whether the URL is valid.
 pub(in crate::sinks) fn check_url(
@@ -70,7 +70,7 @@ pub(in crate::sinks) fn client_with_version(
     proxy: Option<&Url>,
     is_http2: bool,
 ) -> Result<Client, String> {
-    let mut tls = tls.client(sink, Proof::Host)?;
+    let mut tls = tls.client(sink, VerifyMode::Host)?;
     let mut builder = Client::builder();
     if is_http2 {
         tls.alpn_protocols = vec![b"h2".to_vec()];
@@ -96,8 +96,8 @@ pub(in crate::sinks) fn client_with_version(
     builder.build().map_err(|error| error.to_string())
 }
 
-/// The fault when there is no answer. It shows no URL, since a URL can contain a secret.
-pub(in crate::sinks) fn no_answer(error: reqwest::Error) -> Fault {
+/// The fault when there is no response. It shows no URL, since a URL can contain a secret.
+pub(in crate::sinks) fn no_response(error: reqwest::Error) -> Fault {
     let error = error.without_url();
     // The last cause says what happened, such as "Connection refused".
     let cause = std::iter::successors(error.source(), |cause| (*cause).source()).last();
@@ -130,22 +130,22 @@ pub(in crate::sinks) fn retry_after(headers: &reqwest::header::HeaderMap) -> Opt
     ))
 }
 
-/// The body of an answer, as far as jetsink reads it. The connection can be used again only after that.
+/// The body of a response, as far as jetsink reads it. The connection can be used again only after that.
 ///
 /// # Errors
 /// The connection was lost within the body.
-pub(in crate::sinks) async fn body(answer: Response) -> Result<Vec<u8>, Fault> {
-    body_up_to(answer, LONGEST_ANSWER).await
+pub(in crate::sinks) async fn body(response: Response) -> Result<Vec<u8>, Fault> {
+    body_up_to(response, MAX_RESPONSE_BYTES).await
 }
 
 /// As [`body`], up to about `limit` bytes.
 pub(in crate::sinks) async fn body_up_to(
-    mut answer: Response,
+    mut response: Response,
     limit: usize,
 ) -> Result<Vec<u8>, Fault> {
     let mut body = Vec::new();
     while body.len() < limit
-        && let Some(chunk) = answer.chunk().await.map_err(no_answer)?
+        && let Some(chunk) = response.chunk().await.map_err(no_response)?
     {
         body.extend_from_slice(&chunk);
     }

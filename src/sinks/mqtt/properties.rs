@@ -81,7 +81,7 @@ fn as_mqtt_text(bytes: &[u8]) -> Option<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::value::Span;
+    use crate::base::value::ConfigDuration;
     use crate::testing::builders::envelope;
 
     fn encoded(settings: &MqttSettings, envelope: &Envelope) -> String {
@@ -92,7 +92,7 @@ mod tests {
     fn a_message_has_its_identity_as_properties() {
         let message = envelope(7).header("content-type", "text/plain").build();
         let settings = MqttSettings {
-            expiry: Some(Span(Duration::from_secs(258))),
+            expiry: Some(ConfigDuration(Duration::from_secs(258))),
             ..MqttSettings::default()
         };
         let text = encoded(&settings, &message);

@@ -13,7 +13,7 @@ use super::error::LinkError;
 use super::reason::Reason;
 use super::topic::{Topics, fault_of};
 use crate::base::secret::server_url;
-use crate::base::value::{Checks, Password, Span, Url};
+use crate::base::value::{Checks, ConfigDuration, Password, Url};
 use crate::delivery::{BoxFuture, Sink};
 use crate::diagnostics::{Code, Finding};
 use crate::disposition::{PartialOutages, Refusal};
@@ -52,8 +52,8 @@ pub struct MqttSettings {
     pub delete_retained: bool,
     /// How long the broker keeps a message for subscribers that are offline. MQTT 5 only.
     /// Example: `"1h"`.
-    #[schemars(with = "Span")]
-    pub expiry: Option<Span>,
+    #[schemars(with = "ConfigDuration")]
+    pub expiry: Option<ConfigDuration>,
     /// Forward headers as user properties, except credentials and commands to nats-server. MQTT 5
     /// only.
     pub forward_headers: bool,
@@ -511,6 +511,9 @@ mod tests {
         );
         assert_eq!(with(|own| own.alpn = Some("mqtt".into())), 1);
         assert_eq!(with(|own| own.client_id = "{host}".into()), 1);
-        assert_eq!(with(|own| own.expiry = Some(Span(Duration::ZERO))), 1);
+        assert_eq!(
+            with(|own| own.expiry = Some(ConfigDuration(Duration::ZERO))),
+            1
+        );
     }
 }

@@ -14,7 +14,7 @@ use tokio_websockets::{ClientBuilder, Config, Limits, Message, WebSocketStream};
 
 use super::error::LinkError;
 use super::settings::{Broker, MqttSettings};
-use crate::sinks::kit::tls::Proof;
+use crate::sinks::kit::tls::VerifyMode;
 use crate::sinks::kit::url::UrlSettings as _;
 
 /// The largest WebSocket frame that jetsink sends. Brokers and proxies limit frames, and a packet may span several.
@@ -110,7 +110,7 @@ async fn start_tls(
 ) -> Result<Box<dyn Socket>, String> {
     let name =
         ServerName::try_from(host.to_owned()).map_err(|error| format!("sink.mqtt.url: {error}"))?;
-    let mut config = settings.tls.client("mqtt", Proof::Host)?;
+    let mut config = settings.tls.client("mqtt", VerifyMode::Host)?;
     config.alpn_protocols = settings
         .alpn
         .iter()

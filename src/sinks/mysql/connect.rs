@@ -9,7 +9,7 @@ use mysql_async::{Conn, Error, OptsBuilder, Row, Value};
 use tokio::time::timeout;
 
 use super::dialect::Flavor;
-use super::faults::{UNSUPPORTED_AUTHENTICATION, why_unusable};
+use super::error::{UNSUPPORTED_AUTHENTICATION, why_unusable};
 use super::server::Server;
 use super::{MysqlSettings, tls};
 use crate::base::error::chain;

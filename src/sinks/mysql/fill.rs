@@ -5,7 +5,7 @@ use mysql_async::prelude::Queryable as _;
 
 use super::MysqlSettings;
 use super::connect::Connection;
-use super::faults::{Classifier, Verdict, cannot_use};
+use super::error::{Classifier, Verdict, cannot_use};
 use super::literal::Spelling;
 use super::schema::Schema;
 use crate::base::reason::ReasonCode;

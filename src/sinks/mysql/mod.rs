@@ -7,7 +7,7 @@
 mod connect;
 mod counter;
 mod dialect;
-mod faults;
+mod error;
 mod fill;
 mod insert;
 mod literal;
@@ -32,7 +32,7 @@ use tracing::warn;
 
 pub use settings::MysqlSettings;
 
-use self::faults::Failure;
+use self::error::Failure;
 use self::session::{Ending, Inserted, LeaveOut, Session};
 use crate::delivery::BoxFuture;
 use crate::disposition::Fault;
@@ -168,7 +168,7 @@ impl Database for Mysql {
             let written = written.map_err(Failure::into_fault);
             match failed.into_inner().map_or(written, Err) {
                 Ok(inserted) => inserted.has_changed.then_some(true),
-                Err(Fault::Refused(refusal)) => (!faults::is_conflict(&refusal)).then_some(false),
+                Err(Fault::Refused(refusal)) => (!error::is_conflict(&refusal)).then_some(false),
                 Err(fault) => fault.is_unclear().then_some(false),
             }
         })

@@ -4,7 +4,7 @@ use mysql_async::Error;
 use mysql_async::prelude::Queryable as _;
 
 use super::connect::{Connection, cell, texts};
-use super::faults::{NO_SUCH_TABLE, cannot_use, code_of, is_denied};
+use super::error::{NO_SUCH_TABLE, cannot_use, code_of, is_denied};
 use super::schema::Schema;
 use super::{Mysql, MysqlSettings};
 use crate::delivery::BoxFuture;

@@ -5,7 +5,7 @@ use mysql_async::Error;
 use super::MysqlSettings;
 use super::connect::{Connection, cell};
 use super::dialect::with_backticks;
-use super::faults::{cannot_use, is_denied};
+use super::error::{cannot_use, is_denied};
 use super::schema::{Column, Schema};
 use super::time_zone;
 use super::types::TypeName;

@@ -4,7 +4,7 @@
 use mysql_async::Error;
 
 use super::connect::{Connection, TextRow, cell};
-use super::faults::{NO_SUCH_TABLE, code_of};
+use super::error::{NO_SUCH_TABLE, code_of};
 use super::types::column_type;
 use crate::sinks::kit::table::{ColumnType, NormalForm, Table, TableColumn, quoted};
 

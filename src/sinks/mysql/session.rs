@@ -8,7 +8,7 @@ use super::MysqlSettings;
 use super::connect::{Connection, cell};
 use super::counter::{Counter, KEYS_PER_QUERY};
 use super::dialect::Flavor;
-use super::faults::{Classifier, Failure, Verdict};
+use super::error::{Classifier, Failure, Verdict};
 use super::insert::{Insert, Tuples};
 use super::requirements::Inspection;
 use super::schema::definition;

@@ -16,7 +16,7 @@ use super::server::Server;
 use super::time_zone;
 use crate::base::value::{Checks, Password, Url};
 use crate::disposition::Fault;
-use crate::jetstream::preflight::Past;
+use crate::jetstream::preflight::DestinationHistory;
 use crate::message::envelope::SourceNames;
 use crate::sinks::kit::table::{Database, Dialect, Layout, SqlSettings, TableSettings, Updater};
 use crate::sinks::kit::tls::TlsFiles;
@@ -59,7 +59,7 @@ impl MysqlSettings {
         let added = inspection.foresee_additions();
         let mut check = DestinationCheck {
             findings: inspection.warnings().await,
-            past: Past::New {
+            past: DestinationHistory::New {
                 empty_directory: None,
             },
             ..DestinationCheck::default()
@@ -82,7 +82,7 @@ impl MysqlSettings {
             let rows = inspection.connection.query(&sql).await;
             let rows = rows.map_err(|error| inspection.fault(&error))?;
             if rows.iter().any(|row| cell(row, 0) != "0") {
-                check.past = Past::Unknown;
+                check.past = DestinationHistory::Unknown;
             }
         }
         inspection.connection.close().await;

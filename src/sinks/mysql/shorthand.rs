@@ -3,7 +3,7 @@
 use url::Url;
 
 use super::server::{SCHEMES, Server};
-use crate::base::value::Wrong;
+use crate::base::value::InvalidValue;
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::{Address, Destination, Shorthand};
 
@@ -13,7 +13,7 @@ pub(super) const SHORTHAND: Shorthand = Shorthand {
     read,
 };
 
-fn read(address: &Address<'_>) -> Result<Destination, Wrong> {
+fn read(address: &Address<'_>) -> Result<Destination, InvalidValue> {
     let server = Server::parse(address.text, &TlsFiles::default())?;
     let location = server
         .socket

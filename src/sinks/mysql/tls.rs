@@ -6,17 +6,17 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 
 use crate::base::input::{CERTIFICATES, Input};
-use crate::sinks::kit::tls::{Proof, TlsFiles};
+use crate::sinks::kit::tls::{TlsFiles, VerifyMode};
 
 /// # Errors
 /// A file cannot be used. The text names it.
-pub(super) fn options(files: &TlsFiles, proof: Proof) -> Result<SslOpts, String> {
+pub(super) fn options(files: &TlsFiles, proof: VerifyMode) -> Result<SslOpts, String> {
     if files.is_set() {
         // The library's errors would not say which file is wrong.
-        files.client("mysql", Proof::Host)?;
+        files.client("mysql", VerifyMode::Host)?;
     }
     let options = SslOpts::default().with_client_identity(identity(files)?);
-    if proof == Proof::Nothing {
+    if proof == VerifyMode::Nothing {
         return Ok(options.with_danger_accept_invalid_certs(true));
     }
     let roots = roots(files)?;

@@ -1,6 +1,6 @@
 //! `--to stream:NAME/SUBJECT`: another stream of the same servers.
 
-use crate::base::value::Wrong;
+use crate::base::value::InvalidValue;
 use crate::sinks::{Address, Destination, Shorthand};
 
 pub(super) const SHORTHAND: Shorthand = Shorthand {
@@ -9,9 +9,9 @@ pub(super) const SHORTHAND: Shorthand = Shorthand {
     read,
 };
 
-fn read(address: &Address<'_>) -> Result<Destination, Wrong> {
+fn read(address: &Address<'_>) -> Result<Destination, InvalidValue> {
     let (stream, subject) = address.rest().split_once('/').ok_or_else(|| {
-        Wrong::new(
+        InvalidValue::new(
             "names no subject for the copies",
             "write it like 'stream:ARCHIVE/archive.{subject}'",
         )

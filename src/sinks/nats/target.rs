@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use crate::base::subject::SubjectPattern;
 use crate::diagnostics::{Code, Finding};
 use crate::jetstream::api::StreamInfo;
-use crate::jetstream::preflight::{Past, loses_messages, may_forget};
+use crate::jetstream::preflight::{DestinationHistory, loses_messages, may_forget};
 use crate::nats::ApiError;
 use crate::nats::PublishTarget;
 use crate::sinks::DestinationCheck;
@@ -52,7 +52,7 @@ pub(super) fn check(
             }
             check.remembers_for = Some(Duration::from_nanos(config.duplicate_window));
             if stream.state.last_seq == 0 {
-                check.past = Past::New {
+                check.past = DestinationHistory::New {
                     empty_directory: None,
                 };
             }

@@ -8,7 +8,7 @@ use object_store::path::Path;
 use object_store::{Error, GetResult, ObjectMeta, ObjectStore, ObjectStoreExt as _};
 use tokio::time::timeout;
 
-use super::fault::{fault, is_archived};
+use super::error::{fault, is_archived};
 use super::store::Store;
 use crate::sinks::ReadBackError;
 use crate::sinks::kit::format::Data;

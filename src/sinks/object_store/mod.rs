@@ -4,10 +4,10 @@
 //! messages it has. So jetsink needs no local state, and any number of daemons can write into one bucket.
 
 mod columns;
+mod dedup;
 mod download;
-mod fault;
+mod error;
 mod format;
-mod memory;
 mod name;
 mod parquet;
 mod provider;
@@ -34,8 +34,8 @@ pub use format::Format;
 pub use settings::ObjectStoreSettings;
 pub use value_column::{Column, ColumnType};
 
+use self::dedup::{DedupIndex, Place, Span, Wanted};
 use self::format::Encoding;
-use self::memory::{Memory, Place, Span, Wanted};
 use self::name::{Name, StreamTag};
 use self::store::Store;
 use self::trial::Access;
@@ -59,7 +59,7 @@ struct Bucket {
     may_read: AtomicBool,
     /// Whether a write has found the sink down since the last probe.
     has_failed: AtomicBool,
-    memory: Memory,
+    memory: DedupIndex,
 }
 
 impl Bucket {
@@ -71,7 +71,7 @@ impl Bucket {
             created: AtomicI64::new(0),
             may_read: AtomicBool::new(false),
             has_failed: AtomicBool::new(false),
-            memory: Memory::default(),
+            memory: DedupIndex::default(),
         }
     }
 

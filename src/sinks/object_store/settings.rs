@@ -22,10 +22,10 @@ use crate::base::error::chain;
 use crate::base::reason::ReasonCode;
 use crate::base::secret::Secret;
 use crate::base::value::secret::secret_setting;
-use crate::base::value::{ByteSize, Checks, Span, Url};
+use crate::base::value::{ByteSize, Checks, ConfigDuration, Url};
 use crate::delivery::{BoxFuture, Order, Sink};
 use crate::disposition::{Fault, PartialOutages, Refusal};
-use crate::jetstream::preflight::Past;
+use crate::jetstream::preflight::DestinationHistory;
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::{PayloadMode, Record};
 use crate::sinks::kit::parquet::BUILTIN_COLUMNS;
@@ -254,7 +254,7 @@ impl ObjectStoreSettings {
     }
 }
 
-/// Ends a check that the store does not answer. The HTTP client has no deadline, since an upload can take long.
+/// Ends a check that the store does not respond. The HTTP client has no deadline, since an upload can take long.
 async fn in_time<T>(check: impl Future<Output = Result<T, Fault>> + Send) -> Result<T, Fault> {
     let late = |_| {
         Err(Fault::sink_down(format!(
@@ -346,7 +346,7 @@ impl SinkSettings for ObjectStoreSettings {
         BatchDefaults {
             batch_size: Some(20_000),
             batch_bytes: Some(ByteSize(16 << 20)),
-            linger: Some(Span(Duration::from_secs(10))),
+            linger: Some(ConfigDuration(Duration::from_secs(10))),
             max_in_flight_batches: Some(3),
             order: Some(Order::Any),
         }
@@ -401,11 +401,11 @@ impl SinkSettings for ObjectStoreSettings {
                 let access = Access::try_out(&store).await?;
                 let is_new = access == Access::ReadAndWrite && is_new(&store).await?;
                 let past = if is_new {
-                    Past::New {
+                    DestinationHistory::New {
                         empty_directory: None,
                     }
                 } else {
-                    Past::Unknown
+                    DestinationHistory::Unknown
                 };
                 Ok((access, past))
             };

@@ -7,7 +7,7 @@ use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt as _, PutPayload};
 use parking_lot::Mutex;
 
-use super::fault::fault;
+use super::error::fault;
 use super::provider;
 use super::settings::ObjectStoreSettings;
 use crate::disposition::Fault;

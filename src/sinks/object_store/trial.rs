@@ -3,7 +3,7 @@
 use futures_util::StreamExt as _;
 use object_store::{Error, ObjectStore as _, ObjectStoreExt as _, PutPayload};
 
-use super::fault::{fault, is_denied, one_line};
+use super::error::{fault, is_denied, one_line};
 use super::name::Name;
 use super::store::Store;
 use crate::base::value::Url;

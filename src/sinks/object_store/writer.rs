@@ -9,8 +9,8 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::Bucket;
+use super::dedup::{Content, Wanted};
 use super::format::{Encoding, Object};
-use super::memory::{Content, Wanted};
 use super::name::Name;
 use super::settings::ObjectStoreSettings;
 use crate::delivery::{BoxFuture, WriteBatch};

@@ -12,13 +12,13 @@ use tokio_postgres::{Client, Config};
 use tokio_postgres_rustls::MakeRustlsConnect;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::faults::why_unusable;
+use super::error::why_unusable;
 use super::server::{Endpoint, Server};
 use super::ssl_mode::Variables;
 use super::{PostgresSettings, password};
 use crate::base::error::chain;
 use crate::disposition::Fault;
-use crate::sinks::kit::tls::Proof;
+use crate::sinks::kit::tls::VerifyMode;
 use crate::sinks::kit::url::UrlSettings as _;
 
 /// Connects to the first host that takes writes, without looking at the table.
@@ -41,7 +41,7 @@ pub(super) async fn connect(
     }
     // A client for TLS does no harm to a connection without it.
     let mut tls = files
-        .client("postgres", tls.unwrap_or(Proof::Nothing))
+        .client("postgres", tls.unwrap_or(VerifyMode::Nothing))
         .map_err(down)?;
     if config.get_ssl_negotiation() == SslNegotiation::Direct {
         // The server accepts a direct handshake only with this protocol name.

@@ -6,8 +6,8 @@ use tokio_util::task::AbortOnDropHandle;
 use super::PostgresSettings;
 use super::connect::connect;
 use super::copy_text::sql_literal;
-use super::faults::Judge;
-use super::session::Way;
+use super::error::ErrorContext;
+use super::session::InsertMethod;
 use crate::delivery::BoxFuture;
 use crate::disposition::Fault;
 use crate::sinks::kit::table::{Layout, Update, Updater, qualified};
@@ -19,7 +19,7 @@ pub(super) struct PostgresUpdater {
     client: Client,
     _connection: AbortOnDropHandle<()>,
     table: String,
-    judge: Judge,
+    judge: ErrorContext,
 }
 
 impl PostgresUpdater {
@@ -30,7 +30,7 @@ impl PostgresUpdater {
             client,
             _connection: connection,
             table: qualified(name),
-            judge: Judge {
+            judge: ErrorContext {
                 table: name.rsplit('.').next().unwrap_or(name).to_owned(),
                 layout: layout.clone(),
                 is_partitioned_by_time: false,
@@ -53,8 +53,11 @@ impl Updater for PostgresUpdater {
                 statements.push(update.sql(&self.table, &literals));
             }
             let responses = self.client.simple_query(&statements.join("; ")).await;
-            let responses =
-                responses.map_err(|error| self.judge.failure(&error, Way::Staged).into_fault())?;
+            let responses = responses.map_err(|error| {
+                self.judge
+                    .failure(&error, InsertMethod::Staged)
+                    .into_fault()
+            })?;
             let changed = responses.iter().map(|response| {
                 if let SimpleQueryMessage::CommandComplete(rows) = response {
                     *rows

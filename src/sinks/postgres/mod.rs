@@ -5,7 +5,7 @@
 
 mod connect;
 mod copy_text;
-mod faults;
+mod error;
 mod fill;
 mod options;
 mod password;
@@ -28,8 +28,8 @@ use tracing::warn;
 
 pub use settings::PostgresSettings;
 
-use self::faults::Failure;
-use self::session::{Session, Way, Written};
+use self::error::Failure;
+use self::session::{InsertMethod, Session, Written};
 use crate::delivery::BoxFuture;
 use crate::disposition::Fault;
 use crate::sinks::kit::driver::Call;
@@ -42,7 +42,7 @@ const MOST_NAMES: usize = 1000;
 /// One connection, and the settings to open another one.
 struct Postgres {
     settings: PostgresSettings,
-    /// `None` while a write uses the session. If jetsink gives up the write, the session ends with it: its late answers would confuse the
+    /// `None` while a write uses the session. If jetsink gives up the write, the session ends with it: its late responses would confuse the
     /// next write.
     session: Mutex<Option<Session>>,
     locks: Locks,
@@ -93,7 +93,7 @@ impl Postgres {
         &self,
         rows: &Rows,
         positions: Range<usize>,
-        mut way: Way,
+        mut way: InsertMethod,
     ) -> Result<Written, Failure> {
         let mut slot = self.session.lock().await;
         let mut names_taken = 0;
@@ -116,11 +116,12 @@ impl Postgres {
                     warn!("the connection to PostgreSQL was lost; jetsink connects again");
                 }
                 Err(Failure::TableChanged) if !is_new => {}
-                Err(Failure::Unsuited) if way == Way::Direct => way = Way::Staged,
+                Err(Failure::Unsuited) if way == InsertMethod::Direct => way = InsertMethod::Staged,
                 Err(Failure::Fault(Fault::MissingReference { .. }))
-                    if way != Way::InParts && Way::can_use_parts(rows, &positions) =>
+                    if way != InsertMethod::InParts
+                        && InsertMethod::can_use_parts(rows, &positions) =>
                 {
-                    way = Way::InParts;
+                    way = InsertMethod::InParts;
                 }
                 Err(Failure::NameTaken) if names_taken < MOST_NAMES => names_taken += 1,
                 written => return written,
@@ -139,9 +140,9 @@ impl Database for Postgres {
     ) -> BoxFuture<'a, Result<Vec<Version>, Fault>> {
         Box::pin(async move {
             let way = if rows.may_be_stored() {
-                Way::Staged
+                InsertMethod::Staged
             } else {
-                Way::Direct
+                InsertMethod::Direct
             };
             let began = Instant::now();
             let written = self.write(rows, call.positions(), way).await;
@@ -169,7 +170,7 @@ impl Database for Postgres {
     fn accepts<'a>(&'a self, row: &'a Arc<Rows>) -> BoxFuture<'a, Option<bool>> {
         Box::pin(async move {
             match self
-                .write(row, 0..1, Way::Rehearsal)
+                .write(row, 0..1, InsertMethod::Rehearsal)
                 .await
                 .map_err(Failure::into_fault)
             {
@@ -228,7 +229,7 @@ impl Database for Postgres {
     fn probe(&self) -> BoxFuture<'_, Result<(), Fault>> {
         Box::pin(async move {
             let no_rows = Rows::new(&Layout::new(&self.settings.table));
-            let written = self.write(&no_rows, 0..0, Way::Direct).await;
+            let written = self.write(&no_rows, 0..0, InsertMethod::Direct).await;
             written.map(drop).map_err(Failure::into_fault)
         })
     }

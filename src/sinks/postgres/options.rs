@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use percent_encoding::percent_decode_str;
 
 use super::ssl_mode::Mode;
-use crate::base::value::Wrong;
+use crate::base::value::InvalidValue;
 use crate::sinks::kit::tls::TlsFiles;
 
 /// The options that the client library reads.
@@ -52,7 +52,7 @@ pub(super) struct Options {
 }
 
 impl Options {
-    pub(super) fn parse(query: &str, files: &TlsFiles) -> Result<Self, Wrong> {
+    pub(super) fn parse(query: &str, files: &TlsFiles) -> Result<Self, InvalidValue> {
         let decode = |text| percent_decode_str(text).decode_utf8_lossy();
         let mut options = Self {
             files: files.clone(),
@@ -94,7 +94,7 @@ impl Options {
                     if ["utf8", "utf-8"].contains(&&*encoding.to_lowercase()) => {}
                 ("schema", _) => {
                     let remedy = "remove it, and write the schema before the table: table = \"sales.orders\"";
-                    return Err(Wrong::new(
+                    return Err(InvalidValue::new(
                         "has the option schema, which PostgreSQL does not know",
                         remedy,
                     ));
@@ -107,13 +107,18 @@ impl Options {
     }
 }
 
-fn set_file(file: &mut Option<PathBuf>, path: &str, option: &str, key: &str) -> Result<(), Wrong> {
+fn set_file(
+    file: &mut Option<PathBuf>,
+    path: &str,
+    option: &str,
+    key: &str,
+) -> Result<(), InvalidValue> {
     let path = crate::base::input::expand_home(path.as_ref()).into_owned();
     if file
         .replace(path.clone())
         .is_some_and(|other| other != path)
     {
-        return Err(Wrong::new(
+        return Err(InvalidValue::new(
             format!("has the option {option}, and {key} names another file"),
             "remove one of them",
         ));
@@ -121,14 +126,14 @@ fn set_file(file: &mut Option<PathBuf>, path: &str, option: &str, key: &str) -> 
     Ok(())
 }
 
-fn weak_mode() -> Wrong {
-    Wrong::new(
+fn weak_mode() -> InvalidValue {
+    InvalidValue::new(
         "has an sslmode that can send the password without encryption, or that does not exist",
         "write sslmode=verify-full, verify-ca, require or disable",
     )
 }
 
-fn unknown(name: Option<&str>) -> Wrong {
+fn unknown(name: Option<&str>) -> InvalidValue {
     let is_plain = |name: &&str| {
         name.len() <= 40
             && name
@@ -136,11 +141,11 @@ fn unknown(name: Option<&str>) -> Wrong {
                 .all(|byte| byte.is_ascii_alphabetic() || byte == b'_')
     };
     match name.filter(is_plain) {
-        Some(name) => Wrong::new(
+        Some(name) => InvalidValue::new(
             format!("has the option {name}, which jetsink does not support with this value"),
             "remove it",
         ),
-        None => Wrong::new(
+        None => InvalidValue::new(
             "has an option that jetsink does not know",
             "remove it; in a password, write & as %26",
         ),

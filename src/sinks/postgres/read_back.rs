@@ -7,7 +7,7 @@ use tokio_postgres::error::SqlState;
 use tokio_postgres::{Error, SimpleQueryMessage};
 
 use super::connect::connect;
-use super::faults::cannot_use;
+use super::error::cannot_use;
 use super::schema::{DIALECT, Schema};
 use super::{Postgres, PostgresSettings};
 use crate::delivery::BoxFuture;

@@ -8,8 +8,8 @@ use tokio_postgres::config::{Host, SslMode, TargetSessionAttrs};
 
 use super::options::Options;
 use super::ssl_mode::{self, Variables};
-use crate::base::value::{PostgresUrl, Url, Wrong};
-use crate::sinks::kit::tls::{Proof, TlsFiles};
+use crate::base::value::{InvalidValue, PostgresUrl, Url};
+use crate::sinks::kit::tls::{TlsFiles, VerifyMode};
 
 const EXAMPLE: &str = "write it like \"postgres://user@host:5432/database\"";
 const DEFAULT_PORT: u16 = 5432;
@@ -27,7 +27,7 @@ pub(super) struct Server {
     /// For each address.
     pub(super) connect_timeout: Duration,
     /// `None`: without TLS.
-    pub(super) tls: Option<Proof>,
+    pub(super) tls: Option<VerifyMode>,
     /// The TLS files of the settings and of the URL.
     pub(super) files: TlsFiles,
     /// TLS settings that have no effect.
@@ -45,9 +45,13 @@ pub(super) struct Endpoint {
 
 impl Server {
     /// Reads the URL. It shows nothing of it but the name of an option, since a password with odd characters can stand anywhere.
-    pub(super) fn parse(url: &Url, files: &TlsFiles, variables: &Variables) -> Result<Self, Wrong> {
+    pub(super) fn parse(
+        url: &Url,
+        files: &TlsFiles,
+        variables: &Variables,
+    ) -> Result<Self, InvalidValue> {
         let invalid = || {
-            Wrong::new(
+            InvalidValue::new(
                 "is not a URL of PostgreSQL, or an option has a wrong value",
                 EXAMPLE,
             )
@@ -94,19 +98,19 @@ impl Server {
 }
 
 impl Endpoint {
-    fn all(config: &Config) -> Result<Vec<Self>, Wrong> {
+    fn all(config: &Config) -> Result<Vec<Self>, InvalidValue> {
         let (hosts, addresses, ports) = (
             config.get_hosts(),
             config.get_hostaddrs(),
             config.get_ports(),
         );
         if hosts.is_empty() {
-            return Err(Wrong::new("names no host", EXAMPLE));
+            return Err(InvalidValue::new("names no host", EXAMPLE));
         }
         if ![0, hosts.len()].contains(&addresses.len())
             || ![0, 1, hosts.len()].contains(&ports.len())
         {
-            return Err(Wrong::new(
+            return Err(InvalidValue::new(
                 "has not one hostaddr and one port for each host",
                 "write each port behind its host",
             ));
@@ -144,7 +148,7 @@ fn client_config(url: PostgresUrl<'_>, options: &[String]) -> Option<Config> {
 mod tests {
     use super::*;
 
-    fn parse(url: &str) -> Result<Server, Wrong> {
+    fn parse(url: &str) -> Result<Server, InvalidValue> {
         Server::parse(
             &url.to_owned().into(),
             &TlsFiles::default(),
@@ -155,16 +159,19 @@ mod tests {
     #[test]
     fn a_pasted_url_of_libpq_keeps_its_sslmode() {
         for (url, expected) in [
-            ("postgres://me@db/app", Some(Proof::Host)),
+            ("postgres://me@db/app", Some(VerifyMode::Host)),
             (
                 "postgresql://me:a%40b@db:5433,db2:5432/app?sslmode=verify-full&connect_timeout=3",
-                Some(Proof::Host),
+                Some(VerifyMode::Host),
             ),
             (
                 "postgres://me@db/app?application_name=x&sslmode=verify-ca",
-                Some(Proof::Authority),
+                Some(VerifyMode::Authority),
             ),
-            ("postgres://me@db/app?sslmode=require", Some(Proof::Nothing)),
+            (
+                "postgres://me@db/app?sslmode=require",
+                Some(VerifyMode::Nothing),
+            ),
             ("postgres://me@db/app?sslmode=disable", None),
             ("postgres://me@localhost/app", None),
             ("postgres://me@127.0.0.1,[::1]/app", None),
@@ -172,15 +179,15 @@ mod tests {
             ("postgres://me@/app?host=/run/postgresql", None),
             (
                 "postgres://me:a?b@localhost/app?sslmode=require",
-                Some(Proof::Nothing),
+                Some(VerifyMode::Nothing),
             ),
             (
                 "postgres://me@localhost/app?ssl%6Dode=verify%2Dca",
-                Some(Proof::Authority),
+                Some(VerifyMode::Authority),
             ),
             (
                 "postgres://me@db/app?sslmode=disable&sslmode=verify-full&sslmode=require",
-                Some(Proof::Host),
+                Some(VerifyMode::Host),
             ),
         ] {
             assert_eq!(parse(url).unwrap().tls, expected, "{url}");
@@ -196,11 +203,14 @@ mod tests {
             with(known).unwrap().config.get_keepalives_retries(),
             Some(3)
         );
-        assert_eq!(with("sslrootcert=system").unwrap().tls, Some(Proof::Host));
+        assert_eq!(
+            with("sslrootcert=system").unwrap().tls,
+            Some(VerifyMode::Host)
+        );
         let server = with("sslrootcert=%2Fetc%2Frds.pem").unwrap();
         assert_eq!(
             (server.tls, server.files.ca_file),
-            (Some(Proof::Authority), Some("/etc/rds.pem".into()))
+            (Some(VerifyMode::Authority), Some("/etc/rds.pem".into()))
         );
         for name in ["gssencmode", "schema", "sslcrl", "conect_timeout"] {
             assert!(

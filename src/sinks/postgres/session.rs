@@ -11,7 +11,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::PostgresSettings;
 use super::connect::connect;
 use super::copy_text::{Lines, sql_literal};
-use super::faults::{Failure, Judge, cannot_use};
+use super::error::{ErrorContext, Failure, cannot_use};
 use super::schema::{DIALECT, Schema, create, rows, version_query};
 use super::stage::{KEEP, STAGE, Stage, UNDO};
 use crate::disposition::Fault;
@@ -31,7 +31,7 @@ const SET_UP: &str = "SET LOCAL tcp_keepalives_idle = 15; \
 
 /// How rows reach the table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Way {
+pub(super) enum InsertMethod {
     /// With one `COPY`. A row that is there already is an error.
     Direct,
     /// Through a temporary table. Rows that are there already change nothing, and with `key` only newer messages replace rows.
@@ -43,7 +43,7 @@ pub(super) enum Way {
     InParts,
 }
 
-impl Way {
+impl InsertMethod {
     pub(super) fn can_use_parts(rows: &Rows, positions: &Range<usize>) -> bool {
         positions.len() > 1 && rows.may_overtake()
     }
@@ -61,10 +61,10 @@ pub(super) struct Written {
 /// A connection that has seen the table.
 pub(super) struct Session {
     client: Client,
-    /// After some errors of `COPY` the client takes the answers for those of other requests. A new connection works.
+    /// After some errors of `COPY` the client takes the responses for those of other requests. A new connection works.
     is_broken: bool,
     _connection: AbortOnDropHandle<()>,
-    judge: Judge,
+    judge: ErrorContext,
     table: String,
     pub(super) has_created_table: bool,
     stage: Stage,
@@ -130,7 +130,7 @@ impl Session {
             ),
             version: schema.version,
             converter: Converter::new(&layout, &found, DIALECT.text),
-            judge: Judge {
+            judge: ErrorContext {
                 table: name.rsplit('.').next().unwrap_or(name).to_owned(),
                 is_partitioned_by_time: found
                     .partitioned_by
@@ -147,16 +147,16 @@ impl Session {
         &mut self,
         rows: &Rows,
         positions: Range<usize>,
-        way: Way,
+        way: InsertMethod,
     ) -> Result<Written, Failure> {
         // `COPY` can neither replace a row nor give a named column its default.
         let layout = &self.judge.layout;
         let needs_stage = !layout.key.is_empty()
             || rows.may_need_defaults(rows.of_messages(positions.clone()), layout);
-        let way = if self.expects_orphans && Way::can_use_parts(rows, &positions) {
-            Way::InParts
-        } else if way == Way::Direct && needs_stage {
-            Way::Staged
+        let way = if self.expects_orphans && InsertMethod::can_use_parts(rows, &positions) {
+            InsertMethod::InParts
+        } else if way == InsertMethod::Direct && needs_stage {
+            InsertMethod::Staged
         } else {
             way
         };
@@ -164,7 +164,7 @@ impl Session {
         let error = match self.transaction(&mut lines, way).await {
             Ok(written) => {
                 let mut written = written?;
-                if way == Way::InParts {
+                if way == InsertMethod::InParts {
                     self.expects_orphans = !written.failed.is_empty();
                 }
                 let refused = lines.refused.into_iter();
@@ -192,7 +192,7 @@ impl Session {
     async fn transaction(
         &self,
         lines: &mut Lines<'_>,
-        way: Way,
+        way: InsertMethod,
     ) -> Result<Result<Written, Failure>, Error> {
         // A timeout of 0 would mean no timeout.
         let milliseconds = if self.waits_for_locks {
@@ -211,18 +211,18 @@ impl Session {
         }
         let mut written = Written::default();
         match way {
-            Way::Direct => self.copy(&self.table, lines).await?,
-            Way::Staged => {
+            InsertMethod::Direct => self.copy(&self.table, lines).await?,
+            InsertMethod::Staged => {
                 let changed = self.insert_staged(lines).await?;
                 if changed < lines.written.len() {
                     written.rivals = self.rivals(changed).await?;
                 }
             }
-            Way::InParts => {
+            InsertMethod::InParts => {
                 written.failed = self.insert_in_parts(lines).await?;
                 written.rivals = self.rivals(0).await?;
             }
-            Way::Rehearsal => {
+            InsertMethod::Rehearsal => {
                 let inserted = self.insert_staged(lines).await?;
                 self.client
                     .batch_execute("SET CONSTRAINTS ALL IMMEDIATE; ROLLBACK")
@@ -270,7 +270,7 @@ impl Session {
                 continue;
             };
             let Failure::Fault(fault @ Fault::MissingReference { .. }) =
-                self.judge.failure(&error, Way::InParts)
+                self.judge.failure(&error, InsertMethod::InParts)
             else {
                 return Err(error);
             };
@@ -311,7 +311,7 @@ impl Session {
         query: &EpochQuery,
     ) -> Result<Vec<Vec<Option<i64>>>, Failure> {
         let rows = self.integers(&query.sql(&self.table)).await;
-        rows.map_err(|error| self.judge.failure(&error, Way::Staged))
+        rows.map_err(|error| self.judge.failure(&error, InsertMethod::Staged))
     }
 
     /// Runs statements in one transaction. Returns their rows. After a failure the session must be
@@ -319,7 +319,7 @@ impl Session {
     pub(super) async fn run(&self, sql: &str) -> Result<Vec<Vec<Option<i64>>>, Failure> {
         let milliseconds = LOCK_TIMEOUT.as_millis();
         let begin = format!("BEGIN; SET LOCAL lock_timeout = {milliseconds}; {SET_UP}");
-        let failure = |error| self.judge.failure(&error, Way::Staged);
+        let failure = |error| self.judge.failure(&error, InsertMethod::Staged);
         self.client.batch_execute(&begin).await.map_err(failure)?;
         let rows = self.integers(&format!("{sql}; COMMIT")).await;
         rows.map_err(failure)
@@ -351,7 +351,7 @@ impl Session {
         let sql = self.judge.layout.count_messages(&self.table, condition);
         let counts = rows(&self.client, &sql)
             .await
-            .map_err(|error| self.judge.failure(&error, Way::Staged))?;
+            .map_err(|error| self.judge.failure(&error, InsertMethod::Staged))?;
         let count = counts.first().and_then(|[count]| count.parse().ok());
         count.ok_or(Failure::Lost)
     }

@@ -7,14 +7,14 @@ use serde::{Deserialize, Serialize};
 
 use super::Postgres;
 use super::connect::connect;
-use super::faults::cannot_use;
+use super::error::cannot_use;
 use super::fill::PostgresUpdater;
 use super::schema::{DIALECT, Schema, rows};
 use super::server::Server;
 use super::ssl_mode::Variables;
 use crate::base::value::{Checks, Password, Url};
 use crate::disposition::Fault;
-use crate::jetstream::preflight::Past;
+use crate::jetstream::preflight::DestinationHistory;
 use crate::message::envelope::SourceNames;
 use crate::sinks::kit::table::{
     Database, Dialect, Layout, SqlSettings, TableSettings, Updater, qualified,
@@ -62,7 +62,7 @@ impl PostgresSettings {
             &self.table,
             &mut check,
         );
-        check.past = Past::New {
+        check.past = DestinationHistory::New {
             empty_directory: None,
         };
         if schema.can_create(&layout) {
@@ -81,7 +81,7 @@ impl PostgresSettings {
         }
         let has_rows = rows(&client, &layout.has_rows(&qualified(name), &source.stream)).await;
         if has_rows.map_err(|error| cannot_use(self, &error))? != [["f"]] {
-            check.past = Past::Unknown;
+            check.past = DestinationHistory::Unknown;
         }
         Ok(check)
     }

@@ -2,7 +2,7 @@
 
 use percent_encoding::percent_decode_str;
 
-use crate::base::value::{PostgresUrl, Wrong};
+use crate::base::value::{InvalidValue, PostgresUrl};
 use crate::sinks::{Address, Destination, Shorthand};
 
 /// The options of a URL that can lead to another table.
@@ -14,9 +14,9 @@ pub(super) const SHORTHAND: Shorthand = Shorthand {
     read,
 };
 
-fn read(address: &Address<'_>) -> Result<Destination, Wrong> {
+fn read(address: &Address<'_>) -> Result<Destination, InvalidValue> {
     let url = PostgresUrl::split(address.text).ok_or_else(|| {
-        Wrong::new(
+        InvalidValue::new(
             "is not a URL of PostgreSQL",
             "write it like postgres://user@host:5432/database",
         )

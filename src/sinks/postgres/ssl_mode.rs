@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use tokio_postgres::Config;
 use tokio_postgres::config::{ChannelBinding, Host, SslNegotiation};
 
-use crate::sinks::kit::tls::{Proof, TlsFiles};
+use crate::sinks::kit::tls::{TlsFiles, VerifyMode};
 
 const MODE_VARIABLE: &str = "PGSSLMODE";
 
@@ -71,7 +71,7 @@ pub(super) fn choose(
     config: &Config,
     files: &TlsFiles,
     variables: &Variables,
-) -> (Option<Proof>, Vec<String>) {
+) -> (Option<VerifyMode>, Vec<String>) {
     let in_variable = variables.mode.as_deref().and_then(Mode::parse);
     let mode = in_url.unwrap_or_else(|| default_mode(config, files, in_variable));
     let mut warnings = Vec::new();
@@ -97,10 +97,10 @@ pub(super) fn choose(
     }
     let proof = match mode {
         Mode::Disable => None,
-        Mode::Require if files.ca_file.is_none() => Some(Proof::Nothing),
+        Mode::Require if files.ca_file.is_none() => Some(VerifyMode::Nothing),
         // Like libpq, `require` verifies the certificate if there is a CA.
-        Mode::Require | Mode::VerifyCa => Some(Proof::Authority),
-        Mode::VerifyFull => Some(Proof::Host),
+        Mode::Require | Mode::VerifyCa => Some(VerifyMode::Authority),
+        Mode::VerifyFull => Some(VerifyMode::Host),
     };
     (proof, warnings)
 }
@@ -147,7 +147,7 @@ mod tests {
     use crate::sinks::postgres::server::Server;
 
     /// The proof, and how many warnings there are.
-    fn choice(url: &str, files: &TlsFiles, variable: Option<&str>) -> (Option<Proof>, usize) {
+    fn choice(url: &str, files: &TlsFiles, variable: Option<&str>) -> (Option<VerifyMode>, usize) {
         let variables = Variables {
             mode: variable.map(str::to_owned),
             ..Variables::default()
@@ -165,30 +165,30 @@ mod tests {
         };
         assert_eq!(
             choice("db/app?sslmode=require", &files, None),
-            (Some(Proof::Authority), 0)
+            (Some(VerifyMode::Authority), 0)
         );
         assert_eq!(
             choice("localhost/app", &files, None),
-            (Some(Proof::Host), 0)
+            (Some(VerifyMode::Host), 0)
         );
         assert_eq!(
             choice("localhost/app", &files, Some("require")),
-            (Some(Proof::Authority), 0)
+            (Some(VerifyMode::Authority), 0)
         );
         assert_eq!(
             choice("localhost/app", &files, Some("disable")),
-            (Some(Proof::Host), 1)
+            (Some(VerifyMode::Host), 1)
         );
     }
 
     #[test]
     fn the_variable_adds_protection_or_gets_a_warning() {
         for (url, variable, expected) in [
-            ("localhost/app", "verify-full", (Some(Proof::Host), 0)),
+            ("localhost/app", "verify-full", (Some(VerifyMode::Host), 0)),
             ("localhost/app", "disable", (None, 0)),
             ("localhost/app", "prefer", (None, 1)),
-            ("db/app", "verify-full", (Some(Proof::Host), 0)),
-            ("db/app", "disable", (Some(Proof::Host), 1)),
+            ("db/app", "verify-full", (Some(VerifyMode::Host), 0)),
+            ("db/app", "disable", (Some(VerifyMode::Host), 1)),
             ("db/app?sslmode=disable", "verify-full", (None, 1)),
             ("%2Frun%2Fpostgresql/app", "verify-full", (None, 1)),
         ] {
@@ -203,16 +203,19 @@ mod tests {
     #[test]
     fn options_of_the_url_that_need_tls_get_it() {
         for (url, expected) in [
-            ("localhost/app?hostaddr=192.0.2.1", (Some(Proof::Host), 0)),
+            (
+                "localhost/app?hostaddr=192.0.2.1",
+                (Some(VerifyMode::Host), 0),
+            ),
             ("localhost/app?hostaddr=127.0.0.1", (None, 0)),
-            ("db/app?hostaddr=127.0.0.1", (Some(Proof::Host), 0)),
+            ("db/app?hostaddr=127.0.0.1", (Some(VerifyMode::Host), 0)),
             (
                 "localhost/app?sslnegotiation=direct",
-                (Some(Proof::Host), 0),
+                (Some(VerifyMode::Host), 0),
             ),
             (
                 "localhost/app?channel_binding=require",
-                (Some(Proof::Host), 0),
+                (Some(VerifyMode::Host), 0),
             ),
             ("db/app?sslnegotiation=direct&sslmode=disable", (None, 1)),
         ] {

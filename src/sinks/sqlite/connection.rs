@@ -10,7 +10,7 @@ use rusqlite::{OpenFlags, TransactionBehavior, ffi};
 use tokio::time::Instant;
 
 use super::SqliteSettings;
-use super::faults::{cannot_use, fault_of, is_code, is_conflict};
+use super::error::{cannot_use, fault_of, is_code, is_conflict};
 use super::insert::{Insert, execute, sql_literal};
 use super::types::{flexible_type, strict_type};
 use crate::disposition::Fault;

@@ -5,7 +5,7 @@ use tokio::task::block_in_place;
 
 use super::SqliteSettings;
 use super::connection::connect;
-use super::faults::{cannot_use, fault_of};
+use super::error::{cannot_use, fault_of};
 use super::insert::execute;
 use crate::delivery::BoxFuture;
 use crate::disposition::Fault;

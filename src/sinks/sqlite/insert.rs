@@ -4,7 +4,7 @@ use rusqlite::Statement;
 use rusqlite::types::ValueRef;
 
 use super::connection::read_table;
-use super::faults::cannot_use;
+use super::error::cannot_use;
 use super::settings::DIALECT;
 use super::{Sqlite, SqliteSettings};
 use crate::base::json;

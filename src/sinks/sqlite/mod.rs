@@ -1,7 +1,7 @@
 //! The sqlite sink: writes each message into a row of a table, in one database file (docs/guides/sqlite-sink.md).
 
 mod connection;
-mod faults;
+mod error;
 mod fill;
 mod insert;
 mod read_back;

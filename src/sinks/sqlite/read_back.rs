@@ -5,7 +5,7 @@ use rusqlite::config::DbConfig;
 use tokio::task::block_in_place;
 
 use super::connection::{connect, read_table};
-use super::faults::cannot_use;
+use super::error::cannot_use;
 use super::settings::DIALECT;
 use super::{Sqlite, SqliteSettings};
 use crate::delivery::BoxFuture;

@@ -9,13 +9,13 @@ use serde::{Deserialize, Serialize};
 
 use super::Sqlite;
 use super::connection::{check_log, connect, read_table};
-use super::faults::cannot_use;
+use super::error::cannot_use;
 use super::fill::SqliteUpdater;
 use super::types::{sql_type, strict_type};
 use crate::base::value::{Checks, is_not_set};
 use crate::diagnostics::{Code, Finding};
 use crate::disposition::Fault;
-use crate::jetstream::preflight::Past;
+use crate::jetstream::preflight::DestinationHistory;
 use crate::message::envelope::SourceNames;
 use crate::sinks::kit::table::{
     Database, Dialect, KeySyntax, Layout, Repertoire, Replacement, SqlSettings, Syntax, Table,
@@ -131,7 +131,7 @@ impl SqliteSettings {
     /// Looks at the file without changing it.
     fn inspect(&self, source: &SourceNames) -> rusqlite::Result<DestinationCheck> {
         let mut check = DestinationCheck {
-            past: Past::New {
+            past: DestinationHistory::New {
                 empty_directory: None,
             },
             ..DestinationCheck::default()
@@ -186,7 +186,7 @@ impl SqliteSettings {
         }
         let has_rows = layout.has_rows(&quoted(&self.table.table), &source.stream);
         if connection.query_row(&has_rows, [], |row| row.get(0))? {
-            check.past = Past::Unknown;
+            check.past = DestinationHistory::Unknown;
         }
         Ok(check)
     }
@@ -216,7 +216,7 @@ impl SqlSettings for SqliteSettings {
         let path = self.path.to_string_lossy();
         checks.require(
             !(path == ":memory:"
-                || path.starts_with("file::memory:")
+                || path.starts_with("file::dedup:")
                 || path.contains("mode=memory")),
             &["path"],
             "names a database in memory, which would lose every message",

@@ -1,6 +1,6 @@
 //! `--to sqlite:FILE`.
 
-use crate::base::value::Wrong;
+use crate::base::value::InvalidValue;
 use crate::sinks::{Address, Destination, Shorthand};
 
 pub(super) const SHORTHAND: Shorthand = Shorthand {
@@ -9,7 +9,7 @@ pub(super) const SHORTHAND: Shorthand = Shorthand {
     read,
 };
 
-fn read(address: &Address<'_>) -> Result<Destination, Wrong> {
+fn read(address: &Address<'_>) -> Result<Destination, InvalidValue> {
     // As an absolute path this would be a file, and the check of the settings would not see it.
     let path = if address.rest() == ":memory:" {
         address.rest().to_owned()

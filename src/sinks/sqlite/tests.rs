@@ -26,7 +26,7 @@ async fn open(settings: &SqliteSettings) -> Arc<dyn Sink> {
         .unwrap()
 }
 
-/// The answer of SQL, a line for each row.
+/// The response of SQL, a line for each row.
 fn ask(folder: &TempDir, sql: &str) -> Vec<String> {
     let connection = Connection::open(folder.path().join("orders.db")).unwrap();
     let mut statement = connection

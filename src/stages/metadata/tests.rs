@@ -307,7 +307,7 @@ fn a_profile_has_one_normal_form() {
 }
 
 #[test]
-fn what_a_profile_lacks_comes_from_the_metadata() {
+fn gaps_of_a_profile_are_filled_from_the_metadata() {
     let expected = |priority: Option<&str>, labels: &[&str]| {
         json!({
             "profile": "nats-sinks.security-label.v1",
@@ -344,7 +344,7 @@ fn what_a_profile_lacks_comes_from_the_metadata() {
 }
 
 #[test]
-fn what_is_filled_in_keeps_the_rules_of_the_profile() {
+fn filled_values_keep_the_rules_of_the_profile() {
     let filled = |header: &'static str, value: String| {
         let message = builders::envelope(1)
             .header(header, value)

@@ -84,13 +84,13 @@ impl fmt::Debug for Schema {
 /// Where a message does not match the schema, and by which keyword.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the payload does not fit the schema at {at}: {keyword}")]
-pub(super) struct Misfit {
+pub(super) struct SchemaViolation {
     /// The first place, as a JSON pointer. Names that the schema does not have are `*`, since they could be data.
     at: String,
     keyword: String,
 }
 
-impl Misfit {
+impl SchemaViolation {
     /// `None` for the document as a whole.
     pub(super) fn position(&self) -> Option<Position> {
         self.at
@@ -127,7 +127,7 @@ impl Schema {
     }
 
     /// Checks a message.
-    pub(super) fn judge(&self, instance: &Value) -> Result<(), Misfit> {
+    pub(super) fn judge(&self, instance: &Value) -> Result<(), SchemaViolation> {
         // Without reasons the check is much faster, and most messages match.
         if self.validator.is_valid(instance) {
             return Ok(());
@@ -139,7 +139,7 @@ impl Schema {
             ),
             Ok(()) => ("the root".to_owned(), "schema".to_owned()),
         };
-        Err(Misfit { at, keyword })
+        Err(SchemaViolation { at, keyword })
     }
 
     /// The JSON pointer, without words of the message. The texts of the library would quote keys and values.
@@ -422,7 +422,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_used_is_refused_at_start() {
+    fn unusable_settings_are_refused_at_start() {
         for (text, place) in [
             (r#"{"type":"strng"}"#, "/type"),
             ("[]", "the root"),
@@ -462,7 +462,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_schema_file_is_refused_at_start() {
+    fn invalid_schema_file_is_refused_at_start() {
         let here = tempfile::tempdir().unwrap();
         assert!(matches!(
             Schema::open(&here.path().join("missing")),

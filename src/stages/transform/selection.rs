@@ -3,7 +3,7 @@
 use super::edit::{self, EditError, Step};
 use super::settings::Assignment;
 use super::target::Target;
-use crate::base::value::{Checks, Wrong};
+use crate::base::value::{Checks, InvalidValue};
 use crate::message::expression::Outline;
 use crate::message::record::FieldPath;
 
@@ -28,7 +28,7 @@ impl Selection {
         for (index, path) in paths.iter().enumerate() {
             match steps_of(path) {
                 Ok(path) => steps.push(path),
-                Err(Wrong { what, remedy }) => {
+                Err(InvalidValue { what, remedy }) => {
                     checks.refuse(&format!("{rule}.only[{index}]"), what, remedy);
                 }
             }
@@ -63,17 +63,17 @@ impl Selection {
     }
 }
 
-fn steps_of(path: &str) -> Result<Vec<Step>, Wrong> {
+fn steps_of(path: &str) -> Result<Vec<Step>, InvalidValue> {
     let example = "write it like payload.id, payload.customer.name or payload.items[*].sku";
     let Ok(Target::Body(steps)) = Target::parse(path) else {
-        return Err(Wrong::new(
+        return Err(InvalidValue::new(
             "is not the path of a value in the body",
             example,
         ));
     };
     let is_unfit = |step: &Step| matches!(step, Step::Item(_)) || step.is_at_any_depth();
     if steps.iter().any(is_unfit) {
-        return Err(Wrong::new(
+        return Err(InvalidValue::new(
             "has a numbered item or a key at any depth, which are not supported here",
             example,
         ));

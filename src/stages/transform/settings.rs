@@ -14,7 +14,7 @@ use super::target::{Target, field_names};
 use crate::base::secret::SecretSource;
 use crate::base::subject::SubjectPattern;
 use crate::base::value::secret::secret_setting;
-use crate::base::value::{ByteSize, Checks, Wrong};
+use crate::base::value::{ByteSize, Checks, InvalidValue};
 use crate::message::expression::Expression;
 use crate::message::record::FieldPath;
 use crate::stages::authenticity::AuthenticityHeaders;
@@ -266,7 +266,7 @@ impl RuleTable {
             }
             match Assignment::new(key, value, &assignments) {
                 Ok(assignment) => assignments.push(assignment),
-                Err(Wrong { what, remedy }) => checks.refuse(&path_of(key), what, remedy),
+                Err(InvalidValue { what, remedy }) => checks.refuse(&path_of(key), what, remedy),
             }
         }
         assignments
@@ -282,7 +282,7 @@ impl RuleTable {
             for (index, path) in paths.iter().enumerate() {
                 match Redaction::new(method, path, &redactions) {
                     Ok(redaction) => redactions.push(redaction),
-                    Err(Wrong { what, remedy }) => {
+                    Err(InvalidValue { what, remedy }) => {
                         checks.refuse(&format!("{rule}.{}[{index}]", method.key()), what, remedy);
                     }
                 }
@@ -293,13 +293,13 @@ impl RuleTable {
 }
 
 impl Assignment {
-    fn new(key: &str, value: &Expression, earlier: &[Self]) -> Result<Self, Wrong> {
+    fn new(key: &str, value: &Expression, earlier: &[Self]) -> Result<Self, InvalidValue> {
         let names = field_names(key)?;
         let overlaps =
             |other: &&Self| other.names.starts_with(&names) || names.starts_with(&other.names);
         if let Some(other) = earlier.iter().find(overlaps) {
             let what = format!("overlaps {}", other.key);
-            return Err(Wrong::new(what, "set each field once"));
+            return Err(InvalidValue::new(what, "set each field once"));
         }
         Ok(Self {
             key: key.to_owned(),
@@ -310,16 +310,16 @@ impl Assignment {
 }
 
 impl Redaction {
-    fn new(method: Method, path: &str, earlier: &[Self]) -> Result<Self, Wrong> {
+    fn new(method: Method, path: &str, earlier: &[Self]) -> Result<Self, InvalidValue> {
         let target = Target::parse(path)?;
         if let Some(other) = earlier.iter().find(|other| other.target.overlaps(&target)) {
             let what = format!("overlaps {} in {}", other.path, other.method.key());
-            return Err(Wrong::new(what, "name each value once"));
+            return Err(InvalidValue::new(what, "name each value once"));
         }
         if let (Method::Remove, Target::Body(steps)) = (method, &target)
             && let Some(Step::Item(_)) = steps.last()
         {
-            return Err(Wrong::new(
+            return Err(InvalidValue::new(
                 "would move the later items, so that other paths name other values",
                 "mask the item, or drop items with filter() in an expression of set",
             ));

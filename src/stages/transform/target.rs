@@ -1,7 +1,7 @@
 //! What a rule changes: the paths of `hash`, `mask` and `remove`, and the fields of `set`.
 
 use super::edit::{Search, Step};
-use crate::base::value::Wrong;
+use crate::base::value::InvalidValue;
 use crate::message::record::{PathStep, parse_step};
 
 /// Headers that say which message this is, or whose values the record has in other fields too.
@@ -17,10 +17,10 @@ pub(super) enum Target {
 }
 
 impl Target {
-    pub(super) fn parse(text: &str) -> Result<Self, Wrong> {
+    pub(super) fn parse(text: &str) -> Result<Self, InvalidValue> {
         if let Some(steps) = steps_after("payload", text) {
             if steps.iter().rev().skip(1).any(Step::is_at_any_depth) {
-                return Err(Wrong::new(
+                return Err(InvalidValue::new(
                     "continues after ..name, which must be the last step",
                     "end the path with that key, like payload..email",
                 ));
@@ -29,19 +29,19 @@ impl Target {
         }
         let steps = steps_after("headers", text).unwrap_or_default();
         let [Step::Field(name)] = steps.as_slice() else {
-            return Err(Wrong::new(
+            return Err(InvalidValue::new(
                 "is not the path of a value in the body, or of a header",
                 "write it like payload.customer.email, payload.cards[*].number or headers[\"Authorization\"]",
             ));
         };
         if is_reserved_header(name) {
-            return Err(Wrong::new(
+            return Err(InvalidValue::new(
                 "names a header of NATS or jetsink, from which a record takes its id and metadata",
                 "remove this path; to keep the header out of the destination, store only the payload or chosen columns",
             ));
         }
         if name.contains('*') {
-            return Err(Wrong::new(
+            return Err(InvalidValue::new(
                 "has a *, which is no wildcard in the name of a header",
                 "list each header",
             ));
@@ -95,7 +95,7 @@ fn leads_to(outer: &[Step], inner: &[Step], fits: impl Fn(&Step, &Step) -> bool)
 }
 
 /// The names that lead to the field of a key of `set`: `region`, or `payload.customer.region`.
-pub(super) fn field_names(key: &str) -> Result<Vec<String>, Wrong> {
+pub(super) fn field_names(key: &str) -> Result<Vec<String>, InvalidValue> {
     if !key.is_empty() && !key.contains(['.', '[']) {
         return Ok(vec![key.to_owned()]);
     }
@@ -106,7 +106,7 @@ pub(super) fn field_names(key: &str) -> Result<Vec<String>, Wrong> {
     steps_after("payload", key)
         .and_then(|steps| steps.into_iter().map(name).collect())
         .ok_or_else(|| {
-            Wrong::new(
+            InvalidValue::new(
                 "is neither the name of a field nor a path through objects of the body",
                 "write it like region, or like \"payload.customer.region\" with its quotes",
             )

@@ -50,7 +50,7 @@ fn stream(subject: &str) -> StreamConfig {
 }
 
 #[test]
-fn what_never_matches_is_reported_after_1000_messages_or_at_the_end_of_a_backfill() {
+fn unmatched_rule_is_reported_after_1000_messages_or_a_backfill() {
     let gate = gate(&format!(
         "transform.rules = [{{ subject = 'src.b' }}, {{ set = {{ a = 'payload.nme' }}, mask = ['payload.name', 'payload.pin'] }}]\n{}",
         table("columns = { a = 'payload.a', b = 'payload.totl' }")

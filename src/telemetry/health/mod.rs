@@ -39,7 +39,7 @@ pub struct Health {
 
 /// The details of a reason or of a warning.
 #[derive(Clone, Debug)]
-pub(crate) struct Standing {
+pub(crate) struct ActiveCondition {
     pub(crate) detail: String,
     pub(crate) since: Timestamp,
 }
@@ -47,7 +47,7 @@ pub(crate) struct Standing {
 #[derive(Debug)]
 struct Shared {
     causes: Mutex<Vec<Cause>>,
-    reasons: Mutex<BTreeMap<NotReady, Standing>>,
+    reasons: Mutex<BTreeMap<NotReady, ActiveCondition>>,
     /// The reasons whose beginning is in the log and in `changes`.
     announced: Mutex<BTreeSet<NotReady>>,
     /// Since when the daemon is ready, or not ready.
@@ -55,7 +55,7 @@ struct Shared {
     /// What changed, the oldest first.
     changes: Mutex<VecDeque<(Timestamp, String)>>,
     /// The warnings, each with the time until which it stands.
-    warnings: Mutex<BTreeMap<Warning, (Standing, Instant)>>,
+    warnings: Mutex<BTreeMap<Warning, (ActiveCondition, Instant)>>,
     born: Instant,
     /// Milliseconds from `born` to the last progress of the loop.
     progressed: AtomicU64,
@@ -74,7 +74,7 @@ impl Health {
     #[must_use]
     pub fn new() -> Self {
         let now = SystemClock.now();
-        let starting = Standing {
+        let starting = ActiveCondition {
             detail: String::new(),
             since: now,
         };
@@ -112,7 +112,7 @@ impl Health {
                     detail.clone(),
                 )),
                 Entry::Vacant(new) => {
-                    new.insert(Standing {
+                    new.insert(ActiveCondition {
                         detail: detail.clone(),
                         since: now,
                     });
@@ -188,7 +188,7 @@ impl Health {
         let since = SystemClock.now();
         let detail = String::new();
         *self.lock() = reason
-            .map(|reason| (reason, Standing { detail, since }))
+            .map(|reason| (reason, ActiveCondition { detail, since }))
             .into_iter()
             .collect();
         *self.shared.since.lock() = since;
@@ -264,7 +264,7 @@ impl Health {
     }
 
     /// The reasons with the time since when each one stands.
-    pub(crate) fn standing(&self) -> BTreeMap<NotReady, Standing> {
+    pub(crate) fn standing(&self) -> BTreeMap<NotReady, ActiveCondition> {
         let mut reasons = self.lock().clone();
         if reasons.contains_key(&NotReady::Disconnected) {
             reasons.retain(|reason, _| !NEED_A_CONNECTION.contains(reason));
@@ -272,7 +272,7 @@ impl Health {
         if let Some(since) = self.stands_still_since() {
             // The loop would say the rest.
             let detail = "the main loop has stood still for 30 seconds; restart jetsink".into();
-            reasons.insert(NotReady::NoProgress, Standing { detail, since });
+            reasons.insert(NotReady::NoProgress, ActiveCondition { detail, since });
         }
         reasons
     }
@@ -298,7 +298,7 @@ impl Health {
         self.shared
             .warnings
             .lock()
-            .insert(warning, (Standing { detail, since }, until));
+            .insert(warning, (ActiveCondition { detail, since }, until));
     }
 
     /// Ends a warning.
@@ -307,7 +307,7 @@ impl Health {
     }
 
     /// The warnings that stand.
-    pub(crate) fn warnings(&self) -> BTreeMap<Warning, Standing> {
+    pub(crate) fn warnings(&self) -> BTreeMap<Warning, ActiveCondition> {
         let is_disconnected = self.lock().contains_key(&NotReady::Disconnected);
         let mut warnings = self.shared.warnings.lock();
         warnings.retain(|_, (_, until)| *until > Instant::now());
@@ -342,7 +342,7 @@ impl Health {
         (still > LIVENESS_WINDOW).then_some(Timestamp(now.saturating_sub(nanoseconds)))
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<NotReady, Standing>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<NotReady, ActiveCondition>> {
         // This mutex has no poisoning. That is safe: no statement leaves the map half changed.
         self.shared.reasons.lock()
     }

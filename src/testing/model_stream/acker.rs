@@ -21,9 +21,9 @@ pub(super) struct ModelAcker {
 
 /// How far settlements got.
 enum Sent {
-    /// The settlements were sent. The answer comes at this time.
+    /// The settlements were sent. The response comes at this time.
     Answer(Instant),
-    /// The settlements were sent, but no answer will come.
+    /// The settlements were sent, but no response will come.
     NoAnswer,
     /// The client keeps the settlements until the connection works again.
     Kept,
@@ -51,9 +51,9 @@ impl ModelAcker {
             (Sent::Gone, _) => Settled::Gone(settlements),
             (Sent::Answer(_) | Sent::NoAnswer | Sent::Kept, Confirm::Nothing) => Settled::Done,
             (Sent::Answer(at), Confirm::Last | Confirm::Every) => {
-                let patience = Instant::now() + CONFIRMATION_TIMEOUT;
-                tokio::time::sleep_until(at.min(patience)).await;
-                let answered = at <= patience && self.server.cuts(self.id) == cuts;
+                let longest_wait = Instant::now() + CONFIRMATION_TIMEOUT;
+                tokio::time::sleep_until(at.min(longest_wait)).await;
+                let answered = at <= longest_wait && self.server.cuts(self.id) == cuts;
                 if answered {
                     Settled::Done
                 } else {

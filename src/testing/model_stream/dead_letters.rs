@@ -32,7 +32,7 @@ pub enum DeadLetterConduct {
     FullAbove(usize),
     /// The stream neither stores nor answers.
     Silent,
-    /// The stream stores the dead letter, and its answer is lost.
+    /// The stream stores the dead letter, and its response is lost.
     AnswerLost,
 }
 

@@ -333,9 +333,9 @@ impl ConsumerWatch for ModelWatch {
 }
 
 impl ModelServer {
-    /// Waits until this daemon has a connection, but not longer than `patience`. Never returns if the daemon was killed.
-    pub(super) async fn carries(&self, id: ConnectionId, patience: Duration) -> bool {
-        let give_up = Instant::now() + patience;
+    /// Waits until this daemon has a connection, but not longer than `longest_wait`. Never returns if the daemon was killed.
+    pub(super) async fn carries(&self, id: ConnectionId, longest_wait: Duration) -> bool {
+        let give_up = Instant::now() + longest_wait;
         loop {
             let mut changed = std::pin::pin!(self.changed.notified());
             changed.as_mut().enable();

@@ -62,7 +62,7 @@ pub(super) struct Link {
     pub(super) alive: bool,
     /// The connection works.
     pub(super) up: bool,
-    /// How often the connection was cut. Requests from before the last cut get no answer.
+    /// How often the connection was cut. Requests from before the last cut get no response.
     pub(super) cuts: u64,
     /// The client of the daemon has stopped because of a message that it cannot read.
     pub(super) broken: bool,

@@ -75,7 +75,7 @@ async fn ack(connection: &ModelConnection, deliveries: Vec<Received>) -> Settled
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_not_settled_comes_back_after_the_ack_wait_and_before_what_is_new() {
+async fn unsettled_message_returns_after_the_ack_wait_before_new_ones() {
     let server = server(durable());
     let connection = server.connect(EXPIRES);
     let mut source = connection.source();

@@ -12,7 +12,7 @@ use crate::cases::{Case, Split};
 use crate::harness::daemon::processor_time;
 use crate::harness::{Client, Daemon, Server, ServerKind, ServerPlan, Settings};
 use crate::line::Line;
-use crate::shared::{Look, Watch, payload, per_second, publish};
+use crate::shared::{StreamSnapshot, Watch, payload, per_second, publish};
 
 /// About how many subjects each stream has.
 const CUSTOMERS: u64 = 1_000;
@@ -188,7 +188,7 @@ impl Track {
         let (used_before, written_before) = (self.used(daemons), written(daemons).await);
         let (mut looks, mut unacknowledged) = (0, 0);
         let ended = watch
-            .until(|look: &Look| {
+            .until(|look: &StreamSnapshot| {
                 for daemon in &mut *daemons {
                     assert_eq!(
                         daemon.ended(),

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 pub(crate) use backlog::{payload, publish, publish_with_headers};
 pub(crate) use process::{Bare, peak_rss_kib};
-pub(crate) use watch::{DEADLINE, LOOK_EVERY, Look, Watch};
+pub(crate) use watch::{DEADLINE, LOOK_EVERY, StreamSnapshot, Watch};
 
 /// Messages a second.
 pub(crate) fn per_second(count: u64, elapsed: Duration) -> f64 {

@@ -23,7 +23,7 @@ pub(crate) struct Watch<'a> {
 
 /// The state of all durables at one moment, summed.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Look {
+pub(crate) struct StreamSnapshot {
     pub(crate) at: Instant,
     /// Deliveries so far, repeated ones included.
     pub(crate) delivered: u64,
@@ -45,7 +45,10 @@ impl<'a> Watch<'a> {
     }
 
     /// Reads the state until the condition is true, and returns that state.
-    pub(crate) async fn until(&mut self, mut condition: impl FnMut(&Look) -> bool) -> Look {
+    pub(crate) async fn until(
+        &mut self,
+        mut condition: impl FnMut(&StreamSnapshot) -> bool,
+    ) -> StreamSnapshot {
         loop {
             self.tick.tick().await;
             let look = self.look().await;
@@ -60,8 +63,8 @@ impl<'a> Watch<'a> {
         }
     }
 
-    async fn look(&self) -> Look {
-        let mut sum = Look {
+    async fn look(&self) -> StreamSnapshot {
+        let mut sum = StreamSnapshot {
             at: Instant::now(),
             delivered: 0,
             unacknowledged: 0,

@@ -1,4 +1,4 @@
-//! The mqtt sink with QoS 1, and a bare loop that writes ready packets to a socket and counts the answers. Both use MQTT 3.1.1 and
+//! The mqtt sink with QoS 1, and a bare loop that writes ready packets to a socket and counts the responses. Both use MQTT 3.1.1 and
 //! 100 unconfirmed messages.
 
 use std::ops::Range;

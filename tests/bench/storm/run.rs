@@ -11,7 +11,7 @@ use tokio::time::{Instant, interval};
 
 use crate::bare;
 use crate::harness::{Client, Daemon, Server, ServerKind, ServerPlan, Settings};
-use crate::shared::{Bare, DEADLINE, LOOK_EVERY, Look, Watch, per_second, publish};
+use crate::shared::{Bare, DEADLINE, LOOK_EVERY, StreamSnapshot, Watch, per_second, publish};
 
 const PAYLOAD_BYTES: usize = 512;
 /// Unacknowledged messages that the durable allows: more than the daemon has in memory.
@@ -110,12 +110,12 @@ impl Storm {
                 daemon.log()
             )
         };
-        let begun = |look: &Look| {
+        let begun = |look: &StreamSnapshot| {
             works();
             look.delivered > 0
         };
         let began = watch.until(begun).await;
-        let done = |look: &Look| {
+        let done = |look: &StreamSnapshot| {
             works();
             look.left == 0
         };

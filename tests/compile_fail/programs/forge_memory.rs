@@ -1,4 +1,4 @@
-//! Only the answer of a sink proves that a message was stored before.
+//! Only the response of a sink proves that a message was stored before.
 
 use jetsink::delivery::{Committed, Received};
 

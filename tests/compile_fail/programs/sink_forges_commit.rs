@@ -1,4 +1,4 @@
-//! A sink answers with a report; it cannot make the proof of a commit itself.
+//! A sink responds with a report; it cannot make the proof of a commit itself.
 
 use jetsink::delivery::{Committed, WriteBatch};
 

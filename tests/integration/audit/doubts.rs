@@ -51,7 +51,7 @@ async fn an_audit_looks_past_messages_that_wait() {
 }
 
 #[tokio::test]
-async fn what_another_daemon_may_have_is_repaired_only_on_the_word_of_the_operator() {
+async fn repair_of_messages_of_another_daemon_needs_a_flag() {
     let rig = RigPlan::patient().start().await;
     let mut settings = rig.settings();
     let directory = rig.sink().join("{instance}");
@@ -118,7 +118,7 @@ async fn messages_that_the_stream_discarded_unread_are_lost() {
 }
 
 #[tokio::test]
-async fn what_one_line_has_stored_is_audited_with_the_same_flags() {
+async fn one_line_run_is_audited_with_the_same_flags() {
     let rig = RigPlan::patient().start().await;
     rig.client.publish_many("src.a", small(3)).await;
     let with_flags = async |words: &[&str]| {

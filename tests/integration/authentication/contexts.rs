@@ -1,4 +1,4 @@
-//! A context of the nats command brings servers, sign-in and TLS files.
+//! A context of the nats command brings servers, authentication and TLS files.
 
 use std::fs;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! `jetsink dlq` signs in as the daemon does.
+//! `jetsink dlq` authenticates as the daemon does.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! Settings with which a daemon signs in, and checks of the result: it works, or it reports the error. It never shows a secret.
+//! Settings with which a daemon authenticates, and checks of the result: it works, or it reports the error. It never shows a secret.
 
 use std::path::Path;
 

@@ -165,7 +165,7 @@ async fn cluster(site: &Site, is_second_secured: bool) -> [Server; 2] {
 }
 
 #[tokio::test]
-async fn what_a_cluster_tells_of_does_not_undo_tls() {
+async fn discovered_servers_do_not_undo_tls() {
     let site = Site::new();
     let [secured, plain] = cluster(&site, false).await;
     let client = Client::connect(&secured, site.options()).await;

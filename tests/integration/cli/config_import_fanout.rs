@@ -107,7 +107,7 @@ async fn each_sink_gets_the_messages_of_its_routes() {
 }
 
 #[test]
-fn what_cannot_be_translated_is_named_with_its_sink() {
+fn untranslatable_key_is_named_with_its_sink() {
     let root = tempfile::tempdir().unwrap();
     let import = |conditions: Value, out: &str| {
         let hook = json!({ "type": "http", "url": "https://127.0.0.1:1/?token=CANARY" });

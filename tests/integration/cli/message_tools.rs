@@ -137,7 +137,7 @@ const MESSAGE: [&str; 6] = [
 ];
 
 #[test]
-fn what_is_signed_verifies_and_nothing_else_does() {
+fn only_the_signed_message_verifies() {
     let (folder, _) = keys();
     let folder = folder.path();
     let id = "Nats-Msg-Id: order-17";

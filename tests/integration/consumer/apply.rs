@@ -30,7 +30,7 @@ async fn change(client: &Client, fields: &Value) {
     client.create_consumer("A", &config).await;
 }
 
-/// In the answer to the first change after its restart, the server gives a wrong creation time for the durable.
+/// In the response to the first change after its restart, the server gives a wrong creation time for the durable.
 #[tokio::test]
 async fn a_change_right_after_a_restart_of_the_server_is_a_change_like_others() {
     let (mut bench, mut settings) = prepared(ServerKind::New).await;
@@ -221,7 +221,7 @@ async fn an_ack_wait_beside_an_unnamed_backoff_is_refused() {
 }
 
 #[tokio::test]
-async fn what_the_server_refuses_is_foreseen_or_said_in_its_words() {
+async fn refusal_of_the_server_is_foreseen_or_quoted() {
     let (mut bench, mut settings) = prepared(ServerKind::New).await;
     bench.durable("A", "w", json!({})).await;
     let before = config(&bench).await;

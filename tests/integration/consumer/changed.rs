@@ -233,7 +233,7 @@ async fn pulls_that_are_refused_from_now_on_are_said() {
         .durable("priority_groups", json!(["g"]))
         .durable("priority_policy", "pinned_client");
     change(&rig, groups.durable("priority_timeout", 5_000_000_000_u64)).await;
-    // The daemon learns of the group from the answer to a pull, or when it reads the durable again.
+    // The daemon learns of the group from the response to a pull, or when it reads the durable again.
     eventually("readiness says why no messages arrive", async || {
         let seen = daemon.readiness().await?;
         let (refused, changed) = (

@@ -80,7 +80,7 @@ async fn so_is_what_only_a_new_durable_could_get() {
 }
 
 #[tokio::test]
-async fn what_the_file_does_not_say_is_the_operators_own_business() {
+async fn fields_outside_the_file_belong_to_the_operator() {
     let rig = RigPlan::default()
         .durable("max_deliver", 7)
         .durable("filter_subject", "src.a")

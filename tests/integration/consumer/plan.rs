@@ -116,7 +116,7 @@ async fn show_gives_everything_the_server_has_and_where_it_stands() {
 }
 
 #[tokio::test]
-async fn what_is_not_there_is_said_and_has_an_exit_code() {
+async fn missing_resource_is_reported_with_an_exit_code() {
     let (mut bench, mut settings) = prepared(ServerKind::New).await;
     let (code, plan) = answered(&bench, &settings, &["plan"]).await;
     assert_eq!(

@@ -183,7 +183,7 @@ async fn an_inactive_threshold_alone_stops_nobody_and_is_said() {
 }
 
 #[tokio::test]
-async fn what_vanished_while_the_daemon_ran_is_not_created_again() {
+async fn durable_that_vanished_under_the_daemon_is_not_created_again() {
     let (bench, mut settings) = prepared(ServerKind::New).await;
     settings.set("consumer.apply", true);
     let mut daemon = Daemon::start(&settings, &[]);

@@ -484,7 +484,7 @@ async fn a_sink_that_cannot_say_whether_it_has_a_message_makes_no_loss() {
 /// The earlier durable gave up on a message, and the new one begins after it. The message gets a dead letter, and
 /// nothing is settled.
 #[tokio::test]
-async fn what_a_durable_gave_up_on_before_it_was_made_anew_is_dead_lettered() {
+async fn exhausted_message_of_a_recreated_durable_is_dead_lettered() {
     let plan = RigPlan::redelivering().durable("max_deliver", 1);
     let rig = plan.clone().start().await;
     make_advisories(&rig).await;

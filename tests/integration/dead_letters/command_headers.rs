@@ -144,7 +144,7 @@ async fn each_rejection_has_a_letter(kind: ServerKind) {
     let mut headers = HeaderMap::new();
     headers.insert("Nats-Msg-Id", "order-1");
     for body in [oversized(1).remove(0), oversized(1).remove(0)] {
-        // The source forgets the id after its window; until then it answers with the first sequence.
+        // The source forgets the id after its window; until then it responds with the first sequence.
         crate::harness::eventually("the source takes the id again", async || {
             let sequence = rig
                 .client

@@ -186,7 +186,7 @@ async fn while_nobody_looked(kind: ServerKind, retention: &str) {
 }
 
 #[tokio::test]
-async fn what_happened_while_no_daemon_ran_is_dead_lettered_at_its_start() {
+async fn failures_while_no_daemon_ran_are_dead_lettered_at_its_start() {
     on_both(async |kind| {
         tokio::join!(
             while_nobody_looked(kind, "limits"),
@@ -456,7 +456,7 @@ async fn a_body_that_is_gone_is_recorded_as_a_loss() {
 }
 
 #[tokio::test]
-async fn what_must_not_be_removed_stays_in_its_queue_and_has_its_letter() {
+async fn protected_message_stays_in_its_queue_and_has_its_letter() {
     let plan = RigPlan::redelivering()
         .source("retention", "workqueue")
         .durable("max_deliver", 1);
@@ -552,7 +552,7 @@ async fn swept(kind: ServerKind, filter: Option<&str>) {
 }
 
 #[tokio::test]
-async fn what_a_work_queue_keeps_for_nobody_is_counted_and_swept() {
+async fn exhausted_messages_of_a_work_queue_are_counted_and_swept() {
     tokio::join!(
         swept(ServerKind::New, None),
         swept(ServerKind::New, Some("src.*")),

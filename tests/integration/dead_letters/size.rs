@@ -203,7 +203,7 @@ async fn a_subject_that_fits_into_no_header_stands_in_no_letters_way() {
 
 /// The dead-letter stream accepts not even the headers of a letter, and the work queue has the only copy.
 #[tokio::test]
-async fn what_does_not_fit_stays_and_readiness_names_the_limit_to_raise() {
+async fn oversized_letter_stays_and_readiness_names_the_limit() {
     let rig = RigPlan::default()
         .source("retention", "workqueue")
         .start()

@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use crate::harness::{Daemon, RigPlan, ServerKind, on_both};
 
-async fn what_came_before_is_gone(kind: ServerKind) {
+async fn earlier_messages_are_gone(kind: ServerKind) {
     let mut plan = RigPlan::default().source("retention", "interest");
     plan.server.kind = kind;
     let rig = plan.start().await;
@@ -59,5 +59,5 @@ async fn what_came_before_is_gone(kind: ServerKind) {
 
 #[tokio::test]
 async fn an_interest_stream_keeps_nothing_that_came_before_the_durable_and_it_is_said() {
-    on_both(what_came_before_is_gone).await;
+    on_both(earlier_messages_are_gone).await;
 }

@@ -182,7 +182,7 @@ async fn a_letter_stays_when_no_consumer_of_an_interest_stream_filters_its_subje
 }
 
 #[tokio::test]
-async fn what_is_discarded_meanwhile_is_not_sent_long_after() {
+async fn letter_that_is_discarded_meanwhile_is_not_sent_long_after() {
     let rig = RigPlan::default()
         .dead_letters("allow_direct", true)
         .start()

@@ -295,7 +295,7 @@ async fn an_export_is_read_as_editors_save_it() {
 }
 
 #[tokio::test]
-async fn what_is_exported_can_be_imported_whole_and_once() {
+async fn exported_letters_are_imported_whole_and_once() {
     let rig = Rig::start().await;
     fill(&rig).await;
     let config = json!({ "name": "COPY", "subjects": ["copy.>"], "retention": "limits", "storage": "file",

@@ -184,7 +184,7 @@ async fn lacking(key: &str, format: &str) -> Rig {
 }
 
 #[tokio::test]
-async fn what_a_letter_left_out_comes_from_its_stream_while_that_has_it() {
+async fn omitted_parts_of_a_letter_come_from_the_source_stream() {
     for (key, lack) in [
         ("include_headers", "does not have the original's headers"),
         ("include_payload", "does not have the body"),

@@ -184,7 +184,7 @@ async fn a_window_grows_over_gaps() {
         .await
         .fine();
     assert_eq!(listed.lines().len(), 2);
-    // The answer arrives after every request of the command.
+    // The response arrives after every request of the command.
     assert_eq!(rig.client.stream_info("DLQ").await["state"]["messages"], 2);
     asked.unsubscribe().await.unwrap();
     let mut windows = 0;

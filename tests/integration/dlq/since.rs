@@ -18,7 +18,7 @@ async fn letters(rig: &Rig, numbers: std::ops::RangeInclusive<u64>) {
 }
 
 #[tokio::test]
-async fn what_was_stored_long_before_is_not_read() {
+async fn much_older_letters_are_not_read() {
     let rig = Rig::start().await;
     // The commands count each message that they read and that is not a dead letter.
     rig.client.publish_many("dlq.src", small(3_000)).await;

@@ -110,7 +110,7 @@ async fn rejected_messages_pass_a_mended_gate_into_the_sink_once() {
 }
 
 #[tokio::test]
-async fn what_the_sink_has_already_is_only_deleted() {
+async fn letter_of_a_stored_message_is_only_deleted() {
     let rig = Rig::start().await;
     rig.client.publish_many("src.a", oversized(2)).await;
     let mut daemon = Daemon::start(&rig.settings_for_small(), &[]);

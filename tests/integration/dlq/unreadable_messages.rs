@@ -126,7 +126,7 @@ async fn store(rig: &Rig, numbers: std::ops::RangeInclusive<u64>) {
     rig.client.store_parts("dlq.src", parts.collect()).await;
 }
 
-/// A publisher can write a status line into a header block. The commands must not take that message for an answer of the server.
+/// A publisher can write a status line into a header block. The commands must not take that message for a response of the server.
 async fn nothing_is_hidden(kind: ServerKind) {
     for first in [true, false] {
         let rig = RigPlan::default().on(kind).start().await;

@@ -8,7 +8,7 @@ use tokio::time::timeout;
 
 use super::SOON;
 
-/// The answer of `/readyz`.
+/// The response of `/readyz`.
 #[derive(Clone, Debug)]
 pub(crate) struct Readiness {
     pub(crate) ready: bool,

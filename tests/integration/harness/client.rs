@@ -62,7 +62,7 @@ impl Client {
         }
     }
 
-    /// A JetStream API request; the error object of the answer becomes the error.
+    /// A JetStream API request; the error object of the response becomes the error.
     pub(crate) async fn try_api(&self, subject: &str, body: &Value) -> Result<Value, String> {
         let body = if body.is_null() {
             Vec::new()

@@ -153,7 +153,7 @@ impl Daemon {
         .await;
     }
 
-    /// The answer of `/readyz`.
+    /// The response of `/readyz`.
     pub(crate) async fn readiness(&mut self) -> Result<Readiness, String> {
         match self.ended() {
             Some(status) => Err(format!("it has ended with {status}:\n{}", self.log())),

@@ -96,7 +96,7 @@ impl Endpoint {
         *self.memory.judge.lock().unwrap() = Arc::new(judge);
     }
 
-    /// From now on each answer takes this long.
+    /// From now on each response takes this long.
     pub(crate) fn slow_down(&self, delay: Duration) {
         *self.memory.delay.lock().unwrap() = delay;
     }

@@ -253,7 +253,7 @@ impl Network {
         self.cuts += 1;
     }
 
-    /// Counts an answer. Returns true if no other one passes.
+    /// Counts a response. Returns true if no other one passes.
     fn count_answer(&mut self, bytes: usize) -> bool {
         self.carried += bytes;
         let Mode::WithoutAnswers(left) = &mut self.mode else {

@@ -132,7 +132,7 @@ async fn the_gateway_makes_the_subjects_that_we_say_it_makes() {
 }
 
 #[tokio::test]
-async fn what_is_no_topic_of_ours_is_none_of_the_gateways() {
+async fn invalid_topic_is_also_invalid_for_the_gateway() {
     let (_rig, port) = start(RigPlan::default()).await;
     for (index, topic) in [
         "",
@@ -163,7 +163,7 @@ async fn what_is_no_topic_of_ours_is_none_of_the_gateways() {
 }
 
 #[tokio::test]
-async fn what_nats_clients_publish_has_no_mqtt_facts_unless_they_forge_them() {
+async fn nats_messages_have_no_mqtt_facts_unless_forged() {
     let (rig, _port) = start(RigPlan::default()).await;
     rig.client.publish("src.plain", "{}").await;
     for (subject, name, value) in [

@@ -29,7 +29,7 @@ async fn a_pull_whose_bytes_are_used_up_is_followed_at_once() {
 }
 
 #[tokio::test]
-async fn what_fits_a_smaller_limit_of_the_durable_flows() {
+async fn messages_within_a_smaller_limit_of_the_durable_flow() {
     let rig = RigPlan::default().durable("max_bytes", 2_000).start().await;
     rig.client.publish_many("src.a", small(50)).await;
     let (_connection, bound) = bound(&rig.server).await;
@@ -199,7 +199,7 @@ async fn a_publishers_own_pin_id_is_data() {
 
 /// The loop drops a pull whenever another event is ready. Here this happens again and again after a short time.
 #[tokio::test]
-async fn what_no_client_can_be_handed_outlives_a_pull_that_is_dropped() {
+async fn undeliverable_message_outlives_a_dropped_pull() {
     let rig = RigPlan::patient()
         .durable("ack_wait", 60_000_000_000_u64)
         .start()

@@ -158,7 +158,7 @@ async fn the_old_server_has_the_same_trouble_and_the_same_cure() {
 }
 
 #[tokio::test]
-async fn what_the_client_can_read_is_written() {
+async fn readable_message_is_written() {
     let rig = RigPlan::redelivering().start().await;
     let mut raw = RawClient::connect(&rig.server).await;
     raw.publish_with_block("src.a", b"NATS/1.0\r\nA: one\r\n two\r\n\r\n", b"{}")

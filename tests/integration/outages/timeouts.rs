@@ -1,4 +1,4 @@
-//! Readiness reports that a server does not answer, or that a write hangs.
+//! Readiness reports that a server does not respond, or that a write hangs.
 
 use serde_json::json;
 

@@ -72,7 +72,7 @@ async fn check_compares_the_stream_with_the_partitions() {
 }
 
 #[tokio::test]
-async fn what_partitions_cannot_do_is_refused_with_a_remedy() {
+async fn unsupported_use_of_partitions_is_refused_with_a_remedy() {
     let rig = rig(2).await;
     let usual = settings(&rig, 2, 2);
     let with = |key: &str, value: &str| {

@@ -25,7 +25,7 @@ async fn consumers(bench: &Bench, stream: &str) -> Value {
 }
 
 #[tokio::test]
-async fn what_the_server_would_refuse_is_refused_before() {
+async fn refusal_of_the_server_is_foreseen() {
     on_both(refused_before).await;
 }
 

@@ -98,7 +98,7 @@ async fn a_stream_that_cannot_take_or_keep_every_letter() {
 }
 
 #[tokio::test]
-async fn what_dead_letters_leave_out_is_lost_on_a_work_queue() {
+async fn omitted_parts_of_a_letter_are_lost_on_a_work_queue() {
     let bench = Bench::start(ServerKind::New).await;
     bench.stream("A", json!({ "retention": "workqueue" })).await;
     bench.durable("A", "w", json!({})).await;

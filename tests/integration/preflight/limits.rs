@@ -97,7 +97,7 @@ async fn a_filter_that_lost_its_subjects() {
 }
 
 #[tokio::test]
-async fn what_expires_unread_and_what_lives_in_memory() {
+async fn expiring_and_volatile_streams_warn() {
     on_both(async |kind| {
         let bench = Bench::start(kind).await;
         let hour = 3_600_000_000_000_u64;

@@ -69,7 +69,7 @@ async fn a_wrong_inbox_prefix_is_the_only_thing_named() {
 }
 
 #[tokio::test]
-async fn what_may_not_be_looked_at_is_said_to_be_unseen() {
+async fn denied_reads_are_reported() {
     for (subject, what) in [
         ("CONSUMER.INFO.A.w", "durable w"),
         ("STREAM.INFO.A", "stream A"),

@@ -196,7 +196,7 @@ async fn a_stream_that_is_shared_out_as_advised_is_healthy() {
 }
 
 #[tokio::test]
-async fn what_was_published_before_is_gone_only_if_anything_was() {
+async fn earlier_publishes_are_gone_only_if_there_were_any() {
     on_both(async |kind| {
         let bench = Bench::start(kind).await;
         bench.stream("I", json!({ "retention": "interest" })).await;

@@ -60,7 +60,7 @@ struct Schedule {
 
 /// The result of playing a schedule.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Seen {
+struct FetchResult {
     /// Every pull: stream sequence and delivered count, sorted.
     pulls: Vec<Vec<(u64, u64)>>,
     /// The state of the durable at the end: unsettled, undelivered, ack floor, delivered.

@@ -18,7 +18,7 @@ use jetsink::testing::model_stream::{
 use jetsink::testing::{Journal, Warehouse, builders};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use super::{ACK_WAIT, EXPIRES, Move, NAK_DELAY, Schedule, Seen, TURN, Verb};
+use super::{ACK_WAIT, EXPIRES, FetchResult, Move, NAK_DELAY, Schedule, TURN, Verb};
 
 struct Player {
     server: ModelServer,
@@ -28,7 +28,7 @@ struct Player {
     in_hand: BTreeMap<u64, Received>,
 }
 
-pub(super) async fn play(schedule: &Schedule) -> Seen {
+pub(super) async fn play(schedule: &Schedule) -> FetchResult {
     let retention = if schedule.work_queue {
         Retention::WorkQueue
     } else {
@@ -56,7 +56,7 @@ pub(super) async fn play(schedule: &Schedule) -> Seen {
         connection,
     };
     let start = Instant::now();
-    let mut seen = Seen::default();
+    let mut seen = FetchResult::default();
     for (turn, moves) in (0u32..).zip(&schedule.turns) {
         sleep_until(start + TURN * turn).await;
         for one in moves {

@@ -12,7 +12,9 @@ use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::{ACK_WAIT, EXPIRES, Move, NAK_DELAY, Schedule, Seen, Server, ServerPlan, TURN, Verb};
+use super::{
+    ACK_WAIT, EXPIRES, FetchResult, Move, NAK_DELAY, Schedule, Server, ServerPlan, TURN, Verb,
+};
 
 /// How often the test plays a schedule again when the machine was too busy to keep the times. A result with wrong times proves
 /// nothing. With correct times, a difference fails the test at once.
@@ -22,7 +24,7 @@ const TRIES: u32 = 60;
 const LATEST: Duration = Duration::from_millis(100);
 
 /// Plays every schedule, a few at once, each on a stream of its own.
-pub(super) async fn play_all(schedules: &[Schedule]) -> Vec<Seen> {
+pub(super) async fn play_all(schedules: &[Schedule]) -> Vec<FetchResult> {
     let server = Server::start(&ServerPlan::default()).await;
     let client = async_nats::connect(server.url())
         .await
@@ -34,7 +36,7 @@ pub(super) async fn play_all(schedules: &[Schedule]) -> Vec<Seen> {
     seen
 }
 
-async fn play_in_time(client: &Client, schedule: &Schedule) -> Seen {
+async fn play_in_time(client: &Client, schedule: &Schedule) -> FetchResult {
     for number in 0..TRIES {
         if let Some(seen) = play(client, schedule, &format!("{}-{number}", schedule.name)).await {
             return seen;
@@ -54,7 +56,7 @@ struct Player<'a> {
 }
 
 /// `None` when a turn took too long.
-async fn play(client: &Client, schedule: &Schedule, name: &str) -> Option<Seen> {
+async fn play(client: &Client, schedule: &Schedule, name: &str) -> Option<FetchResult> {
     let jetstream = async_nats::jetstream::new(client.clone());
     let retention = if schedule.work_queue {
         RetentionPolicy::WorkQueue
@@ -91,7 +93,7 @@ async fn play(client: &Client, schedule: &Schedule, name: &str) -> Option<Seen> 
         in_hand: BTreeMap::new(),
     };
     let start = Instant::now();
-    let mut seen = Seen::default();
+    let mut seen = FetchResult::default();
     for (turn, moves) in (0u32..).zip(&schedule.turns) {
         sleep_until(start + TURN * turn).await;
         for one in moves {
@@ -187,7 +189,7 @@ impl Player<'_> {
         if !matches!(verb, Verb::InProgress) {
             self.in_hand.remove(&sequence);
         }
-        // A request: its answer means that the server has handled it.
+        // A request: its response means that the server has handled it.
         let answer = self
             .client
             .request(reply, text)

@@ -328,14 +328,14 @@ async fn acks_never_arrive(guarantee: Guarantee) -> World {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_the_sink_remembers_is_no_suspected_crash() {
+async fn remembered_message_is_no_suspected_crash() {
     let world = acks_never_arrive(Guarantee::EffectivelyOnce).await;
     assert_eq!(dead_letter_sequences(&world), Vec::<u64>::new());
     assert_eq!(world.warehouses[0].len(), 20);
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_the_sink_forgets_is_stored_or_dead_lettered() {
+async fn forgotten_message_is_stored_or_dead_lettered() {
     let world = acks_never_arrive(Guarantee::AtLeastOnce).await;
     let suspected = world.server.dead_letters();
     assert!(
@@ -350,7 +350,7 @@ async fn what_the_sink_forgets_is_stored_or_dead_lettered() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_a_killed_server_forgets_is_not_stored_twice_by_a_sink_with_a_memory() {
+async fn deliveries_that_a_killed_server_forgets_are_deduplicated() {
     let mut setup = setup();
     setup.durable.forgetful = true;
     setup.guarantee = Guarantee::EffectivelyOnce;

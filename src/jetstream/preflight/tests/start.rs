@@ -4,17 +4,17 @@ use super::*;
 
 #[test]
 fn advisories_that_nobody_can_read_are_said() {
-    let of = |capturing: &[&str], durable: Seen<ConsumerInfo>, may_create: bool| {
+    let of = |capturing: &[&str], durable: FetchResult<ConsumerInfo>, may_create: bool| {
         after(move |plan, _, _, facts| {
             plan.may_create = may_create;
             facts.advisory_streams =
-                Seen::Found(capturing.iter().map(|name| (*name).to_owned()).collect());
+                FetchResult::Found(capturing.iter().map(|name| (*name).to_owned()).collect());
             facts.advisory_durable = durable;
         })
     };
-    let there = || Seen::Found(durable("jetsink-S-w"));
+    let there = || FetchResult::Found(durable("jetsink-S-w"));
     says(
-        &of(&["ADV"], Seen::Missing, false),
+        &of(&["ADV"], FetchResult::Missing, false),
         Code::AdvisoriesUnread,
         Level::Warning,
         &["durable jetsink-S-w"],
@@ -27,7 +27,7 @@ fn advisories_that_nobody_can_read_are_said() {
     );
     for fine in [
         of(&["ADV"], there(), false),
-        of(&["ADV"], Seen::Missing, true),
+        of(&["ADV"], FetchResult::Missing, true),
     ] {
         assert!(
             fine.iter()
@@ -76,7 +76,7 @@ fn the_daemon_outlives_what_may_end_while_it_waits() {
     }));
     assert!(!ends(&facts()));
     assert!(ends(&Facts {
-        stream: Seen::Missing,
+        stream: FetchResult::Missing,
         ..facts()
     }));
 }

@@ -55,7 +55,7 @@ fn verdict(plan: &ConsumerPlan, field: &str) -> Verdict {
 }
 
 #[test]
-fn what_the_file_does_not_name_is_kept_whatever_it_is() {
+fn fields_that_the_file_does_not_name_are_kept() {
     let whole = changed(&json!({
         "description": "ours", "sample_freq": "10%", "max_batch": 7, "a_field_of_2040": { "deep": [1, 2] },
         "filter_subject": "a.b", "metadata": { "_nats.ver": "2.15.1", "owner": "them" },
@@ -113,7 +113,7 @@ fn a_difference_is_a_change_with_both_values() {
 }
 
 #[test]
-fn what_would_lose_the_position_is_refused() {
+fn change_that_loses_the_position_is_refused() {
     let start = |policy| ConsumerSettings {
         deliver_policy: Some(policy),
         ..settings()
@@ -164,7 +164,7 @@ fn what_would_lose_the_position_is_refused() {
 }
 
 #[test]
-fn what_the_server_never_changes_is_refused() {
+fn change_of_an_immutable_field_is_refused() {
     let waiting = ConsumerSettings {
         max_waiting: Some(64),
         ..settings()
@@ -188,7 +188,7 @@ fn what_the_server_never_changes_is_refused() {
 }
 
 #[test]
-fn what_no_file_can_make_usable_is_refused() {
+fn unusable_durable_is_refused() {
     for (change, field) in [
         (json!({ "ack_policy": "none" }), "ack_policy"),
         (json!({ "deliver_subject": "x" }), "deliver_subject"),
@@ -315,7 +315,7 @@ fn an_old_server_keeps_no_metadata() {
 }
 
 #[test]
-fn what_would_be_created_is_what_is_planned_afterwards() {
+fn created_durable_needs_no_further_change() {
     let mut settings = settings();
     settings.filter_subjects = vec!["a".into(), "b".into()];
     settings.deliver_policy = Some(DeliverPolicy::StartSequence);

@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn what_it_makes_suits_it() {
+    fn created_stream_passes_validation() {
         for plan in [dead_letters(), advisories()] {
             assert_eq!(plan.differences(&plan.config()), [""; 0]);
         }

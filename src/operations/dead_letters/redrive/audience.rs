@@ -9,7 +9,7 @@ use crate::base::clock::Timestamp;
 use crate::base::text::{counted, on_one_line};
 use crate::dead_letter::Summary;
 use crate::jetstream::api::{ConsumerInfo, nanoseconds};
-use crate::jetstream::preflight::Seen;
+use crate::jetstream::preflight::FetchResult;
 use crate::nats::FactsReader;
 use crate::operations::dead_letters::pipelines::Pipeline;
 use crate::operations::dead_letters::session::Session;
@@ -171,9 +171,9 @@ impl Audience {
 
     async fn list(&mut self, session: &Session, stream: &str) -> Option<Vec<Receiver>> {
         let consumers = match self.reader.consumers(stream).await {
-            Seen::Found(consumers) => consumers,
-            Seen::Missing | Seen::NotAsked => Vec::new(),
-            Seen::Unseen(_) => {
+            FetchResult::Found(consumers) => consumers,
+            FetchResult::Missing | FetchResult::NotAsked => Vec::new(),
+            FetchResult::Unseen(_) => {
                 self.warn(
                     session,
                     &format!(
@@ -203,11 +203,11 @@ pub(crate) async fn has_several_consumers(session: &Session) -> bool {
             return true;
         }
         let has_other = match reader.consumers(&consumer.stream).await {
-            Seen::Found(consumers) => consumers
+            FetchResult::Found(consumers) => consumers
                 .iter()
                 .any(|other| !consumer.has_durable(&other.name)),
-            Seen::Unseen(_) => true,
-            Seen::Missing | Seen::NotAsked => false,
+            FetchResult::Unseen(_) => true,
+            FetchResult::Missing | FetchResult::NotAsked => false,
         };
         if has_other {
             return true;

@@ -11,7 +11,7 @@ use crate::base::subject::{SubjectPattern, partition_of};
 use crate::base::text::on_one_line;
 use crate::dead_letter::Summary;
 use crate::jetstream::api::{ConsumerInfo, StreamInfo, SubjectTransform};
-use crate::jetstream::preflight::{Seen, forgets, refuses};
+use crate::jetstream::preflight::{FetchResult, forgets, refuses};
 use crate::nats::{
     ApiError, Confirmed, Connection, FactsReader, PublishTarget, Stored, StreamMessage,
     StreamReader, WrongStream, stream_configuration,
@@ -41,8 +41,8 @@ pub(in crate::operations::dead_letters) struct Destinations {
 #[derive(Debug)]
 struct StreamFacts {
     at: Instant,
-    stream: Seen<StreamInfo>,
-    consumers: Seen<Vec<ConsumerInfo>>,
+    stream: FetchResult<StreamInfo>,
+    consumers: FetchResult<Vec<ConsumerInfo>>,
     subjects: Vec<SubjectPattern>,
     /// Messages and bytes that jetsink has sent to the stream since then.
     sent: [u64; 2],
@@ -93,7 +93,7 @@ impl Destinations {
     pub(super) async fn is_missing(&mut self, stream: &str) -> bool {
         self.facts_of(stream)
             .await
-            .is_some_and(|facts| matches!(facts.stream, Seen::Missing))
+            .is_some_and(|facts| matches!(facts.stream, FetchResult::Missing))
     }
 
     /// The stream that captures a subject.
@@ -110,7 +110,7 @@ impl Destinations {
         if !self.may_ask_server {
             return Captured::Unknown;
         }
-        let Seen::Found(streams) = self.reader.capturing(subject).await else {
+        let FetchResult::Found(streams) = self.reader.capturing(subject).await else {
             self.may_ask_server = false;
             return Captured::Unknown;
         };
@@ -162,7 +162,9 @@ impl Destinations {
             .subjects
             .iter()
             .any(|pattern| pattern.matches(&message.subject));
-        if captured == Captured::Unknown && !is_captured && !matches!(facts.stream, Seen::Unseen(_))
+        if captured == Captured::Unknown
+            && !is_captured
+            && !matches!(facts.stream, FetchResult::Unseen(_))
         {
             let name = on_one_line(&stream);
             let shown = on_one_line(&message.subject);
@@ -393,14 +395,14 @@ impl StreamFacts {
         message: &Message,
     ) -> Result<Option<u64>, Kept> {
         let config = match &self.stream {
-            Seen::Found(found) => &found.config,
-            Seen::Unseen(why) => {
+            FetchResult::Found(found) => &found.config,
+            FetchResult::Unseen(why) => {
                 return Err(Kept(format!(
                     "it may replace a newer message, since stream {} cannot be read: {why}; {INSTEAD}",
                     on_one_line(stream)
                 )));
             }
-            Seen::Missing | Seen::NotAsked => return Ok(None),
+            FetchResult::Missing | FetchResult::NotAsked => return Ok(None),
         };
         if !(1..=MAX_VALUES_PER_KEY).contains(&config.max_msgs_per_subject) {
             return Ok(None);

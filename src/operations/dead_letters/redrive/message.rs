@@ -612,7 +612,7 @@ mod tests {
     }
 
     #[test]
-    fn what_hides_its_id_from_old_servers_is_known() {
+    fn id_that_old_servers_miss_is_recognized() {
         let hides = |name: &str, value: &str| {
             rebuild(original(&[(name, value)], 10), LETTER, &options())
                 .unwrap()
@@ -623,7 +623,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_sent_stays() {
+    fn unsendable_letter_stays() {
         let too_often = rebuild(original(&[(COUNT, "3")], 10), LETTER, &options()).unwrap_err();
         assert!(
             too_often.0.contains("3 times already; --max-redrives 4"),

@@ -68,7 +68,7 @@ struct InFlight {
 }
 
 /// Why a message is not confirmed.
-enum Trouble {
+enum PublishFailure {
     /// The cause is this dead letter or its subject. jetsink goes on with the others.
     OfThisLetter(String),
     /// The cause may concern all dead letters. jetsink stops after `MAX_REFUSALS_IN_A_ROW` of these.
@@ -337,7 +337,7 @@ impl Publisher {
                 addressed: Addressed { message, stream },
                 original,
             } = sent;
-            let Some(Answer::Published(answer)) = answers.remove(&ticket) else {
+            let Some(Answer::Published(response)) = answers.remove(&ticket) else {
                 pass.outcome.kept += 1;
                 continue;
             };
@@ -347,7 +347,7 @@ impl Publisher {
                     &taken.letter.summary,
                     &message,
                     stream.as_deref(),
-                    answer,
+                    response,
                 )
                 .await
             {
@@ -370,8 +370,8 @@ impl Publisher {
                     }
                     confirmed.push(Redriven::published(taken, &stored));
                 }
-                Err(Trouble::OfThisLetter(why)) => pass.keep(&taken.letter, &why),
-                Err(Trouble::Other(why)) => {
+                Err(PublishFailure::OfThisLetter(why)) => pass.keep(&taken.letter, &why),
+                Err(PublishFailure::Other(why)) => {
                     pass.keep(&taken.letter, &format!("{}: {why}", message.subject));
                     self.refusals += 1;
                     if self.refusals >= MAX_REFUSALS_IN_A_ROW {
@@ -407,12 +407,12 @@ impl Publisher {
         letter: &Summary,
         message: &Message,
         expected: Option<&str>,
-        answer: Result<Stored, Refused>,
-    ) -> Result<Confirmed, Trouble> {
-        let stored = match answer {
+        response: Result<Stored, Refused>,
+    ) -> Result<Confirmed, PublishFailure> {
+        let stored = match response {
             Ok(stored) => stored,
             Err(refused @ Refused::NobodyAnswers) => {
-                return Err(Trouble::OfThisLetter(format!(
+                return Err(PublishFailure::OfThisLetter(format!(
                     "{}: {refused}",
                     on_one_line(&message.subject)
                 )));
@@ -421,18 +421,18 @@ impl Publisher {
                 code: WRONG_LAST | WRONG_LAST_CONSTANT,
                 ..
             }) => {
-                return Err(Trouble::OfThisLetter(
+                return Err(PublishFailure::OfThisLetter(
                     "a newer message of its subject was stored meanwhile; see --dry-run".into(),
                 ));
             }
-            Err(refused) => return Err(Trouble::Other(refused.to_string())),
+            Err(refused) => return Err(PublishFailure::Other(refused.to_string())),
         };
         let verified = self
             .destinations
             .verify(expected, &message.subject, stored)
             .await;
         let stored = verified.map_err(|why| {
-            Trouble::Other(match why {
+            PublishFailure::Other(match why {
                 Unconfirmed::Elsewhere(WrongStream::Name { .. }) => format!(
                     "{}; discard the dead letter if that is intended",
                     on_one_line(&why.to_string())
@@ -476,7 +476,7 @@ impl Publisher {
             }
         };
         let (stream, sequence) = (stored.stream(), stored.sequence());
-        Err(Trouble::OfThisLetter(format!(
+        Err(PublishFailure::OfThisLetter(format!(
             "{stream} did not store it: message {sequence} has its Nats-Msg-Id (duplicate window); {why}"
         )))
     }

@@ -13,7 +13,7 @@ use crate::base::error::chain;
 use crate::base::subject::SubjectPattern;
 use crate::config::Settings;
 use crate::jetstream::api::ConsumerConfig;
-use crate::jetstream::preflight::Seen;
+use crate::jetstream::preflight::FetchResult;
 use crate::nats::{Confirmed, FactsReader};
 use crate::operations::dead_letters::letter::Letter;
 use crate::operations::dead_letters::reader::Letters;
@@ -185,13 +185,13 @@ impl Awaited {
         let durable = settings.consumer.durable.clone();
         let reader = FactsReader::new(&session.connection, session.request_timeout);
         let config = match reader.consumer(&stream, &durable).await {
-            Seen::Found(found) => found.config,
-            Seen::Unseen(why) => {
+            FetchResult::Found(found) => found.config,
+            FetchResult::Unseen(why) => {
                 return Err(DlqError::refused(format!(
                     "--wait cannot read durable {durable}: {why}"
                 )));
             }
-            Seen::Missing | Seen::NotAsked => {
+            FetchResult::Missing | FetchResult::NotAsked => {
                 return Err(DlqError::refused(format!(
                     "there is no durable {durable} on stream {stream}, so --wait has nothing to wait for: start the daemon first"
                 )));

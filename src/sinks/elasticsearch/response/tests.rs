@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::*;
+use std::time::Duration;
 
 /// A value of a document, which the cluster quotes in its errors.
 const VALUE: &str = "CANARY";

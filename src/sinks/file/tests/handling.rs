@@ -379,7 +379,7 @@ async fn a_removed_index_costs_no_record() {
 /// After a failed write the index can still contain a batch that jetsink must cut off. Until then the sink does not say that
 /// it has these messages.
 #[tokio::test]
-async fn what_is_not_cut_yet_is_not_remembered() {
+async fn data_that_awaits_truncation_is_not_remembered() {
     let outer = TempDir::new().unwrap();
     let directory = outer.path().join("records");
     let sink = open(&settings(&directory));

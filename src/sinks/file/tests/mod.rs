@@ -282,7 +282,7 @@ pub(in crate::sinks) async fn write_ok(sink: &dyn Sink, envelopes: Vec<Envelope>
 }
 
 #[tokio::test]
-async fn what_is_written_is_known_after_a_restart() {
+async fn written_messages_are_known_after_a_restart() {
     for record in [RecordContent::Full, RecordContent::Payload] {
         let folder = TempDir::new().unwrap();
         let settings = FileSettings {

@@ -1,7 +1,7 @@
 //! The clients of S3, Google Cloud Storage and Azure, and what their errors mean.
 
 mod client;
-mod fault;
+mod error;
 mod listing;
 mod transport;
 
@@ -9,6 +9,6 @@ mod transport;
 pub(in crate::sinks) use client::S3Encryption;
 pub(in crate::sinks) use client::{Checksums, S3Options, configured_key};
 #[cfg(feature = "iceberg")]
-pub(in crate::sinks) use fault::has_status;
-pub(in crate::sinks) use fault::{demands_checksum, fault, is_archived, is_denied, one_line};
+pub(in crate::sinks) use error::has_status;
+pub(in crate::sinks) use error::{demands_checksum, fault, is_archived, is_denied, one_line};
 pub(in crate::sinks) use transport::Connector;

@@ -15,7 +15,7 @@ use reqwest::{Client, StatusCode, redirect};
 use super::listing::without_invalid_keys;
 use crate::base::value::Url;
 use crate::delivery::BoxFuture;
-use crate::sinks::kit::tls::{Proof, TlsFiles};
+use crate::sinks::kit::tls::{TlsFiles, VerifyMode};
 use crate::sinks::kit::web;
 
 /// The credential service of a machine is on its own link. Outside a cloud nothing responds at that address.
@@ -54,7 +54,7 @@ impl Connector {
     ) -> Result<Self, String> {
         let remote = web::client(sink, tls, proxy)?;
         let local = Client::builder()
-            .tls_backend_preconfigured(tls.client(sink, Proof::Host)?)
+            .tls_backend_preconfigured(tls.client(sink, VerifyMode::Host)?)
             .redirect(redirect::Policy::none())
             .connect_timeout(LOCAL_CONNECT_TIMEOUT)
             .no_proxy()

@@ -11,7 +11,7 @@ use rustix::io::Errno;
 use rustix::process::geteuid;
 use serde::{Deserialize, Serialize};
 
-use super::fault::FileFailure;
+use super::error::FileFailure;
 use super::folder::Folder;
 use super::name::STATE_FOLDER;
 use super::{Directory, Layout};

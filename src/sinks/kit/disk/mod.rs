@@ -7,10 +7,11 @@
 //! - No path component comes from a message unescaped, and no symbolic link below the directory is followed.
 //! - Only one process at a time writes to a directory.
 
-mod crew;
 mod encode;
-mod fault;
+mod error;
+mod failure_probe;
 mod folder;
+mod fsync_pool;
 mod lock;
 mod name;
 mod origin;
@@ -18,7 +19,6 @@ mod outcome;
 mod partition;
 pub(in crate::sinks) mod segment_names;
 mod sink;
-mod trouble;
 pub(in crate::sinks) mod walk;
 
 use std::path::PathBuf;
@@ -26,16 +26,16 @@ use std::path::PathBuf;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-pub(in crate::sinks) use crew::{Crew, Job, side_by_side};
 pub(in crate::sinks) use encode::{EncodedBatch, Line, Part};
-pub(in crate::sinks) use fault::FileFailure;
+pub(in crate::sinks) use error::FileFailure;
+pub(in crate::sinks) use failure_probe::FailureProbe;
 pub(in crate::sinks) use folder::{Folder, temporary_name, with_parents};
+pub(in crate::sinks) use fsync_pool::{FsyncPool, Job, side_by_side};
 pub(in crate::sinks) use lock::Lock;
 pub(in crate::sinks) use name::{message_file, stem, stream_part};
 pub(in crate::sinks) use outcome::Outcome;
 pub use partition::Partition;
 pub(in crate::sinks) use sink::{DiskSink, Opened, Store, check_directory, open};
-pub(in crate::sinks) use trouble::Trouble;
 
 use crate::disposition::Refusal;
 use crate::message::envelope::Envelope;

@@ -8,7 +8,7 @@ use std::io::Read as _;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
-use super::fault::FileFailure;
+use super::error::FileFailure;
 use super::folder::Folder;
 use super::name::STATE_FOLDER;
 

@@ -10,20 +10,20 @@ use tokio::sync::{Mutex, oneshot};
 
 use super::Directory;
 use super::encode::{BatchEncoder, EncodedBatch};
-use super::fault::FileFailure;
+use super::error::FileFailure;
+use super::failure_probe::looks_writable;
 use super::folder::Folder;
 use super::lock::{Lock, Owner, belongs_to_another};
 use super::name::STATE_FOLDER;
 use super::origin::{is_unused, known_stream, note_stream};
 use super::outcome::Outcome;
-use super::trouble::looks_writable;
 use crate::base::clock::Timestamp;
 use crate::delivery::{
     BoxFuture, Guarantee, Sink, SinkLimits, SinkNotice, SinkNotices, Turn, WriteBatch, WriteReport,
 };
 use crate::diagnostics::{Code, Finding};
 use crate::disposition::{Destination, Fault, Refusal};
-use crate::jetstream::preflight::Past;
+use crate::jetstream::preflight::DestinationHistory;
 use crate::message::envelope::{Identity, SourceNames};
 use crate::message::record::Record;
 use crate::sinks::kit::driver::{self, Call, Grouping, Writer};
@@ -103,8 +103,8 @@ pub(in crate::sinks) fn check_directory(
 ) -> DestinationCheck {
     let path = &directory.path;
     let past = match known_stream(path) {
-        Some(stream_created) => Past::FedBy { stream_created },
-        None => Past::New {
+        Some(stream_created) => DestinationHistory::FedBy { stream_created },
+        None => DestinationHistory::New {
             empty_directory: is_unused(path).then(|| path.clone()),
         },
     };

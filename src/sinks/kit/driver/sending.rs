@@ -13,7 +13,7 @@ use super::exchange::{continue_alone, early_response, timed_out};
 use super::request::Request;
 use super::summary::Summary;
 use super::{Grouping, Writer};
-use crate::delivery::{Circumstances, Origin, WriteBatch, WriteReport};
+use crate::delivery::{FaultContext, Origin, WriteBatch, WriteReport};
 use crate::disposition::backpressure::{DeferReason, Pacing, Permit, Route};
 use crate::disposition::{Destination, Fault, RetryClass};
 
@@ -302,7 +302,7 @@ impl<'a, W: Writer> Sending<'a, W> {
                 continue;
             };
             let quote = results.quotes.get(&position).filter(|_| is_individual);
-            let circumstances = Circumstances {
+            let circumstances = FaultContext {
                 is_individual,
                 quote: quote.cloned(),
                 origin,

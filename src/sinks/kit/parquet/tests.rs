@@ -229,7 +229,7 @@ fn field_ids_are_written_for_lists_and_their_elements() {
     let file = file(&existing(list), &["[\"a\"]"]);
     let schema = file.metadata().file_metadata().schema_descr();
     assert_eq!(schema.get_column_root(0).get_basic_info().id(), 11);
-    assert_eq!(schema.column(0).get_basic_info().id(), 12);
+    assert_eq!(schema.column(0).self_type().get_basic_info().id(), 12);
     assert_eq!(schema.column(0).path().string(), "v.list.element");
 }
 

@@ -6,7 +6,7 @@ use super::refusal;
 use super::settings::TableSettings;
 use crate::base::value::Checks;
 use crate::disposition::Refusal;
-use crate::jetstream::preflight::Past;
+use crate::jetstream::preflight::DestinationHistory;
 use crate::message::envelope::bucket_of;
 use crate::message::record::{Record, Template};
 use crate::sinks::DestinationCheck;
@@ -122,7 +122,7 @@ pub(super) async fn check_tables(
     let mut joined = checks.next().unwrap_or_default();
     for check in checks {
         if check.past != joined.past {
-            joined.past = Past::Unknown;
+            joined.past = DestinationHistory::Unknown;
         }
         joined.to_be_created.extend(check.to_be_created);
         joined.rows.extend(check.rows);

@@ -38,7 +38,7 @@ fn key_error(algorithm: Algorithm, secret: Secret) -> Option<KeyError> {
 }
 
 #[test]
-fn what_a_key_is() {
+fn keys_are_validated() {
     for (length, valid) in [
         (0, false),
         (31, false),

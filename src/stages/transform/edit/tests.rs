@@ -15,7 +15,7 @@ fn mask(json: &str, path: &[Step]) -> Result<Edited, EditError> {
 }
 
 #[test]
-fn what_is_not_named_keeps_its_order_and_spelling() {
+fn unnamed_fields_keep_their_order_and_spelling() {
     let json = r#"{ "z": 1.10, "\u0061": [ {"n": 1e3}, {"n": null} ], "m": "\u00e4" }"#;
     let masked = mask(json, &[field("a"), Step::EveryItem, field("n")]).unwrap();
     assert_eq!(masked.json.unwrap(), json.replace("1e3", "\"***\""));

@@ -224,7 +224,7 @@ const PLACES: [&str; 5] = [
     "tls.certificate_file = \"/dev/null\"\ntls.key_file",
 ];
 
-/// The server refuses every sign-in, so that each command reports how it has tried to sign in.
+/// The server refuses every authentication, so that each command reports how it has tried to authenticate.
 #[tokio::test]
 async fn no_command_shows_a_secret_whatever_field_it_stands_in() {
     let extra = "authorization { user: test, password: test }".to_owned();

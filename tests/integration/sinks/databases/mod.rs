@@ -240,7 +240,7 @@ async fn kills_of_daemon_and_server_store_each_message_once_in_clickhouse() {
 }
 
 /// pgbouncer gives each transaction another connection, on which another program has left names of statements. The first host of the
-/// URL does not answer.
+/// URL does not respond.
 #[tokio::test]
 async fn a_pooler_and_several_hosts_make_no_difference() {
     let server = Postgres::start().await;

@@ -34,11 +34,11 @@ pub(super) struct Script {
     pub(super) on_publish: Box<dyn FnMut(u64) -> Reply + Send>,
     /// Server Keep Alive, in seconds. The broker enforces it.
     pub(super) keep_alive: Option<u8>,
-    pub(super) seen: Seen,
+    pub(super) seen: FetchResult,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Seen {
+pub(super) struct FetchResult {
     /// The client id of each connection.
     pub(super) connects: Vec<String>,
     pub(super) stored: Vec<u64>,
@@ -61,7 +61,7 @@ impl ScriptedBroker {
             on_connect: Box::new(|_| 0),
             on_publish: Box::new(on_publish),
             keep_alive: None,
-            seen: Seen::default(),
+            seen: FetchResult::default(),
         }));
         let shared = Arc::clone(&script);
         let serving = tokio::spawn(async move {

@@ -29,7 +29,7 @@ pub(crate) trait Destination {
     fn proxy(&self) -> &Proxy;
     /// Stops the server with SIGKILL and starts it again. The server keeps what it has confirmed.
     async fn restart(&mut self);
-    /// Changes whether the server accepts the sign-in of the sink, and closes the connections that it would not accept.
+    /// Changes whether the server accepts the authentication of the sink, and closes the connections that it would not accept.
     async fn accept_sign_in(&mut self, accepted: bool);
     /// Whether a probe shows that the server refuses the credentials.
     fn probe_authenticates(&self) -> bool {
@@ -46,11 +46,11 @@ enum Trouble {
     CutBefore,
     /// The connection is lost in the middle of a write.
     CutWithin,
-    /// The server stores the records, and the connection is lost before its answers arrive.
+    /// The server stores the records, and the connection is lost before its responses arrive.
     AnswersLost,
     /// The server is killed and starts again.
     Restarted,
-    /// The server refuses the sign-in for a while.
+    /// The server refuses the authentication for a while.
     SignInRefused,
     /// Everything arrives late.
     Slow,

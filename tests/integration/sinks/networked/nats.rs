@@ -14,7 +14,7 @@ use serde_json::json;
 use super::{Destination, run};
 use crate::harness::{Client, Daemon, Proxy, RigPlan, Server, ServerPlan, eventually};
 
-/// A server with the stream `COPIES`, which captures `copy.orders.>`. The sink signs in as `sink`.
+/// A server with the stream `COPIES`, which captures `copy.orders.>`. The sink authenticates as `sink`.
 struct Target {
     server: Server,
     client: Client,

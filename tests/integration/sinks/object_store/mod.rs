@@ -13,7 +13,7 @@ use serde_json::json;
 
 use crate::harness::{Bucket, Daemon, Rig, RigPlan, Settings, eventually, free_port, small, tool};
 
-/// The request and its answer are late by this time, so an upload takes longer than the ack wait of two seconds.
+/// The request and its response are late by this time, so an upload takes longer than the ack wait of two seconds.
 const LATE: Duration = Duration::from_millis(1200);
 /// Where a daemon ends by itself.
 const BOUNDARIES: [&str; 3] = [

@@ -112,7 +112,7 @@ fn http_client(settings: &CatalogSettings) -> Result<reqwest::Client, CatalogErr
 
 async fn exchange(http: &reqwest::Client, request: reqwest::Request) -> Result<Response, Fault> {
     let authorization = request.headers().get(AUTHORIZATION).cloned();
-    let response = http.execute(request).await.map_err(web::no_answer)?;
+    let response = http.execute(request).await.map_err(web::no_response)?;
     let status = response.status().as_u16();
     let retry_after = web::retry_after(response.headers());
     let body = web::body_up_to(response, MAX_RESPONSE_BYTES).await?;

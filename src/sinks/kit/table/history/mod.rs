@@ -15,7 +15,7 @@ use tracing::warn;
 
 pub(super) use self::state::Message;
 
-use self::proof::{Inquiry, Verdict};
+use self::proof::{StreamQueries, Verdict};
 use self::state::{State, Suspect};
 use super::epochs::{Epoch, Epochs, Step};
 use super::version::Version;
@@ -80,7 +80,7 @@ impl History {
         let Some(row) = self.state.lock().unverified_row else {
             return Ok(());
         };
-        let is_lost = Inquiry::new(stream).is_row_lost(row).await?;
+        let is_lost = StreamQueries::new(stream).is_row_lost(row).await?;
         let mut state = self.state.lock();
         state.unverified_row.take_if(|newest| *newest == row);
         if is_lost {
@@ -95,7 +95,7 @@ impl History {
         originals: Vec<Identity>,
         stream: &dyn StreamHistory,
     ) -> Result<Vec<bool>, StreamUnavailable> {
-        let verdicts = verdicts(&Inquiry::new(stream), originals.clone()).await?;
+        let verdicts = verdicts(&StreamQueries::new(stream), originals.clone()).await?;
         let state = self.state.lock();
         let is_lost = |(verdict, original): (Verdict, Identity)| match verdict {
             Verdict::Present => false,
@@ -130,7 +130,7 @@ impl History {
         stream: &dyn StreamHistory,
     ) -> Result<bool, StreamUnavailable> {
         self.verify_newest_row(stream).await?;
-        let inquiry = Inquiry::new(stream);
+        let inquiry = StreamQueries::new(stream);
         let suspect = self.state.lock().suspect(messages);
         let lost_message = match suspect {
             Some(Suspect::Lost(message)) => Some(message),
@@ -158,7 +158,7 @@ impl History {
     ) -> Result<Outcome, StreamUnavailable> {
         let lacks_times = rows.iter().all(|row| row.stored_at.is_none());
         let rivals = self.adopt_epochs(rows, messages);
-        let inquiry = Inquiry::new(stream);
+        let inquiry = StreamQueries::new(stream);
         let lost = self.find_lost(&rivals, messages, &inquiry).await?;
         if let Some(row) = lost {
             self.start_epoch_after(row, messages, &inquiry).await?;
@@ -204,7 +204,7 @@ impl History {
         &self,
         rivals: &[Version],
         messages: &[Message],
-        inquiry: &Inquiry<'_>,
+        inquiry: &StreamQueries<'_>,
     ) -> Result<Option<Version>, StreamUnavailable> {
         let mut compared = 0;
         for &row in rivals {
@@ -232,7 +232,7 @@ impl History {
         &self,
         lost: Version,
         messages: &[Message],
-        inquiry: &Inquiry<'_>,
+        inquiry: &StreamQueries<'_>,
     ) -> Result<(), StreamUnavailable> {
         let successors = self.state.lock().successors(lost, messages);
         for message in successors {
@@ -257,7 +257,7 @@ impl History {
     async fn assign_epochs(
         &self,
         messages: &mut [Message],
-        inquiry: &Inquiry<'_>,
+        inquiry: &StreamQueries<'_>,
     ) -> Result<bool, StreamUnavailable> {
         let doubtful: Vec<_> = {
             let state = self.state.lock();
@@ -281,7 +281,7 @@ impl History {
 }
 
 async fn verdicts(
-    inquiry: &Inquiry<'_>,
+    inquiry: &StreamQueries<'_>,
     messages: Vec<Identity>,
 ) -> Result<Vec<Verdict>, StreamUnavailable> {
     let requests: Vec<_> = messages

@@ -23,12 +23,12 @@ pub(super) enum Verdict {
 
 /// Some requests to the stream. It reads the stream's end once, so it must be younger than the rows
 /// and messages that it judges.
-pub(super) struct Inquiry<'a> {
+pub(super) struct StreamQueries<'a> {
     stream: &'a dyn StreamHistory,
     last_sequence: OnceCell<Option<u64>>,
 }
 
-impl<'a> Inquiry<'a> {
+impl<'a> StreamQueries<'a> {
     pub(super) fn new(stream: &'a dyn StreamHistory) -> Self {
         Self {
             stream,

@@ -20,11 +20,11 @@ const EACH: Duration = Duration::from_millis(100);
 
 /// The time at which the full allowance is available again.
 #[derive(Debug, Default)]
-pub(super) struct Allowance {
+pub(super) struct LoopRateLimiter {
     full_at: Mutex<Option<Instant>>,
 }
 
-impl Allowance {
+impl LoopRateLimiter {
     /// Whether a dead letter that its stream stored at this time may be published now.
     pub(super) fn take(&self, stored_at: Timestamp, now: Timestamp) -> bool {
         // The clocks of server and daemon can differ. A clock that is far behind must not hold a dead letter for hours.
@@ -50,7 +50,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn each_waits_a_minute_and_then_a_thousand_go_at_once_and_ten_a_second() {
-        let allowance = Allowance::default();
+        let allowance = LoopRateLimiter::default();
         let stored_at = Timestamp(1_000_000_000);
         let taken = |age| {
             let now = stored_at.plus(Duration::from_secs(age));

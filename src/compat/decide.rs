@@ -3,7 +3,7 @@
 //! The runner decides with `next_step.rs`, which also weighs chance, destinations and
 //! `delivery.give_up_after`.
 
-use super::fault::{Fault, Refusal};
+use crate::disposition::{Fault, Refusal};
 
 /// What is known about the destination when a record fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

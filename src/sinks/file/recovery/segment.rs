@@ -15,33 +15,33 @@ use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
 
-use super::aside::put_ranges_aside;
-use super::index::{self, Cut};
-use super::indexed::{Ends, Indexed, write_again};
-use super::lines::{Lines, copy_without, whole_lines_end};
-use super::memory::index_name;
-use super::segment::{final_name, open_name};
+use crate::sinks::file::dedup::index_name;
+use crate::sinks::file::index::{self, Cut};
+use crate::sinks::file::indexed::{Ends, Indexed, write_again};
+use crate::sinks::file::lines::{Lines, copy_without, whole_lines_end};
+use crate::sinks::file::recovery::orphans::put_ranges_aside;
+use crate::sinks::file::segment::{final_name, open_name};
 use crate::sinks::kit::disk::{FileFailure, Folder, temporary_name};
 
 /// A segment to repair.
-pub(super) struct Unfinished<'a> {
-    pub(super) state: &'a Folder,
-    pub(super) folder: &'a Folder,
-    pub(super) stem: &'a str,
+pub(in crate::sinks::file) struct Unfinished<'a> {
+    pub(in crate::sinks::file) state: &'a Folder,
+    pub(in crate::sinks::file) folder: &'a Folder,
+    pub(in crate::sinks::file) stem: &'a str,
     /// The segment has its final name. jetsink no longer changes its data, except to repeat a cut.
-    pub(super) is_final: bool,
+    pub(in crate::sinks::file) is_final: bool,
     /// Where jetsink cut the segment after a failed write. The rest is in another segment.
-    pub(super) cut: Option<&'a Cut>,
+    pub(in crate::sinks::file) cut: Option<&'a Cut>,
     /// The stream whose full records it holds; `None` if it holds payloads.
-    pub(super) records_of: Option<&'a str>,
+    pub(in crate::sinks::file) records_of: Option<&'a str>,
 }
 
 /// A repaired segment.
 #[derive(Debug)]
-pub(super) struct Mended {
-    pub(super) ends: Ends,
+pub(in crate::sinks::file) struct RecoveredSegment {
+    pub(in crate::sinks::file) ends: Ends,
     /// jetsink adds no more records to the segment.
-    pub(super) closed: bool,
+    pub(in crate::sinks::file) closed: bool,
 }
 
 /// What to do with a segment after its last proven batch.
@@ -56,7 +56,10 @@ struct Rest {
 
 impl Unfinished<'_> {
     /// Repairs and syncs the segment. `None`: the segment contains nothing.
-    pub(super) fn mend(&self, mut indexed: Indexed) -> Result<Option<Mended>, FileFailure> {
+    pub(in crate::sinks::file) fn mend(
+        &self,
+        mut indexed: Indexed,
+    ) -> Result<Option<RecoveredSegment>, FileFailure> {
         let path = self.path();
         let failure = |cause| FileFailure::new("repair", &path, cause);
         let is_ours = !self.is_final || self.cut.is_some();
@@ -143,7 +146,7 @@ impl Unfinished<'_> {
         }
         data.sync_all().map_err(failure)?;
         let index = self.renew_index(indexed.last_start().index, &rest, closed)?;
-        Ok(Some(Mended {
+        Ok(Some(RecoveredSegment {
             ends: Ends {
                 data: rest.keep.data,
                 index,

@@ -2,30 +2,34 @@
 //! and compress files at any time.
 //!
 //! - jetsink does not touch a segment that was closed properly.
-//! - Every other segment is repaired ([`super::mend`]).
+//! - Every other segment is repaired ([`super::recovery::segment`]).
 //! - A segment that is missing was moved away by an operator. Its messages stay known.
 //! - No file is removed or replaced because of its name alone.
+
+pub(super) mod orphans;
+pub(super) mod segment;
+pub(super) mod unindexed;
 
 use std::sync::Arc;
 
 use rustix::io::Errno;
 
-use super::aside::put_file_aside;
 use super::compress::Closed;
+use super::dedup::{DedupIndex, SegmentKey, index_name};
 use super::index::{Cut, Header};
 use super::index_reader::open_index;
 use super::indexed::{Ends, Indexed};
-use super::memory::{Memory, SegmentKey, index_name};
-use super::mend::{Mended, Unfinished};
+use super::recovery::orphans::put_file_aside;
+use super::recovery::segment::{RecoveredSegment, Unfinished};
+use super::recovery::unindexed::Indexes;
 use super::segment::{final_name, open_name};
-use super::strays::Indexes;
 use crate::base::clock::Timestamp;
 use crate::sinks::kit::disk::{FileFailure, Folder, side_by_side, with_parents};
 
 /// What was found and repaired.
 #[derive(Debug, Default)]
 pub(super) struct Found {
-    pub(super) memory: Memory,
+    pub(super) memory: DedupIndex,
     /// Segments that can take more records.
     pub(super) open: Vec<OpenSegment>,
     /// Closed segments that still have their open names.
@@ -159,11 +163,11 @@ impl<'a> Repair<'a> {
             .try_for_each(|path| self.base.partition(path)?.sync())?;
         Ok(match mended {
             None => Fate::Empty,
-            Some(Mended { ends, closed: true }) => Fate::Closed {
+            Some(RecoveredSegment { ends, closed: true }) => Fate::Closed {
                 index_end: ends.index,
                 is_final,
             },
-            Some(Mended {
+            Some(RecoveredSegment {
                 ends,
                 closed: false,
             }) => Fate::Open(ends),

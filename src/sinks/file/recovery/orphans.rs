@@ -8,8 +8,8 @@ use std::path::PathBuf;
 
 use rustix::io::Errno;
 
-use super::compare::holds_same;
-use super::settings::Compression;
+use crate::sinks::file::compare::holds_same;
+use crate::sinks::file::settings::Compression;
 use crate::sinks::kit::disk::{FileFailure, Folder, temporary_name};
 
 const FOLDER: &str = "orphans";
@@ -17,7 +17,7 @@ const FOLDER: &str = "orphans";
 const MAX_COPIES: u32 = 10_000;
 
 /// Moves a file to `.jetsink/orphans/`, syncs the folder and returns the new path.
-pub(super) fn put_file_aside(
+pub(in crate::sinks::file) fn put_file_aside(
     folder: &Folder,
     name: &str,
     state: &Folder,
@@ -50,7 +50,7 @@ pub(super) fn put_file_aside(
 
 /// Copies parts of a file to `.jetsink/orphans/`, syncs the copy and returns its path. A second call changes nothing, since
 /// jetsink repeats a start that fails.
-pub(super) fn put_ranges_aside(
+pub(in crate::sinks::file) fn put_ranges_aside(
     mut file: &File,
     ranges: &[Range<u64>],
     name: &str,

@@ -49,7 +49,7 @@ impl From<Fault> for Failure {
 }
 
 impl Failure {
-    /// The failure for an answer that is no success. `code`: the value of its header `X-ClickHouse-Exception-Code`.
+    /// The failure for a response that is no success. `code`: the value of its header `X-ClickHouse-Exception-Code`.
     pub(super) fn of(status: StatusCode, code: Option<u32>, text: &str, names: &Names) -> Self {
         if is_of_old_server(text) {
             let detail = "the server is too old: jetsink needs ClickHouse 24.3 or newer";
@@ -219,7 +219,7 @@ fn in_words(code: u32) -> &'static str {
     }
 }
 
-/// An answer that ClickHouse itself has not written.
+/// A response that ClickHouse itself has not written.
 fn without_code(status: StatusCode) -> Fault {
     let detail = format!("the server responds with status {}", status.as_u16());
     if matches!(status.as_u16(), 429 | 503) {

@@ -8,7 +8,7 @@ use rustix::fs::{Access, access, statvfs};
 
 use super::Partition;
 use super::encode::Part;
-use super::fault::FileFailure;
+use super::error::FileFailure;
 use super::folder::Folder;
 use super::name::STATE_FOLDER;
 use crate::base::backoff::Rng;
@@ -24,7 +24,7 @@ const INDEX_BYTES: u64 = 24;
 
 /// What failed last, and so what a probe must be able to do.
 #[derive(Clone, Debug, Default)]
-pub(in crate::sinks) struct Trouble {
+pub(in crate::sinks) struct FailureProbe {
     /// Bytes that were to be written.
     pub(in crate::sinks) bytes: u64,
     /// The folders that failed. Empty if messages of the same time go to different folders, since the other folders still
@@ -32,7 +32,7 @@ pub(in crate::sinks) struct Trouble {
     pub(in crate::sinks) partitions: Vec<Arc<str>>,
 }
 
-impl Trouble {
+impl FailureProbe {
     pub(in crate::sinks) fn of(parts: &[Part], by: &Partition) -> Self {
         let bytes = parts.iter().map(|part| {
             let lines = u64::try_from(part.lines.len()).unwrap_or(u64::MAX);

@@ -57,10 +57,20 @@ const MOVED: &[(&str, &[&str])] = &[
     ("runner::settle", &["runner::settlement"]),
     ("runner::suspicion", &["runner::intake"]),
     ("runner::waiting", &["runner::retry::wait_report"]),
+    ("nats::client::trouble", &["nats::client::connect_error"]),
+    ("nats::pulls::meaning", &["nats::pulls::status_handler"]),
+    ("sinks::file::memory", &["sinks::file::dedup"]),
+    (
+        "sinks::object_store::memory",
+        &["sinks::object_store::dedup"],
+    ),
+    ("sinks::file::mend", &["sinks::file::recovery::segment"]),
+    ("sinks::file::strays", &["sinks::file::recovery::unindexed"]),
+    ("sinks::file::repair", &["sinks::file::recovery"]),
 ];
 
 /// The directives that give today's targets the level of this directive.
-pub(super) fn directives_for(directive: &str) -> Vec<String> {
+pub(crate) fn directives_for(directive: &str) -> Vec<String> {
     let Some((target, level)) = directive
         .strip_prefix("jetsink::")
         .and_then(|rest| rest.split_once('='))

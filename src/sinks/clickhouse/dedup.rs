@@ -8,21 +8,21 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedRwLockReadGuard, RwLock};
 
 use super::Clickhouse;
-use super::answer::Failure;
+use super::error::Failure;
 use super::session::Session;
 use crate::sinks::kit::table::{Database as _, Field, ITEM_INDEX, Layout, Rows, list, literal};
 
 /// Finds out which messages of a batch the table already has. Most batches begin above the highest stream sequence
 /// in the table. For those jetsink skips the query.
 #[derive(Default)]
-pub(super) struct Known {
+pub(super) struct DedupWindow {
     /// The highest sequence that the table can have. `None` before the first batch: the table may be older than this process.
     highest: Mutex<Option<u64>>,
     /// Each insert holds it for reading until ClickHouse has answered, even after jetsink has given up the write.
     inserts: Arc<RwLock<()>>,
 }
 
-impl Known {
+impl DedupWindow {
     /// An insert begins. It has ended when the guard is dropped.
     pub(super) async fn begin_insert(&self) -> OwnedRwLockReadGuard<()> {
         Arc::clone(&self.inserts).read_owned().await

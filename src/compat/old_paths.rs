@@ -22,9 +22,9 @@ pub(crate) mod root {
 pub(crate) mod jetstream {
     pub use crate::jetstream::api::{
         AccountInfo, AccountLimits, ClusterInfo, ConsumerConfig, ConsumerInfo, ConsumerLimits,
-        ConsumerList, Failure, Look, OWN_API, PeerInfo, PubAck, SequenceInfo, StreamConfig,
-        StreamInfo, StreamNames, StreamSource, StreamState, Version, WholeConsumer, limit,
-        nanoseconds, version,
+        ConsumerList, Failure, OWN_API, PeerInfo, PubAck, SequenceInfo, StreamConfig, StreamInfo,
+        StreamNames, StreamSnapshot as Look, StreamSource, StreamState, Version, WholeConsumer,
+        limit, nanoseconds, version,
     };
 }
 
@@ -34,6 +34,7 @@ pub(crate) mod preflight {
         AccountLimits, ConsumerConfig, ConsumerLimits, StreamConfig, StreamState, WholeConsumer,
         nanoseconds, version,
     };
+    pub use crate::jetstream::preflight::{DestinationHistory as Past, FetchResult as Seen};
 }
 
 pub(crate) mod nats {
@@ -53,4 +54,20 @@ pub(crate) mod telemetry {
     pub use crate::admin;
     pub use crate::admin::{Change, DeadLetters, Flow, Pipeline, Reason, Series, Status, Stream};
     pub use crate::diagnostics::{NotReady, Warning};
+}
+
+pub(crate) mod disposition {
+    pub use crate::compat::decide::{Disposition, Failure, Witness, decide};
+}
+
+pub(crate) mod api {
+    pub use crate::jetstream::api::StreamSnapshot as Look;
+}
+
+pub(crate) mod value {
+    pub use crate::base::value::{ConfigDuration as Span, InvalidValue as Wrong};
+}
+
+pub(crate) mod duration {
+    pub use crate::base::value::ConfigDuration as Span;
 }

@@ -112,7 +112,7 @@ fn remedy(text: &str, settings: &ConnectionSettings) -> Option<String> {
     Some(remedy.to_owned())
 }
 
-/// The sign-in that the server refuses, and where it comes from.
+/// The authentication that the server refuses, and where it comes from.
 fn refused(settings: &ConnectionSettings) -> String {
     let (what, source) = match &settings.sign_in {
         SignIn::Anonymous if settings.tls.client_certificate.is_some() => {
@@ -393,7 +393,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_can_explain_stays_as_it_is() {
+    fn unexplained_error_stays_unchanged() {
         assert_eq!(
             explained("something else", &settings(SignIn::Anonymous)),
             "something else"

@@ -5,7 +5,7 @@ use tokio_postgres::Error;
 use tokio_postgres::error::DbError;
 
 use super::PostgresSettings;
-use super::session::Way;
+use super::session::InsertMethod;
 use crate::base::reason::ReasonCode;
 use crate::disposition::{Fault, Refusal};
 use crate::sinks::kit::table::Layout;
@@ -30,7 +30,7 @@ pub(super) enum Failure {
 
 /// What jetsink needs to know about the table to judge an error.
 #[derive(Debug)]
-pub(super) struct Judge {
+pub(super) struct ErrorContext {
     /// The table as the server names it in errors.
     pub(super) table: String,
     pub(super) layout: Layout,
@@ -52,9 +52,9 @@ impl Failure {
     }
 }
 
-impl Judge {
+impl ErrorContext {
     /// The failure of a statement that stores rows.
-    pub(super) fn failure(&self, error: &Error, way: Way) -> Failure {
+    pub(super) fn failure(&self, error: &Error, way: InsertMethod) -> Failure {
         let Some(error) = error.as_db_error() else {
             return Failure::Lost;
         };
@@ -66,8 +66,8 @@ impl Judge {
         let detail = self.in_words(error);
         match (code, code.get(..2).unwrap_or_default()) {
             // The row is there already or breaks another unique index, the table has row-level security, or it is a view.
-            ("23505" | "0A000" | "42809", _) if way == Way::Direct => Failure::Unsuited,
-            ("23505" | "23P01", _) if way == Way::Rehearsal => Failure::Unsuited,
+            ("23505" | "0A000" | "42809", _) if way == InsertMethod::Direct => Failure::Unsuited,
+            ("23505" | "23P01", _) if way == InsertMethod::Rehearsal => Failure::Unsuited,
             // "no partition of relation found for row" has no constraint.
             ("23514", _) if error.constraint().is_none() => self.no_partition(error),
             ("23503", _) => Failure::Fault(Fault::MissingReference { detail }),

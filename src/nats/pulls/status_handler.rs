@@ -6,7 +6,7 @@ use async_nats::Message;
 use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
-use super::arrivals::Heard;
+use super::arrivals::InboxEvent;
 use super::open_pulls::End;
 use super::pin::GroupPin;
 use super::pull::PullSource;
@@ -18,7 +18,7 @@ use crate::telemetry::PullStatus;
 const BRIEF: Duration = Duration::from_millis(500);
 /// After this number of refused pulls in a row, some seconds after the first, the daemon is not ready.
 const REFUSALS: u32 = 3;
-/// The last token of the answer to a pull that renews the pin. Other pulls have their number there.
+/// The last token of the response to a pull that renews the pin. Other pulls have their number there.
 const RENEWAL: &str = "pin";
 
 impl PullSource {
@@ -84,11 +84,11 @@ impl PullSource {
         }
     }
 
-    /// Reads the answer to a pull that renews the pin.
-    fn read_renewal(&mut self, class: PullStatus) -> Heard {
+    /// Reads the response to a pull that renews the pin.
+    fn read_renewal(&mut self, class: PullStatus) -> InboxEvent {
         if class == PullStatus::PinMismatch {
             self.lose_pin();
-            return Heard::Ended;
+            return InboxEvent::Ended;
         }
         if matches!(
             class,
@@ -96,7 +96,7 @@ impl PullSource {
         ) {
             self.bound.guard.doubt();
         }
-        Heard::Nothing
+        InboxEvent::Nothing
     }
 
     pub(super) fn read_status(
@@ -104,7 +104,7 @@ impl PullSource {
         class: PullStatus,
         message: &Message,
         description: &str,
-    ) -> Heard {
+    ) -> InboxEvent {
         if message.subject.rsplit('.').next() == Some(RENEWAL) {
             return self.read_renewal(class);
         }
@@ -136,29 +136,29 @@ impl PullSource {
         match class {
             PullStatus::IdleHeartbeat => {
                 self.served();
-                Heard::Nothing
+                InboxEvent::Nothing
             }
             // The pull is of an earlier connection.
-            _ if end == End::Unknown => Heard::Nothing,
+            _ if end == End::Unknown => InboxEvent::Nothing,
             // The messages of this pull tell the loop of its end. It would take the status for an empty pull.
             PullStatus::BatchCompleted | PullStatus::MessageTooLarge
                 if end == End::Served && self.pulls.count() == open_before =>
             {
                 self.served();
-                Heard::Nothing
+                InboxEvent::Nothing
             }
             PullStatus::Expired | PullStatus::NoMessages | PullStatus::BatchCompleted => {
                 self.served();
                 if end == End::Empty && self.settings.expires < BRIEF {
                     self.pace.moved();
                 }
-                Heard::Ended
+                InboxEvent::Ended
             }
             // The next message is larger than what is left of the pull. If the pull brought nothing, the message is larger than a
             // pull may be.
             PullStatus::MessageTooLarge if end == End::Served => {
                 self.served();
-                Heard::Ended
+                InboxEvent::Ended
             }
             PullStatus::MessageTooLarge if !of_any_size => {
                 let limit = self.pulls.limits().bytes;
@@ -167,7 +167,7 @@ impl PullSource {
                     limit, "the next message exceeds the size of a pull, so jetsink pulls it alone"
                 );
                 self.is_next_large = true;
-                Heard::Ended
+                InboxEvent::Ended
             }
             PullStatus::ConsumerDeleted | PullStatus::NoResponders => {
                 // The stream, the durable or only its leader is gone. Nothing is settled until CONSUMER.INFO has told which.
@@ -177,16 +177,16 @@ impl PullSource {
             PullStatus::LeadershipChange | PullStatus::ServerShutdown => {
                 self.pulls.forget_ended();
                 self.pace.moved();
-                Heard::Failed(SourceError::Again {
+                InboxEvent::Failed(SourceError::Again {
                     detail: description.to_owned(),
                 })
             }
             PullStatus::PinMismatch if self.pin.is_some() => {
                 self.lose_pin();
-                Heard::Ended
+                InboxEvent::Ended
             }
             PullStatus::PushBased | PullStatus::LimitExceeded => {
-                Heard::Failed(SourceError::Refused {
+                InboxEvent::Failed(SourceError::Refused {
                     detail: format!("pull refused: {description}"),
                 })
             }
@@ -205,7 +205,7 @@ impl PullSource {
         self.refusals.clear();
     }
 
-    fn fail(&mut self, description: &str, is_refusal: bool) -> Heard {
+    fn fail(&mut self, description: &str, is_refusal: bool) -> InboxEvent {
         let in_a_row = self.pace.refused();
         if in_a_row < 5 {
             warn!(
@@ -221,7 +221,7 @@ impl PullSource {
                  consumer info)"
             ));
         }
-        Heard::Failed(SourceError::Again {
+        InboxEvent::Failed(SourceError::Again {
             detail: format!("the server ended a pull: {description}"),
         })
     }

@@ -17,7 +17,7 @@ use crate::sinks::kit::disk::{FileFailure, Folder, Partition, message_file, stre
 
 /// Names the files of messages, and finds them again.
 #[derive(Debug)]
-pub(super) struct Memory {
+pub(super) struct DedupIndex {
     base: Arc<Folder>,
     partition: Partition,
     record: RecordContent,
@@ -28,7 +28,7 @@ pub(super) struct Memory {
     sequences: Option<RoaringTreemap>,
 }
 
-impl Memory {
+impl DedupIndex {
     pub(super) fn new(settings: &FilesSettings, base: &Arc<Folder>, stream: &str) -> Self {
         Self {
             base: Arc::clone(base),

@@ -1,8 +1,8 @@
 //! Settings of version 0.1.0 that have moved since. Every configuration of that version still starts.
 
-use super::files::FilesSettings;
-use super::kit::disk::Layout;
-use super::{SinkTable, SinkType};
+use crate::sinks::file::Layout;
+use crate::sinks::files::FilesSettings;
+use crate::sinks::{SinkTable, SinkType};
 
 impl SinkTable {
     /// Version 0.1.0 wrote `sink.file.layout = "one_file_per_message"`. Today that is a sink of its own. Returns advice for

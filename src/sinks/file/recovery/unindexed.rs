@@ -5,26 +5,26 @@ use std::os::unix::fs::FileExt as _;
 
 use rustix::io::Errno;
 
-use super::aside::put_file_aside;
-use super::index::Header;
-use super::lines::{Lines, whole_lines_end};
-use super::memory::index_name;
-use super::repair::Repair;
-use super::segment::give_final_name;
 use crate::base::clock::Timestamp;
+use crate::sinks::file::dedup::index_name;
+use crate::sinks::file::index::Header;
+use crate::sinks::file::lines::{Lines, whole_lines_end};
+use crate::sinks::file::recovery::Repair;
+use crate::sinks::file::recovery::orphans::put_file_aside;
+use crate::sinks::file::segment::give_final_name;
 use crate::sinks::kit::disk::{FileFailure, Folder};
 
 /// The indexes of a directory.
 #[derive(Debug, Default)]
-pub(super) struct Indexes {
-    pub(super) headers: BTreeMap<String, Header>,
+pub(in crate::sinks::file) struct Indexes {
+    pub(in crate::sinks::file) headers: BTreeMap<String, Header>,
     /// Indexes without a complete header. jetsink cannot use them.
-    pub(super) void: BTreeSet<String>,
+    pub(in crate::sinks::file) void: BTreeSet<String>,
 }
 
 impl Repair<'_> {
     /// Gives every open segment an index, or moves it to `.jetsink/orphans/`. `forget`: an operator deleted `.jetsink/`.
-    pub(super) fn collect_strays(
+    pub(in crate::sinks::file) fn collect_strays(
         &self,
         indexes: &mut Indexes,
         forget: bool,

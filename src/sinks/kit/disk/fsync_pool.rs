@@ -12,7 +12,7 @@ use std::thread::ScopedJoinHandle;
 
 use parking_lot::Mutex;
 
-use super::fault::FileFailure;
+use super::error::FileFailure;
 use crate::base::pipeline_name::inherited;
 
 /// Something to do for one file.
@@ -20,9 +20,9 @@ pub(in crate::sinks) type Job = Box<dyn FnOnce() -> Result<(), FileFailure> + Se
 
 type Answer = (usize, Result<(), FileFailure>);
 
-/// The threads. They end when the crew is dropped.
+/// The threads. They end when the pool is dropped.
 #[derive(Debug)]
-pub(in crate::sinks) struct Crew {
+pub(in crate::sinks) struct FsyncPool {
     jobs: SyncSender<(usize, Job)>,
     answers: Receiver<Answer>,
     queue: Arc<Mutex<Receiver<(usize, Job)>>>,
@@ -31,24 +31,24 @@ pub(in crate::sinks) struct Crew {
     started: usize,
 }
 
-impl Crew {
+impl FsyncPool {
     /// Starts one thread, and up to `threads` in all when there are that many jobs. A process can
     /// have many sinks, and most need one.
     pub(in crate::sinks) fn start(threads: usize) -> Result<Self, FileFailure> {
         let (jobs, queue) = sync_channel::<(usize, Job)>(threads);
-        // Large enough that no thread ever waits to send its answer.
+        // Large enough that no thread ever waits to send its response.
         let (sender, answers) = sync_channel(threads * 2 + 2);
-        let mut crew = Self {
+        let mut fsync_pool = Self {
             jobs,
             answers,
             queue: Arc::new(Mutex::new(queue)),
             spare: vec![sender; threads],
             started: 0,
         };
-        crew.grow_to(1).map_err(|cause| {
+        fsync_pool.grow_to(1).map_err(|cause| {
             FileFailure::new("start a thread for", Path::new("the file sink"), cause)
         })?;
-        Ok(crew)
+        Ok(fsync_pool)
     }
 
     fn grow_to(&mut self, threads: usize) -> io::Result<()> {
@@ -79,9 +79,9 @@ impl Crew {
                 ) => {
                     keep(&mut results, (index, perform(job)));
                     // The queue is full. Take answers out, so that the threads never wait to send them.
-                    while let Ok(answer) = self.answers.try_recv() {
+                    while let Ok(response) = self.answers.try_recv() {
                         outstanding -= 1;
-                        keep(&mut results, answer);
+                        keep(&mut results, response);
                     }
                 }
             }
@@ -90,8 +90,8 @@ impl Crew {
             keep(&mut results, (index, perform(job)));
         }
         for _ in 0..outstanding {
-            if let Ok(answer) = self.answers.recv() {
-                keep(&mut results, answer);
+            if let Ok(response) = self.answers.recv() {
+                keep(&mut results, response);
             }
         }
         results
@@ -169,7 +169,7 @@ mod tests {
 
     #[test]
     fn every_job_is_done_and_answers_keep_their_places() {
-        let mut crew = Crew::start(3).unwrap();
+        let mut fsync_pool = FsyncPool::start(3).unwrap();
         for count in [0, 1, 2, 7, 100] {
             let done = Arc::new(AtomicUsize::new(0));
             let jobs: Vec<Job> = (0..count)
@@ -183,7 +183,7 @@ mod tests {
                     job
                 })
                 .collect();
-            let results = crew.run(jobs);
+            let results = fsync_pool.run(jobs);
             assert_eq!(done.load(Ordering::SeqCst), count);
             let expected: Vec<_> = (0..count).map(|number| number % 5 < 3).collect();
             assert_eq!(

@@ -15,7 +15,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 use tracing::warn;
 
-use super::fault::{fault, is_archived};
+use super::error::{fault, is_archived};
 use super::name::{Name, StreamTag};
 use crate::base::clock::Timestamp;
 use crate::disposition::Fault;
@@ -29,7 +29,7 @@ const READS: usize = 8;
 /// The clocks of the store and of NATS differ by less than this.
 const CLOCK_SKEW: Duration = Duration::from_secs(24 * 3600);
 /// A count stops after this time if it has listed [`LARGE_LISTING`] objects. The reader of advisories waits five seconds and then
-/// asks again. Without this limit it would never get an answer from a large bucket, and never record a loss.
+/// asks again. Without this limit it would never get a response from a large bucket, and never record a loss.
 const COUNTING: Duration = Duration::from_secs(3);
 const LARGE_LISTING: usize = 1000;
 
@@ -60,7 +60,7 @@ impl Content {
 
 /// The objects that this daemon has written or read.
 #[derive(Debug, Default)]
-pub(super) struct Memory(Mutex<BTreeMap<Path, Arc<Content>>>);
+pub(super) struct DedupIndex(Mutex<BTreeMap<Path, Arc<Content>>>);
 
 /// Where to look.
 #[derive(Clone)]
@@ -88,7 +88,7 @@ pub(super) struct Span {
     pub(super) stream: StreamTag,
 }
 
-impl Memory {
+impl DedupIndex {
     /// Notes what a new object has.
     pub(super) fn note(&self, object: Path, content: Arc<Content>) {
         let mut known = self.0.lock();

@@ -18,14 +18,14 @@ const ANSWER: Duration = Duration::from_secs(1);
 
 /// The highest numbers that were delivered.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Past {
+pub(super) struct HighWaterMark {
     /// The consumer sequence of the durable.
     deliveries: u64,
     /// The message with the highest sequence.
     last: Option<Identity>,
 }
 
-impl Past {
+impl HighWaterMark {
     /// Notes a delivery.
     pub(super) fn note_delivered(&mut self, facts: DeliveryFacts) {
         self.deliveries = self.deliveries.max(facts.consumer_sequence);
@@ -78,7 +78,7 @@ mod tests {
 
     #[test]
     fn a_durable_that_is_behind_in_either_count_was_set_back() {
-        let mut past = Past::default();
+        let mut past = HighWaterMark::default();
         let at = |consumer_seq, stream_seq| SequenceInfo {
             consumer_seq,
             stream_seq,

@@ -41,14 +41,14 @@ pub(super) fn index_name(stem: &str) -> String {
 
 /// The committed identities.
 #[derive(Debug, Default)]
-pub(super) struct Memory {
+pub(super) struct DedupIndex {
     sequences: RoaringTreemap,
     segments: BTreeMap<SegmentKey, SegmentFacts>,
     next_key: SegmentKey,
     inserts: u64,
 }
 
-impl Memory {
+impl DedupIndex {
     pub(super) fn add_segment(&mut self, stem: String) -> SegmentKey {
         let key = self.next_key;
         self.next_key += 1;

@@ -11,7 +11,7 @@ use crate::runner::turns::Batch;
 
 /// Nothing has read these messages yet, so none of them can crash the process.
 #[derive(Debug)]
-pub(super) struct Gathered {
+pub(super) struct ProbationBatch {
     /// Messages that cannot spare a delivery.
     suspects: Vec<Received>,
     others: Vec<Received>,
@@ -24,7 +24,7 @@ pub(super) struct Gathered {
     linger: Duration,
 }
 
-impl Gathered {
+impl ProbationBatch {
     pub(super) const fn new(settings: &DeliverySettings) -> Self {
         Self {
             suspects: Vec::new(),
