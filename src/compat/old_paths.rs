@@ -71,3 +71,7 @@ pub(crate) mod value {
 pub(crate) mod duration {
     pub use crate::base::value::ConfigDuration as Span;
 }
+
+pub(crate) mod watch {
+    pub use crate::jetstream::api::StreamSnapshot as Look;
+}

@@ -17,6 +17,9 @@ use crate::diagnostics::Warning;
 #[doc(hidden)]
 pub use crate::jetstream::api::StreamSnapshot;
 
+#[doc(hidden)]
+pub use crate::compat::old_paths::watch::*;
+
 /// A line for the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notice {
