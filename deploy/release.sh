@@ -27,11 +27,13 @@ program=$(deploy/compile.sh)
 # The archive is this folder, and nfpm takes the files of the packages from it.
 files=target/release-files
 rm -rf "$files"
-mkdir -p "$files"/{completions,doc} "$output"
+mkdir -p "$files"/{completions,doc,man} "$output"
 cp "$program" LICENSE "$files/"
 # As in the repository, so that the links between the pages lead somewhere.
 cp -r README.md adr config deploy docs "$files/doc/"
 for shell in bash fish zsh; do "$files/jetsink" completions $shell >"$files/completions/jetsink.$shell"; done
+"$files/jetsink" man-pages "$files/man"
+gzip --no-name --best "$files"/man/*.1
 deploy/notices.sh "$files/NOTICES"
 chmod -R u=rwX,go=rX "$files"
 find "$files" -exec touch --date="@$SOURCE_DATE_EPOCH" {} +

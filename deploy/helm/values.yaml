@@ -13,7 +13,7 @@ image:
 # For example [{ name: registry }].
 imagePullSecrets: []
 
-# Either one pipeline, as text: --set-file config=jetsink.toml
+# Either one pipeline, as TOML: --set-file config=jetsink.toml
 config: ""
 # Or several in one daemon, by name: --set-file pipelines.archive=pipelines/archive.toml
 pipelines: {}
@@ -34,7 +34,8 @@ commonLabels: {}
 replicaCount: null
 # The same; replicaCount takes precedence.
 replicas: null
-# The strategy of the Deployment or the updateStrategy of the StatefulSet. With delivery.strict a Deployment needs { type: Recreate }.
+# The strategy of the Deployment or the updateStrategy of the StatefulSet. {} = a rolling update that stops each pod before it
+# starts the next. For guaranteed order a Deployment needs { type: Recreate }.
 updateStrategy: {}
 
 # A volume for each pod at /var/lib/jetsink. Sinks that write no files do not need it: then the pods belong to a Deployment,
@@ -46,7 +47,7 @@ persistence:
   # "" = the default class of the cluster.
   storageClassName: ""
 
-# With large messages one pipeline took up to 370 MB. The memory of several pipelines adds up.
+# Enough for one pipeline with the default batches. `jetsink check` prints the memory to plan for.
 resources:
   requests: { cpu: 100m, memory: 256Mi }
   limits: { memory: 512Mi }

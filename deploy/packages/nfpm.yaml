@@ -19,6 +19,7 @@ contents:
 - {src: target/release-files/LICENSE, dst: /usr/share/doc/jetsink/copyright}
 - {src: target/release-files/NOTICES, dst: /usr/share/doc/jetsink/NOTICES}
 - {src: target/release-files/doc, dst: /usr/share/doc/jetsink, type: tree}
+- {src: target/release-files/man/*.1.gz, dst: /usr/share/man/man1/}
 - {src: target/release-files/completions/jetsink.bash, dst: /usr/share/bash-completion/completions/jetsink}
 - {src: target/release-files/completions/jetsink.fish, dst: /usr/share/fish/vendor_completions.d/jetsink.fish}
 - {src: target/release-files/completions/jetsink.zsh, dst: /usr/share/zsh/vendor-completions/_jetsink, packager: deb}

@@ -18,7 +18,8 @@ exec 3>&1 >&2
 tests/tools.sh helm
 
 work=$(mktemp -d)
-trap 'rm -rf "$work"' EXIT
+# buildah leaves read-only folders, which only root could remove as they are.
+trap 'chmod -R u+rwX "$work"; rm -rf "$work"' EXIT
 # The credentials and the images stay in this folder, so nothing is left from an earlier attempt.
 export REGISTRY_AUTH_FILE=$work/buildah.json HELM_REGISTRY_CONFIG=$work/helm.json
 buildah=(buildah --root "$work/storage" --runroot "$work/run" --storage-driver vfs)

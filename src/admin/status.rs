@@ -63,6 +63,9 @@ pub struct Status {
     /// The lines to add to `columns`, for the fields of messages that no column reads.
     #[serde(default)]
     pub missing_columns: Vec<String>,
+    /// The pipeline only watches the durable of an application.
+    #[serde(default)]
+    pub watches: bool,
     /// What the daemon does for this partition, if it is one.
     #[serde(flatten)]
     pub partition: Option<PartitionRole>,
@@ -159,7 +162,9 @@ impl Status {
     /// Whether the daemon knows how many messages wait.
     #[must_use]
     pub fn knows_waiting(&self) -> bool {
-        self.role() != Some(Role::Standby) && !self.reasons.iter().any(Reason::hides_waiting)
+        !self.watches
+            && self.role() != Some(Role::Standby)
+            && !self.reasons.iter().any(Reason::hides_waiting)
     }
 
     /// The state now.
@@ -188,7 +193,13 @@ impl Status {
         let letters_read = time(metrics.dead_letter_stream_read.value());
         let assignment = health.assignment();
         let stands_by = assignment.is_some_and(|assignment| assignment.role == Role::Standby);
-        let known_flow = (!stands_by).then_some(&flow);
+        let known_flow = if stands_by {
+            Err("This daemon stands by.")
+        } else if health.is_watcher() {
+            Err("jetsink watches for failed messages.")
+        } else {
+            Ok(&flow)
+        };
         Self {
             ready: reasons.is_empty(),
             verdict: verdict(&reasons, &warnings, health.since(), known_flow),
@@ -231,6 +242,7 @@ impl Status {
             totals: Totals::now(metrics, &now),
             rates: Rates::between(history.moments_ago().as_ref(), &now),
             missing_columns: health.missing_columns(),
+            watches: health.is_watcher(),
             partition: assignment.map(|assignment| PartitionRole {
                 role: assignment.role,
                 pinned: metrics.pinned.value() > 0,
@@ -316,7 +328,7 @@ fn verdict(
     reasons: &[Reason],
     warnings: &[Reason],
     since: Timestamp,
-    flow: Option<&Flow>,
+    flow: Result<&Flow, &str>,
 ) -> String {
     let Timestamp(now) = SystemClock.now();
     let lasts = human::duration(Duration::from_nanos(whole(now - since.0)));
@@ -331,9 +343,9 @@ fn verdict(
     };
     let waiting = match flow {
         _ if reasons.iter().any(Reason::hides_waiting) => String::new(),
-        None => "This daemon stands by.".to_owned(),
-        Some(Flow { waiting: 0, .. }) => "No message waits.".to_owned(),
-        Some(flow) => {
+        Err(instead) => instead.to_owned(),
+        Ok(Flow { waiting: 0, .. }) => "No message waits.".to_owned(),
+        Ok(flow) => {
             let count = flow.waiting;
             let verb = if count == 1 { "waits" } else { "wait" };
             let age = about(", for at most", flow.behind_seconds);

@@ -31,7 +31,11 @@ pub(super) fn update_warnings(metrics: &Metrics, samples: &[Sample], health: &He
         (Warning::MessagesLost, lost(&now, samples)),
         (Warning::DeadLettersFill, dead_letters_fill(metrics)),
         (Warning::MessagesExhausted, exhausted(metrics)),
-        (Warning::ManyRejected, many_rejected(&now, samples)),
+        // A watcher sees only the failures, so it cannot know their share.
+        (
+            Warning::ManyRejected,
+            many_rejected(&now, samples).filter(|_| !health.is_watcher()),
+        ),
         (Warning::FallsBehind, falls_behind(&now, samples)),
     ];
     for (warning, text) in found {

@@ -61,6 +61,9 @@ impl Status {
         if self.role() == Some(Role::Standby) {
             return "Standing by";
         }
+        if self.watches {
+            return "Watching";
+        }
         let flow = &self.flow;
         let is_current = flow.behind_seconds.is_some_and(|lag| lag < NOTABLE_LAG);
         if flow.waiting == 0 || is_current {

@@ -14,6 +14,7 @@
 //! | `input` | bounded reads of the files that a user names |
 //! | `pipeline_name` | the pipeline for which a thread works, for log lines |
 //! | `closed_set`, `text` | enums with stable names; plurals, UUIDs and similar names |
+//! | `terminal` | colour and wrapped lines |
 //! | `failpoint` | crash points, in test builds only |
 
 pub(crate) mod backoff;
@@ -30,6 +31,7 @@ pub mod position;
 pub mod reason;
 pub mod secret;
 pub mod subject;
+pub(crate) mod terminal;
 pub(crate) mod text;
 pub(crate) mod time;
 pub mod value;

@@ -7,15 +7,16 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use clap::Args;
+use clap::{ArgGroup, Args};
 
+use super::flags::PipelineFlags;
 use super::{
     ConfigFile, Done, EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, connect, fail, folder, output,
     report,
 };
 use crate::base::error::chain;
-use crate::config::Environment;
 use crate::config::draft::Draft;
+use crate::config::{Environment, Settings};
 use crate::operations::columns::Proposer;
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -23,15 +24,24 @@ const CANNOT_APPEND: &str = "these lines cannot be appended to the configuration
     columns, is not TOML, or has the sink in an inline table or not at all; add the columns by hand";
 
 #[derive(Debug, Args)]
+#[command(group(ArgGroup::new("pipeline").args(["config", "to"])))]
 pub(super) struct Arguments {
     #[command(flatten)]
     file: ConfigFile,
     /// How many messages to read
     #[arg(long, value_name = "N", default_value_t = 1000, value_parser = clap::value_parser!(u64).range(1..))]
     messages: u64,
+    #[command(flatten)]
+    flags: PipelineFlags,
 }
 
 pub(super) fn run(arguments: &Arguments) -> Done {
+    if let Some(draft) = arguments.flags.draft()? {
+        return Ok(output::to_stdout(&propose(
+            draft.settings()?,
+            arguments.messages,
+        )?));
+    }
     let path = &arguments.file.config;
     if arguments.file.is_folder() {
         return Err(folder::refuse(path));
@@ -41,17 +51,7 @@ pub(super) fn run(arguments: &Arguments) -> Done {
         report(&error);
         ExitCode::from(EXIT_CONFIG)
     })?;
-    let mut settings = draft.loaded.settings.clone();
-    let proposer = Proposer::open(&settings).map_err(|error| fail(EXIT_CONFIG, &chain(&error)))?;
-    let proposal = block_on(async {
-        let connection = connect(&mut settings, "columns", Arc::new(())).await?;
-        let proposal = proposer
-            .propose(&connection, &settings, arguments.messages)
-            .await;
-        connection.close(CLOSE_TIMEOUT).await;
-        proposal
-    })?;
-    let proposal = proposal.map_err(|error| fail(EXIT_UNAVAILABLE, &chain(&error)))?;
+    let proposal = propose(draft.loaded.settings.clone(), arguments.messages)?;
     if !draft.can_append(&proposal) {
         if is_standard_output(path) {
             let text = format!("{proposal}\nThe file is unchanged: {CANNOT_APPEND}.");
@@ -60,6 +60,17 @@ pub(super) fn run(arguments: &Arguments) -> Done {
         output::to_stderr(&format!("note: {CANNOT_APPEND}\n"));
     }
     Ok(output::to_stdout(&proposal))
+}
+
+fn propose(mut settings: Settings, messages: u64) -> Result<String, ExitCode> {
+    let proposer = Proposer::open(&settings).map_err(|error| fail(EXIT_CONFIG, &chain(&error)))?;
+    let proposal = block_on(async {
+        let connection = connect(&mut settings, "columns", Arc::new(())).await?;
+        let proposal = proposer.propose(&connection, &settings, messages).await;
+        connection.close(CLOSE_TIMEOUT).await;
+        proposal
+    })?;
+    proposal.map_err(|error| fail(EXIT_UNAVAILABLE, &chain(&error)))
 }
 
 /// Whether the shell has redirected standard output to this file.

@@ -1,9 +1,9 @@
 //! `jetsink completions SHELL`.
 
-use clap::{Args, CommandFactory as _};
+use clap::Args;
 use clap_complete::Shell;
 
-use super::{Cli, Done, output};
+use super::{Done, command, output};
 
 #[derive(Debug, Args)]
 pub(super) struct Arguments {
@@ -13,6 +13,6 @@ pub(super) struct Arguments {
 
 pub(super) fn print(arguments: &Arguments) -> Done {
     let mut script = Vec::new();
-    clap_complete::generate(arguments.shell, &mut Cli::command(), "jetsink", &mut script);
+    clap_complete::generate(arguments.shell, &mut command(), "jetsink", &mut script);
     Ok(output::to_stdout(&String::from_utf8_lossy(&script)))
 }

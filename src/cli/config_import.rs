@@ -29,7 +29,7 @@ pub(super) struct Arguments {
     /// The configuration of nats-sinks, a JSON file; - is standard input
     file: PathBuf,
     /// For the sink `fanout`: write a pipeline for each named sink into this new folder
-    #[arg(long, value_name = "FOLDER")]
+    #[arg(short, long = "output", alias = "out", value_name = "FOLDER")]
     out: Option<PathBuf>,
 }
 

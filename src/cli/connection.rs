@@ -13,12 +13,14 @@ use crate::nats::{
 };
 
 pub(super) const PASSWORD_VARIABLE: &str = "NATS_PASSWORD";
+pub(super) const TOKEN_VARIABLE: &str = "NATS_TOKEN";
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const PING_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug, Default, PartialEq, Args)]
 pub(super) struct ConnectionFlags {
-    /// NATS servers, separated by commas; by default the value of NATS_URL
+    /// NATS servers, separated by commas; by default NATS_URL, together with NATS_CREDS, NATS_NKEY,
+    /// NATS_USER or NATS_TOKEN
     #[arg(long, value_name = "URL")]
     pub(super) server: Option<Url>,
     /// A context of the nats command; by default the one that NATS_CONTEXT names, or else the
@@ -46,6 +48,9 @@ pub(super) struct ConnectionFlags {
     /// JetStream domain
     #[arg(long, value_name = "NAME")]
     pub(super) domain: Option<String>,
+    /// The token is in `NATS_TOKEN`.
+    #[arg(skip)]
+    pub(super) reads_token_variable: bool,
 }
 
 /// The servers, and the flag or variable that has chosen them.
@@ -100,6 +105,32 @@ impl ConnectionFlags {
         }
     }
 
+    /// Adds the credentials in the variables of the `nats` command. They belong to `NATS_URL`, so
+    /// they never go to a server that was chosen in another way.
+    pub(super) fn with_variables(&self) -> Self {
+        let mut flags = self.clone();
+        let Some(Choice::Urls("NATS_URL", urls)) = self.servers() else {
+            return flags;
+        };
+        let has_credentials = self.creds.is_some()
+            || self.nkey.is_some()
+            || self.user.is_some()
+            || urls.iter().any(|url| url.contains('@'));
+        if has_credentials {
+            return flags;
+        }
+        if let Some(file) = variable("NATS_CREDS") {
+            flags.creds = Some(file.into());
+        } else if let Some(file) = variable("NATS_NKEY") {
+            flags.nkey = Some(file.into());
+        } else if let Some((user, _)) = variable("NATS_USER").zip(variable(PASSWORD_VARIABLE)) {
+            flags.user = Some(user);
+        } else {
+            flags.reads_token_variable = variable(TOKEN_VARIABLE).is_some();
+        }
+        flags
+    }
+
     /// The settings of a connection with this name.
     pub(super) fn settings(&self, name: &str) -> Result<ConnectionSettings, ConnectionFlagsError> {
         let mut settings = ConnectionSettings {
@@ -127,13 +158,16 @@ impl ConnectionFlags {
             None => apply_urls("", &mut settings)?,
         }
         super::warn_of_optional_tls(&settings);
-        if let Some(file) = &self.creds {
+        let flags = self.with_variables();
+        if let Some(file) = &flags.creds {
             settings.sign_in = SignIn::Credentials(SecretSource::File(file.clone()));
-        } else if let Some(file) = &self.nkey {
+        } else if let Some(file) = &flags.nkey {
             settings.sign_in = SignIn::Nkey(SecretSource::File(file.clone()));
-        } else if let Some(user) = self.user.clone() {
-            let password = self.password().ok_or(ConnectionFlagsError::NoPassword)?;
+        } else if let Some(user) = flags.user.clone() {
+            let password = flags.password().ok_or(ConnectionFlagsError::NoPassword)?;
             settings.sign_in = SignIn::UserPassword { user, password };
+        } else if flags.reads_token_variable {
+            settings.sign_in = SignIn::Token(SecretSource::Environment(TOKEN_VARIABLE.into()));
         }
         Ok(settings)
     }

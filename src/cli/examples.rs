@@ -1,21 +1,16 @@
 //! The examples at the end of `--help`.
 
-use clap::Command;
-
 /// What an example does, and its command line.
-type Example = (&'static str, &'static str);
-
-const MANUAL: &str = "`jetsink COMMAND --help` has more examples. The manual is in /usr/share/doc/jetsink,\n\
-                      or in docs/ of the source.";
+pub(super) type Example = (&'static str, &'static str);
 
 /// The examples of each command.
 #[rustfmt::skip]
 const EXAMPLES: &[(&str, &[Example])] = &[
     ("jetsink", &[
         ("Archive a stream into a folder, without a file", "jetsink run --stream ORDERS --to archive"),
-        ("Write ./jetsink.toml for the same job", "jetsink init --stream ORDERS --to archive"),
-        ("Check it, also against the server", "jetsink check --connect"),
+        ("Write ./jetsink.toml for the same job", "jetsink init --stream ORDERS --to archive --admin 127.0.0.1:9464"),
         ("Create the dead-letter stream, once", "jetsink dlq init"),
+        ("Check the file, the server and the destination", "jetsink check --connect"),
         ("Run the daemon", "jetsink run"),
         ("Watch it from another terminal", "jetsink top"),
     ]),
@@ -27,6 +22,9 @@ const EXAMPLES: &[(&str, &[Example])] = &[
     ]),
     ("jetsink init", &[
         ("Write ./jetsink.toml", "jetsink init --stream ORDERS --to s3://events/orders"),
+        ("A table; jetsink columns then adds typed columns", "jetsink init --stream ORDERS --to postgres://jetsink@db.example/shop"),
+        ("A webhook; for a token, then set sink.http.headers_file", "jetsink init --stream ORDERS --to https://hooks.example/orders"),
+        ("Dead letters for the durable of an application", "jetsink init --stream ORDERS --watch billing"),
     ]),
     ("jetsink export", &[
         ("The last two hours, into a pipe", "jetsink export --stream ORDERS --since 2h | jq .payload"),
@@ -58,9 +56,9 @@ const EXAMPLES: &[(&str, &[Example])] = &[
         ("A schema for completion in an editor", "jetsink show-config --schema > jetsink.schema.json"),
     ]),
     ("jetsink keygen", &[
-        ("A key pair", "jetsink keygen --algorithm ed25519 --out producer.key --public producer.pub"),
-        ("A shared key", "jetsink keygen --algorithm hmac-sha256 --key-id shop --out shop.key"),
-        ("A key pair for encryption", "jetsink keygen --algorithm x25519 --key-id archive --out archive.key --public archive.pub"),
+        ("A key pair", "jetsink keygen --algorithm ed25519 --output producer.key --public producer.pub"),
+        ("A shared key", "jetsink keygen --algorithm hmac-sha256 --key-id shop --output shop.key"),
+        ("A key pair for encryption", "jetsink keygen --algorithm x25519 --key-id archive --output archive.key --public archive.pub"),
     ]),
     ("jetsink decrypt", &[
         ("Records of the file sink, with an old and a new key", "jetsink decrypt --key 2026.key --key 2027.key orders.ndjson"),
@@ -81,6 +79,8 @@ const EXAMPLES: &[(&str, &[Example])] = &[
         ("What would happen to this message", "jetsink explain -c orders.toml --subject orders.eu --payload order.json"),
     ]),
     ("jetsink columns", &[
+        ("Add the columns to ./jetsink.toml", "jetsink columns >> jetsink.toml"),
+        ("Without a file", "jetsink columns --stream ORDERS --to sqlite:orders.db"),
         ("From the newest 5,000 messages", "jetsink columns -c orders.toml --messages 5000"),
     ]),
     ("jetsink component-template", &[
@@ -93,8 +93,9 @@ const EXAMPLES: &[(&str, &[Example])] = &[
         ("Write these messages if they are missing", "jetsink audit -c orders.toml --repair 1017,1500..1502"),
     ]),
     ("jetsink dlq", &[
-        ("In a browser", "jetsink dlq ui"),
         ("Count by reason, cause and subject", "jetsink dlq stats"),
+        ("After the cause is removed, store the messages", "jetsink dlq redrive --through-pipeline"),
+        ("In a browser", "jetsink dlq ui"),
     ]),
     ("jetsink restore", &[
         ("See what one day of this pipeline's archive would give", "jetsink restore -c archive.toml --since 2026-11-30 --until 2026-12-01 --to NOVEMBER --to-subject 'restored.{subject}' --dry-run"),
@@ -179,35 +180,17 @@ const PLUGIN: &[Example] = &[
     ("With your own bodies, and a variable", "jetsink plugin test --payload good.json --refused bad.json --env DB_PASSWORD ./plugin"),
 ];
 
-/// Adds the examples to the top-level command and to its subcommands.
-pub(super) fn add_to(command: Command) -> Command {
-    add_below("jetsink", command)
-}
-
-fn add_below(path: &str, command: Command) -> Command {
-    let command = command.mut_subcommands(|subcommand| {
-        let path = format!("{path} {}", subcommand.get_name());
-        add_below(&path, subcommand)
-    });
-    let Some((_, examples)) = EXAMPLES.iter().find(|(name, _)| *name == path) else {
-        return command;
-    };
-    let mut text = "Examples:".to_owned();
-    for (purpose, line) in *examples {
-        text.push_str(&format!("\n  # {purpose}\n  {line}"));
-    }
-    if path == "jetsink" {
-        text.push_str(&format!("\n\n{MANUAL}"));
-    }
-    command.after_help(text)
+/// The examples of a command such as `jetsink dlq ls`.
+pub(super) fn of(path: &str) -> &'static [Example] {
+    let found = EXAMPLES.iter().find(|(name, _)| *name == path);
+    found.map_or(&[], |(_, examples)| examples)
 }
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser as _;
 
     use super::*;
-    use crate::cli::Cli;
+    use crate::cli::command;
 
     #[test]
     fn every_example_is_a_valid_call_of_its_command() {
@@ -221,8 +204,9 @@ mod tests {
                         part.split_whitespace().collect()
                     }
                 });
-                let parsed =
-                    Cli::try_parse_from(words.take_while(|word| ![">", "|"].contains(word)));
+                let parsed = command().try_get_matches_from(
+                    words.take_while(|word| ![">", ">>", "|"].contains(word)),
+                );
                 assert!(
                     line.starts_with(path) && parsed.is_ok(),
                     "{line}: {parsed:?}"

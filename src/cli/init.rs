@@ -14,18 +14,26 @@ use crate::base::error::chain;
 #[derive(Debug, Args)]
 pub(super) struct Arguments {
     /// The file to write, which must not exist; `-` for standard output
-    #[arg(short, long, value_name = "FILE", default_value = DEFAULT_CONFIG)]
+    #[arg(short, long = "output", alias = "out", value_name = "FILE", default_value = DEFAULT_CONFIG)]
     out: PathBuf,
+    /// Instead of --to: make dead letters for this durable of an application
+    #[arg(long, value_name = "DURABLE", requires = "stream",
+          conflicts_with_all = ["to", "table", "subject", "durable", "since", "from_sequence", "stray"])]
+    watch: Option<String>,
     #[command(flatten)]
     flags: PipelineFlags,
 }
 
 pub(super) fn run(arguments: &Arguments) -> Done {
     let example = "name a stream and a destination: jetsink init --stream ORDERS --to archive";
-    let draft = arguments.flags.draft()?;
+    let draft = match &arguments.watch {
+        Some(durable) => arguments.flags.watcher(durable),
+        None => arguments.flags.draft()?,
+    };
     let mut draft = draft.ok_or_else(|| fail(EXIT_USAGE, example))?;
     let has_dead_letter_stream = match draft.survey()? {
-        Ok(survey) => survey.dead_letter_stream.is_some(),
+        // A watcher also needs the advisory stream.
+        Ok(survey) => survey.dead_letter_stream.is_some() && arguments.watch.is_none(),
         // A file is often written before its server can be reached.
         Err(SurveyError::Server(error)) => {
             output::to_stderr(&format!(
@@ -65,7 +73,7 @@ fn create(path: &Path, text: &str) -> Result<(), ExitCode> {
     let name = path.display();
     let mut file = File::create_new(path).map_err(|error| {
         let text = if error.kind() == ErrorKind::AlreadyExists {
-            format!("{name} exists and is left as it is; name another file with --out")
+            format!("{name} exists and is left as it is; name another file with --output")
         } else {
             format!("cannot create {name}: {error}")
         };

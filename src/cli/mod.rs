@@ -19,8 +19,10 @@ mod explain;
 mod export;
 mod flags;
 mod folder;
+mod help;
 mod init;
 mod keygen;
+mod man_pages;
 mod message;
 mod output;
 mod partition;
@@ -29,6 +31,7 @@ mod plugin;
 pub(crate) mod progress;
 mod restore;
 mod run;
+mod shorthands;
 mod show_config;
 mod sign;
 mod signing;
@@ -62,7 +65,7 @@ const EXIT_UNAVAILABLE: u8 = 69;
 /// The configuration of a command that needs one and has no `-c`.
 const DEFAULT_CONFIG: &str = "jetsink.toml";
 
-/// Carries messages from NATS JetStream into permanent storage without losing one.
+/// Moves messages from NATS JetStream into durable places without losing one
 #[derive(Debug, Parser)]
 #[command(name = "jetsink", version = VERSION.as_str(), propagate_version = true)]
 pub struct Cli {
@@ -74,45 +77,54 @@ pub struct Cli {
 enum Command {
     /// Run the daemon
     Run(Box<run::Arguments>),
-    /// Write a configuration file for a stream and a destination
+    /// Write a configuration for a stream and a destination
     Init(Box<init::Arguments>),
-    /// Read a range of a stream once, to standard output or one file, without consuming it
+    /// Read a range of a stream once, without consuming it
     Export(Box<export::Arguments>),
-    /// Ask a running daemon for its state; exit code 0 = ready, 1 = not ready
+    /// Ask a running daemon for its state
+    ///
+    /// The exit code is 0 if the daemon is ready, and 1 if it is not.
     Status(status::Arguments),
-    /// Watch the pipelines of a running daemon in a full-screen view
+    /// Watch a running daemon in a full-screen view
     Top(status::Target),
-    /// Check a configuration; with --connect, also check the server and the destination
+    /// Check a configuration; with --connect, also its servers
     Check(check::Arguments),
-    /// Print the minimal NATS permissions that a configuration needs, in the syntax of the server's
-    /// configuration file
+    /// Print the NATS permissions that a configuration needs
+    ///
+    /// The permissions are minimal, and have the syntax of the server's configuration file.
     Permissions(permissions::Arguments),
-    /// Show every setting with its value and where the value comes from, without secrets
+    /// Show each setting and its origin, without secrets
     ShowConfig(show_config::Arguments),
-    /// Create a key for signatures or for encryption, and show the rule for it
+    /// Create a key for signatures or for encryption
     Keygen(keygen::Arguments),
-    /// Decrypt the bodies in records, rows or envelopes: lines of JSON in, lines of JSON out
+    /// Decrypt the bodies in lines of JSON
+    ///
+    /// The lines can be records, rows or envelopes.
     Decrypt(decrypt::Arguments),
-    /// Sign a message: print the headers to publish with it
+    /// Print the headers that sign a message
     Sign(sign::Arguments),
-    /// Verify a message, a stored message, or the original of a dead letter
+    /// Verify the signature of a message or a dead letter
     Verify(verify::Arguments),
-    /// Run the checks of a configuration on messages, and compare the results with the expected ones
+    /// Compare the results of test messages with expected ones
     Test(test_cases::Arguments),
-    /// Explain what a configuration does with a message, and which rules apply
+    /// Explain what a configuration does with a message
     Explain(explain::Arguments),
-    /// Propose typed columns for a table from the newest messages, without consuming them
-    Columns(columns::Arguments),
-    /// Print the mapping of the elasticsearch sink, for an index template of your own
+    /// Propose typed columns from the newest messages
+    Columns(Box<columns::Arguments>),
+    /// Print the mapping of the elasticsearch sink
     ComponentTemplate(component_template::Arguments),
-    /// Account for every message: compare the stream with the sink and the dead letters; exit code 1 = some are missing, doubled or lost
+    /// Compare the stream with the sink and the dead letters
+    ///
+    /// The exit code is 1 if some messages are missing, doubled or lost.
     Audit(Box<audit::Arguments>),
     /// Show dead letters, send them again, or discard them
     #[command(subcommand)]
     Dlq(Box<dlq::Command>),
-    /// Publish archived messages to a stream again, or write them through a pipeline; exit code 1 = some were left out
+    /// Put archived messages back into a stream or a sink
+    ///
+    /// The exit code is 1 if some messages were left out.
     Restore(Box<restore::Arguments>),
-    /// Show the durable, plan what the configuration asks of it, and change it
+    /// Show the durable, or change it to match the configuration
     #[command(subcommand)]
     Consumer(consumer::Command),
     /// Translate the configuration of another program
@@ -123,6 +135,9 @@ enum Command {
     Plugin(plugin::Command),
     /// Print shell completions
     Completions(completions::Arguments),
+    /// Write the man pages, for a package
+    #[command(hide = true)]
+    ManPages(man_pages::Arguments),
 }
 
 /// The configuration file.
@@ -153,8 +168,13 @@ pub fn main() -> ExitCode {
     }
 }
 
+/// All commands, with their shorthands and their help.
+fn command() -> clap::Command {
+    help::add_to(shorthands::add_to(Cli::command()))
+}
+
 fn parse() -> Result<Cli, clap::Error> {
-    let arguments = examples::add_to(Cli::command()).try_get_matches()?;
+    let arguments = command().try_get_matches()?;
     if standard_input::is_read_twice(&arguments) {
         let text = "-c - reads standard input, and so does another input of this command; name a file for one of them\n";
         return Err(clap::Error::raw(ErrorKind::ArgumentConflict, text));
@@ -190,6 +210,7 @@ fn dispatch(command: &Command) -> Done {
         Command::Config(command) => config_import::run(command),
         Command::Plugin(command) => plugin::run(command),
         Command::Completions(arguments) => completions::print(arguments),
+        Command::ManPages(arguments) => man_pages::write(arguments),
     }
 }
 
@@ -270,8 +291,13 @@ fn one_of<T: Copy + Send + Sync + 'static>(
 
 /// Reports a failure, and returns this exit code.
 fn fail(code: u8, text: &str) -> ExitCode {
-    output::to_stderr(&format!("{text}\n"));
+    output::error(text);
     ExitCode::from(code)
+}
+
+/// Reports that the configuration does not allow the command.
+fn refuse(error: impl std::error::Error + 'static) -> ExitCode {
+    fail(EXIT_CONFIG, &chain(&error))
 }
 
 /// Reports an input that has the wrong form.
@@ -290,8 +316,7 @@ fn report(error: &ConfigError) {
     if matches!(error, ConfigError::Unreadable { path, .. } if path.as_os_str() == DEFAULT_CONFIG) {
         text.push_str(", or name another file with -c FILE");
     }
-    text.push('\n');
-    output::to_stderr(&text);
+    output::error(&text);
 }
 
 #[cfg(test)]
@@ -300,7 +325,7 @@ mod tests {
 
     #[test]
     fn the_command_line_is_consistent() {
-        Cli::command().debug_assert();
+        command().debug_assert();
         for arguments in [
             &["jetsink", "run", "-c", "a.toml"] as &[&str],
             &["jetsink", "run", "-c", "a.toml", "--apply"],

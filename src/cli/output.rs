@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use clap::ValueEnum;
 use serde::Serialize;
 
+use crate::base::terminal::{Colours, Tone};
 pub(super) use crate::base::text::{json_for_terminal, on_one_line, quoted};
 
 /// How an answer is written.
@@ -42,6 +43,23 @@ pub(super) fn json_to_stdout(answer: &impl Serialize) -> ExitCode {
 /// Writes a message to standard error. If that fails, there is no other place to report it.
 pub(super) fn to_stderr(text: &str) {
     drop(io::stderr().lock().write_all(text.as_bytes()));
+}
+
+/// Writes an error to standard error. A terminal shows it with a label.
+pub(super) fn error(text: &str) {
+    if io::stderr().is_terminal() {
+        let label = Colours::of(&io::stderr()).paint(Tone::Bad, "error:");
+        to_stderr(&format!("{label} {text}\n"));
+    } else {
+        to_stderr(&format!("{text}\n"));
+    }
+}
+
+/// Colours the first line of a response, which is its verdict.
+pub(super) fn with_verdict(is_good: bool, text: &str) -> String {
+    let tone = if is_good { Tone::Good } else { Tone::Bad };
+    let (verdict, rest) = text.split_at(text.find('\n').unwrap_or(text.len()));
+    Colours::of(&io::stdout()).paint(tone, verdict) + rest
 }
 
 /// Asks on the terminal, unless `--yes` has answered already.

@@ -32,6 +32,7 @@ mod settings;
 mod spelling;
 mod suspicious;
 mod validate;
+mod watcher;
 mod written;
 
 #[cfg(test)]

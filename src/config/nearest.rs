@@ -63,6 +63,11 @@ pub(super) fn remedy(path: &str, root: &Table, sink: &str) -> String {
     let in_use = sink_of(path).unwrap_or(sink);
     paths.retain(|known| sink_of(known).is_none_or(|other| other == in_use));
     let parent_of_all = without_indices(parent);
+    if parent_of_all == "transform.rules[]" && name == "filter" {
+        return format!("did you mean {parent}.keep?");
+    }
+    // The key exists, but a command or a file of this kind does not take it.
+    paths.retain(|known| known != path);
     let has_place =
         |table: &str, secret: &str| paths.contains(&format!("{table}.{secret}_credential"));
     let written = name.to_lowercase();

@@ -51,6 +51,27 @@ pub struct Settings {
     pub partitioned: Option<Partitioned>,
 }
 
+impl Settings {
+    /// Refuses what needs a sink, such as `an audit`, if this pipeline only watches its durable.
+    pub(crate) fn require_sink(&self, what: &'static str) -> Result<(), OnlyWatches> {
+        if self.consumer.watches() {
+            let durable = self.consumer.durable.clone();
+            return Err(OnlyWatches { what, durable });
+        }
+        Ok(())
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "{what} is not possible with consumer.mode = \"watch\": the application of durable {durable} \
+     handles its messages, and jetsink has no sink"
+)]
+pub(crate) struct OnlyWatches {
+    what: &'static str,
+    durable: String,
+}
+
 // Each section is declared where it is used. Doc comments are the descriptions of the JSON Schema.
 /// The configuration of jetsink.
 #[derive(Default, Deserialize, JsonSchema)]

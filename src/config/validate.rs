@@ -8,6 +8,7 @@ use super::mirrors;
 use super::partitions::Partitioned;
 use super::problem::Problem;
 use super::settings::{Sections, Settings};
+use super::watcher;
 use super::written::{Findings, Places, Written, place_of};
 use crate::base::subject::SubjectPattern;
 use crate::base::value::{ByteSize, Checks, Mistake};
@@ -71,7 +72,12 @@ pub(super) fn validate(
     if transform.makes_deletes() {
         sections.sink.chosen_mut().expect_deletes();
     }
-    let sink = Box::new(sink(&sections, instance, &mut run));
+    let sink = if sections.consumer.watches() {
+        run.section("", watcher::check);
+        Box::new(SinkTable::absent())
+    } else {
+        Box::new(sink(&sections, instance, &mut run))
+    };
     let has_sink_per_instance = names_instance(&sections.sink);
     let partitioned = partitioned(&sections, instance, &mut run);
     run.section("", |checks| {
@@ -519,7 +525,7 @@ fn dead_letter(sections: &Sections, run: &mut Run<'_>) -> Option<PublisherSettin
             sections.dead_letter.rejections.check_values(checks);
         } else if is_written {
             checks.missing("subject", "write the subject of the dead letters, or remove the section");
-        } else {
+        } else if !sections.consumer.watches() {
             checks.warn(
                 "dead_letter: not configured; rejected messages stay on the stream, unacknowledged, and jetsink then reports \
                  that it is not ready",

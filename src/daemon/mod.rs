@@ -10,6 +10,7 @@
 //! | `folder/` | the same for a folder: which pipelines run (adr/0029) |
 //! | `partitions/` | the same for partitions: when this daemon runs each, as its home or as a guest |
 //! | `member/` | one pipeline of a folder or a partition, on its threads |
+//! | `memory_limit.rs` | warns of a cgroup with too little memory |
 //! | `exit.rs` | turns the end of the pipeline into an exit code |
 //!
 //! The main thread serves signals and the admin listener, so both respond when a runner hangs.
@@ -17,6 +18,7 @@
 mod exit;
 pub(crate) mod folder;
 mod member;
+mod memory_limit;
 mod partitions;
 mod process;
 mod reload;
@@ -146,6 +148,7 @@ async fn serve(
         Ok(metrics) => metrics,
         Err(exit) => return exit,
     };
+    memory_limit::warn_if_too_low([&settings]);
     let health = Health::new();
     for warning in &settings.warnings {
         warn!("{warning}");

@@ -53,14 +53,14 @@ codes! {
     /// The account's limits and usage.
     AccountState = "account_state", "info";
     /// `consumer.stream` does not exist.
-    StreamMissing = "stream_missing", "refusal";
+    StreamMissing = "stream_missing", "refusal; warning for a watcher";
     /// A file-backed stream's sequences reach 2^63. The server confirms such messages and delivers
     /// none.
     SequenceTooHigh = "sequence_too_high", "refusal";
     /// The durable does not exist and jetsink [may not create
     /// it](docs/guides/consumers.md#when-the-daemon-starts), or it [has
     /// vanished](docs/guides/consumers.md#a-durable-that-has-vanished).
-    DurableMissing = "durable_missing", "refusal";
+    DurableMissing = "durable_missing", "refusal; warning for a watcher";
     /// A new durable would deliver [restored
     /// messages](docs/guides/restore.md#replacing-a-lost-stream) whose originals the destination
     /// has, or may have.
@@ -144,6 +144,9 @@ codes! {
     /// The ack wait is below a second, or a write can outlast it while `delivery.in_progress` is
     /// off.
     AckWaitTooShort = "ack_wait_too_short", "refusal or warning";
+    /// The ack wait is below 100 ms, as in a Consumer resource of NACK without `ackWait`. The daemon
+    /// pulls nothing and is not ready until the durable is changed.
+    AckWaitUnusable = "ack_wait_unusable", "refusal";
     /// Full batches and parked messages do not fit into `max_ack_pending`, so jetsink uses fewer or
     /// smaller batches.
     MaxAckPendingTooSmall = "max_ack_pending_too_small", "warning; info if only defaults are affected";
@@ -155,7 +158,7 @@ codes! {
     MaxDeliverUnwatched = "max_deliver_unwatched", "warning";
     /// The advisory stream or its durable is missing, so messages that exceed `max_deliver` get no
     /// dead letter.
-    AdvisoriesUnread = "advisories_unread", "warning";
+    AdvisoriesUnread = "advisories_unread", "warning; refusal for a watcher";
     /// The durable's `max_bytes`, `max_batch`, `max_waiting` or `max_expires` is below what pulls
     /// need. Messages above `max_bytes` become [dead
     /// letters](docs/reference/reason-codes.md#message_too_large).
@@ -235,6 +238,11 @@ codes! {
     /// bug](docs/internals/nats.md#versions-that-lose-or-keep-messages-wrongly) that affects this
     /// stream.
     ServerRetentionBug = "server_retention_bug", "warning";
+    /// jetsink cannot [watch](docs/guides/watching.md) the durable: its ack policy is not `explicit`,
+    /// or it belongs to a pipeline of jetsink.
+    WatchRefused = "watch_refused", "refusal";
+    /// What the server makes impossible for a [watched durable](docs/guides/watching.md#limits).
+    WatchLimit = "watch_limit", "warning or info";
     /// Rejected messages stay on the stream. To change that, set up [dead
     /// letters](docs/guides/dead-letters.md).
     DeadLetterNotConfigured = "dead_letter_not_configured", "info";

@@ -66,7 +66,10 @@ impl Finding {
     #[must_use]
     pub const fn ends_the_daemon(&self) -> bool {
         matches!(self.level, Level::Refusal)
-            && !matches!(self.code, Code::JetStreamSilent | Code::PermissionMissing)
+            && !matches!(
+                self.code,
+                Code::JetStreamSilent | Code::PermissionMissing | Code::AckWaitUnusable
+            )
     }
 
     /// The text and the remedy, in one line.

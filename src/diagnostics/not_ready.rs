@@ -178,5 +178,12 @@ conditions! {
             more: "See [The durable is ahead of its \
                 stream](docs/guides/troubleshooting.md#the-durable-is-ahead-of-its-stream).",
         },
+        /// A [watcher](docs/guides/watching.md) cannot read the advisories or the messages that they
+        /// name, so failures get no dead letter yet.
+        AdvisoriesUnread = "advisories_unread" {
+            title: "The advisories cannot be read",
+            part: DeadLetters,
+            remedy: "Run jetsink dlq init, and grant what jetsink permissions prints.",
+        },
     }
 }

@@ -39,6 +39,8 @@ pub use advisories::names::{
 };
 pub use advisories::reader::{AdvisoryMemory, AdvisoryReader};
 pub use advisories::setup::{advisory_durable_configuration, create_advisory_durable};
+pub(crate) use advisories::setup::{advisory_durable_for, create_advisory_durable_for};
+pub(crate) use advisories::watcher::Watched;
 pub use client::connect::{Connection, LastTrouble, Observer};
 pub(crate) use client::context::selected_context;
 pub use client::context::{apply_context, apply_urls};

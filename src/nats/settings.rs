@@ -31,6 +31,8 @@ pub struct ConsumerSettings {
     /// that the durable needs, and makes them if `apply` is set. Not set: jetsink creates the
     /// durable only on a first run, such as with a new directory.
     /// See docs/guides/consumers.md#when-the-daemon-starts. Example: `"create_if_missing"`.
+    /// `watch` makes dead letters for the durable of an application, and needs no sink.
+    /// See docs/guides/watching.md.
     #[serde(skip_serializing_if = "BindMode::is_not_set")]
     pub mode: BindMode,
     /// Create or change the durable at startup so that it matches this section, instead of only
@@ -171,6 +173,8 @@ pub enum BindMode {
     CreateForFirstRun,
     /// Log what has to change. Create and change it where `consumer.apply` allows this.
     Reconcile,
+    /// Leave it to its application, and make dead letters of the messages that the server gives up on.
+    Watch,
 }
 
 impl BindMode {
@@ -259,6 +263,11 @@ impl ConsumerSettings {
             self.mode,
             BindMode::CreateIfMissing | BindMode::CreateForFirstRun
         ) || self.may_change()
+    }
+
+    /// Whether the durable is an application's, so that the pipeline has no sink.
+    pub(crate) fn watches(&self) -> bool {
+        self.mode == BindMode::Watch
     }
 
     /// The daemon may change the durable, at its start.

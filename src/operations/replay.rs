@@ -81,6 +81,9 @@ impl OpenReplay {
         gate: Arc<impl Gate + 'static>,
         purpose: Purpose,
     ) -> Result<Self, ReplayError> {
+        settings
+            .require_sink("a write through the pipeline")
+            .map_err(|error| ReplayError::refused(&error))?;
         // The parts of the runner count what they do, although an operation serves no metrics.
         let metrics = Metrics::new().map_err(|error| ReplayError::refused(&error))?;
         let sink = match purpose {

@@ -19,7 +19,7 @@ use crate::jetstream::preflight::DestinationHistory;
 use crate::nats::{
     AdvisoryMemory, AdvisoryReader, BindPlan, BoundConsumer, Connection, IsolatingSource,
     LetterEncryption, NatsAcker, NatsError, NatsPublisher, NoDeadLetters, OwnPulls, PullSettings,
-    Quarantine, advisory_durable, bind,
+    Quarantine, Watched, advisory_durable, bind,
 };
 use crate::runner::{Binding, Durable};
 use crate::sinks::DestinationCheck;
@@ -133,12 +133,19 @@ impl<'a> Binder<'a> {
                 .describe_stream(&*self.sink, stream, Some(&bound.info))
                 .await;
         }
-        Box::pin(self.comparison.at_bind(&bound, &*self.sink)).await;
+        if !self.settings.consumer.watches() {
+            Box::pin(self.comparison.at_bind(&bound, &*self.sink)).await;
+        }
         let mut tasks = JoinSet::new();
         tasks.spawn(self.comparison().follow_sink(Arc::clone(&self.sink)));
         let publisher = self.publisher(&bound, &mut tasks).await?;
         let delivery = &self.settings.delivery;
-        let durable = durable(&bound, !self.was_bound());
+        let watches = self.settings.consumer.watches();
+        let durable = if watches {
+            watched_durable(&bound)
+        } else {
+            durable(&bound, !self.was_bound())
+        };
         let pulls = PullSettings {
             messages: (delivery
                 .batch_size
@@ -154,7 +161,12 @@ impl<'a> Binder<'a> {
         };
         // The channel holds one message that the server gave up on.
         let (to_loop, given_up) = mpsc::channel(1);
-        let source = IsolatingSource::open(&bound, pulls, given_up).await?;
+        let (source, watch) = if watches {
+            Watched::open(&bound, given_up).await?
+        } else {
+            let source = IsolatingSource::open(&bound, pulls, given_up).await?;
+            (Box::new(source) as _, Arc::new(bound.clone()) as _)
+        };
         tasks.spawn(bound.clone().watch_quorum());
         if let Some(dead_letter) = &self.settings.dead_letter {
             let may_create = self.settings.consumer.may_create();
@@ -168,13 +180,13 @@ impl<'a> Binder<'a> {
                 sink,
                 memory,
             );
-            tasks.spawn(advisories.run(delivery.watch_interval));
+            tasks.spawn(advisories.for_watcher(watches).run(delivery.watch_interval));
         }
         let binding = Binding {
-            source: Box::new(source),
+            source,
             publisher,
             acker: Arc::new(NatsAcker::new(&bound)),
-            watch: Arc::new(bound.clone()),
+            watch,
             durable,
         };
         Ok(NewBinding {
@@ -214,7 +226,13 @@ impl<'a> Binder<'a> {
             wanted_ack_pending: wanted_ack_pending(self.settings),
             quarantine: Arc::clone(&self.quarantine),
         };
-        let mut bound = bind(connection, &self.settings.consumer, plan).await?;
+        let mut bound = match bind(connection, &self.settings.consumer, plan).await {
+            // An application creates its stream and its durable, and can start after its watcher.
+            Err(NatsError::Missing(detail)) if is_start && self.settings.consumer.watches() => {
+                return Err(NatsError::Changed(detail));
+            }
+            bound => bound?,
+        };
         bound.own_pulls = self.own_pulls.clone();
         for warning in &bound.warnings {
             warn!("{warning}");
@@ -290,5 +308,21 @@ fn durable(bound: &BoundConsumer, is_start: bool) -> Durable {
             },
             longest_ack_wait: Duration::from_nanos(config.longest_wait()),
         }),
+    }
+}
+
+/// The limits of an application's durable do not bind its watcher, which takes no deliveries.
+fn watched_durable(bound: &BoundConsumer) -> Durable {
+    Durable {
+        incarnation: bound.incarnation(),
+        ack_wait: Watched::ACK_WAIT,
+        longest_ack_wait: Watched::ACK_WAIT,
+        is_pinned: false,
+        max_ack_pending: None,
+        max_deliver: None,
+        stream_makes_markers: false,
+        stream_may_remove: false,
+        settles_together: false,
+        left_behind: None,
     }
 }

@@ -196,7 +196,9 @@ impl BindingLoop<'_> {
             self.health.clone(),
             self.binder.comparison(),
         );
-        if !self.binder.was_bound() {
+        // The stream's state and its losses concern the application of a watched durable.
+        let reads_stream = !self.settings.consumer.watches();
+        if reads_stream && !self.binder.was_bound() {
             watch.read_before_first_pull(self.binder.sink()).await;
         }
         info!(
@@ -204,7 +206,12 @@ impl BindingLoop<'_> {
             durable = self.settings.consumer.durable,
             server_version = consumer.connection().server_version(),
             created = consumer.created_now,
-            "jetsink has bound the durable and pulls messages"
+            "{}",
+            if reads_stream {
+                "jetsink has bound the durable and pulls messages"
+            } else {
+                "jetsink watches the durable"
+            }
         );
         for reason in ENDED_BY_BINDING {
             self.health.clear(reason);
@@ -214,10 +221,13 @@ impl BindingLoop<'_> {
                 *state = State::Running;
             }
         });
-        tasks.spawn(watch.run());
-        if let Some(watch) = InterestWatch::new(&consumer, self.settings, self.metrics, self.health)
-        {
+        if reads_stream {
             tasks.spawn(watch.run());
+            if let Some(watch) =
+                InterestWatch::new(&consumer, self.settings, self.metrics, self.health)
+            {
+                tasks.spawn(watch.run());
+            }
         }
         self.binder.note_bound(consumer);
         self.runner.bind(binding);
@@ -302,7 +312,7 @@ impl BindingLoop<'_> {
         } else {
             "tries again"
         };
-        error!(error = text, "jetsink cannot use the durable, and {then}");
+        error!(error = text, "jetsink cannot pull messages, and {then}");
         match error {
             NatsError::Missing(_) => {
                 self.health.not_ready(

@@ -11,6 +11,7 @@
 //! | `binder.rs`, `preflight.rs`, `creation.rs` | connect, check the server, create and bind the durable, and make the runner's ports |
 //! | `backfill/` | finds the last message of a range, and reports progress |
 //! | `comparison.rs` | compares stream, durable and sink at each bind and afterwards, and turns the sink's notices into warnings |
+//! | `memory.rs` | how much memory pipelines need |
 //! | `rule_watch.rs` | turns what `stages/watch/` has counted and proved about rules and paths into findings and warnings |
 //! | `stream_watch.rs`, `interest_watch.rs`, `observer.rs` | turn the state of the stream, its consumers and the events of the connection into metrics and readiness |
 
@@ -21,6 +22,7 @@ mod comparison;
 mod creation;
 mod deletes;
 mod interest_watch;
+pub(crate) mod memory;
 mod observer;
 mod open_sink;
 mod preflight;

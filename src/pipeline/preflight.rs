@@ -86,6 +86,7 @@ pub(crate) fn plan(settings: &Settings) -> Plan {
         partitions: consumer.partitions.count,
         verifies_subjects: verifies_subjects(&settings.gate.authenticity),
         may_create: consumer.may_create(),
+        watches: consumer.watches(),
         resets: consumer.ack_policy == AckPolicy::All,
         unpins: consumer.priority_group.is_some(),
         first_run_only: consumer.mode == BindMode::CreateForFirstRun
@@ -160,6 +161,13 @@ pub(super) async fn check_before_binding(
     settings: &Settings,
     past: &DestinationHistory,
 ) -> Result<(), NatsError> {
+    if settings.consumer.watches() {
+        // Nothing records the failures while a watcher waits for its durable without these streams.
+        let plan = plan(settings);
+        let reader = FactsReader::new(connection, REQUEST_TIMEOUT);
+        let facts = reader.read(&settings.consumer, &plan, Vec::new()).await;
+        return refused(&inspect(&plan, &facts));
+    }
     if !settings.consumer.may_create() {
         return Ok(());
     }
@@ -249,25 +257,38 @@ pub(super) async fn check_bound(
     if let Some(letters) = letters {
         findings.extend(judge_left_out(&plan.stream, keeps, letters.left_out));
     }
-    for finding in findings
-        .iter()
-        .filter(|finding| is_start && finding.code != Code::DeadLetterNotConfigured)
-    {
+    // The refusal is logged as the reason for the exit, and a person need not read it twice.
+    let repeated = first_refusal(&findings).filter(|_| settings.logging.is_for_terminal());
+    for finding in findings.iter().filter(|finding| {
+        is_start && finding.code != Code::DeadLetterNotConfigured && Some(*finding) != repeated
+    }) {
         if !comparison.take_finding(finding) {
             log(finding);
         }
     }
-    refused(&findings)
+    refused(&findings)?;
+    // An operator such as NACK can correct the durable at any time, so the pipeline waits.
+    let unusable = findings
+        .iter()
+        .find(|finding| finding.code == Code::AckWaitUnusable);
+    unusable.map_or(Ok(()), |finding| Err(NatsError::Changed(finding.text())))
+}
+
+fn first_refusal(findings: &[Finding]) -> Option<&Finding> {
+    findings.iter().find(|finding| finding.ends_the_daemon())
 }
 
 /// The first finding that ends the pipeline. A missing stream or durable is an error of its own.
 fn refused(findings: &[Finding]) -> Result<(), NatsError> {
-    let Some(refusal) = findings.iter().find(|finding| finding.ends_the_daemon()) else {
+    let Some(refusal) = first_refusal(findings) else {
         return Ok(());
     };
     let is_missing = matches!(
         refusal.code,
-        Code::StreamMissing | Code::DurableMissing | Code::DeadLetterStreamMissing
+        Code::StreamMissing
+            | Code::DurableMissing
+            | Code::DeadLetterStreamMissing
+            | Code::AdvisoriesUnread
     );
     Err(if is_missing {
         NatsError::Missing(refusal.text())

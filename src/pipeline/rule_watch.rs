@@ -147,7 +147,12 @@ impl RuleWatch {
     pub(super) fn finish(&self, backfill: Option<&Backfill>) {
         self.report_missing_columns();
         let Some(backfill) = backfill else {
-            return self.report(&self.gate.mismatches(Horizon::Open));
+            // A mask that hides nothing has exposed data, however few the messages were.
+            let mut mismatches = self.gate.mismatches(Horizon::Final);
+            mismatches.retain(|mismatch| mismatch.role == Role::Hide);
+            let others = self.gate.mismatches(Horizon::Open).into_iter();
+            mismatches.extend(others.filter(|mismatch| mismatch.role != Role::Hide));
+            return self.report(&mismatches);
         };
         let mismatches = self.gate.mismatches(Horizon::Final);
         self.report(&mismatches);

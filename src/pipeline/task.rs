@@ -12,7 +12,7 @@ use futures_util::future::OptionFuture;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
-use tracing::{error, warn};
+use tracing::{error, info, warn};
 
 use super::backfill::Backfill;
 use super::binder::{Binder, CLOSE_TIMEOUT};
@@ -76,6 +76,7 @@ impl Task {
             mut pings,
             backfill,
         } = *self;
+        health.note_watcher(settings.consumer.watches());
         let partitions = settings.consumer.partitions.count;
         let comparison = Arc::new(Comparison::new(
             health.clone(),
@@ -132,6 +133,10 @@ impl Task {
             let result = binding_loop.run().await;
             comparison.report_notices(sink.take_notices());
             rule_watch.finish(backfill);
+            // A backfill has a summary of its own.
+            if result.is_ok() && backfill.is_none() {
+                log_totals(&metrics);
+            }
             match backfill.filter(|backfill| backfill.is_settled()) {
                 // No later start finishes the work of this sink, so it gets more time.
                 Some(backfill) => {
@@ -181,4 +186,13 @@ async fn expire_data_keys(gate: Arc<Gate>) {
         tokio::time::sleep(DATA_KEY_LIFETIME).await;
         gate.forget_data_keys();
     }
+}
+
+fn log_totals(metrics: &Metrics) {
+    info!(
+        stored = metrics.messages_committed.value(),
+        skipped = metrics.messages_skipped.value() + metrics.markers_acknowledged.value(),
+        dead_letters = metrics.dead_letters_published.value(),
+        "the totals of this run"
+    );
 }

@@ -98,6 +98,9 @@ pub struct DeliverySettings {
     /// to notice that either was changed or deleted.
     #[serde(with = "ConfigDuration")]
     pub watch_interval: Duration,
+    /// Probe the destination every 6 seconds while no message arrives, so that readiness shows an
+    /// outage early. Turn it off to let a serverless database sleep.
+    pub idle_probe: bool,
     /// How many rejected messages may wait in memory until their dead letters are confirmed. Not
     /// set: a quarter of the durable's `max_ack_pending` or of
     /// `batch_size × max_in_flight_batches`, whichever is less. Example: `250`.
@@ -186,6 +189,7 @@ impl Default for DeliverySettings {
             write_timeout: Duration::from_secs(60),
             shutdown_timeout: Duration::from_secs(25),
             watch_interval: Duration::from_secs(10),
+            idle_probe: true,
             max_parked: None,
             parked_bytes: 8 << 20,
             ack_term_after_publish: false,

@@ -4,6 +4,7 @@
 //! Cargo feature, which enables the parts of [`kit`] that it needs.
 //! [`kit`] is not a sink: it holds what sinks share. docs/guides/writing-a-sink.md builds a sink.
 
+mod absent;
 pub(crate) mod archive;
 #[cfg(feature = "clickhouse")]
 pub mod clickhouse;
@@ -47,6 +48,7 @@ pub mod stdout;
 mod stored_sequences;
 
 pub(crate) use self::nats::{RestoreTarget, StreamCopy};
+pub(crate) use absent::NO_SINK;
 pub(crate) use exec::tester as plugin_tester;
 pub use fill::{ColumnFill, Filled};
 pub use kit::disk::Partition;

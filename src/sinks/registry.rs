@@ -13,6 +13,9 @@ macro_rules! sinks {
             /// The sink to use. Its settings are in the table of the same name.
             #[serde(rename = "type")]
             pub kind: SinkType,
+            /// The pipeline only watches its durable, so no sink is chosen. Not a key.
+            #[serde(skip)]
+            pub is_absent: bool,
             $(
                 #[doc = concat!("Settings of the ", stringify!($name), " sink.")]
                 // Empty, so that the schema keeps the doc comment of the sink's settings type.
@@ -54,6 +57,9 @@ macro_rules! sinks {
             /// The name of the chosen sink.
             #[must_use]
             pub const fn name(&self) -> &'static str {
+                if self.is_absent {
+                    return $crate::sinks::NO_SINK;
+                }
                 match self.kind {
                     $($(#[$condition])* SinkType::$name => stringify!($name),)*
                 }
@@ -62,6 +68,9 @@ macro_rules! sinks {
             /// The settings of the chosen sink.
             #[must_use]
             pub fn chosen(&self) -> &dyn SinkSettings {
+                if self.is_absent {
+                    return &$crate::sinks::absent::NoSink;
+                }
                 match self.kind {
                     $($(#[$condition])* SinkType::$name => &self.$name,)*
                 }
@@ -92,6 +101,14 @@ macro_rules! sinks {
 pub(in crate::sinks) use sinks;
 
 impl super::SinkTable {
+    /// The table of a pipeline without a sink.
+    pub(crate) fn absent() -> Self {
+        Self {
+            is_absent: true,
+            ..Self::default()
+        }
+    }
+
     /// What to do about a key of the database sinks that another sink with a table lacks.
     pub(crate) fn remedy_if_unsupported(path: &str) -> Option<&'static str> {
         let key = path.strip_prefix("sink.iceberg.")?;

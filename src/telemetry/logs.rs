@@ -12,6 +12,7 @@ use super::Counter;
 use super::log_writer::LogWriter;
 use super::pipeline_field::{InJson, InText};
 use super::settings::{LogFormat, LoggingSettings};
+use crate::base::terminal::Colours;
 use crate::compat::moved_targets;
 
 /// The log target of the NATS client.
@@ -35,7 +36,8 @@ pub enum LogsError {
 /// See [`LogsError`].
 pub fn init(settings: &LoggingSettings, left_out: Counter) -> Result<(), LogsError> {
     let writer = LogWriter::new(std::io::stderr(), left_out);
-    if settings.format == LogFormat::Text && std::io::IsTerminal::is_terminal(&std::io::stderr()) {
+    let is_for_terminal = settings.is_for_terminal();
+    if is_for_terminal {
         writer.erase_progress();
     }
     let builder = tracing_subscriber::fmt()
@@ -45,7 +47,8 @@ pub fn init(settings: &LoggingSettings, left_out: Counter) -> Result<(), LogsErr
         .log_internal_errors(false);
     let done = match settings.format {
         LogFormat::Text => builder
-            .with_ansi(std::io::IsTerminal::is_terminal(&std::io::stderr()))
+            .with_ansi(Colours::of(&std::io::stderr()).are_used)
+            .with_target(!is_for_terminal)
             .map_fmt_fields(InText)
             .try_init(),
         LogFormat::Json => builder

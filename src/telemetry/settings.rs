@@ -92,3 +92,10 @@ impl AdminSettings {
         }
     }
 }
+
+impl LoggingSettings {
+    /// Whether a person reads the log as it is written.
+    pub(crate) fn is_for_terminal(&self) -> bool {
+        self.format == LogFormat::Text && std::io::IsTerminal::is_terminal(&std::io::stderr())
+    }
+}

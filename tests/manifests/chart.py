@@ -112,7 +112,7 @@ class ChartTest(unittest.TestCase):
         file.write_text(yaml.safe_dump_all(o for k, o in objects.items() if k != "PodMonitor"))
         subprocess.run([TOOLS / "kubernetes-validate", "--quiet", "--strict", file], check=True)
 
-    def test_an_upgrade_only_adds_labels(self) -> None:
+    def test_an_upgrade_only_adds_labels_and_a_strategy(self) -> None:
         """So names, selectors, serviceName and volumeClaimTemplates, which are immutable, stay."""
         # This is what `helm upgrade --reuse-values` renders.
         reusing = self.copy_of_chart()
@@ -126,6 +126,9 @@ class ChartTest(unittest.TestCase):
                 old_labels = template_of(before)["metadata"].pop("labels")
                 new_labels = template_of(after)["metadata"].pop("labels")
                 self.assertLessEqual(old_labels.items(), new_labels.items())
+                if "Deployment" in after:
+                    surge = after["Deployment"]["spec"].pop("strategy")["rollingUpdate"]
+                    self.assertEqual(surge, {"maxSurge": 0, "maxUnavailable": 1})
                 self.assertEqual(after, before)
 
         new_values = MINIMAL | {

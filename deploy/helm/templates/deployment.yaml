@@ -7,9 +7,9 @@ spec:
   {{- with include "jetsink.replicas" . }}
   replicas: {{ . }}
   {{- end }}
-  {{- with .Values.updateStrategy }}
-  strategy: {{- toYaml . | nindent 4 }}
-  {{- end }}
+{{- /* A new pod can wait for the old one, as with ack_policy = "all", so the old one stops first. */}}
+  {{- $oldPodFirst := dict "type" "RollingUpdate" "rollingUpdate" (dict "maxSurge" 0 "maxUnavailable" 1) }}
+  strategy: {{- .Values.updateStrategy | default $oldPodFirst | toYaml | nindent 4 }}
   selector:
     matchLabels: {{- include "jetsink.selectorLabels" . | nindent 6 }}
   template: {{- include "jetsink.podTemplate" . | nindent 4 }}

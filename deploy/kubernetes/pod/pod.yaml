@@ -38,7 +38,7 @@ spec:
             httpGet: { path: /readyz, port: admin }
             periodSeconds: 5
             timeoutSeconds: 5
-          # With large messages jetsink took up to 370 MB. delivery.batch_bytes and max_in_flight_batches decide.
+          # Enough for one pipeline with the default batches. `jetsink check` prints the memory to plan for.
           resources:
             requests: { cpu: 100m, memory: 256Mi }
             limits: { memory: 512Mi }

@@ -56,7 +56,7 @@ pub(super) fn of(status: &Status) -> [Stage; 5] {
             title: "Checks",
             tone: tone(Part::Checks),
             figure: count(totals.rejected),
-            unit: "rejected",
+            unit: "rejected by a check",
             notes: vec![format!("{} skipped by a transform", count(totals.skipped))],
         },
         Stage {

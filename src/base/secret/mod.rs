@@ -165,7 +165,9 @@ impl SecretSource {
                 is_file.then(|| path.display().to_string())
             }
             Self::Environment(name) => {
-                (is_constant(name) || std::env::var_os(name).is_some()).then(|| name.clone())
+                // `jetsink init` writes PGPASSWORD, which has no underscore.
+                let is_name = is_constant(name) || name == "PGPASSWORD";
+                (is_name || std::env::var_os(name).is_some()).then(|| name.clone())
             }
             Self::Credential(name) => {
                 let exists = || credential(name).is_some_and(|path| path.is_file());

@@ -14,7 +14,7 @@ use clap::{Arg, ArgGroup, Args};
 
 use self::print::Printer;
 use super::dlq::parse_range;
-use super::flags::{Draft, PipelineFlags};
+use super::flags::PipelineFlags;
 use super::output::{Format, quoted};
 use super::partition::PartitionFlag;
 use super::progress::TerminalProgress;
@@ -162,9 +162,10 @@ pub(super) fn run(arguments: &Arguments) -> Done {
     let draft = flags.draft()?;
     let has_file = draft.is_none();
     let settings = match draft {
-        Some(draft) => settings_of(draft)?,
+        Some(draft) => draft.settings()?,
         None => arguments.file.load()?.settings,
     };
+    settings.require_sink("an audit").map_err(super::refuse)?;
     let settings = arguments.partition.narrow(settings);
     let settings = settings.map_err(|error| error.report())?;
     let failed = |error: CommandError| {
@@ -184,16 +185,6 @@ pub(super) fn run(arguments: &Arguments) -> Done {
     };
     let printed = printer.print(arguments.format);
     Ok(if is_clean { printed } else { ExitCode::FAILURE })
-}
-
-/// The pipeline that `jetsink run` makes of the same flags.
-fn settings_of(mut draft: Draft) -> Result<Settings, ExitCode> {
-    let survey = draft.survey()?.map_err(|error| error.report())?;
-    let text = match survey.dead_letter_stream {
-        Some(_) => draft.for_run(),
-        None => draft.for_run_without_dead_letters(),
-    };
-    Ok(text.load()?.settings)
 }
 
 async fn audit(

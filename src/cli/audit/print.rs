@@ -6,6 +6,7 @@ use indicatif::HumanCount;
 use roaring::RoaringTreemap;
 use serde_json::{Map, Value, json};
 
+use crate::base::terminal::{Colours, Tone};
 use crate::base::text::counted;
 use crate::cli::output::{self, Format, on_one_line};
 use crate::operations::audit::{Doubt, Outcome, Report};
@@ -170,7 +171,14 @@ impl Printer<'_> {
             ));
         }
         lines.extend(self.notes().into_iter().map(str::to_owned));
-        lines.extend(self.conclusion());
+        let tone = if self.is_clean { Tone::Good } else { Tone::Bad };
+        let mut conclusion = self.conclusion().into_iter();
+        lines.extend(
+            conclusion
+                .next()
+                .map(|verdict| Colours::of(&std::io::stdout()).paint(tone, verdict)),
+        );
+        lines.extend(conclusion);
         lines.join("\n") + "\n"
     }
 

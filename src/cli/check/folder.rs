@@ -1,14 +1,14 @@
 //! `jetsink check -c FOLDER`: checks each file, and the files against each other.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+
 use std::process::ExitCode;
 
 use futures_util::{StreamExt as _, stream};
 use serde_json::{Map, Value};
 
 use super::summary::{Summary, exit_code, in_lines};
-use super::{AtServer, Faults, at_server, cannot_start, warnings};
+use super::{Arguments, AtServer, Faults, at_server, cannot_start, warnings};
 use crate::base::error::chain;
 use crate::base::text::counted;
 use crate::cli::output::{self, Format};
@@ -17,12 +17,14 @@ use crate::config::Settings;
 use crate::config::folder::{Folder, reads_same_stream};
 use crate::diagnostics::Finding;
 use crate::jetstream::preflight::overlap_on_work_queue;
+use crate::pipeline::memory::{Peak, in_mebibytes, of_messages};
 
 /// How many pipelines are checked at the server at once.
 pub(super) const CONCURRENCY: usize = 8;
 
-pub(super) fn check(path: &Path, connect: bool, format: Format) -> Done {
-    let folder = folder::load(path)?;
+pub(super) fn check(arguments: &Arguments) -> Done {
+    let connect = arguments.connect;
+    let folder = folder::load(&arguments.file.config)?;
     let faults = folder
         .valid()
         .map(|(name, file)| (name, Faults::of(&file.loaded.settings.gate)));
@@ -41,7 +43,7 @@ pub(super) fn check(path: &Path, connect: bool, format: Format) -> Done {
     if connect {
         // With `--connect`, standard output has only the findings, perhaps as JSON.
         output::to_stderr(&format!("{text}\n"));
-        return connected(&folder, &faults, format);
+        return connected(&folder, &faults, arguments);
     }
     if !problems.is_empty() {
         return Err(fail(EXIT_CONFIG, &text));
@@ -56,7 +58,7 @@ fn describe(settings: &Settings, faults: &Faults, connect: bool) -> Vec<String> 
         settings.consumer.durable,
         settings.consumer.stream,
         settings.sink.chosen().destination(),
-        in_mebibytes(memory(settings)),
+        in_mebibytes(of_messages(settings)),
     )];
     let warnings = warnings(settings, connect).into_iter();
     lines.extend(warnings.map(|warning| format!("warning: {warning}")));
@@ -71,31 +73,17 @@ fn summary(folder: &Folder, problems: &[String]) -> String {
         let (count, problems) = (counted(problems.len(), "problem"), problems.join("\n"));
         return format!("{problems}\nthe configuration is not valid: {count}");
     }
-    let each = folder
-        .valid()
-        .map(|(_, file)| memory(&file.loaded.settings));
+    let all = || folder.valid().map(|(_, file)| &file.loaded.settings);
     format!(
-        "configuration is valid: {}, with up to {} of messages in memory",
+        "plan for {} of memory\nconfiguration is valid: {}, with up to {} of messages in memory",
+        Peak::of(all()),
         counted(folder.pipelines.len(), "pipeline"),
-        in_mebibytes(each.fold(0, usize::saturating_add)),
+        in_mebibytes(all().map(of_messages).fold(0, usize::saturating_add)),
     )
 }
 
-/// The bytes of messages that a pipeline can have in memory (docs/internals/guarantees.md#sizing).
-pub(super) const fn memory(settings: &Settings) -> usize {
-    let delivery = &settings.delivery;
-    let batches = delivery
-        .batch_bytes
-        .saturating_mul(delivery.max_in_flight_batches);
-    batches.saturating_add(delivery.parked_bytes)
-}
-
-pub(super) fn in_mebibytes(bytes: usize) -> String {
-    format!("{} MiB", bytes.div_ceil(1 << 20))
-}
-
 /// Checks the valid pipelines at their servers. A wrong file is a refusal of its pipeline.
-fn connected(folder: &Folder, faults: &BTreeMap<&String, Faults>, format: Format) -> Done {
+fn connected(folder: &Folder, faults: &BTreeMap<&String, Faults>, arguments: &Arguments) -> Done {
     let checks = folder.pipelines.iter().map(|(name, file)| async move {
         let refused = |texts: Vec<String>| AtServer {
             findings: texts.into_iter().map(cannot_start).collect(),
@@ -117,7 +105,7 @@ fn connected(folder: &Folder, faults: &BTreeMap<&String, Faults>, format: Format
             result.findings.insert(0, overlap);
         }
     }
-    Ok(print(folder, &results, format))
+    Ok(print(folder, &results, arguments))
 }
 
 /// The check of one pipeline sees only the durables that exist, not those that others will create.
@@ -146,7 +134,11 @@ fn overlaps_of_new_durables<'a>(
     joining.iter().filter_map(first_overlap).collect()
 }
 
-fn print(folder: &Folder, results: &BTreeMap<&String, AtServer>, format: Format) -> ExitCode {
+fn print(
+    folder: &Folder,
+    results: &BTreeMap<&String, AtServer>,
+    arguments: &Arguments,
+) -> ExitCode {
     let all = results.values().flat_map(|result| result.findings.clone());
     let all: Vec<_> = all.collect();
     let mut text = String::new();
@@ -156,12 +148,20 @@ fn print(folder: &Folder, results: &BTreeMap<&String, AtServer>, format: Format)
         of_configuration: folder.warnings.len(),
     };
     for (name, result) in results {
-        let lines = in_lines(&result.findings);
-        text.extend(lines.map(|line| format!("{name}: {line}")));
         let file = folder
             .pipelines
             .get(*name)
             .and_then(|file| file.as_ref().ok());
+        if let Some(screen) = arguments.screen() {
+            let checked = file.filter(|_| result.error.is_none());
+            let settings = checked.map(|file| &file.loaded.settings);
+            text.push_str(&format!(
+                "{name}:\n{}",
+                screen.report(settings, &result.findings)
+            ));
+        } else {
+            text.extend(in_lines(&result.findings).map(|line| format!("{name}: {line}")));
+        }
         let summary = Summary {
             findings: &result.findings,
             of_configuration: file.map_or(0, |file| warnings(&file.loaded.settings, true).len()),
@@ -179,7 +179,7 @@ fn print(folder: &Folder, results: &BTreeMap<&String, AtServer>, format: Format)
         0 => String::new(),
         count => format!("; {} could not be checked", counted(count, "pipeline")),
     };
-    let written = match format {
+    let written = match arguments.format {
         Format::Text => output::to_stdout(&format!("{text}{}{unchecked}\n", whole.totals())),
         Format::Json => {
             let mut whole = whole.json();

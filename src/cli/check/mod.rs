@@ -7,6 +7,7 @@
 mod folder;
 mod partitions;
 mod summary;
+mod terminal;
 
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -15,9 +16,11 @@ use std::time::Duration;
 use clap::Args;
 
 use self::summary::{Summary, exit_code, in_lines};
+use self::terminal::Screen;
 use super::output::Format;
 use super::{ConfigFile, Done, EXIT_CONFIG, EXIT_UNAVAILABLE, fail, output};
 use crate::base::error::chain;
+use crate::base::terminal::{Colours, Tone, columns};
 use crate::base::text::counted;
 use crate::config::Settings;
 use crate::diagnostics::{Code, Finding, Level};
@@ -26,6 +29,7 @@ use crate::nats::{
     Connection, FactsReader, NatsError, advisory_subjects, find_capturing_stream, try_permissions,
 };
 use crate::operations::trial;
+use crate::pipeline::memory::Peak;
 use crate::pipeline::restored::repeated_by_new_durable;
 use crate::pipeline::{check_destination, filters_in_effect, plan, reach, review_rules};
 use crate::sinks::DestinationCheck;
@@ -50,11 +54,25 @@ pub(super) struct Arguments {
     /// How to write the findings
     #[arg(long, value_enum, default_value_t = Format::Text, requires = "connect")]
     format: Format,
+    /// In a terminal, show all findings, as in a pipe
+    #[arg(short, long, requires = "connect")]
+    verbose: bool,
+}
+
+impl Arguments {
+    /// `None` if the output gets a plain line for each finding.
+    fn screen(&self) -> Option<Screen> {
+        let is_wanted = self.format == Format::Text && !self.verbose;
+        columns().filter(|_| is_wanted).map(|columns| Screen {
+            columns,
+            colours: Colours::of(&std::io::stdout()),
+        })
+    }
 }
 
 pub(super) fn check(arguments: &Arguments) -> Done {
     if arguments.file.is_folder() {
-        return folder::check(&arguments.file.config, arguments.connect, arguments.format);
+        return folder::check(arguments);
     }
     let loaded = arguments.file.load()?;
     let Faults {
@@ -79,11 +97,24 @@ pub(super) fn check(arguments: &Arguments) -> Done {
     }
     let partitions = partitions::describe(&loaded.settings);
     let hints = hints(&loaded.settings);
-    let text = format!("configuration is valid\n{partitions}{text}{hints}");
+    let valid = match arguments.screen() {
+        Some(screen) => format!(
+            "{} configuration is valid",
+            screen.colours.paint(Tone::Good, "✓")
+        ),
+        None => "configuration is valid".into(),
+    };
+    let memory = Peak::of([&loaded.settings]);
+    let text = format!("{valid}\n{partitions}{text}{hints}");
+    // Scripts compare the output of a valid file with its single line.
+    let text = match arguments.screen() {
+        Some(_) => format!("{text}  plan for {memory} of memory\n"),
+        None => text,
+    };
     if arguments.connect {
         // With `--connect`, standard output has only the findings, perhaps as JSON.
         output::to_stderr(&text);
-        return connected(&loaded.settings, keys, arguments.format);
+        return connected(&loaded.settings, keys, arguments);
     }
     Ok(output::to_stdout(&text))
 }
@@ -267,14 +298,14 @@ async fn at_server(settings: Settings, keys: Vec<String>) -> AtServer {
     result
 }
 
-fn connected(settings: &Settings, keys: Vec<String>, format: Format) -> Done {
+fn connected(settings: &Settings, keys: Vec<String>, arguments: &Arguments) -> Done {
     let result = super::block_on(partitions::at_server_for_all(settings, keys))?;
     let Some((code, error)) = result.failure().zip(result.error.as_ref()) else {
         let summary = Summary {
             findings: &result.findings,
             of_configuration: warnings(settings, true).len(),
         };
-        return Ok(print(&summary, format));
+        return Ok(print(settings, &summary, arguments));
     };
     for finding in &result.findings {
         output::to_stderr(&format!("{finding}\n"));
@@ -312,6 +343,7 @@ async fn look(
         let [exhausted, _] = advisory_subjects(&plan.stream, &plan.durable);
         match capturing(&connection, &exhausted).await {
             Some(found) => *stream = found,
+            None if plan.watches => {}
             None => letters.advisories = None,
         }
     }
@@ -333,7 +365,7 @@ async fn look(
         findings.extend(describe_partitions(&plan, &facts, &outside));
     }
     let stream = facts.stream.found();
-    if plan.partition.is_none_or(|partition| partition == 0) {
+    if !plan.watches && plan.partition.is_none_or(|partition| partition == 0) {
         let durable = facts.durable.found();
         findings.extend(review_rules(&settings, &reach(&settings, stream, durable)));
         findings.sort_by_key(|finding| std::cmp::Reverse(finding.level));
@@ -355,7 +387,8 @@ async fn look(
         findings,
         error: None,
         joins_work_queue: stream.is_some_and(|stream| stream.config.is_work_queue())
-            && facts.durable.found().is_none(),
+            && facts.durable.found().is_none()
+            && !plan.watches,
     })
 }
 
@@ -367,11 +400,14 @@ async fn capturing(connection: &Connection, subject: &str) -> Option<String> {
     }
 }
 
-fn print(summary: &Summary<'_>, format: Format) -> ExitCode {
+fn print(settings: &Settings, summary: &Summary<'_>, arguments: &Arguments) -> ExitCode {
     let findings = summary.findings;
-    let written = match format {
+    let written = match arguments.format {
         Format::Text => {
-            let lines: String = in_lines(findings).collect();
+            let lines = match arguments.screen() {
+                Some(screen) => screen.report(Some(settings), findings),
+                None => in_lines(findings).collect(),
+            };
             output::to_stdout(&format!("{lines}{}\n", summary.totals()))
         }
         Format::Json => output::json_to_stdout(&summary.json()),

@@ -2,11 +2,12 @@
 
 use futures_util::{StreamExt as _, stream};
 
-use super::folder::{CONCURRENCY, in_mebibytes, memory};
+use super::folder::CONCURRENCY;
 use super::{AtServer, at_server};
 use crate::base::text::counted;
 use crate::config::Settings;
 use crate::diagnostics::{Code, Finding};
+use crate::pipeline::memory::{in_mebibytes, of_messages};
 
 /// Each of these says something else for each partition.
 const NEVER_MERGED: [Code; 2] = [Code::DurableState, Code::PermissionMissing];
@@ -22,7 +23,7 @@ pub(super) fn describe(settings: &Settings) -> String {
     };
     let of_partitions = |count: u32| {
         let count = usize::try_from(count).unwrap_or(usize::MAX);
-        in_mebibytes(memory(settings).saturating_mul(count))
+        in_mebibytes(of_messages(settings).saturating_mul(count))
     };
     let mut text = format!(
         "{} on {}: a daemon has up to {} of messages in memory, and {} if it runs all partitions\n",

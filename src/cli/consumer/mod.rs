@@ -34,6 +34,7 @@ const CLOSE: Duration = Duration::from_secs(1);
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
     /// Show the durable as the server has it, and its position
+    #[command(alias = "info")]
     Show(Arguments),
     /// Show, field by field, how the durable must change to match the configuration
     Plan(Arguments),
@@ -63,6 +64,11 @@ pub(super) fn run(command: &Command) -> Done {
     let (Command::Show(arguments) | Command::Plan(arguments) | Command::Apply { arguments, .. }) =
         command;
     let settings = arguments.file.load()?.settings;
+    if !matches!(command, Command::Show(_)) {
+        settings
+            .require_sink("a change of the durable")
+            .map_err(super::refuse)?;
+    }
     let narrowed = arguments.partition.narrow(settings);
     let settings = narrowed.map_err(|error| error.report())?;
     super::block_on(connected(command, settings, arguments.format))?.map_err(|error| report(&error))

@@ -76,16 +76,16 @@ fn warn_of_other_durables(session: &Session) {
     let pipelines = session.pipelines.all().iter();
     let durables = pipelines.flat_map(|pipeline| pipeline.settings().pipelines());
     let flags =
-        durables.map(|settings| format!("--consumer {}", shell_word(&settings.consumer.durable)));
+        durables.map(|settings| format!("--durable {}", shell_word(&settings.consumer.durable)));
     let flags = flags.collect::<Vec<_>>().join(" ");
     let arguments = std::env::args_os().skip(1);
     let words: Vec<_> = arguments
         .map(|word| shell_word(&word.to_string_lossy()))
         .collect();
     let line = words.join(" ");
-    // A URL can have credentials. Sequences exclude a filter, and a second `--consumer` adds letters.
+    // A URL can have credentials. Sequences exclude a filter, and a second `--durable` adds letters.
     let remedy = if line.contains('@')
-        || line.contains("--consumer")
+        || line.contains("--durable")
         || words.iter().any(|word| word.parse::<u64>().is_ok())
     {
         format!("select with {flags}")

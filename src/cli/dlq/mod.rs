@@ -45,6 +45,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
     /// List dead letters, newest first
+    #[command(alias = "list")]
     Ls(ls::Arguments),
     /// Count dead letters by reason, cause, stage, origin and subject
     Stats(stats::Arguments),

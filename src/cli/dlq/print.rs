@@ -1,16 +1,14 @@
 //! Formats dead letters as a table or as JSON.
 
-use std::io;
-
-use rustix::termios::tcgetwinsize;
 use serde_json::Value;
 
+use crate::base::terminal;
 use crate::base::text::{json_for_terminal, on_one_line};
 use crate::cli::output::Format;
 use crate::operations::dead_letters::letter::Letter;
 
 /// Columns that the wide table needs, with a short subject.
-const WIDE_COLUMNS: u16 = 120;
+const WIDE_COLUMNS: usize = 120;
 
 /// How dead letters are written. A narrow terminal gets fewer columns, since each letter would take two lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,9 +20,9 @@ pub(super) enum Layout {
 
 impl Layout {
     pub(super) fn new(format: Format) -> Self {
-        match (format, tcgetwinsize(io::stdout())) {
+        match (format, terminal::columns()) {
             (Format::Json, _) => Self::Json,
-            (Format::Text, Ok(size)) if (1..WIDE_COLUMNS).contains(&size.ws_col) => Self::Narrow,
+            (Format::Text, Some(columns)) if columns < WIDE_COLUMNS => Self::Narrow,
             (Format::Text, _) => Self::Wide,
         }
     }

@@ -26,7 +26,7 @@ pub(super) struct SelectionFlags {
     #[arg(long, value_delimiter = ',', value_parser = stages())]
     stage: Vec<String>,
     /// Reason code, or error type of dead letters without a reason
-    #[arg(long, value_delimiter = ',', value_parser = parse_reason)]
+    #[arg(long, value_delimiter = ',', value_parser = parse_reason, value_hint = clap::ValueHint::Other)]
     reason: Vec<String>,
     /// Text in the error; case is ignored
     #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
@@ -47,7 +47,7 @@ pub(super) struct SelectionFlags {
     #[arg(long, value_name = "NAME")]
     from_stream: Vec<String>,
     /// Durable that delivered the original
-    #[arg(long, value_name = "NAME")]
+    #[arg(long = "durable", alias = "consumer", value_name = "NAME")]
     consumer: Vec<String>,
     /// Sequence of the dead letter: 7, 7.., ..9 or 7..9 (both ends included)
     #[arg(long, value_name = "RANGE", value_parser = parse_range)]

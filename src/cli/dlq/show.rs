@@ -3,14 +3,17 @@
 use std::fmt::Write as _;
 use std::io::Write as _;
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use clap::Args;
 use serde_json::Value;
 
+use super::print::json_line;
 use super::target::Target;
 use super::{Failure, Terminal, close};
 use crate::base::json::strict;
 use crate::base::text::{counted, on_one_line};
 use crate::cli::decrypt::Keys;
+use crate::cli::output::Format;
 use crate::dead_letter::Recovered;
 use crate::message::envelope::Headers;
 use crate::operations::dead_letters::letter::Letter;
@@ -46,6 +49,9 @@ pub(in crate::cli) struct Arguments {
     /// Write only the body of the original, byte for byte
     #[arg(long)]
     raw: bool,
+    /// The output format; json has the fields of dlq ls, and the body in base64 if it can be read
+    #[arg(long, value_enum, default_value_t = Format::Text, conflicts_with = "raw")]
+    format: Format,
     #[command(flatten)]
     keys: Keys,
     #[command(flatten)]
@@ -61,6 +67,8 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     let original = separate_kept(letter.original(&mut session, message).await)?;
     let output = if arguments.raw {
         raw(&letter, original)?
+    } else if arguments.format == Format::Json {
+        json(&letter, original).into_bytes()
     } else {
         pretty(&letter, &original).into_bytes()
     };
@@ -85,6 +93,14 @@ fn raw(letter: &Letter, original: Result<Recovered, Kept>) -> Result<Vec<u8>, Dl
         DlqError::refused(format!("the dead letter does not have the body: {why}"))
     })?;
     Ok(body.to_vec())
+}
+
+fn json(letter: &Letter, original: Result<Recovered, Kept>) -> String {
+    let mut facts = letter.facts();
+    let body = raw(letter, original).ok();
+    let body = body.map(|body| BASE64_STANDARD.encode(body));
+    facts.insert("payload_base64".into(), body.into());
+    json_line(facts)
 }
 
 fn pretty(letter: &Letter, original: &Result<Recovered, Kept>) -> String {

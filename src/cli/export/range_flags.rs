@@ -21,7 +21,7 @@ pub(super) struct RangeFlags {
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     since: Option<Timestamp>,
     /// Stored before this time
-    #[arg(long, value_name = "TIME", visible_alias = "until-time", value_parser = parse_time)]
+    #[arg(long, value_name = "TIME", alias = "until-time", value_parser = parse_time)]
     until: Option<Timestamp>,
     /// Stream sequences: 7, 7.., ..9 or 7..9 (both ends included)
     #[arg(long, value_name = "RANGE", value_parser = parse_range)]

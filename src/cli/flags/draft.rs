@@ -34,8 +34,8 @@ pub(in crate::cli) struct Draft {
     subjects: Vec<String>,
     pub(super) start: Option<Start>,
     pub(in crate::cli) is_backfill: bool,
-    sink: &'static str,
-    destination: Destination,
+    /// The name of the sink, and its destination. `None` for a watcher.
+    sink: Option<(&'static str, Destination)>,
     dead_letter: String,
     admin: Option<String>,
 }
@@ -65,14 +65,27 @@ impl Draft {
             subjects,
             start: flags.since.map(Start::Time).or(from_sequence),
             is_backfill: false,
-            sink,
-            destination,
-            dead_letter: flags
-                .dead_letter
-                .clone()
-                .unwrap_or_else(|| format!("dlq.{plain_name}")),
+            sink: Some((sink, destination)),
+            dead_letter: dead_letter_subject(flags, stream),
             admin: flags.admin.clone(),
         })
+    }
+
+    /// A pipeline that watches the durable of an application.
+    pub(super) fn watcher(flags: &PipelineFlags, stream: &str, durable: &str) -> Self {
+        Self {
+            server: Server::new(&flags.server),
+            stream: stream.to_owned(),
+            durable: durable.to_owned(),
+            is_durable_derived: false,
+            may_always_create: false,
+            subjects: Vec::new(),
+            start: None,
+            is_backfill: false,
+            sink: None,
+            dead_letter: dead_letter_subject(flags, stream),
+            admin: flags.admin.clone(),
+        }
     }
 
     /// Notes that the stream could not be read. It can be a work queue, whose messages a derived
@@ -83,7 +96,11 @@ impl Draft {
 
     /// Warns on standard error if `--to` probably does not mean what the user expects.
     pub(in crate::cli) fn warn_of_destination(&self) {
-        if let Some(warning) = self.destination.warning() {
+        if let Some(warning) = self
+            .sink
+            .as_ref()
+            .and_then(|(_, destination)| destination.warning())
+        {
             to_stderr(&format!("Warning: {warning}\n"));
         }
     }
@@ -127,6 +144,13 @@ impl Draft {
     fn write_consumer(&self, text: &mut Text) {
         text.section("consumer");
         text.set("--stream", "stream", self.stream.as_str());
+        if self.sink.is_none() {
+            text.comment(
+                "The durable of an application. jetsink never changes it or pulls from it.",
+            );
+            text.set("--watch", "durable", self.durable.as_str());
+            return text.set("--watch", "mode", "watch");
+        }
         text.comment("The server keeps the position under this name. A new name starts anew.");
         text.set("--durable", "durable", self.durable.as_str());
         if self.may_always_create {
@@ -149,15 +173,18 @@ impl Draft {
     }
 
     fn write_sink(&self, text: &mut Text, secrets: Secrets) {
-        text.section("sink");
-        text.set("--to", "type", self.sink);
-        let keys = match secrets {
-            Secrets::Inline => self.destination.keys(),
-            Secrets::InVariables => self.destination.keys_without_secrets(),
+        let Some((sink, destination)) = &self.sink else {
+            return;
         };
-        let lists = self.destination.lists();
+        text.section("sink");
+        text.set("--to", "type", *sink);
+        let keys = match secrets {
+            Secrets::Inline => destination.keys(),
+            Secrets::InVariables => destination.keys_without_secrets(),
+        };
+        let lists = destination.lists();
         if !keys.is_empty() || !lists.is_empty() {
-            text.section(&format!("sink.{}", self.sink));
+            text.section(&format!("sink.{sink}"));
         }
         for (key, value) in keys {
             let flag = if key == "table" { "--table" } else { "--to" };
@@ -189,6 +216,11 @@ pub(in crate::cli) fn shell_word(text: &str) -> String {
     } else {
         quoted(text)
     }
+}
+
+fn dead_letter_subject(flags: &PipelineFlags, stream: &str) -> String {
+    let usual = || format!("dlq.{}", plain_name(stream));
+    flags.dead_letter.clone().unwrap_or_else(usual)
 }
 
 /// The name of a stream, fit for a table and for a token of a subject.

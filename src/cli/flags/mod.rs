@@ -50,7 +50,7 @@ pub(super) struct PipelineFlags {
     subject: Vec<String>,
     /// The name of the durable consumer; by default it is derived from the stream, the subjects and
     /// the destination
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, alias = "consumer", value_name = "NAME")]
     durable: Option<String>,
     /// Start a new durable at a time such as 2026-11-30, "2026-11-30 14:00" (UTC), yesterday or 2h
     #[arg(long, value_name = "TIME", value_parser = WrittenTime::parse)]
@@ -90,6 +90,11 @@ impl PipelineFlags {
                  instead of these flags",
             ),
         }
+    }
+
+    /// The pipeline that watches this durable. `None` without a stream.
+    pub(super) fn watcher(&self, durable: &str) -> Option<Draft> {
+        Some(Draft::watcher(self, self.stream.as_ref()?, durable))
     }
 
     /// Takes `--since` out, for a command in which it does not describe the pipeline.

@@ -4,11 +4,9 @@ use std::path::{Path, PathBuf};
 
 use super::text::Text;
 use crate::base::secret::server_url::{self, UserInfo};
-use crate::cli::connection::{Choice, ConnectionFlags, PASSWORD_VARIABLE};
+use crate::cli::connection::{Choice, ConnectionFlags, PASSWORD_VARIABLE, TOKEN_VARIABLE};
 
 const LOCAL_SERVER: &str = "nats://127.0.0.1:4222";
-
-const TOKEN_VARIABLE: &str = "NATS_TOKEN";
 
 /// Whether a configuration contains the secrets of URLs, or names variables for them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,10 +21,12 @@ pub(super) struct Server {
     /// Flag, key in `[nats]`, and value.
     options: Vec<(&'static str, &'static str, String)>,
     reads_password_variable: bool,
+    reads_token_variable: bool,
 }
 
 impl Server {
     pub(super) fn new(flags: &ConnectionFlags) -> Self {
+        let flags = flags.with_variables();
         let file = |path: &Option<PathBuf>| path.as_deref().map(absolute);
         let options = [
             ("--creds", "credentials_file", file(&flags.creds)),
@@ -49,6 +49,7 @@ impl Server {
                 .filter_map(|(flag, key, value)| Some((flag, key, value?)))
                 .collect(),
             reads_password_variable: flags.user.is_some() && flags.password_file.is_none(),
+            reads_token_variable: flags.reads_token_variable,
         }
     }
 
@@ -82,6 +83,9 @@ impl Server {
         if self.reads_password_variable {
             text.set("--user", "password_env", PASSWORD_VARIABLE);
         }
+        if self.reads_token_variable {
+            text.set(TOKEN_VARIABLE, "token_env", TOKEN_VARIABLE);
+        }
     }
 
     /// The flags with which `jetsink dlq` reaches the same server. URLs with a secret are left out,
@@ -89,6 +93,7 @@ impl Server {
     pub(super) fn dlq_flags(&self) -> Vec<(&'static str, String)> {
         let server = match &self.choice {
             Choice::Context(_, name) => Some(("--context", name.clone())),
+            Choice::Urls(..) if self.reads_token_variable => None,
             Choice::Urls(_, urls) => match split(urls) {
                 (addresses, None) => Some(("--server", addresses.join(","))),
                 (_, Some(_)) => None,

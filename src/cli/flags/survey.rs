@@ -81,6 +81,16 @@ impl SurveyError {
 }
 
 impl Draft {
+    /// The pipeline that `jetsink run` makes of the same flags.
+    pub(in crate::cli) fn settings(mut self) -> Result<crate::config::Settings, ExitCode> {
+        let survey = self.survey()?.map_err(|error| error.report())?;
+        let text = match survey.dead_letter_stream {
+            Some(_) => self.for_run(),
+            None => self.for_run_without_dead_letters(),
+        };
+        Ok(text.load()?.settings)
+    }
+
     /// Checks the flags, and compares them with the server.
     ///
     /// # Errors

@@ -17,7 +17,6 @@ use crate::cli::progress::Progress;
 use crate::cli::{fail, output};
 use crate::config::Loaded;
 use crate::pipeline::{Backfill, Outcome, Report, Until};
-use crate::telemetry::LogFormat;
 
 const REDRAW: Duration = Duration::from_millis(100);
 /// Between two log lines about the progress, where no terminal shows it.
@@ -35,7 +34,7 @@ pub(super) struct EndFlags {
     until_sequence: Option<u64>,
     /// Stop when the messages from before this time are settled, such as 2026-12-01,
     /// "2026-12-01 14:00" (UTC), today or 1h
-    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    #[arg(long = "until", alias = "until-time", value_name = "TIME", value_parser = parse_time)]
     until_time: Option<Timestamp>,
 }
 
@@ -43,7 +42,7 @@ impl EndFlags {
     /// `None` if the run is not a backfill.
     pub(super) fn until(&self) -> Result<Option<Until>, ExitCode> {
         if self.until_time.is_some_and(|time| time > SystemClock.now()) {
-            let text = "--until-time is in the future, and a backfill covers only what the stream \
+            let text = "--until is in the future, and a backfill covers only what the stream \
                         has now; name an earlier time, or use --until-end";
             return Err(fail(EXIT_USAGE, text));
         }
@@ -63,8 +62,7 @@ pub(super) fn run(file: Option<PathBuf>, loaded: Loaded, until: Until) -> ExitCo
     let durable_source = file.as_ref().map_or("--durable", |_| "consumer.durable");
     let records_use_terminal =
         loaded.settings.sink.chosen().writes_to_stdout() && std::io::stdout().is_terminal();
-    let has_text_log = loaded.settings.logging.format == LogFormat::Text;
-    let has_bar = std::io::stderr().is_terminal() && has_text_log && !records_use_terminal;
+    let has_bar = loaded.settings.logging.is_for_terminal() && !records_use_terminal;
     let code = std::thread::scope(|scope| {
         let (_running, ended) = sync_channel(0);
         let backfill = &backfill;

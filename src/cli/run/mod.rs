@@ -8,7 +8,7 @@ use clap::{ArgGroup, Args};
 use self::backfill::EndFlags;
 use super::flags::{EXIT_USAGE, PipelineFlags};
 use super::partition::PartitionFlag;
-use super::{ConfigFile, Done, EXIT_CONFIG, fail};
+use super::{ConfigFile, Done, EXIT_CONFIG, fail, refuse};
 use crate::nats::BindMode;
 use crate::pipeline::Until;
 
@@ -53,6 +53,7 @@ pub(super) fn run(arguments: &Arguments) -> Done {
     loaded.settings.consumer.apply |= arguments.apply;
     Ok(match until {
         Some(until) => {
+            loaded.settings.require_sink("a backfill").map_err(refuse)?;
             let chosen = arguments.partition.choose(loaded.settings, "a backfill");
             loaded.settings = chosen.map_err(|error| error.report())?;
             backfill::run(file, loaded, until)

@@ -42,7 +42,9 @@ pub(super) fn show(arguments: &Arguments) -> Done {
     }
     let written = match arguments.format {
         Format::Json => output::json_to_stdout(&report),
-        Format::Text => output::to_stdout(&text::of(&report)),
+        Format::Text => {
+            output::to_stdout(&output::with_verdict(report.is_ready(), &text::of(&report)))
+        }
     };
     Ok(if report.is_ready() {
         written

@@ -10,7 +10,7 @@ use super::{Page, render};
 use crate::console::Console;
 use crate::console::params::Params;
 use crate::console::work::{MAX_LETTERS, RedriveRoute, Scope};
-use crate::operations::dead_letters::pipelines::Pipelines;
+use crate::operations::dead_letters::pipelines::{Pipeline, Pipelines};
 
 #[derive(Template)]
 #[template(
@@ -44,7 +44,9 @@ pub(super) async fn show(State(console): State<Arc<Console>>, RawQuery(query): R
     } else {
         Pipelines::default()
     };
+    let watches = |pipeline: &Pipeline| pipeline.settings().consumer.watches();
     let sink = match pipelines.single() {
+        _ if pipelines.all().iter().all(watches) => None,
         Some(pipeline) => Some(format!(
             "the {} sink of the configuration",
             pipeline.settings().sink.name()
@@ -56,7 +58,8 @@ pub(super) async fn show(State(console): State<Arc<Console>>, RawQuery(query): R
     let can_wait = pipelines
         .all()
         .iter()
-        .any(|pipeline| pipeline.settings().dead_letter.is_some());
+        .any(|pipeline| pipeline.settings().dead_letter.is_some())
+        && !pipelines.all().iter().any(watches);
     let prefers_pipeline = sink.is_some()
         && RedriveRoute::recommended(backend, pipelines).await? == RedriveRoute::Pipeline;
     let chosen = match (

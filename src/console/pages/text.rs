@@ -32,7 +32,7 @@ pub(in crate::console) fn long(text: &str) -> String {
 const CONTROLS: [(&str, &str); 4] = [
     ("--through-pipeline", "“Directly into the sink”"),
     ("--wait", "“Wait for the pipeline”"),
-    ("--consumer", "the filter “Durable” with"),
+    ("--durable", "the filter “Durable” with"),
     ("--from-stream", "the filter “Source stream” with"),
 ];
 

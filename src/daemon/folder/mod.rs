@@ -31,6 +31,7 @@ async fn serve(path: &Path, folder: Folder, stop: &CancellationToken) -> Exit {
         Ok(metrics) => metrics,
         Err(exit) => return exit,
     };
+    super::memory_limit::warn_if_too_low(folder.valid().map(|(_, file)| &file.loaded.settings));
     let pipelines = Pipelines::default();
     let admin_stop = CancellationToken::new();
     let mut admin = None;

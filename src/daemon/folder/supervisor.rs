@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::future::pending;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use tokio::task::{JoinError, JoinHandle, spawn_blocking};
-use tokio::time::timeout;
+use tokio::time::{MissedTickBehavior, interval, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 
@@ -23,13 +24,18 @@ use crate::daemon::exit::Exit;
 use crate::daemon::member::{Member, STOP_MARGIN, Shared, Telemetry, Threads};
 use crate::daemon::signals::Listener;
 use crate::daemon::{FLUSH_TIMEOUT, pipeline_status, process, systemd};
-use crate::nats::OwnPulls;
+use crate::nats::{OnGone, OwnPulls};
 use crate::pipeline::longest_stop;
 use crate::telemetry::{Metrics, Reload};
+
+/// How often a pipeline is started again while its stream or its durable does not exist.
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A pipeline that the daemon shows.
 #[derive(Debug)]
 struct Slot {
+    /// The file with which the pipeline was started. `None` if the file was refused.
+    file: Option<PipelineFile>,
     telemetry: Telemetry,
     phase: Phase,
 }
@@ -47,6 +53,15 @@ impl Slot {
             Phase::Active(member) => Some(member),
             Phase::Stopped(_) => None,
         }
+    }
+
+    /// The file of a pipeline that has not started because a stream or its durable is missing. With
+    /// `on_gone = "exit"` the durable may have been deleted, and a new one would lose the position.
+    fn waiting_file(&self) -> Option<&PipelineFile> {
+        let file = self.file.as_ref()?;
+        let waits = matches!(self.phase, Phase::Stopped(Exit::Unavailable))
+            && file.loaded.settings.consumer.on_gone == OnGone::Wait;
+        waits.then_some(file)
     }
 }
 
@@ -85,6 +100,8 @@ impl Supervisor {
     pub(super) async fn run(mut self, mut hangup: Listener, stop: &CancellationToken) -> Exit {
         let mut reading: Option<Reading> = None;
         let mut last_exit = Exit::Success;
+        let mut retries = interval(RETRY_INTERVAL);
+        retries.set_missed_tick_behavior(MissedTickBehavior::Delay);
         while !self.ends.is_empty() {
             tokio::select! {
                 biased;
@@ -103,6 +120,7 @@ impl Supervisor {
                     self.reload(read);
                 }
                 () = hangup.received(), if reading.is_none() => reading = Some(self.read()),
+                _ = retries.tick() => self.retry_waiting(),
             }
         }
         info!("no pipeline is left, so jetsink exits");
@@ -177,6 +195,18 @@ impl Supervisor {
         }
     }
 
+    /// One deployment often creates the streams and the daemon, in any order.
+    fn retry_waiting(&mut self) {
+        for (name, slot) in &self.slots {
+            if let Some(file) = slot.waiting_file() {
+                self.due
+                    .entry(name.clone())
+                    .or_insert_with(|| Ok(file.clone()));
+            }
+        }
+        self.start_due();
+    }
+
     fn start_due(&mut self) {
         for (name, file) in std::mem::take(&mut self.due) {
             if self.must_wait(&name, &file) {
@@ -219,7 +249,7 @@ impl Supervisor {
         };
         info!("the pipeline starts");
         let (member, end) = Member::start(
-            file.loaded,
+            file.loaded.clone(),
             threads,
             &telemetry,
             &self.shared,
@@ -227,7 +257,14 @@ impl Supervisor {
         );
         let phase = Phase::Active(member);
         let name = name.to_owned();
-        self.slots.insert(name.clone(), Slot { telemetry, phase });
+        self.slots.insert(
+            name.clone(),
+            Slot {
+                file: Some(file),
+                telemetry,
+                phase,
+            },
+        );
         self.ends.push(Box::pin(async move { (name, end.await) }));
     }
 
@@ -247,7 +284,14 @@ impl Supervisor {
         if let Some(telemetry) = telemetry {
             telemetry.health.stopped(error);
             let phase = Phase::Stopped(Exit::Configuration);
-            self.slots.insert(name.into(), Slot { telemetry, phase });
+            self.slots.insert(
+                name.into(),
+                Slot {
+                    file: None,
+                    telemetry,
+                    phase,
+                },
+            );
         }
     }
 
@@ -268,12 +312,16 @@ impl Supervisor {
                 info!("the pipeline is removed");
                 return self.forget(name);
             }
-            if exit != Exit::Software {
+            self.mark_stopped(name, exit);
+            if self.slots.get(name).and_then(Slot::waiting_file).is_some() {
+                warn!(
+                    "the pipeline has stopped; the others are not affected. jetsink tries it again every {RETRY_INTERVAL:?}"
+                );
+            } else if exit != Exit::Software {
                 error!(
                     "the pipeline has stopped; the others are not affected. Remove the cause and send SIGHUP"
                 );
             }
-            self.mark_stopped(name, exit);
         });
     }
 

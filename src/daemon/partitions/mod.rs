@@ -67,6 +67,7 @@ async fn serve(source: ConfigSource, settings: Settings, stop: &CancellationToke
     for warning in &settings.warnings {
         warn!("{warning}");
     }
+    super::memory_limit::warn_if_too_low([&settings]);
     let placement = match Placement::of(&settings) {
         Ok(placement) => placement,
         Err(error) => return cannot_start(&error),

@@ -57,6 +57,9 @@ pub struct SequenceInfo {
 #[serde(default)]
 #[expect(missing_docs, reason = "the names are the server's")]
 pub struct ConsumerConfig {
+    /// What the consumer is for.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub description: String,
     pub deliver_subject: Option<String>,
     pub deliver_policy: String,
     pub replay_policy: String,
@@ -140,6 +143,12 @@ impl ConsumerInfo {
         }
     }
 }
+
+/// The description of a durable that a pipeline has created. A watcher recognizes it by this text.
+pub(crate) const PIPELINE_DESCRIPTION: &str = "Read by a pipeline of jetsink";
+/// The description that `dlq init` gives to the advisory durable of a pipeline with a sink.
+pub(crate) const ADVISORIES_DESCRIPTION: &str =
+    "Messages that the server gave up on, read by jetsink";
 
 impl ConsumerConfig {
     /// Whether an acknowledgement also settles all messages delivered before.

@@ -11,6 +11,8 @@ use crate::jetstream::api::{ConsumerConfig, ConsumerInfo, StreamInfo, limit};
 
 /// The ack wait should be longer than this, so that a lost connection can return before the server delivers everything again.
 const SHORT_ACK_WAIT: Duration = Duration::from_secs(1);
+/// Below this ack wait, the server redelivers a message before jetsink can extend the wait.
+const UNUSABLE_ACK_WAIT: Duration = Duration::from_millis(100);
 /// Bytes for the subject and the reply subject of a delivery.
 const ENVELOPE: usize = 1024;
 /// A smaller `max_bytes` leaves no room for a body.
@@ -201,6 +203,13 @@ fn waits(plan: &Plan, config: &ConsumerConfig, findings: &mut Vec<Finding>) {
              write can take longer, and the server would deliver its messages again"
         );
         findings.push(Finding::refusal(Code::AckWaitTooShort, seen, switch_on));
+    } else if ack_wait < UNUSABLE_ACK_WAIT {
+        let seen = format!(
+            "the durable's ack wait is {ack_wait:?}: the server would redeliver each message before jetsink has stored it"
+        );
+        let remedy = "raise it with nats consumer edit --wait 30s, or with ackWait: 30s in the Consumer resource of NACK, \
+                      whose default is 1ns";
+        findings.push(Finding::refusal(Code::AckWaitUnusable, seen, remedy));
     } else if !plan.in_progress && longest * u32::try_from(*batches).unwrap_or(u32::MAX) >= ack_wait
     {
         let seen = format!(

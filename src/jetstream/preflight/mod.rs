@@ -20,6 +20,7 @@ mod stalled;
 mod stream;
 mod target;
 mod versions;
+mod watcher;
 
 #[cfg(test)]
 mod tests;
@@ -47,6 +48,7 @@ pub(crate) use position::{durable_ahead, is_ahead, new_destination};
 pub use retention::removed_schedule;
 pub(crate) use retention::{OVERLAP_REMEDY, overlap_on_work_queue};
 pub use target::{forgets, refuses};
+pub(crate) use watcher::unwatchable;
 
 use crate::diagnostics;
 
@@ -72,6 +74,13 @@ pub fn inspect(plan: &Plan, facts: &Facts) -> Vec<diagnostics::Finding> {
         return findings;
     }
     account::assess(facts, &mut findings);
+    if plan.watches {
+        versions::assess(facts, &mut findings);
+        dead_letters::assess(plan, facts, &mut findings);
+        watcher::assess(plan, facts, &mut findings);
+        findings.sort_by_key(|finding| std::cmp::Reverse(finding.level));
+        return findings;
+    }
     stream::origin(plan, facts, &mut findings);
     partitions::assess(plan, facts, &mut findings);
     retention::assess(plan, facts, &mut findings);

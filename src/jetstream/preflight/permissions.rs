@@ -66,7 +66,7 @@ const DAEMON: &[Row] = &[
     ),
     (
         Required,
-        "{api}.CONSUMER.MSG.NEXT.{durable}",
+        "{api}.CONSUMER.MSG.NEXT.{pulled}",
         "to pull messages",
     ),
     (Required, "$JS.ACK.{durable}.>", "to acknowledge messages"),
@@ -95,11 +95,7 @@ const DAEMON: &[Row] = &[
         "{api}.STREAM.INFO.{stream}",
         "to read the stream's configuration and state",
     ),
-    (
-        TellsMore,
-        "{api}.STREAM.MSG.GET.{stream}",
-        "to find and dead-letter malformed messages",
-    ),
+    (TellsMore, "{api}.STREAM.MSG.GET.{stream}", FAILED_MESSAGES),
     (TellsMore, "{domain}.DIRECT.GET.{stream}", OVER_A_LEAF),
     (
         TellsMore,
@@ -142,6 +138,8 @@ const DAEMON: &[Row] = &[
 
 /// jetsink pulls and settles on the advisory stream too.
 const ADVISORIES: &str = "to learn which messages exceeded max_deliver";
+
+const FAILED_MESSAGES: &str = "to find and dead-letter malformed and exhausted messages";
 
 const OVER_A_LEAF: &str = "to read stored messages over a leaf link";
 
@@ -299,9 +297,16 @@ fn permissions(
     subjects: &[String],
     purpose: &'static str,
 ) -> Vec<Permission> {
-    let rows = rows
-        .iter()
-        .filter_map(|(need, subject, purpose)| Some((*need, filled(subject, plan)?, *purpose)));
+    let rows = rows.iter().filter_map(|(need, subject, purpose)| {
+        // A watcher learns of its messages from the advisories, and reads them from the stream.
+        let is_source = *purpose == ADVISORIES || *purpose == FAILED_MESSAGES;
+        let need = if plan.watches && is_source {
+            Required
+        } else {
+            *need
+        };
+        Some((need, filled(subject, plan)?, *purpose))
+    });
     let mut found: Vec<Permission> = Vec::new();
     for (need, subject, purpose) in rows.chain(
         subjects
@@ -347,6 +352,7 @@ fn filled(subject: &str, plan: &Plan) -> Option<String> {
         ),
         ("{stream}", Some(plan.stream.clone())),
         ("{durable}", Some(durable.clone())),
+        ("{pulled}", (!plan.watches).then(|| durable.clone())),
         ("{reset}", plan.resets.then(|| durable.clone())),
         ("{pinned}", plan.unpins.then(|| durable.clone())),
         ("{created}", plan.may_create.then_some(durable)),

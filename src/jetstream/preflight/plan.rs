@@ -20,6 +20,8 @@ pub struct Plan {
     pub verifies_subjects: bool,
     /// The durable may be created.
     pub may_create: bool,
+    /// The durable is an application's, and jetsink only watches it.
+    pub watches: bool,
     /// jetsink resets the durable to the last acknowledged message (`ack_policy = "all"`).
     pub resets: bool,
     /// jetsink gives up the pin of the durable when it stops (`priority_group`).

@@ -15,7 +15,7 @@ pub(crate) use self::lost::may_be_overtaken;
 // Hidden, like the re-exports in `old_paths`; it is here because this file uses the name too.
 use crate::diagnostics::Warning;
 #[doc(hidden)]
-pub use crate::jetstream::api::StreamSnapshot;
+use crate::jetstream::api::StreamSnapshot;
 
 #[doc(hidden)]
 pub use crate::compat::old_paths::watch::*;

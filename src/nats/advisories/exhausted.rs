@@ -28,12 +28,13 @@ impl AdvisoryReader {
     /// Counts the messages again and again, and dead-letters them where the settings allow that. Does nothing unless the stream is a
     /// work queue. Never ends.
     pub(super) async fn watch_exhausted(&self, every: Duration) {
-        if !self
+        let is_work_queue = self
             .bound
             .stream
             .as_ref()
-            .is_some_and(|stream| stream.config.is_work_queue())
-        {
+            .is_some_and(|stream| stream.config.is_work_queue());
+        // Without a limit, only jetsink's own durable is known to hold no message on purpose.
+        if !is_work_queue || (self.watches && self.bound.info.config.max_deliver <= 0) {
             return std::future::pending().await;
         }
         let checks = if self.bound.info.config.max_deliver > 0 {

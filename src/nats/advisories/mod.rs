@@ -9,6 +9,7 @@
 //!    loop keeps and settles both, and does not know about advisories. If the loop drops the delivery, the advisory comes again.
 //!
 //! `exhausted` counts such messages on a work queue without advisories. Nothing here can stop the normal deliveries (adr/0017).
+//! `watcher` has the ports for a durable from which jetsink takes nothing else.
 
 pub(super) mod advisory;
 mod exhausted;
@@ -18,3 +19,4 @@ pub(super) mod reader;
 mod session;
 pub(super) mod setup;
 mod validation;
+pub(super) mod watcher;

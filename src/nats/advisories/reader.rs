@@ -14,6 +14,7 @@ use tracing::{debug, info, warn};
 use crate::base::backoff::{Backoff, Rng};
 use crate::base::error::chain;
 use crate::delivery::{Budget, Received, Sink};
+use crate::diagnostics::NotReady;
 use crate::nats::durable::bind::BoundConsumer;
 use crate::nats::error::{ApiError, NatsError};
 use crate::nats::isolation::quarantine::Quarantine;
@@ -47,6 +48,8 @@ pub struct AdvisoryReader {
     pub(super) bound: BoundConsumer,
     pub(super) settings: AdvisorySettings,
     pub(super) may_create: bool,
+    /// The durable is an application's, so its advisories are all that the pipeline has.
+    pub(super) watches: bool,
     pub(super) stored: StreamReader,
     pub(super) to_loop: mpsc::Sender<Received>,
     pub(super) sink: Arc<dyn Sink>,
@@ -88,10 +91,24 @@ impl AdvisoryReader {
             bound: bound.clone(),
             settings: settings.clone(),
             may_create,
+            watches: false,
             stored,
             to_loop,
             sink,
             memory,
+        }
+    }
+
+    pub(crate) const fn for_watcher(mut self, watches: bool) -> Self {
+        self.watches = watches;
+        self
+    }
+
+    /// A watcher is not ready while it has a problem. A pipeline with a sink still stores messages.
+    pub(super) fn note_problem(&self, problem: Option<&str>) {
+        if self.watches {
+            let observer = &self.bound.connection.observer;
+            observer.readiness(NotReady::AdvisoriesUnread, problem);
         }
     }
 
@@ -166,6 +183,7 @@ impl AdvisoryReader {
         );
         self.memory.said.lock().clear();
         self.count_bound(true);
+        self.note_problem(None);
         Ok(self.read_all(&advisories, source, budget).await)
     }
 
@@ -193,6 +211,7 @@ impl AdvisoryReader {
                 "advisories cannot be read now, so messages that exceed max_deliver wait for their dead letters: {detail}"
             ),
         };
+        self.note_problem(Some(&text));
         let is_new = std::mem::replace(&mut *self.memory.said.lock(), text.clone()) != text;
         match end {
             _ if !is_new => debug!("{text}"),

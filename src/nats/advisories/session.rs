@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::time::{interval, timeout};
+use tokio::time::{Instant, interval, timeout};
 use tracing::{debug, info, warn};
 
 use crate::base::clock::Timestamp;
@@ -24,6 +24,8 @@ use crate::telemetry::AdvisoryOutcome;
 const LATER: Duration = Duration::from_secs(5);
 /// An advisory is delivered again after this time when jetsink cannot read its message from the stream.
 const MUCH_LATER: Duration = Duration::from_secs(60);
+/// How long one response about the durable serves the advisories of a pull.
+const FACTS_LIFETIME: Duration = Duration::from_millis(250);
 /// How long the sink has to say whether it has a message.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -58,8 +60,13 @@ impl AdvisoryReader {
                 }
                 Err(error) => return error.to_string(),
             };
+            // The state of the durable must be newer than the advisories, and still recent.
+            let mut known = None;
             while let Some(captured) = waiting.pop_front() {
-                let mut validating = Box::pin(self.validate(&captured));
+                known.take_if(|(_, read_at): &mut (Facts, Instant)| {
+                    read_at.elapsed() > FACTS_LIFETIME
+                });
+                let mut validating = Box::pin(self.validate(&captured, &mut known));
                 let judged = loop {
                     tokio::select! {
                         biased;
@@ -104,7 +111,11 @@ impl AdvisoryReader {
         }
     }
 
-    async fn validate(&self, captured: &Received) -> Validated {
+    async fn validate(
+        &self,
+        captured: &Received,
+        known: &mut Option<(Facts, Instant)>,
+    ) -> Validated {
         let envelope = captured.envelope();
         let read = match captured.verdict() {
             Some(_) => Err(NoAdvisory::Malformed("no client can receive it")),
@@ -120,15 +131,28 @@ impl AdvisoryReader {
             Err(NoAdvisory::Other) => return Validated::Done(AdvisoryOutcome::Ignored),
             Err(error) => return Validated::Forged(AdvisoryOutcome::Malformed, error.to_string()),
         };
-        let facts = match self.facts().await {
-            Ok(facts) => facts,
-            Err(later) => return later,
+        let facts = match *known {
+            Some((facts, _)) => facts,
+            None => match self.facts().await {
+                Ok(facts) => known.insert((facts, Instant::now())).0,
+                Err(later) => return later,
+            },
         };
         let (sequence, settled) = (advisory.stream_sequence, &self.bound.guard.settled);
         let mut belief = believe(&advisory, &facts, settled.has(sequence));
         let mut found = None;
         if matches!(belief, AdvisoryValidity::Read { .. }) {
-            match self.stored.get(sequence).await {
+            let stored = self.stored.get(sequence).await;
+            let failure = stored
+                .as_ref()
+                .err()
+                .filter(|error| !matches!(error, ApiError::MessageNotFound));
+            self.note_problem(
+                failure
+                    .map(|error| format!("a failed message cannot be read: {error}"))
+                    .as_deref(),
+            );
+            match stored {
                 Ok(message) => {
                     belief =
                         believe_message(&advisory, &facts, message.stored_at).unwrap_or(belief);

@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::base::subject::SubjectPattern;
+use crate::jetstream::api::ADVISORIES_DESCRIPTION;
 use crate::nats::advisories::names::{advisory_durable, advisory_filter, advisory_subjects};
 use crate::nats::advisories::reader::{AdvisoryReader, EXPIRES};
 use crate::nats::client::connect::Connection;
@@ -16,14 +17,24 @@ use crate::nats::error::{ApiError, NatsError};
 use crate::nats::settings::{BindMode, ConsumerSettings};
 
 /// The ack wait of the advisory durable. jetsink sends in-progress every third of it.
-const ACK_WAIT: Duration = Duration::from_secs(30);
+pub(super) const ACK_WAIT: Duration = Duration::from_secs(30);
 
 /// The configuration of the advisory durable. The server chooses a `max_ack_pending` within its limits, usually 1000.
 #[must_use]
 pub fn advisory_durable_configuration(stream: &str, durable: &str) -> Value {
+    advisory_durable_for(stream, durable, false)
+}
+
+/// The same for a pipeline or a watcher. The description tells them apart.
+pub(crate) fn advisory_durable_for(stream: &str, durable: &str, watches: bool) -> Value {
+    let description = if watches {
+        "Failures of an application, watched by jetsink"
+    } else {
+        ADVISORIES_DESCRIPTION
+    };
     json!({
         "durable_name": advisory_durable(stream, durable),
-        "description": "Messages that the server gave up on, read by jetsink",
+        "description": description,
         "filter_subject": advisory_filter(stream, durable),
         "ack_policy": "explicit",
         "deliver_policy": "all",
@@ -43,13 +54,24 @@ pub async fn create_advisory_durable(
     stream: &str,
     durable: &str,
 ) -> Result<bool, NatsError> {
+    create_advisory_durable_for(connection, advisory_stream, stream, durable, false).await
+}
+
+/// The same for a pipeline or a watcher.
+pub(crate) async fn create_advisory_durable_for(
+    connection: &Connection,
+    advisory_stream: &str,
+    stream: &str,
+    durable: &str,
+    watches: bool,
+) -> Result<bool, NatsError> {
     let name = advisory_durable(stream, durable);
     match connection.api.consumer(advisory_stream, &name).await {
         Ok(_) => return Ok(false),
         Err(ApiError::ConsumerNotFound) => {}
         Err(error) => return Err(error.into()),
     }
-    let mut config = advisory_durable_configuration(stream, durable);
+    let mut config = advisory_durable_for(stream, durable, watches);
     match send_within_limits::<Value>(
         &connection.api,
         (advisory_stream, &name),

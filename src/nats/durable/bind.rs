@@ -9,7 +9,7 @@ use crate::base::subject::without_partition;
 use crate::jetstream::api::{ConsumerInfo, StreamInfo, nanoseconds, version};
 use crate::jetstream::preflight::{
     IMPOSED_REMEDY, ack_all_needs_own_api, ack_all_refused, imposed_threshold, judge_ack_all,
-    vanished_durable, waiting_work_queue,
+    unwatchable, vanished_durable, waiting_work_queue,
 };
 use crate::message::envelope::{Incarnation, SourceNames};
 use crate::nats::client::connect::Connection;
@@ -168,6 +168,11 @@ pub async fn bind(
             ));
         }
     }
+    if settings.watches()
+        && let Some(refusal) = unwatchable(&info, None)
+    {
+        return Err(NatsError::Settings(refusal.text()));
+    }
     let differences = differences(settings, &info.config);
     if !differences.is_empty() {
         let (stream, durable) = (settings.stream.clone(), settings.durable.clone());
@@ -308,6 +313,9 @@ async fn find_or_create(
         (Err(ApiError::ConsumerNotFound), None) if settings.may_create() => {
             vanished_durable(name, durable).text()
         }
+        (Err(ApiError::ConsumerNotFound), None) if settings.watches() => format!(
+            "durable {durable} of stream {name} does not exist; start the application that creates it, or correct consumer.durable"
+        ),
         (Err(ApiError::ConsumerNotFound), None) => {
             let remedy = if settings.mode == BindMode::Bind {
                 "create it, or set consumer.mode = \"create_if_missing\""

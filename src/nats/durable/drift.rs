@@ -9,6 +9,9 @@ pub(in crate::nats) fn differences(
     settings: &ConsumerSettings,
     config: &ConsumerConfig,
 ) -> Vec<String> {
+    if settings.watches() {
+        return Vec::new();
+    }
     let mut found = unusable(settings, config);
     for own in compare(settings, config) {
         // The durable has as many replicas as its stream, and that number is not known here.

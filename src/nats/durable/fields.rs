@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde_json::{Map, Value, json};
 
 use crate::base::clock::Timestamp;
+use crate::jetstream::api::PIPELINE_DESCRIPTION;
 use crate::jetstream::api::{ConsumerConfig, nanoseconds};
 use crate::nats::settings::{ConsumerSettings, ConsumerStorage, DeliverPolicy, HeadersOnly};
 
@@ -275,6 +276,7 @@ pub(in crate::nats) fn new_configuration(
 ) -> Map<String, Value> {
     let config = json!({
         "durable_name": settings.durable,
+        "description": PIPELINE_DESCRIPTION,
         "ack_policy": settings.ack_policy.as_str(),
         "replay_policy": "instant",
         "deliver_policy": "all",

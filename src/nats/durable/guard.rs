@@ -67,7 +67,12 @@ const RECONNECT_WAIT: Duration = Duration::from_secs(5);
 const ASK_AGAIN: Duration = Duration::from_secs(1);
 
 /// Changes of these fields do not matter to a daemon that runs.
-const HARMLESS: [&str; 3] = ["metadata", "num_replicas", "inactive_threshold"];
+const HARMLESS: [&str; 4] = [
+    "description",
+    "metadata",
+    "num_replicas",
+    "inactive_threshold",
+];
 
 /// A response to CONSUMER.INFO.
 #[derive(Clone, Debug)]

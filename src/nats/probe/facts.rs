@@ -355,13 +355,20 @@ impl FactsReader {
             .dead_letters
             .as_ref()
             .and_then(|letters| letters.advisories.as_ref());
-        let durable = async {
-            match place.filter(|(stream, _)| stream != "*") {
-                Some((stream, durable)) => self.consumer(stream, durable).await,
-                None => FetchResult::NotAsked,
-            }
+        let capturing = self.capturing(&exhausted).await;
+        // A watcher cannot run without that durable, so it also asks a stream that is not named.
+        let found = capturing
+            .found()
+            .and_then(|streams| streams.first())
+            .filter(|_| plan.watches);
+        let place = place.and_then(|(stream, durable)| {
+            Some((if stream == "*" { found? } else { stream }, durable))
+        });
+        let durable = match place {
+            Some((stream, durable)) => self.consumer(stream, durable).await,
+            None => FetchResult::NotAsked,
         };
-        join(self.capturing(&exhausted), durable).await
+        (capturing, durable)
     }
 }
 

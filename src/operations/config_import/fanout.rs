@@ -34,7 +34,7 @@ const NEW_DURABLES: &str = "nats.consumer: each pipeline has a new durable, whic
 /// Why a fan-out cannot be translated. nats-sinks refuses the same.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum FanoutError {
-    #[error("sink.type is not \"fanout\", so the result is one file: leave out --out")]
+    #[error("sink.type is not \"fanout\", so the result is one file: leave out --output")]
     NoFanout,
     #[error("{0} is written both in sink and at the top: keep one")]
     Twice(&'static str),

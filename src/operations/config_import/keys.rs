@@ -87,7 +87,7 @@ pub(super) const OF_SINGLE_OBJECTS: &str = "
     sink.s3.max_key_bytes sink.s3.max_metadata_bytes";
 
 const ONE_SINK_EACH: &str =
-    "each sink needs its own pipeline: for the sink fanout, import with --out FOLDER";
+    "each sink needs its own pipeline: for the sink fanout, import with --output FOLDER";
 const NO_WEBSOCKET_HEADERS: &str =
     "jetsink sends no headers with the WebSocket upgrade: authenticate with the keys of [nats]";
 const NO_PROFILES: &str =

@@ -38,6 +38,7 @@ pub(super) struct Writer {
     freeze: Arc<Freeze>,
     pacer: Arc<Pacer>,
     writes: Writes,
+    probes_when_idle: bool,
     metrics: Arc<Metrics>,
     wake_loop: Arc<Notify>,
 }
@@ -63,6 +64,7 @@ impl Writer {
             freeze: Arc::clone(settler.freeze()),
             pacer: Arc::new(Pacer::new(settings.rate_limit)),
             writes: Writes::new(Instant::now()),
+            probes_when_idle: settings.idle_probe,
             metrics: Arc::clone(metrics),
             wake_loop: Arc::clone(wake_loop),
         }
@@ -190,7 +192,7 @@ impl Writer {
 
     /// Whether the sink has had no call for so long that it must be probed.
     pub(super) fn needs_probe(&self, now: Instant) -> bool {
-        self.writes.needs_probe(now)
+        self.probes_when_idle && self.writes.needs_probe(now)
     }
 
     /// Whether a long write is healthy: the destination has asked for a pause, or accepts requests.

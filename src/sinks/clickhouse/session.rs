@@ -72,7 +72,7 @@ impl Server {
             let escaped = password.expose().replace('%', "%25");
             let _taken = url.set_password(Some(&escaped));
         }
-        let client = web::client("clickhouse", &settings.tls, None)?;
+        let client = web::client("clickhouse", &settings.tls, settings.proxy.as_ref())?;
         let names = Names {
             table: settings.table.table.clone(),
             columns: Layout::new(&settings.table)

@@ -35,6 +35,10 @@ pub struct ClickhouseSettings {
     pub(super) url_source: UrlSource,
     #[serde(flatten)]
     pub(super) password: Password,
+    /// A proxy. Not set: jetsink connects directly and ignores the proxy variables of the
+    /// environment. Example: `"http://proxy.example:3128"`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) proxy: Option<Url>,
     #[serde(flatten)]
     pub(super) tls: TlsFiles,
     #[serde(flatten)]
@@ -167,6 +171,7 @@ impl SqlSettings for ClickhouseSettings {
 
     fn check_database_values(&mut self, checks: &mut Checks<'_>) {
         self.check_url_keys(checks);
+        web::check_proxy(self.proxy.as_ref(), checks);
         self.tls.check(checks);
         // In the names and texts of ClickHouse's SQL, a backslash begins an escape.
         let what = "has a name with a backslash";

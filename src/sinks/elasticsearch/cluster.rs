@@ -61,7 +61,7 @@ impl Connection {
 }
 
 fn client(settings: &ElasticsearchSettings) -> Result<Client, Fault> {
-    web::client("elasticsearch", &settings.tls, None).map_err(Fault::sink_down)
+    web::client("elasticsearch", &settings.tls, settings.proxy.as_ref()).map_err(Fault::sink_down)
 }
 
 /// A cluster, with the credentials that were current when this value was made.

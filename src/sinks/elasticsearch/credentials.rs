@@ -50,7 +50,12 @@ fn signer(
         return Ok(None);
     };
     let service = settings.aws_service.as_str();
-    Ok(Some(AwsSigner::new(service, region, key, None)?))
+    Ok(Some(AwsSigner::new(
+        service,
+        region,
+        key,
+        settings.proxy.as_ref(),
+    )?))
 }
 
 impl Credentials {

@@ -71,6 +71,10 @@ pub struct ElasticsearchSettings {
     pub(super) access_key_id: Option<String>,
     #[serde(flatten)]
     pub(super) secret_access_key: SecretAccessKey,
+    /// A proxy. Not set: jetsink connects directly and ignores the proxy variables of the
+    /// environment. Example: `"http://proxy.example:3128"`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) proxy: Option<Url>,
     #[serde(flatten)]
     pub(super) tls: TlsFiles,
     /// How bulk requests are compressed.
@@ -188,6 +192,7 @@ impl Default for ElasticsearchSettings {
             aws_service: AwsService::Es,
             access_key_id: None,
             secret_access_key: SecretAccessKey::default(),
+            proxy: None,
             tls: TlsFiles::default(),
             compression: Compression::None,
             index: Template::default(),
@@ -398,6 +403,7 @@ impl SinkSettings for ElasticsearchSettings {
     fn check_values(&mut self, checks: &mut Checks<'_>) {
         self.check_address(checks);
         self.check_aws(checks);
+        web::check_proxy(self.proxy.as_ref(), checks);
         self.tls.check(checks);
         self.check_index(checks);
         self.check_fields(checks);

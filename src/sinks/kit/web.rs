@@ -41,6 +41,13 @@ pub(in crate::sinks) fn check_url(
     is_url
 }
 
+#[allow(dead_code, reason = "the http sink leaves its proxy to the client")]
+pub(in crate::sinks) fn check_proxy(proxy: Option<&Url>, checks: &mut Checks<'_>) {
+    if let Some(proxy) = proxy {
+        check_url("proxy", proxy, "http://proxy.example:3128", checks);
+    }
+}
+
 /// A client for other destinations than a sink.
 ///
 /// # Errors

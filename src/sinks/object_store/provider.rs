@@ -10,7 +10,7 @@ use object_store::path::Path;
 
 use super::settings::ObjectStoreSettings;
 use crate::base::value::Url;
-use crate::sinks::kit::bucket::{Checksums, Connector, S3Options, configured_key};
+use crate::sinks::kit::bucket::{Checksums, Connector, S3Options};
 
 /// The provider that the scheme of a URL names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,16 +68,12 @@ pub(super) fn open(
     let connector = Connector::new("object_store", &settings.tls, settings.proxy.as_ref())?;
     let store = match provider {
         Provider::S3 => {
-            let key = settings
-                .access_key_id
-                .as_deref()
-                .zip(settings.secret_access_key()?);
             let options = S3Options {
                 default_region: None,
                 encryption: None,
                 endpoint: settings.endpoint.as_ref().map(Url::expose),
                 region: settings.region.as_deref(),
-                key: key.map(|(id, secret)| configured_key(id, &secret)),
+                key: settings.access_key()?,
                 checksums,
             };
             connector.open_s3(options, bucket)

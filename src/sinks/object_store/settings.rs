@@ -18,16 +18,14 @@ use super::store::Store;
 use super::stored_types::changed_types;
 use super::trial::{Access, is_new};
 use super::value_column::Column;
-use crate::base::error::chain;
 use crate::base::reason::ReasonCode;
-use crate::base::secret::Secret;
-use crate::base::value::secret::secret_setting;
 use crate::base::value::{ByteSize, Checks, ConfigDuration, Url};
 use crate::delivery::{BoxFuture, Order, Sink};
 use crate::disposition::{Fault, PartialOutages, Refusal};
 use crate::jetstream::preflight::DestinationHistory;
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::{PayloadMode, Record};
+use crate::sinks::kit::bucket::AccessKey;
 use crate::sinks::kit::parquet::BUILTIN_COLUMNS;
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
@@ -81,7 +79,7 @@ pub struct ObjectStoreSettings {
     /// Example: `"jetsink"`.
     pub access_key_id: Option<String>,
     #[serde(flatten)]
-    secret_access_key: SecretAccessKey,
+    access_key: AccessKey,
     /// The proxy for requests to the store. Not set: jetsink connects directly and ignores the proxy variables of the
     /// environment. Example: `"http://proxy.example:3128"`.
     pub proxy: Option<Url>,
@@ -121,11 +119,6 @@ impl Serialize for ObjectStoreSettings {
     }
 }
 
-secret_setting! {
-    SecretAccessKey, "the secret access key":
-    "secret_access_key_file", "secret_access_key_env", "secret_access_key_credential"
-}
-
 impl Default for ObjectStoreSettings {
     fn default() -> Self {
         Self {
@@ -136,7 +129,7 @@ impl Default for ObjectStoreSettings {
             endpoint: None,
             region: None,
             access_key_id: None,
-            secret_access_key: SecretAccessKey::default(),
+            access_key: AccessKey::default(),
             proxy: None,
             tls: TlsFiles::default(),
             payload_mode: PayloadMode::default(),
@@ -239,18 +232,10 @@ impl ObjectStoreSettings {
         })
     }
 
-    /// Reads the secret of the access key.
-    pub(super) fn secret_access_key(&self) -> Result<Option<Secret>, String> {
-        self.secret_access_key
-            .source()
-            .map(|source| source.read())
-            .transpose()
-            .map_err(|error| {
-                format!(
-                    "the secret of sink.object_store.access_key_id: {}",
-                    chain(&error)
-                )
-            })
+    /// Reads the access key.
+    pub(super) fn access_key(&self) -> Result<Option<object_store::aws::AwsCredential>, String> {
+        self.access_key
+            .read(self.access_key_id.as_deref(), Self::SECTION)
     }
 }
 
@@ -285,7 +270,10 @@ impl UrlSettings for ObjectStoreSettings {
         let for_s3 = [
             ("endpoint", self.endpoint.is_some()),
             ("region", self.region.is_some()),
-            ("access_key_id", self.access_key_id.is_some()),
+            (
+                "access_key_id",
+                self.access_key.has_id(self.access_key_id.as_deref()),
+            ),
         ];
         if let Some((key, _)) = for_s3
             .into_iter()
@@ -305,15 +293,9 @@ impl SinkSettings for ObjectStoreSettings {
         if let Some(endpoint) = &self.endpoint {
             web::check_url("endpoint", endpoint, "http://127.0.0.1:9000", checks);
         }
-        if let Some(proxy) = &self.proxy {
-            web::check_url("proxy", proxy, "http://proxy.example:3128", checks);
-        }
-        checks.require(
-            self.access_key_id.is_some() == self.secret_access_key.source().is_some(),
-            &["access_key_id", "secret_access_key_file"],
-            "is only one of the two parts of an access key",
-            "set access_key_id and secret_access_key_file, or neither",
-        );
+        web::check_proxy(self.proxy.as_ref(), checks);
+        self.access_key
+            .check(self.access_key_id.as_deref(), "", checks);
         self.check_columns(checks);
         checks.require(
             self.all_column_keys().is_empty() || self.format == Format::Parquet,

@@ -61,6 +61,8 @@ struct Shared {
     progressed: AtomicU64,
     /// The loop has ended, so no progress is expected.
     has_ended: AtomicBool,
+    /// The pipeline only watches its durable.
+    is_watcher: AtomicBool,
     /// Why the pipeline has to end.
     fatal: Mutex<Option<String>>,
     /// Set if this is the health of a partition.
@@ -89,6 +91,7 @@ impl Health {
                 born: Instant::now(),
                 progressed: AtomicU64::new(0),
                 has_ended: AtomicBool::new(false),
+                is_watcher: AtomicBool::new(false),
                 fatal: Mutex::default(),
                 assignment: Mutex::default(),
                 missing_columns: Mutex::default(),
@@ -200,6 +203,14 @@ impl Health {
 
     pub(crate) fn has_reason(&self, reason: NotReady) -> bool {
         self.lock().contains_key(&reason)
+    }
+
+    pub(crate) fn note_watcher(&self, is_watcher: bool) {
+        self.shared.is_watcher.store(is_watcher, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_watcher(&self) -> bool {
+        self.shared.is_watcher.load(Ordering::Relaxed)
     }
 
     pub(crate) fn set_assignment(&self, assignment: Assignment) {

@@ -247,7 +247,7 @@ async fn dead_letters_are_confirmed_by_their_own_domain() {
     let sequences = rig.client.publish_many("src.a", oversized(100)).await;
     let mut daemon = way.set("delivery.retry.max", "1s").start(&rig);
     let reason =
-        "stream DLQ of domain leaf confirmed the dead letter instead of a stream of domain hub";
+        "stream DLQ of domain leaf has stored it, and not the stream of domain hub";
     daemon.not_ready_because(reason).await;
 
     other

@@ -2,6 +2,7 @@
 
 pub(crate) mod config_import;
 mod config_import_fanout;
+mod first_steps;
 pub(crate) mod folder;
 mod input_files;
 mod message_tools;

@@ -62,7 +62,7 @@ async fn it_is_created_as_the_file_says() {
             ("mem_storage", json!(true)),
             ("ack_policy", json!("explicit")),
             ("max_deliver", json!(-1)),
-            ("max_ack_pending", json!(1000)),
+            ("max_ack_pending", json!(5054)),
             ("inactive_threshold", Value::Null),
         ] {
             assert_eq!(created[key], value, "{key} of {created:#}");

@@ -143,6 +143,11 @@ async fn a_pipeline_that_is_wrong_or_stopped_holds_no_other_up() {
     rig.client
         .create_stream(&json!({ "name": "LATE", "subjects": ["late.>"] }))
         .await;
+    shows(
+        &mut daemon,
+        &["good: ready", "late: ready", "typo: stopped: "],
+    )
+    .await;
     folder.add("typo");
     daemon.signal(Signal::HUP);
     shows(&mut daemon, &["good: ready", "late: ready", "typo: ready"]).await;

@@ -6,3 +6,4 @@ pub(crate) mod max_deliver;
 mod settings;
 mod size;
 mod stream;
+mod watcher;

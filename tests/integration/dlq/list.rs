@@ -101,7 +101,7 @@ async fn letters_of_every_form_are_listed_newest_first_and_filtered() {
             "{}",
             all.err
         );
-        assert!(all.err.ends_with("nats stream rmm DLQ 6\n"), "{}", all.err);
+        assert!(all.err.ends_with("nats stream get DLQ 6\n"), "{}", all.err);
         let lines = all.lines();
         assert_eq!(lines[0]["form"], "nats-sinks");
         assert_eq!(lines[1]["second_part_sequence"], 5);

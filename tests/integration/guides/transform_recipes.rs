@@ -22,7 +22,7 @@ fn labelled<'a>(example: &'a str, label: &str) -> Option<&'a str> {
 async fn each_recipe_has_at_most_two_lines_and_gives_what_the_page_shows() {
     let rules = blocks(PAGE, "toml");
     let examples = blocks(PAGE, "text");
-    assert_eq!((rules.len(), examples.len()), (12, 12));
+    assert_eq!((rules.len(), examples.len()), (13, 13));
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
     let write = |name: &str, text: &str| std::fs::write(folder.join(name), text).unwrap();
@@ -47,7 +47,7 @@ async fn each_recipe_has_at_most_two_lines_and_gives_what_the_page_shows() {
     write("jetsink.toml", &configuration);
     write("cases.toml", &cases);
     let (has_passed, report) = jetsink(folder, "test cases.toml").await;
-    assert!(has_passed && report.contains("12 passed"), "{report}");
+    assert!(has_passed && report.contains("13 passed"), "{report}");
 
     write(
         "cases.toml",

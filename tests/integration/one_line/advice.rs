@@ -8,6 +8,13 @@ use serde_json::{Value, json};
 use super::shell::{Shell, assert_ended};
 use crate::harness::{Postgres, ServerKind};
 
+/// `init` keeps the password out of the file, and says which variable to set.
+async fn with_database() -> (Shell, Postgres) {
+    let mut shell = Shell::new(ServerKind::New).await;
+    shell.variables.push(("PGPASSWORD", Postgres::PASSWORD));
+    (shell, Postgres::start().await)
+}
+
 async fn publish(shell: &Shell, order: Value) {
     shell.client.publish("orders.new", order.to_string()).await;
 }
@@ -35,7 +42,7 @@ async fn follow_check(shell: &Shell, database: &Postgres) {
 
 #[tokio::test]
 async fn the_way_from_one_line_to_typed_columns_loses_no_field() {
-    let (shell, database) = (Shell::new(ServerKind::New).await, Postgres::start().await);
+    let (shell, database) = with_database().await;
     let flags = format!("--stream ORDERS --to '{}'", database.url());
     let run = "jetsink run --until-end";
     publish(&shell, json!({ "id": 1, "price": 19.99 })).await;
@@ -83,7 +90,7 @@ async fn the_way_from_one_line_to_typed_columns_loses_no_field() {
 
 #[tokio::test]
 async fn the_sample_is_converted_to_the_types_of_the_table() {
-    let (shell, database) = (Shell::new(ServerKind::New).await, Postgres::start().await);
+    let (shell, database) = with_database().await;
     database.sql("CREATE TABLE orders (placed timestamptz, stream text, stream_sequence bigint, timestamp timestamptz, UNIQUE (stream, stream_sequence, timestamp))").await;
     publish(&shell, json!({ "at": 1_797_760_800_000_u64 })).await;
     let init = format!(

@@ -229,7 +229,7 @@ async fn a_new_durable_has_room_for_a_written_max_parked() {
     stores(&bench, &settings, &[]).await;
     assert_eq!(
         bench.client.consumer_info("A", "w").await["config"]["max_ack_pending"],
-        9000
+        14_000
     );
 }
 

@@ -105,9 +105,12 @@ fn remedy(plan: &StreamPlan, error: u64) -> Option<&'static str> {
         INVALID_CONFIGURATION if plan.has_chosen_window => {
             "if the window is too long, give a shorter --duplicate-window, or none"
         }
-        MAX_BYTES_TOO_LARGE | INSUFFICIENT_STORAGE | TOO_MANY_STREAMS | SUBJECTS_OVERLAP => {
-            plan.instead
+        TOO_MANY_STREAMS => {
+            "the account has no stream left. Pipelines can share one dead-letter stream (--stream), \
+             and one advisory stream (dead_letter.advisory_stream); a durable without max_deliver \
+             needs no advisory stream (--without-advisories)"
         }
+        MAX_BYTES_TOO_LARGE | INSUFFICIENT_STORAGE | SUBJECTS_OVERLAP => plan.instead,
         _ => return None,
     })
 }

@@ -14,9 +14,10 @@ use super::DlqError;
 use crate::base::error::chain;
 use crate::config::Settings;
 use crate::jetstream::api::AccountInfo;
+use crate::nats::ApiError;
 use crate::nats::{
     Connection, FactsReader, NatsError, PublisherSettings, advisory_durable,
-    create_advisory_durable, find_capturing_stream, stream_configuration,
+    create_advisory_durable_for, find_capturing_stream, stream_configuration,
 };
 
 /// What was found and created.
@@ -105,6 +106,7 @@ impl Provision<'_> {
             durables,
             mut plan,
             is_named,
+            watches,
         } = advisories;
         if !is_named
             && let Some(subject) = plan.subjects.first()
@@ -120,7 +122,9 @@ impl Provision<'_> {
         .await?;
         let stream = &plan.name;
         for durable in &durables {
-            let is_new = create_advisory_durable(self.connection, stream, source, durable).await?;
+            let created =
+                create_advisory_durable_for(self.connection, stream, source, durable, watches);
+            let is_new = created.await.map_err(explain_filter)?;
             let durable = advisory_durable(source, durable);
             self.events.push(Event::Ready(if is_new {
                 format!("created durable {durable} on {stream}")
@@ -200,4 +204,17 @@ impl Provision<'_> {
                 .push(Event::Warning(format!("warning: {warning}")));
         }
     }
+}
+
+/// The durable has one filter for both kinds of advisories.
+fn explain_filter(error: NatsError) -> DlqError {
+    const FILTER_OUTSIDE_STREAM: u64 = 10093;
+    if matches!(&error, NatsError::Api(ApiError::Refused(refusal)) if refusal.err_code == FILTER_OUTSIDE_STREAM)
+    {
+        return DlqError::refused(format!(
+            "{error}; nats-server 2.9 cannot read one consumer's advisories from this stream: \
+             upgrade the server, or let the stream capture $JS.EVENT.ADVISORY.CONSUMER.>"
+        ));
+    }
+    error.into()
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::streams::{DEAD_LETTERS_NEED, StreamPlan, command};
 use crate::base::subject::SubjectPattern;
 use crate::config::Settings;
-use crate::nats::{PublisherSettings, advisory_durable_configuration, advisory_subjects};
+use crate::nats::{PublisherSettings, advisory_durable_for, advisory_subjects};
 use crate::operations::dead_letters::DlqError;
 use crate::operations::dead_letters::pipelines::Pipeline;
 
@@ -37,6 +37,7 @@ pub(super) struct Advisories<'a> {
     pub(super) plan: StreamPlan,
     /// The configuration names the stream.
     pub(super) is_named: bool,
+    pub(super) watches: bool,
 }
 
 impl Request {
@@ -100,7 +101,7 @@ impl Request {
             let plan = &advisories.plan;
             commands.push_str(&command("stream", &plan.name, &plan.config()));
             for durable in &advisories.durables {
-                let durable = advisory_durable_configuration(advisories.source, durable);
+                let durable = advisory_durable_for(advisories.source, durable, advisories.watches);
                 commands.push_str(&command("consumer", &plan.name, &durable));
             }
         }
@@ -125,6 +126,7 @@ impl Request {
         Some(Advisories {
             source,
             is_named: name.is_some(),
+            watches: settings.consumer.watches(),
             plan: StreamPlan {
                 subjects: subjects.collect(),
                 ..StreamPlan::advisories(name, source, &settings.consumer.durable, replicas)

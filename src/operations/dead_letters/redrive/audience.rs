@@ -13,6 +13,7 @@ use crate::jetstream::preflight::FetchResult;
 use crate::nats::FactsReader;
 use crate::operations::dead_letters::pipelines::Pipeline;
 use crate::operations::dead_letters::session::Session;
+use crate::sinks::NO_SINK;
 
 /// The most streams whose consumers are listed.
 const MAX_STREAMS: usize = 64;
@@ -62,6 +63,8 @@ impl Audience {
         stream: &str,
         subject: &str,
     ) {
+        // A watcher has no pipeline through which the message could go.
+        self.has_recommended |= letter.sink.as_deref() == Some(NO_SINK);
         if !self.streams.contains_key(stream) && self.streams.len() < MAX_STREAMS {
             let receivers = self.list(session, stream).await;
             self.streams.insert(stream.to_owned(), receivers);
@@ -193,12 +196,16 @@ impl Audience {
     }
 }
 
-/// Whether a stream that a configured pipeline reads has another consumer, or may have one.
+/// Whether a stream that a configured pipeline reads has another consumer, or may have one. False
+/// with a watcher, whose messages can only be published.
 pub(crate) async fn has_several_consumers(session: &Session) -> bool {
     let reader = FactsReader::new(&session.connection, session.request_timeout);
     let mut streams = BTreeSet::new();
     for pipeline in session.pipelines.all() {
         let consumer = &pipeline.settings().consumer;
+        if consumer.watches() {
+            return false;
+        }
         if !streams.insert(&consumer.stream) {
             return true;
         }

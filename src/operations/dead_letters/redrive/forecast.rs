@@ -53,6 +53,9 @@ impl Forecasts {
             return Prediction::Unchecked;
         };
         let settings = pipeline.settings();
+        if settings.consumer.watches() {
+            return Prediction::Unchecked;
+        }
         let consumer = &settings.consumer;
         let previewer = self.previewers.entry(index).or_insert_with(|| {
             let opened = Previewer::open(settings, Stages::All, Keys::ExceptEncryption);
@@ -93,6 +96,9 @@ pub(crate) async fn forecast(
     originals: &mut Originals,
     settings: &Settings,
 ) -> Result<Outcome, Kept> {
+    settings
+        .require_sink("a forecast")
+        .map_err(|error| Kept(error.to_string()))?;
     let envelope = envelope(originals, letter, settings).await?;
     let previewer = Previewer::for_subject(
         settings,

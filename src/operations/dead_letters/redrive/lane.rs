@@ -43,6 +43,9 @@ impl Lane {
         is_dry_run: bool,
     ) -> Result<Self, DlqError> {
         let settings = pipeline.settings();
+        settings
+            .require_sink("--through-pipeline")
+            .map_err(|error| DlqError::refused(error.to_string()))?;
         if !is_dry_run
             && settings
                 .partitioned
@@ -51,7 +54,7 @@ impl Lane {
         {
             return Err(DlqError::refused(format!(
                 "each partition has a sink of its own; redrive one at a time, such as with jetsink dlq redrive --through-pipeline \
-                 --partition 0 --consumer {}",
+                 --partition 0 --durable {}",
                 settings.consumer.durable_of(0)
             )));
         }

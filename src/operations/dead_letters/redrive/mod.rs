@@ -247,6 +247,13 @@ impl Request {
         if !self.is_dry_run {
             session.can_delete()?;
         }
+        if let Route::Publish { wait: Some(_), .. } = self.route {
+            // An application's dead letter comes after its settlement, so a settled copy proves nothing.
+            for pipeline in session.pipelines.all() {
+                let allowed = pipeline.settings().require_sink("--wait");
+                allowed.map_err(|error| DlqError::refused(error.to_string()))?;
+            }
+        }
         let publisher = match &self.route {
             Route::Publish { options, wait } => Some(Box::new(
                 Publisher::open(session, options.clone(), *wait).await?,

@@ -160,7 +160,7 @@ impl Awaited {
         };
         if settings.partitioned.is_some() {
             return Err(DlqError::refused(format!(
-                "--wait follows one durable, and each partition has its own; name one, for example with --partition 0 --consumer {}",
+                "--wait follows one durable, and each partition has its own; name one, for example with --partition 0 --durable {}",
                 settings.consumer.durable_of(0)
             )));
         }

@@ -158,9 +158,7 @@ impl CatalogSettings {
         } else {
             self.check_rest(checks);
         }
-        if let Some(proxy) = &self.proxy {
-            web::check_url("proxy", proxy, "http://proxy.example:3128", checks);
-        }
+        web::check_proxy(self.proxy.as_ref(), checks);
         self.tls.check(checks);
         self.storage.check(checks);
     }

@@ -17,11 +17,9 @@ use super::grant::{Grant, Vendor};
 use super::location::Bucket;
 use super::policy::Policy;
 use super::settings::StorageSettings;
-use crate::base::error::chain;
 use crate::base::value::Url;
 use crate::sinks::kit::bucket::{
-    Checksums, Connector, S3Encryption, S3Options, configured_key, demands_checksum, fault,
-    has_status, is_denied,
+    Checksums, Connector, S3Encryption, S3Options, demands_checksum, fault, has_status, is_denied,
 };
 use crate::sinks::kit::tls::TlsFiles;
 
@@ -192,18 +190,12 @@ impl Buckets {
         encryption: Option<S3Encryption>,
     ) -> Result<S3Options<'a>, StorageError> {
         let settings = &self.settings;
-        let key = match (&settings.access_key_id, settings.secret_access_key.source()) {
-            (Some(id), Some(source)) => {
-                let secret = source.read().map_err(|error| {
-                    StorageError::down(format!(
-                        "the secret of sink.iceberg.storage.access_key_id: {}",
-                        chain(&error)
-                    ))
-                })?;
-                Some(configured_key(id, &secret))
-            }
-            _ => vended_key(granted),
-        };
+        let key = settings
+            .access_key
+            .read(settings.access_key_id.as_deref(), "sink.iceberg.storage");
+        let key = key
+            .map_err(StorageError::down)?
+            .or_else(|| vended_key(granted));
         let endpoint = settings.endpoint.as_ref().map(Url::expose);
         let region = settings.region.as_deref();
         Ok(S3Options {

@@ -3,8 +3,8 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::base::value::secret::secret_setting;
 use crate::base::value::{Checks, Url};
+use crate::sinks::kit::bucket::AccessKey;
 use crate::sinks::kit::web;
 
 /// How jetsink reaches the bucket of the table. These settings override what the catalog says.
@@ -20,15 +20,10 @@ pub(in crate::sinks::iceberg) struct StorageSettings {
     /// or the machine's cloud identity. Example: `"jetsink"`.
     pub(super) access_key_id: Option<String>,
     #[serde(flatten)]
-    pub(super) secret_access_key: SecretAccessKey,
+    pub(super) access_key: AccessKey,
     /// Whether jetsink asks a REST catalog for credentials for the bucket, if `access_key_id` is
     /// not set.
     vended_credentials: bool,
-}
-
-secret_setting! {
-    pub(super) SecretAccessKey, "the secret access key":
-    "secret_access_key_file", "secret_access_key_env", "secret_access_key_credential"
 }
 
 impl Default for StorageSettings {
@@ -37,15 +32,15 @@ impl Default for StorageSettings {
             endpoint: None,
             region: None,
             access_key_id: None,
-            secret_access_key: SecretAccessKey::default(),
+            access_key: AccessKey::default(),
             vended_credentials: true,
         }
     }
 }
 
 impl StorageSettings {
-    pub(in crate::sinks::iceberg) const fn uses_vended_credentials(&self) -> bool {
-        self.vended_credentials && self.access_key_id.is_none()
+    pub(in crate::sinks::iceberg) fn uses_vended_credentials(&self) -> bool {
+        self.vended_credentials && !self.access_key.has_id(self.access_key_id.as_deref())
     }
 
     pub(in crate::sinks::iceberg) fn check(&self, checks: &mut Checks<'_>) {
@@ -57,11 +52,7 @@ impl StorageSettings {
                 checks,
             );
         }
-        checks.require(
-            self.access_key_id.is_some() == self.secret_access_key.source().is_some(),
-            &["storage.access_key_id", "storage.secret_access_key_file"],
-            "is only one of the two parts of an access key",
-            "set access_key_id and secret_access_key_file, or neither",
-        );
+        self.access_key
+            .check(self.access_key_id.as_deref(), "storage.", checks);
     }
 }

@@ -167,7 +167,7 @@ fn shared(
 
 /// The key for S3 that the settings name, with the session token of the environment if that token
 /// belongs to the key.
-pub(in crate::sinks) fn configured_key(id: &str, secret: &Secret) -> AwsCredential {
+pub(super) fn configured_key(id: &str, secret: &Secret) -> AwsCredential {
     let is_token_for_key = is_token_for(id, env::var("AWS_ACCESS_KEY_ID").ok().as_deref());
     let token = AmazonS3Builder::from_env().get_config_value(&AmazonS3ConfigKey::Token);
     AwsCredential {

@@ -12,7 +12,8 @@ use crate::disposition::Fault;
 const IDENTITIES: [(&[&str], &str); 3] = [
     (
         &["/latest/api/token", "/latest/meta-data/iam"],
-        "access_key_id and secret_access_key_file, or the variables AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
+        "access_key_id and secret_access_key_file, or the variables AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, \
+         which `aws configure export-credentials --format env` prints",
     ),
     (
         &["/computeMetadata/"],

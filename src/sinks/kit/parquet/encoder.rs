@@ -249,21 +249,25 @@ impl Encoder {
         let fields = self.fields.iter();
         let floats = fields.filter(|field| matches!(field.kind, Type::Float | Type::Double));
         let floats: Vec<_> = floats.map(|field| field.name.as_str()).collect();
-        self.begin(out, &floats)
+        self.begin(out, &floats, 0)
     }
 
     fn begin<W: Write + Send>(
         &self,
         out: W,
         with_nan: &[&str],
+        longest_value: usize,
     ) -> Result<SerializedFileWriter<W>, ParquetError> {
         let schema = schema::message(&self.fields)?;
-        SerializedFileWriter::new(out, schema, Arc::new(schema::properties(with_nan)))
+        let properties = schema::properties(with_nan, longest_value);
+        SerializedFileWriter::new(out, schema, Arc::new(properties))
     }
 
     /// A file with these rows. Blocks.
     pub(in crate::sinks) fn file(&self, rows: RowGroup) -> Result<Vec<u8>, ParquetError> {
-        let mut writer = self.begin(Vec::new(), &rows.columns_with_nan())?;
+        // A buffer that grows is copied each time. Capacity that stays unused costs no memory.
+        let out = Vec::with_capacity(rows.size());
+        let mut writer = self.begin(out, &rows.columns_with_nan(), rows.longest_value())?;
         rows.write(&mut writer)?;
         writer.into_inner()
     }

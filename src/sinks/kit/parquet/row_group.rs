@@ -103,6 +103,18 @@ impl RowGroup {
         self.chunks.iter().map(|chunk| chunk.size).sum()
     }
 
+    /// The length of the longest text or byte string.
+    pub(super) fn longest_value(&self) -> usize {
+        let longest = self.chunks.iter().filter_map(|chunk| {
+            if let Values::Bytes(values) = &chunk.values {
+                values.iter().map(ByteArray::len).max()
+            } else {
+                None
+            }
+        });
+        longest.max().unwrap_or(0)
+    }
+
     /// In the order of the fields.
     pub(in crate::sinks) fn metrics(&self) -> Vec<Metrics> {
         let metrics = |(chunk, field): (&Chunk, &Field)| Metrics {

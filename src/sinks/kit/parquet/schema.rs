@@ -6,7 +6,9 @@ use parquet::basic::{
     Compression, LogicalType, Repetition, TimeUnit, Type as PhysicalType, ZstdLevel,
 };
 use parquet::errors::ParquetError;
-use parquet::file::properties::{EnabledStatistics, WriterProperties};
+use parquet::file::properties::{
+    DEFAULT_PAGE_SIZE, DEFAULT_WRITE_BATCH_SIZE, EnabledStatistics, WriterProperties,
+};
 use parquet::schema::types::{Type as Node, TypePtr};
 
 use super::field::{Field, Type};
@@ -162,9 +164,12 @@ pub(in crate::sinks) fn stored_type(column: &Node) -> Option<Type> {
 }
 
 /// `with_nan` names the columns that can have a NaN.
-pub(super) fn properties(with_nan: &[&str]) -> WriterProperties {
-    let mut properties =
-        WriterProperties::builder().set_compression(Compression::ZSTD(ZstdLevel::default()));
+pub(super) fn properties(with_nan: &[&str], longest_value: usize) -> WriterProperties {
+    // The writer ends a page only between two of its batches, and holds three copies of a page.
+    let batch_size = (DEFAULT_PAGE_SIZE / longest_value.max(1)).clamp(1, DEFAULT_WRITE_BATCH_SIZE);
+    let mut properties = WriterProperties::builder()
+        .set_compression(Compression::ZSTD(ZstdLevel::default()))
+        .set_write_batch_size(batch_size);
     // A dictionary saves nothing where nearly every row has another value.
     for column in [
         "stream_sequence",

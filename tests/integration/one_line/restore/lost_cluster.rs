@@ -10,9 +10,9 @@ use crate::harness::ServerKind;
 use crate::one_line::shell::{Shell, assert_ended};
 
 const ARCHIVE: &str = "jetsink run --stream ORDERS --to archive --until-end";
-const TABLE: &str = "--stream ORDERS --to shop.db --table orders";
+const TABLE: &str = "--stream ORDERS --to sqlite:shop.db --table orders";
 const BUCKET_ARCHIVE: &str = "jetsink run --stream KV_stock --to stock --until-end";
-const MIRROR: &str = "--stream KV_stock --to shop.db --table stock";
+const MIRROR: &str = "--stream KV_stock --to sqlite:shop.db --table stock";
 
 async fn publish_orders(shell: &Shell, numbers: RangeInclusive<u64>) {
     let orders = numbers.map(|id| json!({ "id": id }).to_string().into_bytes());

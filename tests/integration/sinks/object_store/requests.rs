@@ -69,6 +69,31 @@ async fn an_idle_daemon_writes_nothing_and_keeps_its_token_which_no_proxy_sees()
 }
 
 #[tokio::test]
+async fn a_rotated_key_is_read_with_its_id_and_an_idle_probe_can_be_turned_off() {
+    let (rig, bucket) = start().await;
+    let id = rig.folder().join("id");
+    std::fs::write(&id, "old\n").unwrap();
+    let mut settings = bucket.settings(&rig);
+    settings
+        .unset("sink.object_store.access_key_id")
+        .set("sink.object_store.access_key_id_file", id.to_str().unwrap())
+        .set("delivery.idle_probe", false);
+    let mut daemon = Daemon::start(&settings, &[KEY]);
+    daemon.ready().await;
+    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    let before = bucket.requests().len();
+    tokio::time::sleep(std::time::Duration::from_secs(8)).await;
+    assert_eq!(bucket.requests().len(), before);
+
+    std::fs::write(&id, "new\n").unwrap();
+    bucket.intercept(|request| {
+        let signature = request.headers["authorization"].to_str().unwrap();
+        (!signature.contains("Credential=new/")).then(|| error(403, "InvalidAccessKeyId", ""))
+    });
+    stores_messages(&rig, &bucket).await;
+}
+
+#[tokio::test]
 async fn a_proxy_that_is_down_is_named() {
     let (rig, bucket) = start().await;
     let mut settings = bucket.settings(&rig);

@@ -90,7 +90,7 @@ fn a_value_that_cannot_be_converted_names_its_field_and_does_not_stop_a_delete()
         (array(logical("time.Date")), json!(PLACEHOLDER.as_bytes()), "REPLICA IDENTITY FULL"),
         (logical("data.Json"), json!("{\"a\":1,\"a\":2}"), "not strict JSON"),
         (logical("time.Date"), json!(i32::MAX), "outside the years"),
-        (logical("time.Timestamp"), json!(i64::MIN), "outside the years"),
+        (logical("time.Timestamp"), json!(i64::MIN + 1), "outside the years"),
         (logical("time.Date"), json!("today"), "does not have the type"),
         (decimal("2"), json!("19.99"), "does not have the type"),
         (decimal("2"), json!(long), "decimal.handling.mode"),

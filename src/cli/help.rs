@@ -1,0 +1,152 @@
+//! The layout of the help. `-h` is short; `--help` has every flag in full, and all examples.
+
+use clap::{Arg, Command};
+
+use super::connection::ConnectionFlags;
+use super::examples::{self, Example};
+use crate::base::terminal::{USUAL_COLUMNS, wrap};
+
+/// The commands by task, everyday ones first.
+#[rustfmt::skip]
+const GROUPS: [(&str, &[&str]); 6] = [
+    ("Set up and run", &["init", "columns", "check", "run"]),
+    ("Operate", &["status", "top", "dlq", "consumer"]),
+    ("Read and repair", &["export", "audit", "restore"]),
+    ("Configure", &["explain", "test", "show-config", "permissions", "config"]),
+    ("Sign and encrypt", &["keygen", "sign", "verify", "decrypt"]),
+    ("Other", &["plugin", "component-template", "completions"]),
+];
+
+/// clap has one heading for all commands, so the lists come after its own parts.
+const TOP_TEMPLATE: &str = "{about}\n\n{usage-heading} {usage}{after-help}";
+
+const MORE: &str = "`jetsink COMMAND --help` has the flags and more examples.
+The manual is in /usr/share/doc/jetsink, or in docs/ of the source.";
+
+pub(super) fn add_to(top: Command) -> Command {
+    let top = top.mut_subcommands(|command| add_below("jetsink", command));
+    let examples = examples_text(&top, examples::of("jetsink"));
+    let short = format!(
+        "{}\n`jetsink --help` describes the commands, and shows the first steps.",
+        names_by_task(&top)
+    );
+    let long = format!("{}{examples}\n\n{MORE}", commands_by_task(&top));
+    top.help_template(TOP_TEMPLATE)
+        .max_term_width(100)
+        .after_help(short)
+        .after_long_help(long)
+}
+
+fn add_below(parent: &str, command: Command) -> Command {
+    let path = format!("{parent} {}", command.get_name());
+    let examples = examples::of(&path);
+    let command = command
+        .mut_subcommands(|below| add_below(&path, below))
+        .mut_args(shorten);
+    if examples.is_empty() {
+        return command;
+    }
+    let short = examples_text(&command, examples.get(..1).unwrap_or_default());
+    let long = examples_text(&command, examples);
+    command.after_help(short).after_long_help(long)
+}
+
+/// `-h` shows the text of a flag up to its first semicolon or full stop, and only `--server` of the
+/// flags for the connection.
+fn shorten(flag: Arg) -> Arg {
+    let id = flag.get_id().as_str();
+    let is_rare = id != "server" && (ConnectionFlags::IDS.contains(&id) || id == "password_file");
+    let Some(whole) = flag.get_help().map(ToString::to_string) else {
+        return flag;
+    };
+    let end = ["; ", ". "]
+        .iter()
+        .filter_map(|sign| whole.find(sign))
+        .min();
+    let short = whole.get(..end.unwrap_or(whole.len())).unwrap_or_default();
+    let long = flag.get_long_help().cloned();
+    flag.help(short.to_owned())
+        .long_help(long.unwrap_or_else(|| whole.into()))
+        .hide_short_help(is_rare)
+}
+
+fn heading(command: &Command, text: &str) -> String {
+    let style = command.get_styles().get_header();
+    format!("{style}{text}:{style:#}")
+}
+
+fn names_by_task(top: &Command) -> String {
+    let lines = GROUPS.iter().map(|(task, names)| {
+        let gap = " ".repeat(18 - task.len());
+        format!("{}{gap}{}\n", heading(top, task), names.join(", "))
+    });
+    lines.collect()
+}
+
+fn commands_by_task(top: &Command) -> String {
+    let mut text = String::new();
+    for (task, names) in GROUPS {
+        text.push_str(&format!("{}\n", heading(top, task)));
+        for name in names {
+            let about = top.find_subcommand(name).and_then(Command::get_about);
+            let about = about.cloned().unwrap_or_default();
+            text.push_str(&format!("  {name:<18}  {about}\n"));
+        }
+        text.push('\n');
+    }
+    text
+}
+
+fn examples_text(command: &Command, examples: &[Example]) -> String {
+    let mut text = heading(command, "Examples");
+    for (purpose, line) in examples {
+        text.push_str(&format!("\n  # {purpose}\n  {}", continued(line)));
+    }
+    text
+}
+
+/// Breaks a long command line before its flags, so that it can still be pasted into a shell.
+fn continued(line: &str) -> String {
+    let marked = line.replace(" -", "\n-").replace(" >", "\n>");
+    wrap(marked.lines(), USUAL_COLUMNS - "    \\ ".len()).join(" \\\n    ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at_80_columns() -> Command {
+        let mut top = crate::cli::command().term_width(USUAL_COLUMNS);
+        top.build();
+        top
+    }
+
+    #[test]
+    fn every_command_is_in_one_group() {
+        let top = crate::cli::command();
+        let shown = top.get_subcommands().filter(|below| !below.is_hide_set());
+        let mut names: Vec<_> = shown.map(Command::get_name).collect();
+        let mut grouped: Vec<_> = GROUPS
+            .iter()
+            .flat_map(|(_, names)| names.to_vec())
+            .collect();
+        names.sort_unstable();
+        grouped.sort_unstable();
+        assert_eq!(names, grouped);
+    }
+
+    #[test]
+    fn the_help_fits_80_columns() {
+        let mut commands = vec![at_80_columns()];
+        while let Some(mut command) = commands.pop() {
+            for help in [command.render_help(), command.render_long_help()] {
+                for line in help.to_string().lines() {
+                    let fits = line.chars().count() <= USUAL_COLUMNS;
+                    assert!(fits || line.starts_with("Usage:"), "{line}");
+                }
+            }
+            commands.extend(command.get_subcommands().cloned());
+        }
+        assert!(at_80_columns().render_help().to_string().lines().count() < 24);
+    }
+}

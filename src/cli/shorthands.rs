@@ -1,0 +1,80 @@
+//! The short flags of the `nats` command, in every command that has the long flag.
+
+use clap::{Arg, ArgAction, Command};
+
+/// Adds `-s`, `-y` and `--json` to a command and to those below it.
+pub(super) fn add_to(command: Command) -> Command {
+    let command = command
+        .mut_subcommands(add_to)
+        .mut_args(|flag| match flag.get_long() {
+            Some("server") => flag.short('s'),
+            Some("yes") => flag.short('y'),
+            _ => flag,
+        });
+    if command.get_arguments().any(is_format_with_json) {
+        with_json_flag(command)
+    } else {
+        command
+    }
+}
+
+fn is_format_with_json(flag: &Arg) -> bool {
+    let values = flag.get_possible_values();
+    flag.get_id() == "format" && values.iter().any(|value| value.get_name() == "json")
+}
+
+fn with_json_flag(command: Command) -> Command {
+    let mut json = Arg::new("json")
+        .long("json")
+        .action(ArgAction::SetTrue)
+        .conflicts_with("format")
+        .help_heading(None)
+        .help("The same as --format json");
+    // `check` has findings to format only with `--connect`.
+    if command
+        .get_arguments()
+        .any(|flag| flag.get_id() == "connect")
+    {
+        json = json.requires("connect");
+    }
+    command.arg(json).mut_args(|flag| {
+        if is_format_with_json(&flag) {
+            flag.default_value_if("json", "true", "json")
+        } else {
+            flag
+        }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::FromArgMatches as _;
+
+    use crate::cli::{Cli, command};
+
+    /// The arguments that a command gets. `Debug` hides URLs, but not whether there is one.
+    fn parsed(line: &str) -> String {
+        let words = format!("jetsink {line}");
+        let matches = command().try_get_matches_from(words.split(' ')).unwrap();
+        format!("{:?}", Cli::from_arg_matches(&matches).unwrap())
+    }
+
+    #[test]
+    fn other_spellings_mean_the_same() {
+        #[rustfmt::skip]
+        let pairs = [
+            ("dlq list -s nats://a --json", "dlq ls --server nats://a --format json"),
+            ("dlq ls --consumer a", "dlq ls --durable a"),
+            ("dlq redrive -y", "dlq redrive --yes"),
+            ("dlq export --out a", "dlq export --output a"),
+            ("consumer info --json", "consumer show --format json"),
+            ("check --connect --json", "check --connect --format json"),
+            ("init --out a --consumer b", "init --output a --durable b"),
+            ("run --until-time 2026-01-01", "run --until 2026-01-01"),
+        ];
+        for (other, usual) in pairs {
+            assert_eq!(parsed(other), parsed(usual));
+        }
+        assert_ne!(parsed("status"), parsed("status --json"));
+    }
+}

@@ -1,0 +1,85 @@
+//! The ports of a pipeline that watches the durable of an application: it never pulls from that
+//! durable, and takes only the messages that the server gave up on.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_nats::Subscriber;
+use futures_util::StreamExt as _;
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+
+use crate::delivery::{
+    BoxFuture, Budget, ConsumerFacts, ConsumerWatch, Presence, Received, Source, SourceError,
+};
+use crate::message::envelope::Identity;
+use crate::nats::client::connect::SEND;
+use crate::nats::durable::bind::BoundConsumer;
+use crate::nats::error::{ApiError, NatsError};
+
+/// The durable of an application.
+#[derive(Debug)]
+pub(crate) struct Watched(BoundConsumer);
+
+struct GivenUpSource {
+    given_up: mpsc::Receiver<Received>,
+    /// Receives nothing, and ends when the client is dead.
+    sentinel: Subscriber,
+}
+
+impl Watched {
+    /// The lease of a watcher's message is that of its advisory.
+    pub(crate) const ACK_WAIT: Duration = super::setup::ACK_WAIT;
+
+    pub(crate) async fn open(
+        bound: &BoundConsumer,
+        given_up: mpsc::Receiver<Received>,
+    ) -> Result<(Box<dyn Source>, Arc<dyn ConsumerWatch>), NatsError> {
+        let client = &bound.connection.client;
+        let subscribed = timeout(SEND, client.subscribe(client.new_inbox())).await;
+        let sentinel = subscribed.ok().and_then(Result::ok).ok_or(ApiError::Dead)?;
+        Ok((
+            Box::new(GivenUpSource { given_up, sentinel }),
+            Arc::new(Self(bound.clone())),
+        ))
+    }
+}
+
+impl Source for GivenUpSource {
+    fn pull(&mut self, budget: Budget) -> BoxFuture<'_, Result<Vec<Received>, SourceError>> {
+        let has_room = budget.messages > 0 && budget.bytes > 0;
+        Box::pin(async move {
+            tokio::select! {
+                Some(received) = self.given_up.recv(), if has_room => Ok(vec![received]),
+                message = self.sentinel.next() => match message {
+                    Some(_) => Ok(Vec::new()),
+                    None => Err(SourceError::Disconnected { detail: "the subscription has ended".into() }),
+                },
+            }
+        })
+    }
+
+    fn open_pulls(&self) -> usize {
+        0
+    }
+}
+
+impl ConsumerWatch for Watched {
+    /// The backlog and the pulls are the application's. As jetsink's, they would raise its alarms.
+    fn facts(&self) -> BoxFuture<'_, Result<ConsumerFacts, SourceError>> {
+        Box::pin(async move {
+            let facts = self.0.facts().await?;
+            Ok(ConsumerFacts {
+                waiting_pulls: 0,
+                ack_pending: 0,
+                pending: 0,
+                redelivered: 0,
+                ..facts
+            })
+        })
+    }
+
+    fn presence(&self, messages: Vec<Identity>) -> BoxFuture<'_, Vec<Presence>> {
+        self.0.presence(messages)
+    }
+}

@@ -1,0 +1,51 @@
+//! How much memory a daemon needs (docs/internals/guarantees.md#sizing).
+
+use std::fmt;
+
+use crate::config::Settings;
+
+/// The program, its threads and the caches of the allocator.
+const PROCESS_BYTES: usize = 96 << 20;
+/// A sink holds an encoded and often a compressed copy of a batch, and the allocator keeps freed
+/// memory for a while.
+const COPIES: usize = 4;
+
+/// The bytes of messages that a pipeline can have in memory.
+pub(crate) const fn of_messages(settings: &Settings) -> usize {
+    let delivery = &settings.delivery;
+    let batches = delivery
+        .batch_bytes
+        .saturating_mul(delivery.max_in_flight_batches);
+    batches.saturating_add(delivery.parked_bytes)
+}
+
+pub(crate) fn in_mebibytes(bytes: usize) -> String {
+    format!("{} MiB", bytes.div_ceil(1 << 20))
+}
+
+/// The memory of a daemon while all of its pipelines catch up on large messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Peak {
+    pub(crate) bytes: usize,
+}
+
+impl Peak {
+    /// A file with partitions counts once for each partition whose home the daemon is.
+    pub(crate) fn of<'a>(files: impl IntoIterator<Item = &'a Settings>) -> Self {
+        let each = files.into_iter().map(|settings| {
+            let count = settings.consumer.partitions.count.unwrap_or(1);
+            let daemons = settings.partitioned.as_ref().map_or(1, |all| all.daemons);
+            let pipelines = usize::try_from(count.div_ceil(daemons.max(1))).unwrap_or(usize::MAX);
+            of_messages(settings).saturating_mul(pipelines.saturating_mul(COPIES))
+        });
+        Self {
+            bytes: each.fold(PROCESS_BYTES, usize::saturating_add),
+        }
+    }
+}
+
+impl fmt::Display for Peak {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(&in_mebibytes(self.bytes))
+    }
+}

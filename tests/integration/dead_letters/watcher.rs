@@ -1,0 +1,246 @@
+//! `consumer.mode = "watch"`: dead letters for the durable of an application.
+
+use futures_util::StreamExt as _;
+use serde_json::{Value, json};
+use tokio::time::timeout;
+
+use super::max_deliver::{answer, exhaust, take};
+use crate::harness::audit::jetsink;
+use crate::harness::{Daemon, Rig, RigPlan, SOON, ServerKind, Settings, eventually, on_both};
+
+fn application(retention: &str) -> RigPlan {
+    RigPlan::default()
+        .source("retention", retention)
+        .durable("max_deliver", 2)
+}
+
+fn watching(rig: &Rig) -> Settings {
+    let mut settings = Settings::parse(
+        "consumer = { stream = 'SRC', durable = 'w', mode = 'watch' }\n\
+         dead_letter.subject = 'dlq.w'",
+    );
+    let usual: toml::Table = rig.settings().text().parse().unwrap();
+    for section in ["nats", "admin", "logging"] {
+        if let Some(keys) = usual.get(section) {
+            settings.set(section, keys.clone());
+        }
+    }
+    settings
+}
+
+/// Creates the advisory stream. The rig's dead-letter stream differs from what `dlq init` would create.
+async fn initialized(rig: &Rig) -> Settings {
+    let settings = watching(rig);
+    rig.client.api("STREAM.DELETE.DLQ", &Value::Null).await;
+    jetsink(&settings, &["dlq", "init", "--stream", "DLQ"])
+        .await
+        .fine();
+    settings
+}
+
+async fn letters(rig: &Rig, count: usize) -> Vec<Value> {
+    eventually("the dead letters are there", async || {
+        let found = rig.client.messages("DLQ").await;
+        let has_all = found.len() == count;
+        let letters = found.iter().map(|letter| letter.json());
+        has_all
+            .then(|| letters.collect())
+            .ok_or_else(|| format!("{} letters", found.len()))
+    })
+    .await
+}
+
+async fn holds(rig: &Rig, messages: u64) {
+    eventually("the stream has its messages", async || {
+        let state = &rig.client.stream_info("SRC").await["state"];
+        (state["messages"] == messages)
+            .then_some(())
+            .ok_or_else(|| state.to_string())
+    })
+    .await;
+}
+
+/// Fails the next message for good. The server notices that at the pull of a later message.
+async fn fail_one(rig: &Rig) {
+    rig.client.publish("src.a", r#"{"bad":true}"#).await;
+    exhaust(rig, 2).await;
+    rig.client.publish("src.a", "{}").await;
+    answer(rig, &take(rig).await, "+ACK").await;
+}
+
+#[tokio::test]
+async fn an_exhausted_message_leaves_a_work_queue_and_returns_by_a_redrive() {
+    on_both(async |kind: ServerKind| {
+        let rig = application("workqueue")
+            .durable("max_ack_pending", 1)
+            .on(kind)
+            .start()
+            .await;
+        let settings = initialized(&rig).await;
+        let before = rig.client.consumer_info("SRC", "w").await;
+        let mut daemon = Daemon::start(&settings, &[]);
+        daemon.ready().await;
+        fail_one(&rig).await;
+        let letter = &letters(&rig, 1).await[0];
+        assert_eq!(
+            [&letter["reason"], &letter["sink"]],
+            ["deliveries_exhausted", "none"]
+        );
+        holds(&rig, 0).await;
+
+        for refused in ["--through-pipeline", "--wait"] {
+            let ran = jetsink(&settings, &["dlq", "redrive", "--all", "--yes", refused]).await;
+            assert!(
+                ran.err.contains("is not possible with consumer.mode"),
+                "{}",
+                ran.err
+            );
+        }
+        jetsink(&settings, &["dlq", "redrive", "--all", "--yes"])
+            .await
+            .fine();
+        assert_eq!(
+            rig.client.message("SRC", 3).await.unwrap().json(),
+            json!({ "bad": true })
+        );
+
+        // The application's backlog is not the watcher's, and nobody has pulled it.
+        let (_, status) = daemon.status(&[]).await;
+        assert!(status.contains("Watching"), "{status}");
+        let after = rig.client.consumer_info("SRC", "w").await;
+        assert_eq!(
+            (&after["config"], &after["num_pending"]),
+            (&before["config"], &json!(1))
+        );
+        daemon.stop().await;
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_term_of_a_push_consumer_keeps_its_reason_and_the_body_that_the_server_keeps() {
+    for (retention, reason) in [
+        ("limits", "terminated_elsewhere"),
+        ("workqueue", "message_lost"),
+    ] {
+        let rig = application(retention)
+            .durable("deliver_subject", "push")
+            .start()
+            .await;
+        let settings = initialized(&rig).await;
+        let mut pushed = rig.client.core().subscribe("push").await.unwrap();
+        rig.client.publish("src.a", "{}").await;
+        let delivery = timeout(SOON, pushed.next()).await.unwrap().unwrap();
+        answer(&rig, &delivery.reply.unwrap(), "+TERM no such customer").await;
+        holds(&rig, u64::from(retention == "limits")).await;
+
+        let daemon = Daemon::start(&settings, &[]);
+        let letter = &letters(&rig, 1).await[0];
+        assert_eq!(letter["reason"], reason);
+        assert!(letter.to_string().contains("no such customer"), "{letter}");
+        let log = daemon.log_after_stop().await;
+        assert_eq!(
+            log.contains("as soon as the application terminates"),
+            retention == "workqueue"
+        );
+    }
+}
+
+#[tokio::test]
+async fn nothing_is_removed_while_the_dead_letter_stream_is_full() {
+    let rig = application("workqueue").start().await;
+    let settings = initialized(&rig).await;
+    let mut config = rig.client.stream_info("DLQ").await["config"].clone();
+    config["max_msgs"] = 1.into();
+    rig.client.update_stream(&config).await;
+    rig.client.publish("dlq.w", "{}").await;
+    let mut daemon = Daemon::start(&settings, &[]);
+    fail_one(&rig).await;
+    daemon.not_ready_because("dead_letter_unavailable").await;
+    assert!(rig.client.message("SRC", 1).await.is_some());
+
+    config["max_msgs"] = (-1).into();
+    rig.client.update_stream(&config).await;
+    letters(&rig, 2).await;
+    holds(&rig, 0).await;
+    daemon.stop().await;
+}
+
+#[tokio::test]
+async fn a_watcher_needs_its_streams_and_waits_for_the_durable() {
+    let plan = application("limits");
+    let rig = plan.clone().start().await;
+    rig.client.api("CONSUMER.DELETE.SRC.w", &Value::Null).await;
+    let mut refused = Daemon::start(&watching(&rig), &[]);
+    assert_eq!(refused.exit_code().await, Some(69));
+    assert!(refused.log().contains("jetsink dlq init"));
+
+    let mut daemon = Daemon::start(&initialized(&rig).await, &[]);
+    daemon.not_ready_because("consumer_unbound").await;
+    rig.client.create_consumer("SRC", &plan.durable).await;
+    daemon.ready().await;
+    rig.client
+        .api("STREAM.DELETE.advisories-SRC-w", &Value::Null)
+        .await;
+    daemon.not_ready_because("advisories_unread").await;
+    daemon.stop().await;
+}
+
+#[tokio::test]
+async fn other_ack_policies_and_the_durables_of_pipelines_are_refused() {
+    let rig = application("limits")
+        .durable("ack_policy", "all")
+        .start()
+        .await;
+    let mut settings = initialized(&rig).await;
+    assert!(
+        Daemon::start(&settings, &[])
+            .refuses()
+            .await
+            .contains("ack policy all")
+    );
+
+    let mut pipeline = rig.settings();
+    pipeline
+        .set("consumer.durable", "own")
+        .set("consumer.mode", "create_if_missing")
+        .set("dead_letter.subject", "dlq.w");
+    jetsink(&pipeline, &["consumer", "apply", "--yes"])
+        .await
+        .fine();
+    settings.set("consumer.durable", "own");
+    jetsink(&settings, &["dlq", "init", "--stream", "DLQ"])
+        .await
+        .fine();
+    assert!(
+        Daemon::start(&settings, &[])
+            .refuses()
+            .await
+            .contains("belongs to a pipeline")
+    );
+}
+
+#[tokio::test]
+async fn commands_and_keys_that_need_a_sink_are_refused() {
+    let rig = application("limits").start().await;
+    let settings = watching(&rig);
+    for command in [
+        &["audit"][..],
+        &["run", "--until-end"],
+        &["consumer", "apply"],
+    ] {
+        let ran = jetsink(&settings, command).await;
+        assert_eq!(ran.code, Some(78));
+        assert!(ran.err.contains("jetsink has no sink"), "{}", ran.err);
+    }
+    for key in ["sink.file.directory", "consumer.priority_group"] {
+        let ran = jetsink(settings.clone().set(key, "x"), &["check"]).await;
+        assert!(
+            ran.err.contains("does not apply with consumer.mode"),
+            "{}",
+            ran.err
+        );
+    }
+    let permissions = jetsink(&settings, &["permissions"]).await.fine().text();
+    assert!(!permissions.contains("MSG.NEXT.SRC.w"), "{permissions}");
+}
