@@ -28,7 +28,7 @@ pub(super) fn add_to(top: Command) -> Command {
     let examples = examples_text(&top, examples::of("jetsink"));
     let short = format!(
         "{}\n`jetsink --help` describes the commands, and shows the first steps.",
-        names_by_task(&top)
+        names_by_task()
     );
     let long = format!("{}{examples}\n\n{MORE}", commands_by_task(&top));
     top.help_template(TOP_TEMPLATE)
@@ -75,11 +75,11 @@ fn heading(command: &Command, text: &str) -> String {
     format!("{style}{text}:{style:#}")
 }
 
-fn names_by_task(top: &Command) -> String {
-    let lines = GROUPS.iter().map(|(task, names)| {
-        let gap = " ".repeat(18 - task.len());
-        format!("{}{gap}{}\n", heading(top, task), names.join(", "))
-    });
+/// Without styles, because clap wraps too early after a line that ends before a styled text.
+fn names_by_task() -> String {
+    let lines = GROUPS
+        .iter()
+        .map(|(task, names)| format!("{task:<19}{}\n", names.join(", ")));
     lines.collect()
 }
 

@@ -11,10 +11,12 @@ pub(super) fn add_to(command: Command) -> Command {
             Some("yes") => flag.short('y'),
             _ => flag,
         });
-    if command.get_arguments().any(is_format_with_json) {
-        with_json_flag(command)
-    } else {
-        command
+    let format = command
+        .get_arguments()
+        .find(|flag| is_format_with_json(flag));
+    match format.map(Arg::get_display_order) {
+        Some(position) => with_json_flag(command, position),
+        None => command,
     }
 }
 
@@ -23,12 +25,13 @@ fn is_format_with_json(flag: &Arg) -> bool {
     flag.get_id() == "format" && values.iter().any(|value| value.get_name() == "json")
 }
 
-fn with_json_flag(command: Command) -> Command {
+fn with_json_flag(command: Command, position: usize) -> Command {
     let mut json = Arg::new("json")
         .long("json")
         .action(ArgAction::SetTrue)
         .conflicts_with("format")
         .help_heading(None)
+        .display_order(position + 1)
         .help("The same as --format json");
     // `check` has findings to format only with `--connect`.
     if command

@@ -246,8 +246,7 @@ async fn dead_letters_are_confirmed_by_their_own_domain() {
     let (rig, way) = Site::rig(hub, &leaf, "hub").await;
     let sequences = rig.client.publish_many("src.a", oversized(100)).await;
     let mut daemon = way.set("delivery.retry.max", "1s").start(&rig);
-    let reason =
-        "stream DLQ of domain leaf has stored it, and not the stream of domain hub";
+    let reason = "stream DLQ of domain leaf has stored it, and not the stream of domain hub";
     daemon.not_ready_because(reason).await;
 
     other

@@ -22,7 +22,7 @@ async fn much_older_letters_are_not_read() {
     let rig = Rig::start().await;
     // The commands count each message that they read and that is not a dead letter.
     rig.client.publish_many("dlq.src", small(3_000)).await;
-letters(&rig, 1..=1).await;
+    letters(&rig, 1..=1).await;
     for command in [
         &["ls"][..],
         &["stats"],

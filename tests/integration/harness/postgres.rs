@@ -24,7 +24,7 @@ pub(crate) struct Postgres {
 }
 
 impl Postgres {
-pub(crate) const PASSWORD: &str = PASSWORD;
+    pub(crate) const PASSWORD: &str = PASSWORD;
 
     /// Creates a new server and starts it.
     pub(crate) async fn start() -> Self {

@@ -18,8 +18,8 @@ const ENDS: Duration = Duration::from_secs(90);
 pub(super) struct Shell {
     pub(super) server: Server,
     pub(super) client: Client,
-/// Exported to every command.
-pub(super) variables: Vec<(&'static str, &'static str)>,
+    /// Exported to every command.
+    pub(super) variables: Vec<(&'static str, &'static str)>,
     folder: TempDir,
 }
 
@@ -42,8 +42,8 @@ impl Shell {
         Self {
             server,
             client,
-variables: Vec::new(),
-folder: tempfile::tempdir().unwrap(),
+            variables: Vec::new(),
+            folder: tempfile::tempdir().unwrap(),
         }
     }
 
@@ -74,7 +74,7 @@ folder: tempfile::tempdir().unwrap(),
             .env("XDG_CONFIG_HOME", self.folder.path())
             .env("NATS_URL", self.server.url())
             .env_remove("NATS_CONTEXT")
-.envs(self.variables.clone())
+            .envs(self.variables.clone())
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(stderr.reopen().unwrap())
