@@ -1,11 +1,11 @@
-//! A configuration and a table of nats-sinks, taken over as docs/guides/from-nats-sinks.md says.
+//! A configuration and a table of nats-sinks, taken over as docs/guides/migrating.md says.
 
 use serde_json::json;
 
 use crate::cli::config_import::import;
 use crate::harness::{Daemon, Mysql, Rig, Settings};
 
-const GUIDE: &str = include_str!("../../../../docs/guides/from-nats-sinks.md");
+const GUIDE: &str = include_str!("../../../../docs/guides/migrating.md");
 /// The columns and the key that nats-sinks 0.4.3 creates.
 const TABLE: &str = "CREATE TABLE NATS_SINK_EVENTS (STREAM_NAME varchar(255) NOT NULL,
     STREAM_SEQUENCE bigint NOT NULL, SUBJECT text NOT NULL, MESSAGE_ID varchar(512), PRIORITY text,
