@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use crate::harness::{Daemon, Postgres, Rig, RigPlan, Settings};
 
-const GUIDE: &str = include_str!("../../docs/guides/decoding.md");
+const GUIDE: &str = include_str!("../../docs/guides/transform.md");
 const VECTORS: &str = include_str!("../decoding/vectors.jsonl");
 const ORDER_PROTO: &str = include_str!("../decoding/proto/shop/order.proto");
 const DESCRIPTOR_SET: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/decoding/schema.binpb");

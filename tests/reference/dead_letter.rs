@@ -1,4 +1,4 @@
-//! The examples of docs/reference/dead-letter-record.md are what jetsink writes.
+//! The dead letters in docs/reference/formats.md are what jetsink writes.
 
 use bytes::Bytes;
 use jetsink::base::clock::Timestamp;
@@ -67,7 +67,7 @@ fn header_lines(part: &Part) -> String {
 
 #[test]
 fn the_page_shows_what_the_program_writes() {
-    let page = read_page("docs/reference/dead-letter-record.md");
+    let page = read_page("docs/reference/formats.md");
     let (json, original) = (example(Format::Json), example(Format::Original));
     let record: Value = serde_json::from_slice(&json.body).unwrap();
     for (language, block) in [

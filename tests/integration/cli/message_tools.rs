@@ -231,7 +231,7 @@ async fn signed_rig(folder: &Path, snippet: &Table) -> (Rig, Settings, PathBuf) 
     (rig, settings, file)
 }
 
-/// Signs and publishes two messages with the shell lines of docs/guides/signing.md.
+/// Signs and publishes two messages with the shell lines of docs/guides/policy.md.
 fn publish_with(nats: &Path, folder: &Path, server: &str) {
     let script = r#"set -eu
         headers=$("$JETSINK" sign -c jetsink.toml --key-id k1 --key-file k1.key --subject src.new -H 'Nats-Msg-Id: order-17' --payload body)
@@ -520,7 +520,7 @@ const EXPLAINED: &str = include_str!("explained.txt");
 #[test]
 fn a_message_signed_by_python_verifies() {
     let page =
-        fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/guides/signing.md"))
+        fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/guides/policy.md"))
             .unwrap();
     let program = page
         .split("```python\n")

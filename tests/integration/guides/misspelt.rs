@@ -41,11 +41,11 @@ fn recipes() -> Vec<(String, String)> {
     let mut pages: Vec<_> = entries.map(|entry| entry.unwrap().path()).collect();
     pages.push(project.join("README.md"));
     pages.retain(|page| page.extension().is_some_and(|extension| extension == "md"));
-    // Its recipes are parts of a rule, each for a body of its own.
-    pages.retain(|page| !page.ends_with("transform-recipes.md"));
     let mut recipes = Vec::new();
     for page in pages {
         let text = fs::read_to_string(&page).unwrap();
+        // These recipes are parts of a rule, each for a payload of its own.
+        let text = text.replace(super::transform_recipes::section(), "");
         let unindented: Vec<_> = text.lines().map(str::trim_start).collect();
         for block in blocks(&unindented.join("\n"), "toml") {
             if !block.contains("[[case]]") && !misspellings(block).is_empty() {
@@ -167,7 +167,7 @@ impl Site {
         for secret in ["hash.key", "postgres", "elasticsearch"] {
             fs::write(folder.join(secret), "made-up".repeat(5)).unwrap();
         }
-        let schema = blocks(include_str!("../../../docs/guides/decoding.md"), "proto")[0];
+        let schema = blocks(include_str!("../../../docs/guides/transform.md"), "proto")[0];
         fs::write(folder.join("order.proto"), schema).unwrap();
         ["producer-1", "producer-2"].map(|id| {
             let key = SigningKey::generate(Algorithm::Ed25519).unwrap();

@@ -1,16 +1,22 @@
-//! Runs the recipes of docs/guides/transform-recipes.md.
+//! Runs the recipes of docs/guides/transform.md.
 
 use serde_json::{Value, json};
 
 use super::blocks;
 use super::transform::jetsink;
 
-const PAGE: &str = include_str!("../../../docs/guides/transform-recipes.md");
+const PAGE: &str = include_str!("../../../docs/guides/transform.md");
 const PIPELINE: &str = r#"
 nats.servers = ["nats://127.0.0.1:4222"]
 consumer = { stream = "ORDERS", durable = "archive" }
 sink.type = "stdout"
 "#;
+
+/// The section of the page that has the recipes.
+pub(super) fn section() -> &'static str {
+    let (_, rest) = PAGE.split_once("\n## Recipes\n").unwrap();
+    rest.split_once("\n## ").unwrap().0
+}
 
 /// The text after the label with which a line of the example begins.
 fn labelled<'a>(example: &'a str, label: &str) -> Option<&'a str> {
@@ -20,9 +26,9 @@ fn labelled<'a>(example: &'a str, label: &str) -> Option<&'a str> {
 
 #[tokio::test]
 async fn each_recipe_has_at_most_two_lines_and_gives_what_the_page_shows() {
-    let rules = blocks(PAGE, "toml");
-    let examples = blocks(PAGE, "text");
-    assert_eq!((rules.len(), examples.len()), (13, 13));
+    let rules = blocks(section(), "toml");
+    let examples = blocks(section(), "text");
+    assert_eq!((rules.len(), examples.len()), (11, 11));
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
     let write = |name: &str, text: &str| std::fs::write(folder.join(name), text).unwrap();
@@ -47,7 +53,7 @@ async fn each_recipe_has_at_most_two_lines_and_gives_what_the_page_shows() {
     write("jetsink.toml", &configuration);
     write("cases.toml", &cases);
     let (has_passed, report) = jetsink(folder, "test cases.toml").await;
-    assert!(has_passed && report.contains("13 passed"), "{report}");
+    assert!(has_passed && report.contains("11 passed"), "{report}");
 
     write(
         "cases.toml",
@@ -59,8 +65,8 @@ async fn each_recipe_has_at_most_two_lines_and_gives_what_the_page_shows() {
         "{report}"
     );
 
-    write("body.json", labelled(examples[3], "before").unwrap());
-    let explain = "explain --subject r.3 --payload body.json --format json";
+    write("body.json", labelled(examples[2], "before").unwrap());
+    let explain = "explain --subject r.2 --payload body.json --format json";
     let explained: Value = serde_json::from_str(&jetsink(folder, explain).await.1).unwrap();
     let transform = &explained["transform"];
     assert_eq!(transform["steps"][0]["step"], "set_headers");
