@@ -1,6 +1,6 @@
 //! Why a message was rejected: the closed set of reason codes.
 //!
-//! A code is a metric label, the `reason` field of a dead letter and a heading in the reference of reason codes. So its text
+//! A code is a metric label, the `reason` field of a dead letter and a line in the troubleshooting guide. So its text
 //! never changes after a release.
 
 use crate::base::closed_set::closed_set;

@@ -4,19 +4,9 @@
 macro_rules! codes {
     ($($(#[doc = $meaning:literal])* $Member:ident = $code:literal, $levels:literal;)*) => {
         crate::base::closed_set::closed_set! {
-            /// What was found: a closed set with stable texts (docs/reference/findings.md).
+            /// What was found: a closed set with stable texts.
             pub enum Code {
-                $(#[doc = concat!("`", $code, "`")] $Member = $code,)*
-            }
-        }
-
-        #[cfg(feature = "testing")]
-        impl Code {
-            /// The levels and the meaning, in Markdown.
-            pub(crate) const fn row(self) -> (&'static str, &'static str) {
-                match self {
-                    $(Self::$Member => ($levels, concat!($($meaning),*)),)*
-                }
+                $(#[doc = concat!("`", $code, "`: ", $levels)] $Member = $code,)*
             }
         }
     };

@@ -41,19 +41,12 @@ impl Lifetime {
 
 /// All that jetsink says about one code.
 #[derive(Clone, Copy, Debug)]
-#[cfg_attr(
-    not(feature = "testing"),
-    expect(dead_code, reason = "the manual shows the rest")
-)]
 pub(crate) struct Row {
     /// The meaning in a few words.
     pub(crate) title: &'static str,
     pub(crate) part: Part,
     pub(crate) lifetime: Lifetime,
     pub(crate) remedy: &'static str,
-    /// The meaning, and what follows the remedy in the manual. Both are Markdown.
-    pub(crate) cause: &'static str,
-    pub(crate) more: &'static str,
 }
 
 /// Declares codes, each with its [`Row`]. The doc comment of a code is its cause.
@@ -68,7 +61,6 @@ macro_rules! conditions {
                     part: $part:ident,
                     $(lifetime: $lifetime:ident,)?
                     remedy: $remedy:literal,
-                    $(more: $more:literal,)?
                 },
             )*
         }
@@ -94,8 +86,6 @@ macro_rules! conditions {
                         part: super::Part::$part,
                         lifetime: conditions!(@lifetime $($lifetime)?),
                         remedy: $remedy,
-                        cause: concat!($($cause),*),
-                        more: concat!($($more)?),
                     },)*
                 }
             }

@@ -1,5 +1,5 @@
-//! What jetsink tells an operator about a problem. Each code has one row, from which the status,
-//! the logs and the lists of the manual take their words.
+//! What jetsink tells an operator about a problem. Each code has one row, from which the status
+//! and the logs take their words.
 //!
 //! | kind | when | how to report it |
 //! |---|---|---|
@@ -8,7 +8,7 @@
 //! | [`Warning`] | messages flow, but somebody should look | `Health::raise` |
 //!
 //! A sink has no `Health`. It adds a [`SinkNotice`](crate::delivery::SinkNotice), which the pipeline
-//! raises. After you change a row, regenerate the manual as `tests/reference/main.rs` says.
+//! raises. A new reason or warning also needs a line in docs/guides/troubleshooting.md.
 
 mod code;
 mod condition;

@@ -18,9 +18,6 @@ conditions! {
             part: Consumer,
             remedy: "Run jetsink consumer plan to compare the durable with the configuration. If \
                 the server does not respond, check its log.",
-            more: "`jetsink consumer apply` updates the durable. A permission may be missing \
-                too. If the status lists malformed messages, [remove \
-                them](docs/guides/consumers.md#a-malformed-message-stops-the-pipeline).",
         },
         /// The stream or the durable was deleted or replaced.
         ConsumerGone = "consumer_gone" {
@@ -28,8 +25,6 @@ conditions! {
             part: Consumer,
             remedy: "Find out who deleted or replaced the stream or the durable. Then create what \
                 is missing.",
-            more: "See [A durable that has \
-                vanished](docs/guides/consumers.md#a-durable-that-has-vanished).",
         },
         /// Too few replicas of the durable are running. An election causes this briefly.
         NoQuorum = "no_quorum" {
@@ -44,7 +39,6 @@ conditions! {
             part: Stream,
             remedy: "Check that the NATS servers are running and reachable, and that the \
                 addresses and credentials in [nats] are right.",
-            more: "See [connection errors](docs/guides/connecting.md#when-it-does-not-connect).",
         },
         /// The server denies a subject that jetsink needs.
         PermissionDenied = "permission_denied" {
@@ -52,15 +46,12 @@ conditions! {
             part: Consumer,
             remedy: "Grant the denied subject to the NATS user. jetsink permissions -c FILE \
                 prints all subjects that the user needs.",
-            more: "See [permissions](docs/guides/connecting.md#permissions).",
         },
         /// The sink accepts nothing: for example a full disk, a missing table or a wrong password.
         SinkDown = "sink_down" {
             title: "The sink is down",
             part: Sink,
             remedy: "Correct the error that the sink reports. jetsink keeps retrying.",
-            more: "For example, free disk space, create the table or start the server. A \
-                changed `[sink]` section needs a restart.",
         },
         /// One destination, such as a folder, subject or topic, cannot be written. Only its
         /// messages wait.
@@ -68,10 +59,6 @@ conditions! {
             title: "A part of the sink is down",
             part: Sink,
             remedy: "Correct the error that the sink reports. jetsink keeps retrying.",
-            more: "Usually you must create that destination, or grant write access. If the \
-                destination is gone for good, set \
-                [`delivery.give_up_after`](docs/internals/guarantees.md#giving-up) to \
-                dead-letter its messages.",
         },
         /// Messages have failed for 5 seconds or more, and it is unclear whether they or the
         /// destination are at fault. Others continue, except with `delivery.strict`.
@@ -80,7 +67,6 @@ conditions! {
             part: Sink,
             remedy: "Fix the destination. If the messages are wrong, list them in \
                 delivery.dead_letter_sequences and send SIGHUP.",
-            more: "See [A message waits](docs/guides/troubleshooting.md#a-message-waits).",
         },
         /// Another daemon writes to the same directory.
         SinkLocked = "sink_locked" {
@@ -94,8 +80,6 @@ conditions! {
             part: DeadLetters,
             remedy: "Check that the dead-letter stream exists, has room, is not sealed and \
                 captures the subject.",
-            more: "If the status names another pipeline, dead letters are [in a \
-                loop](docs/reference/dead-letter-record.md#letters-that-come-back).",
         },
         /// A message was rejected and there is no dead-letter subject. The message stays on its
         /// stream.
@@ -110,7 +94,6 @@ conditions! {
             title: "Too many messages are rejected",
             part: Checks,
             remedy: "Fix the producer, or fix the policy and restart.",
-            more: "If the rejections are correct, remove `dead_letter.breaker` and restart.",
         },
         /// The server does not confirm acknowledgements.
         AcksUnconfirmed = "acks_unconfirmed" {
@@ -124,8 +107,6 @@ conditions! {
             part: Consumer,
             remedy: "Check the durable's limits for pulls with nats consumer info, and raise the \
                 limit that is exceeded.",
-            more: "`nats consumer edit` raises most limits. `max_waiting` is fixed at creation, \
-                so stop other clients of the durable or create a new durable.",
         },
         /// jetsink is searching for a [malformed
         /// message](docs/internals/guarantees.md#messages-that-break-the-connection).
@@ -142,9 +123,6 @@ conditions! {
             part: Pipeline,
             remedy: "If no write completes, look for locks or overload at the destination. If \
                 nothing is delivered, look for another client of the durable.",
-            more: "Such a client can hold all `max_ack_pending` messages, which `nats consumer \
-                info STREAM DURABLE` shows as outstanding acks. Stop that client, or raise \
-                the limit. If `/livez` fails too, restart jetsink.",
         },
         /// A graceful shutdown is in progress.
         Draining = "draining" {
@@ -158,8 +136,6 @@ conditions! {
             title: "The pipeline has stopped",
             part: Pipeline,
             remedy: "Correct the error that stopped the pipeline, then send SIGHUP.",
-            more: "`jetsink check -c FOLDER --connect` shows a wrong file, or a missing stream \
-                or durable.",
         },
         /// Older messages went to another process or were lost on the way. Newer ones [wait for
         /// them](docs/internals/guarantees.md#catching-up), to keep the order.
@@ -175,8 +151,6 @@ conditions! {
             part: Consumer,
             remedy: "Create the durable again, with a start time before the stream lost its \
                 messages.",
-            more: "See [The durable is ahead of its \
-                stream](docs/guides/troubleshooting.md#the-durable-is-ahead-of-its-stream).",
         },
         /// A [watcher](docs/guides/watching.md) cannot read the advisories or the messages that they
         /// name, so failures get no dead letter yet.

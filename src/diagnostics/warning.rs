@@ -61,7 +61,6 @@ conditions! {
             lifetime: Event,
             remedy: "Restore the earlier transform and count until no message is pending, then \
                 change both together.",
-            more: "See [the steps](docs/guides/partitions.md#choose-and-change-the-numbers).",
         },
         /// jetsink had to create its table or index, or its topic has never had a record, although
         /// the durable has settled messages. The durable does not deliver them again. Names from a
@@ -149,7 +148,6 @@ conditions! {
             part: DeadLetters,
             lifetime: Polled,
             remedy: "Run jetsink dlq stats, then correct the producer or the checks.",
-            more: "See [Working with dead letters](docs/guides/dead-letters.md).",
         },
         /// The backlog is growing and exceeds ten seconds of work.
         FallsBehind = "falls_behind" {
@@ -157,7 +155,6 @@ conditions! {
             part: Sink,
             lifetime: Polled,
             remedy: "Find out what is slow: the sink, the checks or max_ack_pending.",
-            more: "See [It is too slow](docs/guides/troubleshooting.md#it-is-too-slow).",
         },
         /// The durable was paused.
         DurablePaused = "durable_paused" {
@@ -174,8 +171,6 @@ conditions! {
             lifetime: Event,
             remedy: "Do nothing if the reset was intended. A sink that deduplicates recognizes \
                 repeated messages.",
-            more: "[Other sinks store them \
-                twice](docs/guides/troubleshooting.md#messages-are-stored-twice).",
         },
         /// jetsink cannot read the state of stream and durable. Their metrics are stale, and other
         /// warnings may be missing.
@@ -185,8 +180,6 @@ conditions! {
             lifetime: Event,
             remedy: "Check that the server responds, and that the NATS user has the permissions \
                 that jetsink permissions -c FILE prints.",
-            more: "jetsink reads the state from `$JS.API.STREAM.INFO.<stream>` and \
-                `$JS.API.CONSUMER.INFO.<stream>.<durable>`.",
         },
         /// The file of a running pipeline of a
         /// [folder](docs/guides/pipelines.md#when-a-pipeline-is-down-or-wrong) was wrong at the

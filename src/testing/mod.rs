@@ -5,7 +5,6 @@
 
 pub mod builders;
 mod clock;
-pub mod code_tables;
 pub mod conformance;
 mod fault_plan;
 mod journal;

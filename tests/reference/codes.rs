@@ -1,12 +1,10 @@
 //! The pages that list codes and metrics have every one, and no other.
 
 use jetsink::base::reason::ReasonCode;
+use jetsink::diagnostics::{NotReady, Warning};
 use jetsink::telemetry::{Health, Label, Metrics, PublishFailure, PullStatus};
 
-use jetsink::testing::code_tables;
-
 use crate::read_page;
-use crate::tests::compare_or_update;
 
 /// The first cell of each row that begins with a code.
 fn listed(page: &str) -> Vec<&str> {
@@ -14,25 +12,32 @@ fn listed(page: &str) -> Vec<&str> {
     rows.filter_map(|row| row.split('`').next()).collect()
 }
 
+/// The text below a heading of the troubleshooting guide.
+fn section(heading: &str) -> String {
+    let page = read_page("docs/guides/troubleshooting.md");
+    let (_, rest) = page.split_once(&format!("\n## {heading}\n")).unwrap();
+    rest.split("\n## ").next().unwrap().to_owned()
+}
+
 #[test]
 fn every_reason_code_is_explained_in_order() {
-    let page = read_page("docs/reference/reason-codes.md");
-    let sections: Vec<_> = page.split("\n## `").skip(1).collect();
-    let headings: Vec<_> = sections
-        .iter()
-        .filter_map(|section| section.split('`').next())
-        .collect();
+    let text = section("Reason codes");
+    let items = text.lines().filter_map(|line| line.strip_prefix("- `"));
+    let shown: Vec<_> = items.filter_map(|item| item.split('`').next()).collect();
     let codes: Vec<_> = ReasonCode::ALL.iter().map(|code| code.as_str()).collect();
-    assert_eq!(headings, codes);
-    for section in sections {
-        for part in [
-            "**Stage**: ",
-            "**Cause**: ",
-            "**Example**: ",
-            "**What to do**: ",
-        ] {
-            assert!(section.contains(part), "{part} is missing in\n{section}");
-        }
+    assert_eq!(shown, codes);
+}
+
+/// The alerts send their readers to the guide for these codes.
+#[test]
+fn every_readiness_reason_and_warning_is_explained() {
+    let reasons = section("It is not ready");
+    for code in NotReady::ALL {
+        assert!(reasons.contains(&format!("`{code}`")), "{code}");
+    }
+    let warnings = section("It warns");
+    for code in Warning::ALL {
+        assert!(warnings.contains(&format!("`{code}`")), "{code}");
     }
 }
 
@@ -68,30 +73,11 @@ fn every_metric_is_listed_in_order() {
 
 #[test]
 fn the_label_values_of_failures_are_explained() {
-    let pages =
-        read_page("docs/reference/metrics.md") + &read_page("docs/guides/troubleshooting.md");
+    let page = read_page("docs/reference/metrics.md");
     let failures = PublishFailure::all()
         .into_iter()
         .flat_map(PublishFailure::values);
     for value in failures.chain(PullStatus::all().into_iter().flat_map(PullStatus::values)) {
-        assert!(listed(&pages).contains(&value), "{value}");
-    }
-}
-
-#[test]
-fn the_tables_of_findings_reasons_and_warnings_are_current() {
-    for (page, table) in [
-        ("docs/reference/findings.md", code_tables::findings()),
-        ("docs/guides/troubleshooting.md", code_tables::reasons()),
-        ("docs/guides/troubleshooting.md", code_tables::warnings()),
-    ] {
-        let table = table.replace(concat!("](docs", "/"), "](../");
-        compare_or_update(page, |current| {
-            let (before, rest) = current.split_once(table.lines().next().unwrap()).unwrap();
-            let after = rest
-                .split_once("\n\n")
-                .map(|(_, after)| format!("\n{after}"));
-            format!("{before}{table}{}", after.unwrap_or_default())
-        });
+        assert!(listed(&page).contains(&value), "{value}");
     }
 }

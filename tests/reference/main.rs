@@ -1,6 +1,5 @@
 //! Generates the key tables of docs/reference/configuration.md and all of config/jetsink.toml from
-//! the JSON Schema of the configuration, and the tables of codes from `src/diagnostics/`. It tests
-//! that they are current. To rewrite them:
+//! the JSON Schema of the configuration. It tests that they are current. To rewrite them:
 //!
 //! ```sh
 //! JETSINK_UPDATE_REFERENCE=1 cargo test -F _full-tests --test reference
@@ -72,7 +71,7 @@ mod tests {
         assert_eq!(loaded.unwrap().settings.warnings, Vec::<String>::new());
     }
 
-    pub(crate) fn compare_or_update(file: &str, generate: impl FnOnce(&str) -> String) {
+    fn compare_or_update(file: &str, generate: impl FnOnce(&str) -> String) {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(file);
         let current = fs::read_to_string(&path).unwrap();
         let generated = generate(&current);

@@ -1,7 +1,7 @@
 //! Finds what is wrong with a stream, its durable and the dead-letter stream. Pure: it does not talk to the server.
 //!
 //! `nats` reads the [`Facts`] from the server. `jetsink check --connect` shows the findings, and the daemon logs them at its
-//! start. docs/reference/findings.md explains every code.
+//! start. `diagnostics/code.rs` explains every code.
 
 mod account;
 mod ack_all;

@@ -1,4 +1,4 @@
-//! Runs the commands of docs/reference/dlq.md with the real `nats` command, if it is installed.
+//! Runs the commands of docs/guides/dead-letters.md with the real `nats` command, if it is installed.
 
 use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
@@ -14,14 +14,8 @@ use tokio::time::timeout;
 use crate::harness::{Client, RigPlan, SOON, Server, ServerPlan, dlq, eventually, letter, tool};
 
 /// The beginning of each command, and a text that its output must contain.
-const SHOWS: [(&str, &str); 9] = [
+const SHOWS: [(&str, &str); 4] = [
     ("nats sub dlq.orders", "Jetsink-Reason: payload_too_large"),
-    ("nats sub --stream ORDERS_DLQ --all", "seq: 3"),
-    (
-        "nats sub --stream ORDERS_DLQ --since",
-        "Jetsink-Stage: size",
-    ),
-    ("nats stream view ORDERS_DLQ", "jetsink.dead_letter.v1"),
     (
         "nats stream get ORDERS_DLQ 1 --json | jq -r .data | base64 -d | jq '{",
         "\"reason\": \"payload_too_large\"",
@@ -30,11 +24,6 @@ const SHOWS: [(&str, &str); 9] = [
         "nats stream get ORDERS_DLQ 1 --json | jq -r .data | base64 -d | jq -r .payload_base64",
         "{\"order\":1}",
     ),
-    (
-        "nats stream get ORDERS_DLQ 1",
-        "Jetsink-Reason: payload_too_large",
-    ),
-    ("nats stream info ORDERS_DLQ", "Messages:"),
     ("nats stream rmm ORDERS_DLQ 1", ""),
 ];
 
@@ -62,7 +51,7 @@ async fn shell(server: &Server, folder: &Path, line: &str) -> Output {
 
 /// The lines of the page that begin with `nats `.
 fn commands() -> Vec<&'static str> {
-    let page = include_str!("../../../docs/reference/dlq.md");
+    let page = include_str!("../../../docs/guides/dead-letters.md");
     let (_, own) = page.split_once("\n## With the nats command\n").unwrap();
     own.lines()
         .filter(|line| line.starts_with("nats "))
@@ -116,24 +105,10 @@ async fn every_command_of_the_page_shows_what_it_promises() {
                 client.store_parts("dlq.orders", own(number)).await;
                 Err::<(), _>(String::new())
             });
-            let output = tokio::select! {
+            tokio::select! {
                 output = watching => output,
                 () = publishing => panic!("{line} saw nothing"),
-            };
-            // On a busy machine these dead letters fill more than one page, and `nats stream view` would ask before it shows the
-            // next page.
-            client
-                .delete_many("ORDERS_DLQ", &(4..=number).collect::<Vec<_>>())
-                .await;
-            output
-        } else if line.starts_with("nats stream view") {
-            // `nats stream view` shows pages only on a terminal.
-            shell(
-                &server,
-                &folder,
-                &format!("script --quiet --return --command '{line}' /dev/null"),
-            )
-            .await
+            }
         } else {
             shell(&server, &folder, line).await
         };

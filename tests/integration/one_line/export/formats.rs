@@ -6,7 +6,7 @@ use super::assert_no_consumer;
 use crate::harness::{ServerKind, Tmpfs};
 use crate::one_line::shell::{Shell, assert_ended};
 
-const GUIDE: &str = include_str!("../../../../docs/guides/export.md");
+const GUIDE: &str = include_str!("../../../../docs/guides/restore.md");
 
 #[tokio::test]
 async fn the_commands_of_the_guide_write_their_files_whole_or_not_at_all() {
@@ -15,6 +15,7 @@ async fn the_commands_of_the_guide_write_their_files_whole_or_not_at_all() {
     let mut printed = String::new();
     // The example's date must not depend on the clock of this machine.
     let guide = GUIDE.replace("2026-11-01", "2020-11-01");
+    let (_, guide) = guide.split_once("\n## Exporting\n").unwrap();
     for line in guide.lines().filter(|line| line.starts_with("jetsink ")) {
         printed.push_str(&shell.run(line).await.fine().text());
     }

@@ -1,4 +1,4 @@
-//! Runs docs/guides/history-in-a-bucket.md, and the rebuild of docs/guides/restore.md.
+//! Runs the archive, the replay and the rebuild of docs/guides/restore.md.
 
 use std::fs;
 
@@ -7,14 +7,13 @@ use serde_json::Value;
 use super::write_config;
 use crate::guides::blocks;
 use crate::guides::nats_command::folder_of_nats;
-use crate::harness::{Bucket, ServerKind, tool};
+use crate::harness::{Bucket, ServerKind};
 use crate::one_line::shell::Shell;
 
-const HISTORY: &str = include_str!("../../../../docs/guides/history-in-a-bucket.md");
-const RESTORING: &str = include_str!("../../../../docs/guides/restore.md");
+const GUIDE: &str = include_str!("../../../../docs/guides/restore.md");
 
 #[tokio::test]
-async fn the_history_is_archived_audited_queried_and_restored() {
+async fn the_history_is_archived_audited_and_restored() {
     let nats = folder_of_nats();
     let bucket = Bucket::start().await;
     let shell = Shell::new(ServerKind::New).await;
@@ -22,13 +21,13 @@ async fn the_history_is_archived_audited_queried_and_restored() {
     let config = format!(
         "{}\nendpoint = {:?}\naccess_key_id = 'jetsink'\nsecret_access_key_file = {:?}\n\
          [delivery]\nlinger = '0s'\n",
-        blocks(HISTORY, "toml")[0].replace("nats://127.0.0.1:4222", &shell.server.url()),
+        blocks(GUIDE, "toml")[0].replace("nats://127.0.0.1:4222", &shell.server.url()),
         bucket.endpoint(),
         bucket.key()
     );
     fs::write(shell.path("archive.toml"), config).unwrap();
     let script = |block: &str| format!("set -e; PATH=$PATH:{}\n{block}", nats.display());
-    let [create, archive, audit, restore] = blocks(HISTORY, "sh")[..] else {
+    let [create, archive, audit, restore, rebuild, ..] = blocks(GUIDE, "sh")[..] else {
         panic!("the guide has other commands");
     };
 
@@ -42,16 +41,6 @@ async fn the_history_is_archived_audited_queried_and_restored() {
         .fine();
     shell.client.api("STREAM.PURGE.ORDERS", &Value::Null).await;
     shell.run(&script(audit)).await.fine();
-
-    let folder = bucket.folder().display().to_string();
-    let query = blocks(HISTORY, "sql")[0].replace("s3://events", &folder);
-    fs::write(shell.path("query.sql"), query).unwrap();
-    let duckdb = tool("duckdb");
-    let query = format!("{} -csv -noheader < query.sql", duckdb.display());
-    let days = shell.run(&query).await.fine().text();
-    let totals = days.lines().map(|day| day.rsplit(',').next().unwrap());
-    let total: f64 = totals.map(|total| total.parse::<f64>().unwrap()).sum();
-    assert_eq!(total.to_string(), "22.5");
 
     let restore = restore
         .replace("2026-11-01", "1d")
@@ -67,7 +56,7 @@ async fn the_history_is_archived_audited_queried_and_restored() {
         "table",
         "sink = { type = 'sqlite', sqlite = { path = 'a.db', table = 'a' } }",
     );
-    let rebuild = format!("{} --yes", blocks(RESTORING, "sh")[0]);
+    let rebuild = format!("{rebuild} --yes");
     let rebuilt = shell.run(&rebuild).await.fine().text();
     assert!(rebuilt.starts_with("wrote 3 messages"), "{rebuilt}");
 
