@@ -1,4 +1,4 @@
-//! Runs the examples of docs/guides/cloudevents.md.
+//! Runs the examples of docs/guides/table-recipes.md#cloudevents.
 
 use std::path::Path;
 
@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::blocks;
 use crate::harness::{Daemon, RigPlan, Settings};
 
-const PAGE: &str = include_str!("../../../docs/guides/cloudevents.md");
+const PAGE: &str = include_str!("../../../docs/guides/table-recipes.md");
 
 #[derive(Clone, Copy)]
 enum Mode {
@@ -41,7 +41,8 @@ fn rows(path: &Path) -> Vec<String> {
 }
 
 async fn events_become_rows(mode: Mode) {
-    let [common, structured, binary] = blocks(PAGE, "toml")[..] else {
+    let (_, section) = PAGE.split_once("\n## CloudEvents\n").unwrap();
+    let [common, structured, binary] = blocks(section, "toml")[..] else {
         panic!("the page has another number of examples");
     };
     let rig = RigPlan::default().start().await;

@@ -3,16 +3,15 @@
 use serde_json::{Value, json};
 
 use super::database::Database;
-use crate::guides::blocks;
+use super::recipe;
 use crate::harness::audit::{audit, counts, jetsink};
 use crate::harness::{Daemon, Rig, RigPlan, Settings};
 
-const PAGE: &str = include_str!("../../../../docs/guides/debezium.md");
 pub(super) const SUBJECT: &str = "src.customers";
 
 /// The example of the guide, for the stream of a rig. jetsink creates its durable `mirror`.
 pub(super) fn settings(rig: &Rig, database: &Database) -> Settings {
-    let example = blocks(PAGE, "toml")[0].replace("table = \"customers\"", "table = \"mirror\"");
+    let example = recipe("DebeziumStream").replace("table = \"customers\"", "table = \"mirror\"");
     let mut settings = rig.settings_with_usual_limits();
     settings
         .merge(&database.settings(&example))

@@ -1,4 +1,4 @@
-//! Runs the examples of docs/guides/table-recipes.md and debezium.md on each database.
+//! Runs the examples of docs/guides/table-recipes.md on each database.
 
 mod bucket;
 mod commands;
