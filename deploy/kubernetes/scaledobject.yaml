@@ -8,7 +8,7 @@ spec:
     name: jetsink
   # At 0 nobody reports how many messages wait.
   minReplicaCount: 1
-  # Not more than consumer.max_ack_pending allows: docs/reference/kubernetes.md#autoscaling
+  # Not more than consumer.max_ack_pending allows: docs/guides/kubernetes.md#autoscaling
   maxReplicaCount: 3
   triggers:
     - type: prometheus

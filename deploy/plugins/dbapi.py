@@ -3,8 +3,8 @@
 
     python3 dbapi.py orders.db
 
-It writes to SQLite. For another database, change the first part, as docs/reference/exec-sink.md
-shows for Oracle. docs/reference/plugin-protocol.md describes the protocol.
+It writes to SQLite. For another database, change the first part.
+docs/guides/exec-sink.md describes how, and the protocol.
 """
 
 import json

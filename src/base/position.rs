@@ -3,7 +3,7 @@
 use std::fmt;
 
 /// Where in a message the cause of a rejection is. A dead letter has it as text, such as `byte:17`
-/// (docs/reference/dead-letter-record.md).
+/// (docs/reference/formats.md#dead-letters).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Position {

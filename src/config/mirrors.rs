@@ -36,7 +36,7 @@ pub(super) fn check(
     if key.reads_change_event {
         checks.warn(
             "the key of the table reads before or after, so the messages look like Debezium events; use decode = \"debezium\", \
-             or their decimals, JSON and times are not converted (docs/guides/debezium.md)",
+             or their decimals, JSON and times are not converted (docs/guides/table-recipes.md#debezium)",
         );
     }
     if !key.separates_subjects {

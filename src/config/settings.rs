@@ -103,7 +103,7 @@ pub(super) struct Sections {
     /// `nats-sinks.security-label.v1`. jetsink takes the labels from a header. Without that header,
     /// jetsink uses the first rule that matches the subject, and otherwise the default.
     pub(super) security_labels: SecurityLabelTable,
-    /// Verification of message signatures. See docs/guides/signing.md.
+    /// Verification of message signatures. See docs/guides/policy.md#signatures.
     pub(super) message_authenticity: AuthenticityTable,
     /// Size limits. A message that exceeds a limit is rejected. The limit for a total, such as
     /// `max_labels_bytes`, must be at least the limit for one part, such as `max_label_bytes`.

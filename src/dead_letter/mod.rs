@@ -1,5 +1,5 @@
 //! Dead letters: what they hold, in which form, and how they are kept within a size
-//! (docs/reference/dead-letter-record.md). Pure.
+//! (docs/reference/formats.md#dead-letters). Pure.
 //!
 //! A letter that does not fit in the configured form takes the other form, then two messages. The body is left out only when the
 //! source stream keeps the message anyway, or the operator allows the loss. Otherwise the letter takes more messages. Headers of

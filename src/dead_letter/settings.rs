@@ -22,7 +22,7 @@ pub enum Format {
 pub struct RecordSettings {
     /// With `json`, a dead letter is one JSON object that has the original body in base64. With
     /// `original`, a dead letter keeps the original body, and the other fields become headers.
-    /// See docs/reference/dead-letter-record.md.
+    /// See docs/reference/formats.md#dead-letters.
     pub format: Format,
     /// Include the fields `error_type` and `error`, which say why the message was rejected.
     pub include_error: bool,

@@ -432,7 +432,7 @@ pub enum DeadLetterError {
     /// letters. Such letters are published slowly, and this one must wait.
     #[error("dead letters go round: {0}")]
     ComesBack(String),
-    /// The dead letter is too large, even without its optional parts (docs/reference/dead-letter-record.md#size).
+    /// The dead letter is too large, even without its optional parts (docs/reference/formats.md#size).
     #[error("the dead letter does not fit: {0}")]
     TooLarge(String),
 }

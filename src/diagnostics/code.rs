@@ -83,14 +83,14 @@ codes! {
     SubjectTransform = "subject_transform", "info";
     /// The stream changes subjects that signatures cover, so signed messages are rejected.
     SignedSubjectChanged = "signed_subject_changed", "warning";
-    /// The stream's transform must make as many [partitions](docs/guides/partitions.md) as
+    /// The stream's transform must make as many [partitions](docs/guides/scaling.md#partitions) as
     /// `consumer.partitions.count` says.
     PartitionTransform = "partition_transform", "info or refusal";
     /// Stored messages or subjects [belong to no
-    /// partition](docs/guides/partitions.md#messages-outside-the-partitions). Only `check` reports
+    /// partition](docs/guides/scaling.md#messages-outside-the-partitions). Only `check` reports
     /// this, and it reads at most 500,000 subjects.
     OutsidePartitions = "outside_partitions", "info or warning";
-    /// After [`count` was lowered](docs/guides/partitions.md#choose-and-change-the-numbers), a
+    /// After [`count` was lowered](docs/guides/scaling.md#choose-and-change-the-numbers), a
     /// leftover durable has messages that no daemon stores.
     PartitionLeftOver = "partition_left_over", "warning";
     /// The interest stream has no consumer, so it discards published messages.
@@ -115,7 +115,7 @@ codes! {
     /// Another consumer has an overlapping filter, which a [work
     /// queue](docs/guides/pipelines.md#work-queues) does not allow.
     WorkQueueOverlap = "work_queue_overlap", "refusal";
-    /// The durable would acknowledge [schedules](docs/reference/durable.md#streams-with-schedules),
+    /// The durable would acknowledge [schedules](docs/guides/consumers.md#streams-with-schedules),
     /// and the stream would delete them before they fire.
     ScheduleRemoved = "schedule_removed", "refusal";
     /// The stream has used 80 % of a limit. When it is full, it refuses publishes.
@@ -151,7 +151,7 @@ codes! {
     AdvisoriesUnread = "advisories_unread", "warning; refusal for a watcher";
     /// The durable's `max_bytes`, `max_batch`, `max_waiting` or `max_expires` is below what pulls
     /// need. Messages above `max_bytes` become [dead
-    /// letters](docs/reference/reason-codes.md#message_too_large).
+    /// letters](docs/guides/troubleshooting.md#reason-codes).
     PullLimit = "pull_limit", "warning or refusal; info if only defaults are affected";
     /// The configured `delivery.batch_bytes` is smaller than the server's largest message.
     BatchBytesTooSmall = "batch_bytes_too_small", "refusal";
@@ -169,7 +169,7 @@ codes! {
     FilterUnmatched = "filter_unmatched", "warning";
     /// The subject of a rule is outside the stream's subjects or the durable's filters. Info for a
     /// rule of a shared file that can be [meant for other
-    /// pipelines](docs/guides/checking-rules.md#what-jetsink-can-prove).
+    /// pipelines](docs/guides/transform.md#mistakes-in-the-configuration).
     RuleUnreachable = "rule_unreachable", "warning or info";
     /// A rule hides values with `hash`, `mask` or `remove`, but the pipeline can also receive
     /// subjects that match no transform rule. Such messages are stored unchanged.
@@ -183,7 +183,7 @@ codes! {
     /// has a format or a replacement in the syntax of another language.
     ExpressionDoubtful = "expression_doubtful", "warning";
     /// What the rules and paths do with [recent
-    /// messages](docs/guides/checking-rules.md#before-the-start).
+    /// messages](docs/guides/transform.md#before-the-start).
     Sample = "sample", "info";
     /// A rule or path matches no recent message, all of them are skipped or rejected, or a mask
     /// misses a key that differs only in case. Correct the rule, unless it is for rare messages.
@@ -225,13 +225,13 @@ codes! {
     /// it](docs/guides/nats-sink.md#each-message-once).
     SinkForgetsSoon = "sink_forgets_soon", "warning";
     /// The stream's leader has a [retention
-    /// bug](docs/internals/nats.md#versions-that-lose-or-keep-messages-wrongly) that affects this
+    /// bug](docs/internals/architecture.md#versions-that-lose-or-keep-messages-wrongly) that affects this
     /// stream.
     ServerRetentionBug = "server_retention_bug", "warning";
-    /// jetsink cannot [watch](docs/guides/watching.md) the durable: its ack policy is not `explicit`,
+    /// jetsink cannot [watch](docs/guides/dead-letters.md#for-your-own-applications) the durable: its ack policy is not `explicit`,
     /// or it belongs to a pipeline of jetsink.
     WatchRefused = "watch_refused", "refusal";
-    /// What the server makes impossible for a [watched durable](docs/guides/watching.md#limits).
+    /// What the server makes impossible for a [watched durable](docs/guides/dead-letters.md#for-your-own-applications).
     WatchLimit = "watch_limit", "warning or info";
     /// Rejected messages stay on the stream. To change that, set up [dead
     /// letters](docs/guides/dead-letters.md).

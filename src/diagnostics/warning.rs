@@ -8,7 +8,7 @@ conditions! {
     /// A warning. The texts are lines of `/readyz?verbose` and labels of `jetsink_warning`, so they
     /// never change once released. Of the current warnings, `/status` leads with the first.
     pub enum Warning {
-        /// An [interest stream](docs/internals/nats.md#retention) discards messages that no
+        /// An [interest stream](docs/internals/architecture.md#retention) discards messages that no
         /// consumer wants. Publishers still get a confirmation.
         PublishesVanish = "publishes_vanish" {
             title: "The stream discards publishes",
@@ -90,7 +90,7 @@ conditions! {
             remedy: "Follow the remedy in the warning's text.",
         },
         /// A `keep` has been [false for a long run of
-        /// messages](docs/guides/checking-rules.md#while-jetsink-runs). They are acknowledged, and
+        /// messages](docs/guides/transform.md#while-jetsink-runs). They are acknowledged, and
         /// not stored.
         EverythingSkipped = "everything_skipped" {
             title: "A rule skips every message",
@@ -100,7 +100,7 @@ conditions! {
                 the stream with a new durable.",
         },
         /// The subject of a rule or a field path [has never matched, or has stopped
-        /// matching](docs/guides/checking-rules.md#while-jetsink-runs). Values can be stored
+        /// matching](docs/guides/transform.md#while-jetsink-runs). Values can be stored
         /// unmasked, unencrypted or as NULL.
         RuleUnmatched = "rule_unmatched" {
             title: "A rule or path matches nothing",
@@ -125,7 +125,7 @@ conditions! {
             remedy: "Discard the dead letters that nobody needs, or raise the limit.",
         },
         /// A work queue holds messages that [exceeded
-        /// `max_deliver`](docs/reference/dlq.md#messages-that-exceeded-max_deliver).
+        /// `max_deliver`](docs/guides/dead-letters.md#messages-that-exceeded-max_deliver).
         MessagesExhausted = "messages_exhausted" {
             title: "Messages exceeded max_deliver",
             part: Consumer,

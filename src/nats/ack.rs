@@ -1,4 +1,4 @@
-//! Settles deliveries: acknowledges them, gives them back, or terminates them (docs/internals/nats.md#acknowledgements).
+//! Settles deliveries: acknowledges them, gives them back, or terminates them (docs/internals/architecture.md#acknowledgements).
 //!
 //! A confirmed settlement is a request to the reply subject. The client's own confirmed ack also reports success for `503 No
 //! Responders`, and opens a subscription for each call.

@@ -32,7 +32,7 @@ pub struct ConsumerSettings {
     /// durable only on a first run, such as with a new directory.
     /// See docs/guides/consumers.md#when-the-daemon-starts. Example: `"create_if_missing"`.
     /// `watch` makes dead letters for the durable of an application, and needs no sink.
-    /// See docs/guides/watching.md.
+    /// See docs/guides/dead-letters.md#for-your-own-applications.
     #[serde(skip_serializing_if = "BindMode::is_not_set")]
     pub mode: BindMode,
     /// Create or change the durable at startup so that it matches this section, instead of only
@@ -120,7 +120,7 @@ pub struct ConsumerSettings {
     #[serde(with = "ConfigDuration")]
     pub expires: Duration,
     /// Lets several daemons share a stream that has a `partition()` subject transform, and keeps
-    /// the order within each partition. Needs nats-server 2.11. See docs/guides/partitions.md.
+    /// the order within each partition. Needs nats-server 2.11. See docs/guides/scaling.md#partitions.
     pub partitions: PartitionSettings,
     /// The partition whose durable this is. Not a key.
     #[serde(skip)]

@@ -24,7 +24,7 @@ pub(crate) enum ArgumentError {
     NotARange,
     #[error("the range is empty")]
     EmptyRange,
-    #[error("there is no such reason code; docs/reference/reason-codes.md lists them")]
+    #[error("there is no such reason code; docs/guides/troubleshooting.md#reason-codes lists them")]
     UnknownReason,
     #[error("there is no such reason code; did you mean {0}?")]
     MisspeltReason(String),
@@ -137,7 +137,7 @@ mod tests {
             parse_reason("zzz")
                 .unwrap_err()
                 .to_string()
-                .contains("reason-codes.md")
+                .contains("troubleshooting.md")
         );
     }
 }

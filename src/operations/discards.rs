@@ -1,5 +1,5 @@
 //! The record of deliberate discards, by which an audit tells them from losses
-//! (docs/reference/discards.md).
+//! (docs/reference/formats.md#discards).
 //!
 //! The records have a stream of their own. In the dead-letter stream they would count as dead
 //! letters for alerts, limits and earlier releases.

@@ -206,7 +206,6 @@ async fn decompressed_bytes_and_deletes_of_a_bucket_are_stored() {
     assert_eq!(rig.dead_letters().await, [4]);
 }
 
-/// Prints the figures of docs/internals/performance.md#memory-for-decoding.
 #[tokio::test]
 async fn bombs_are_refused_within_the_memory_limit() {
     let mut plan = RigPlan::patient();

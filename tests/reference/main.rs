@@ -137,7 +137,7 @@ mod tests {
     fn the_page_describes_the_long_form_of_a_shared_map_once() {
         let page = page::render(&two_sinks_with_columns());
         for row in [
-            "| `columns.NAME` | [field path](field-paths.md) or table | not set | The columns.",
+            "| `columns.NAME` | [field path](expressions.md#field-paths) or table | not set | The columns.",
             "| `columns.NAME.from` | string | required | The source. |",
             "| `columns.NAME.type` | `text`, `time` | `\"text\"` | The type. |",
         ] {

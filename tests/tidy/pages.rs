@@ -58,7 +58,7 @@ fn links_lead_somewhere() {
     fail_with(&broken, "a link that leads nowhere");
 }
 
-/// Comments and error texts name pages as `docs/guides/signing.md#changing-a-key`.
+/// Comments and error texts name pages as `docs/guides/policy.md#changing-a-key`.
 #[test]
 fn references_to_pages_lead_somewhere() {
     let folders = ["src", "tests", "config", "deploy"]

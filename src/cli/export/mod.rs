@@ -1,4 +1,4 @@
-//! `jetsink export`: reads a range of a stream once, into a pipe or a file (docs/guides/export.md).
+//! `jetsink export`: reads a range of a stream once, into a pipe or a file (docs/guides/restore.md#exporting).
 
 mod output_flags;
 mod range_flags;

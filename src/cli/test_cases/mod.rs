@@ -20,7 +20,7 @@ use crate::operations::finding::FindingReport;
 pub(super) struct Arguments {
     #[command(flatten)]
     file: ConfigFile,
-    /// The TOML file with the cases; see docs/guides/checking-rules.md
+    /// The TOML file with the cases; see docs/guides/transform.md#checking-rules
     #[arg(value_name = "CASES")]
     cases: PathBuf,
     /// Read no keys: `hash` acts as `mask`, and cases with `assume_signed = true` skip the signature check

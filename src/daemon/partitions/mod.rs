@@ -1,4 +1,4 @@
-//! The daemon for a configuration with `consumer.partitions` (docs/guides/partitions.md).
+//! The daemon for a configuration with `consumer.partitions` (docs/guides/scaling.md#partitions).
 //!
 //! Each partition is a pipeline with a pinned durable. The daemons do not talk to each other: each
 //! derives its roles from its number, and sees the others only in the state of the durables.

@@ -9,7 +9,7 @@ use serde_json::{Map, Number, Value};
 use super::stream::ClusterInfo;
 use crate::base::subject::SubjectPattern;
 
-/// What the server takes when a request does not set it (docs/internals/nats.md#requests).
+/// What the server takes when a request does not set it (docs/internals/architecture.md#requests).
 const DEFAULT_ACK_WAIT: u64 = 30_000_000_000;
 const DEFAULT_MAX_WAITING: u64 = 512;
 

@@ -234,6 +234,6 @@ fn stored_outside(stream: &str, outside: &FetchResult<Outside>) -> Option<Findin
         counted(outside.messages, "message"),
     );
     let remedy = "these messages are older than the transform, or do not match it; store them with a durable without partitions \
-        (docs/guides/partitions.md#messages-outside-the-partitions)";
+        (docs/guides/scaling.md#messages-outside-the-partitions)";
     Some(Finding::warning(Code::OutsidePartitions, seen, remedy))
 }

@@ -1,4 +1,4 @@
-//! The contents of the stream, and the risks of a retention that deletes what is settled (docs/internals/nats.md#retention).
+//! The contents of the stream, and the risks of a retention that deletes what is settled (docs/internals/architecture.md#retention).
 
 use super::dead_letters::limits;
 use super::facts::{Exhausted, Facts, FetchResult, percent};

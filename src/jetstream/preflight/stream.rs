@@ -7,7 +7,7 @@ use super::plan::{Plan, time};
 use crate::diagnostics::{Code, Finding};
 use crate::jetstream::api::{StreamInfo, StreamSource, limit, nanoseconds};
 
-/// The names of the MQTT gateway's own streams begin with this (docs/internals/nats.md#mqtt-gateway).
+/// The names of the MQTT gateway's own streams begin with this (docs/internals/architecture.md#mqtt-gateway).
 const MQTT_STREAMS: &str = "$MQTT_";
 /// The server's file store marks an erased message with this bit of its sequence.
 const ERASED_BIT: u64 = 1 << 63;

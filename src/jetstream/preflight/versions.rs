@@ -1,5 +1,5 @@
 //! Faults of server versions that lose or keep messages wrongly, where the stream is exposed to them
-//! (docs/internals/nats.md#versions-that-lose-or-keep-messages-wrongly).
+//! (docs/internals/architecture.md#versions-that-lose-or-keep-messages-wrongly).
 //!
 //! The version of the stream's leader counts. With a domain, or while a cluster is upgraded, this can be another server than the
 //! connected one. Servers since 2.11 write their version into the response. The versions of the followers are not known.

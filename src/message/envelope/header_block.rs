@@ -1,7 +1,7 @@
 //! Reads a header block as the stream stores it, exactly as async-nats 0.53 does.
 //!
 //! The server stores whatever a publisher sent. A malformed header block ends the client's connection whenever the message is
-//! delivered (docs/internals/nats.md#messages-that-end-the-client). Errors name the place and never quote the message.
+//! delivered (docs/internals/architecture.md#messages-that-end-the-client). Errors name the place and never quote the message.
 
 use super::Headers;
 

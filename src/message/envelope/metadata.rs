@@ -1,4 +1,4 @@
-//! The metadata of a message, from its producer or from a rule for its subject (docs/reference/message-headers.md).
+//! The metadata of a message, from its producer or from a rule for its subject (docs/reference/formats.md#headers-that-producers-send).
 
 use std::fmt;
 use std::sync::Arc;

@@ -160,7 +160,7 @@ impl Envelope {
         texts.find(|text| !text.is_empty())
     }
 
-    /// The idempotency key (docs/reference/records.md#idempotency-key).
+    /// The idempotency key (docs/reference/formats.md#idempotency-key).
     #[must_use]
     pub fn idempotency_key(&self) -> String {
         format!(

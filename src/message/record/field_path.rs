@@ -1,4 +1,4 @@
-//! Field paths: how a configuration names one value of a message (docs/reference/field-paths.md).
+//! Field paths: how a configuration names one value of a message (docs/reference/expressions.md#field-paths).
 //!
 //! They are the path subset of the Common Expression Language (CEL), so each is an expression too.
 
@@ -80,7 +80,7 @@ impl PathError {
                 nearest: Some(name),
             } => format!("did you mean {name}?"),
             Self::Unknown { nearest: None } => {
-                "docs/reference/field-paths.md describes each field".into()
+                "docs/reference/expressions.md#field-paths describes each field".into()
             }
             Self::Shape { example } => format!("write it like {example}"),
             Self::Syntax => {
@@ -613,7 +613,7 @@ mod tests {
             ("header", "did you mean headers?"),
             (
                 "zzzzzzzzz",
-                "docs/reference/field-paths.md describes each field",
+                "docs/reference/expressions.md#field-paths describes each field",
             ),
             ("tokens", "write it like tokens[0]"),
             ("subject.a", "write it like subject"),

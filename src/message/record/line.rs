@@ -1,6 +1,6 @@
 //! One message as one line of JSON.
 //!
-//! The fields are those of docs/reference/records.md. The encoder is written by hand for speed: it appends to the buffer of the
+//! The fields are those of docs/reference/formats.md#records. The encoder is written by hand for speed: it appends to the buffer of the
 //! batch, allocates nothing for a record, and copies each payload once.
 
 use std::collections::HashMap;
@@ -161,7 +161,7 @@ impl RecordEncoder {
         Ok(())
     }
 
-    /// Stream and sequence name the message (docs/reference/records.md#idempotency-key).
+    /// Stream and sequence name the message (docs/reference/formats.md#idempotency-key).
     fn write_idempotency_key(envelope: &Envelope, out: &mut Vec<u8>) {
         out.extend_from_slice(b"\"stream-sequence:");
         json::write_string_content(&envelope.source.stream, out);

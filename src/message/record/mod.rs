@@ -1,7 +1,7 @@
 //! The [`Record`] that stages and sinks read, and what sinks make of it: one line of JSON, or
 //! single values by their field paths.
 //!
-//! docs/reference/records.md describes the line, docs/reference/field-paths.md the paths and
+//! docs/reference/formats.md#records describes the line, docs/reference/expressions.md#field-paths the paths and
 //! templates.
 
 mod body;

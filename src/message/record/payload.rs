@@ -1,4 +1,4 @@
-//! What is stored of a message, and how a record contains a payload (docs/reference/records.md#payloads).
+//! What is stored of a message, and how a record contains a payload (docs/reference/formats.md#payloads).
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;

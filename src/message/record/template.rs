@@ -1,4 +1,4 @@
-//! Templates: text with field paths in braces, such as `{tokens[1]}/{timestamp:%Y-%m-%d}` (docs/reference/field-paths.md).
+//! Templates: text with field paths in braces, such as `{tokens[1]}/{timestamp:%Y-%m-%d}` (docs/reference/expressions.md#field-paths).
 
 use std::borrow::Cow;
 use std::fmt;

@@ -36,7 +36,7 @@ pub trait Observer: Send + Sync + std::fmt::Debug {
     /// The daemon is not ready for this reason, with a detail for the operator. `None`: the reason is gone.
     fn readiness(&self, _reason: NotReady, _detail: Option<&str>) {}
     /// The server denied a permission. It reports this to the connection, and not in a response to the request
-    /// (docs/internals/nats.md#connection-and-permissions).
+    /// (docs/internals/architecture.md#connection-and-permissions).
     fn permission_violation(&self, _text: &str) {}
 }
 

@@ -1,5 +1,5 @@
 //! Remembers what the server has denied. A denied request gets no response: the server reports the denial separately, as a text
-//! (docs/internals/nats.md#connection-and-permissions). `Denied` lets a request fail at once, and not at its deadline.
+//! (docs/internals/architecture.md#connection-and-permissions). `Denied` lets a request fail at once, and not at its deadline.
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,4 @@
-//! What partitions need from the server (docs/guides/partitions.md).
+//! What partitions need from the server (docs/guides/scaling.md#partitions).
 //!
 //! `settings` has the keys, and the durable of each partition. `occupancy` reads whether any client
 //! uses a durable, and `own_pulls` lets a daemon tell the pulls of others from its own.

@@ -1,4 +1,4 @@
-//! Reads the statuses that the server sends for pulls (docs/internals/nats.md#pulls).
+//! Reads the statuses that the server sends for pulls (docs/internals/architecture.md#pulls).
 
 use crate::telemetry::PullStatus;
 

@@ -1,4 +1,4 @@
-//! Times as people write them (docs/reference/times.md).
+//! Times as people write them (docs/guides/one-line.md#times).
 
 use std::time::Duration;
 

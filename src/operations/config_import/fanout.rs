@@ -29,7 +29,7 @@ const INLINE_ROUTING: [(&str, &str); 5] = [
 
 const NEW_DURABLES: &str = "nats.consumer: each pipeline has a new durable, which does not know \
     where nats-sinks has stopped, and a work queue allows only one reader of a subject: see \
-    docs/guides/from-nats-sinks.md#fan-out-and-routing";
+    docs/guides/migrating.md#fan-out-and-routing";
 
 /// Why a fan-out cannot be translated. nats-sinks refuses the same.
 #[derive(Debug, thiserror::Error)]

@@ -420,7 +420,7 @@ pub(super) const KEYS: &[(&str, Equivalent)] = &[
         "sink.http.body_format",
         Always(
             "payload",
-            "the endpoint gets other fields: see docs/reference/records.md",
+            "the endpoint gets other fields: see docs/reference/formats.md#records",
         ),
     ),
     ("sink.http.headers", Templates("sink.http.headers")),
@@ -485,13 +485,13 @@ pub(super) const KEYS: &[(&str, Equivalent)] = &[
     (
         "sink.mysql.table",
         Never(
-            "jetsink fills neither METADATA_JSON nor the columns …_EPOCH_NS, and an existing table needs an ALTER TABLE: see docs/guides/from-nats-sinks.md#mysql",
+            "jetsink fills neither METADATA_JSON nor the columns …_EPOCH_NS, and an existing table needs an ALTER TABLE: see docs/guides/migrating.md#mysql",
         ),
     ),
     (
         "sink.mysql.table_routes",
         Never(
-            "every message would go into one table: set sink.mysql.tables, or run a pipeline for each route; see docs/guides/from-nats-sinks.md#mysql",
+            "every message would go into one table: set sink.mysql.tables, or run a pipeline for each route; see docs/guides/migrating.md#mysql",
         ),
     ),
     ("sink.mysql.mode", Always("upsert", NEWEST_WINS)),

@@ -1,4 +1,4 @@
-//! Reads a range of a stream once, and writes it to one file or a pipe (docs/guides/export.md).
+//! Reads a range of a stream once, and writes it to one file or a pipe (docs/guides/restore.md#exporting).
 //!
 //! | file | what it does |
 //! |---|---|

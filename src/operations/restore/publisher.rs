@@ -4,7 +4,7 @@
 //! order. After any other failure, messages that were in flight may be stored behind a missing one.
 //! A condition such as `Nats-Expected-Last-Sequence` would not prevent that, since a message of
 //! another publisher can take the missing place, and it would break `republish`
-//! (docs/internals/nats.md). So nothing is sent again here: the next run reads what is missing.
+//! (docs/internals/architecture.md). So nothing is sent again here: the next run reads what is missing.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use crate::nats::{Answer, NatsError, Refused, Requests, SendError, Stored, Ticket, WrongStream};
 use crate::sinks::{RestoreTarget, StreamCopy};
 
-/// As many as the nats sink has in flight (docs/internals/nats.md#publishing).
+/// As many as the nats sink has in flight (docs/internals/architecture.md#publishing).
 pub(super) const MAX_IN_FLIGHT: usize = 500;
 /// Far below what a server queues for a stream before it drops messages.
 const MAX_BYTES_IN_FLIGHT: usize = 8 << 20;

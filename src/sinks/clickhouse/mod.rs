@@ -1,4 +1,4 @@
-//! The clickhouse sink: inserts each message as a row of a table (docs/guides/clickhouse-sink.md).
+//! The clickhouse sink: inserts each message as a row of a table (docs/guides/databases.md#clickhouse).
 //!
 //! ClickHouse refuses no row that is there already. So before an insert jetsink asks for the rows that the table can have (`dedup.rs`,
 //! adr/0025).

@@ -22,7 +22,7 @@ use crate::sinks::kit::url::{UrlSettings, UrlSource};
 use crate::sinks::kit::web;
 use crate::sinks::{BatchDefaults, DestinationCheck, ReadBackError, Shorthand};
 
-/// Writes each message as a row of a ClickHouse table. See docs/guides/clickhouse-sink.md.
+/// Writes each message as a row of a ClickHouse table. See docs/guides/databases.md#clickhouse.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ClickhouseSettings {

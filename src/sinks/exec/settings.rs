@@ -44,7 +44,7 @@ pub struct ExecSettings {
     /// Example: `{ DB_PASSWORD = { value_file = "/run/secrets/db-password" } }`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) secret_environment: BTreeMap<String, SecretValue>,
-    /// How a record holds the payload. See docs/reference/records.md#payloads.
+    /// How a record holds the payload. See docs/reference/formats.md#payloads.
     pub(super) payload_mode: PayloadMode,
     /// How long the plug-in may take to print its greeting.
     #[serde(with = "ConfigDuration")]

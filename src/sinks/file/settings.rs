@@ -37,9 +37,9 @@ pub struct FileSettings {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub layout: Option<Layout>,
     /// What is written for a message: the `full` record with subject, headers and payload, or only
-    /// the `payload`. See docs/reference/records.md.
+    /// the `payload`. See docs/reference/formats.md#records.
     pub record: RecordContent,
-    /// How a full record holds the payload. See docs/reference/records.md#payloads.
+    /// How a full record holds the payload. See docs/reference/formats.md#payloads.
     pub payload_mode: PayloadMode,
     /// How records are spread over subdirectories: `none`, `subject`, `day`, or a template such as
     /// `{tokens[1]}/{timestamp:%Y-%m-%d}`.

@@ -40,9 +40,9 @@ pub struct HttpSettings {
     /// as a `json_array`.
     pub batch: Batching,
     /// What is written for a message: the `full` record with subject, headers and payload, or only
-    /// the `payload`. See docs/reference/records.md.
+    /// the `payload`. See docs/reference/formats.md#records.
     pub record: RecordContent,
-    /// How a full record holds the payload. See docs/reference/records.md#payloads.
+    /// How a full record holds the payload. See docs/reference/formats.md#payloads.
     pub payload_mode: PayloadMode,
     /// Request headers. A header is omitted if the message lacks its value.
     /// Example: `{ X-Subject = "{subject}" }`.

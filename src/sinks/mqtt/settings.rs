@@ -28,7 +28,7 @@ use crate::sinks::{
 /// The default client id, without the instance at its end.
 const DEFAULT_ID_PREFIX: &str = "jetsink-{durable}-";
 
-/// Publishes messages to an MQTT broker. See docs/guides/mqtt-sink.md.
+/// Publishes messages to an MQTT broker. See docs/guides/mqtt.md.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct MqttSettings {

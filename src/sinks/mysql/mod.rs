@@ -1,5 +1,5 @@
 //! The mysql sink: writes each message into a row of a table in MySQL or MariaDB
-//! (docs/guides/mysql-sink.md).
+//! (docs/guides/databases.md#mysql-and-mariadb).
 //!
 //! A batch is one transaction of multi-row `INSERT … ON DUPLICATE KEY UPDATE` statements. `INSERT
 //! IGNORE` and `LOAD DATA LOCAL` are no alternatives: both turn errors into changed values.

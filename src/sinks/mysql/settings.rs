@@ -26,7 +26,7 @@ use crate::sinks::{BatchDefaults, ColumnLimits, DestinationCheck, ReadBackError,
 /// For connecting and for reading or creating one table.
 const INSPECTION_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Writes each message as a row of a table in MySQL or MariaDB. See docs/guides/mysql-sink.md.
+/// Writes each message as a row of a table in MySQL or MariaDB. See docs/guides/databases.md#mysql-and-mariadb.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
@@ -45,7 +45,7 @@ pub struct MysqlSettings {
     pub(super) tls: TlsFiles,
     /// The time zone in which the server fills defaults such as `CURRENT_TIMESTAMP`, and runs
     /// triggers. The times that jetsink writes stay in UTC. Not set: UTC. See
-    /// docs/guides/mysql-sink.md#time-zones.
+    /// docs/guides/databases.md#time-zones.
     /// Example: `"+09:00"`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) time_zone: Option<String>,

@@ -110,7 +110,7 @@ fn copies(envelope: &Envelope) -> u32 {
     )
 }
 
-/// As few headers as possible, since each one makes the server slower (docs/internals/nats.md#publishing). There is no
+/// As few headers as possible, since each one makes the server slower (docs/internals/architecture.md#publishing). There is no
 /// `Nats-Expected-Stream`: a stream that captures a `republish` would drop the copy. The PubAck names the stream.
 fn headers(envelope: &Envelope, copies: u32, first: Option<Origin<'_>>) -> Headers {
     let mut headers = Headers::new();

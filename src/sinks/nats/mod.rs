@@ -31,7 +31,7 @@ use crate::nats::{
 };
 use crate::sinks::kit::driver::{self, Call, Grouping, Writer};
 
-/// The most copies without a confirmation. With 4,000 the same server stored fewer messages a second (docs/internals/nats.md#publishing).
+/// The most copies without a confirmation. With 4,000 the same server stored fewer messages a second (docs/internals/architecture.md#publishing).
 const WINDOW: usize = 500;
 /// When no confirmation comes for this long, the stream counts as down.
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(10);

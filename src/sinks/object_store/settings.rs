@@ -85,7 +85,7 @@ pub struct ObjectStoreSettings {
     pub proxy: Option<Url>,
     #[serde(flatten)]
     pub(super) tls: TlsFiles,
-    /// How a full record holds the payload. See docs/reference/records.md#payloads. Parquet stores
+    /// How a full record holds the payload. See docs/reference/formats.md#payloads. Parquet stores
     /// each payload unchanged; there, only `json_only` has an effect: it rejects bodies that are not JSON.
     pub payload_mode: PayloadMode,
     /// The additional columns that are written with `value`.

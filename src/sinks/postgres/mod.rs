@@ -1,4 +1,4 @@
-//! The postgres sink: writes each message into a row of a table (docs/guides/postgres-sink.md).
+//! The postgres sink: writes each message into a row of a table (docs/guides/databases.md#postgresql).
 //!
 //! `COPY` in text format stores a batch, and the server names the line of a row that it refuses. If a
 //! row may be there already, the batch goes through a temporary table instead (`session.rs`).

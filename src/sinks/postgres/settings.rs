@@ -23,7 +23,7 @@ use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
 use crate::sinks::{BatchDefaults, ColumnLimits, DestinationCheck, ReadBackError, Shorthand};
 
-/// Writes each message as a row of a PostgreSQL table. See docs/guides/postgres-sink.md.
+/// Writes each message as a row of a PostgreSQL table. See docs/guides/databases.md#postgresql.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct PostgresSettings {

@@ -1,4 +1,4 @@
-//! The sqlite sink: writes each message into a row of a table, in one database file (docs/guides/sqlite-sink.md).
+//! The sqlite sink: writes each message into a row of a table, in one database file (docs/guides/databases.md#sqlite).
 
 mod connection;
 mod error;

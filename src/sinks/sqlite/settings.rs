@@ -63,7 +63,7 @@ pub(super) const DIALECT: Dialect<'_> = Dialect {
     },
 };
 
-/// Writes each message as a row of a table in one SQLite file. See docs/guides/sqlite-sink.md.
+/// Writes each message as a row of a table in one SQLite file. See docs/guides/databases.md#sqlite.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct SqliteSettings {

@@ -18,9 +18,9 @@ use crate::sinks::{OpenError, Shorthand, SinkSettings};
 #[serde(default, deny_unknown_fields)]
 pub struct StdoutSettings {
     /// What is written for a message: the `full` record with subject, headers and payload, or only
-    /// the `payload`. See docs/reference/records.md.
+    /// the `payload`. See docs/reference/formats.md#records.
     pub record: RecordContent,
-    /// How a full record holds the payload. See docs/reference/records.md#payloads.
+    /// How a full record holds the payload. See docs/reference/formats.md#payloads.
     pub payload_mode: PayloadMode,
 }
 

@@ -1,4 +1,4 @@
-//! The first check: whether the message comes from whom it says (docs/guides/signing.md).
+//! The first check: whether the message comes from whom it says (docs/guides/policy.md#signatures).
 //!
 //! The first rule that matches the subject decides. It requires a signature, or is an exemption. Messages without a rule are
 //! rejected, unless the settings allow them. The result depends only on the message and the keys, never on the time. So a

@@ -1,4 +1,4 @@
-//! The last stage: replaces a body by an encrypted envelope (docs/reference/encrypted-envelope.md).
+//! The last stage: replaces a body by an encrypted envelope (docs/reference/formats.md#the-encrypted-envelope).
 //! The first rule that matches the subject applies. Also opens envelopes, for the commands.
 //!
 //! Every primitive comes from a library. No error quotes a body or a key.

@@ -38,7 +38,7 @@ struct RuleTable {
     enabled: bool,
     /// `jetsink` encrypts with the public keys in `recipients`. `nats-sinks` encrypts with a shared
     /// key, in the envelope format of the program nats-sinks.
-    /// See docs/reference/encrypted-envelope.md.
+    /// See docs/reference/formats.md#the-encrypted-envelope.
     format: EnvelopeFormat,
     /// For the format `jetsink`: the public keys of the recipients. Each recipient can decrypt the
     /// body with its own private key.

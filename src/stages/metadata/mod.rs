@@ -1,4 +1,4 @@
-//! The metadata of a message (docs/reference/message-headers.md#metadata): from its headers, or from a rule for its subject, or from the defaults.
+//! The metadata of a message (docs/reference/formats.md#metadata): from its headers, or from a rule for its subject, or from the defaults.
 //!
 //! Upper and lower case of header names are the same. A blank header means that there is *no* value. A header that occurs again
 //! with another value is a fault, since another reader could use the value that was not checked.

@@ -59,7 +59,7 @@ struct RuleTable {
     /// The subject pattern of the rule; `>` is every subject.
     subject: SubjectPattern,
     /// The decoders for the body, applied from left to right. List any compressions first, then at
-    /// most one format to convert to JSON. See docs/guides/decoding.md.
+    /// most one format to convert to JSON. See docs/guides/transform.md#decoding.
     /// Example: `["gzip", "protobuf"]`.
     decode: Vec<Encoding>,
     /// The schema, if `decode` has `protobuf`. Its files are read at startup and on SIGHUP.

@@ -88,7 +88,7 @@ async fn upload(client: &AmazonS3, folder: &str, format: &'static str, groups: V
         .await;
 }
 
-/// The fields of a full record (docs/reference/records.md).
+/// The fields of a full record (docs/reference/formats.md#records).
 #[derive(Serialize)]
 struct Record<'a> {
     subject: &'a str,

@@ -27,7 +27,7 @@ fn servers_with_mistakes() {
     );
 }
 
-/// docs/internals/nats.md#versions-that-lose-or-keep-messages-wrongly: the last version with each mistake, the first without, and
+/// docs/internals/architecture.md#versions-that-lose-or-keep-messages-wrongly: the last version with each mistake, the first without, and
 /// a stream that is exposed to it.
 #[test]
 fn each_mistake_is_named_for_its_shape_and_versions() {

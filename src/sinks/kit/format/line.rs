@@ -1,4 +1,4 @@
-//! Reads a full record from one line of JSON (docs/reference/records.md).
+//! Reads a full record from one line of JSON (docs/reference/formats.md#records).
 
 use std::borrow::Cow;
 use std::io;

@@ -22,7 +22,7 @@ pub(crate) struct ArchivedRecord<'a> {
     pub(crate) stream: Option<&'a str>,
     pub(crate) identity: Identity,
     pub(crate) subject: &'a str,
-    /// A JSON object, as docs/reference/records.md describes it.
+    /// A JSON object, as docs/reference/formats.md#records describes it.
     pub(crate) headers: &'a str,
     pub(crate) body: ArchivedBody<'a>,
     /// `None`: the format does not record it.

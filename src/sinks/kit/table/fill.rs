@@ -1,5 +1,5 @@
 //! Gives a column its values in rows that were stored before it existed
-//! (docs/guides/schema-changes.md). Each row gets an `UPDATE` that names its message.
+//! (docs/guides/tables.md#when-the-messages-change). Each row gets an `UPDATE` that names its message.
 
 use super::convert::{Converter, Value};
 use super::encoder::RowEncoder;

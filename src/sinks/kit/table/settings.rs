@@ -67,7 +67,7 @@ struct TableKeys {
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     columns: BTreeMap<String, ColumnSetting>,
     /// At startup, add each column in `columns` that the table lacks. jetsink never drops or
-    /// changes a column. See docs/guides/schema-changes.md.
+    /// changes a column. See docs/guides/tables.md#when-the-messages-change.
     add_columns: bool,
     /// The columns of the row key. A newer message replaces the row that has the same key. Not set:
     /// each message has its own row. See docs/guides/tables.md#the-newest-message-of-each-key.
@@ -82,13 +82,13 @@ struct TableKeys {
     parent_key: Vec<String>,
     /// With `key`: if this condition is true for a message, jetsink marks the row with the
     /// message's key as deleted. The deletes of a key-value bucket and of Debezium are recognized
-    /// without this setting. See docs/guides/table-recipes.md#deletes.
+    /// without this setting. See docs/guides/tables.md#deletes.
     /// Example: `'payload.op == "d"'`.
     #[serde(skip_serializing_if = "Option::is_none")]
     delete_when: Option<RowExpression>,
     /// How a column that holds the whole payload stores it: as JSON, or wrapped in a JSON envelope.
     /// With the default, a text or bytes column in `columns` gets the body unchanged, if the column
-    /// can hold it. See docs/reference/records.md#payloads.
+    /// can hold it. See docs/reference/formats.md#payloads.
     payload_mode: PayloadMode,
 }
 

@@ -1,4 +1,4 @@
-//! Fields without a column, `add_columns` and `audit --fill` (docs/guides/schema-changes.md).
+//! Fields without a column, `add_columns` and `audit --fill` (docs/guides/tables.md#when-the-messages-change).
 
 use serde_json::{Value, json};
 

@@ -104,7 +104,7 @@ async fn survives_twelve_kills(format: &str) {
                 rig.server.kill();
                 rig.server.restart().await;
             }
-            // After a reset to sequence 1 the server can report the old position (docs/internals/nats.md).
+            // After a reset to sequence 1 the server can report the old position (docs/internals/architecture.md).
             9 => drop(
                 rig.client
                     .api("CONSUMER.RESET.SRC.w", &json!({ "seq": 2 }))

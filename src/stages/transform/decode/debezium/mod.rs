@@ -1,4 +1,4 @@
-//! Turns a change event of Debezium into its row (docs/guides/debezium.md).
+//! Turns a change event of Debezium into its row (docs/guides/table-recipes.md#debezium).
 
 mod decimal;
 mod schema;
