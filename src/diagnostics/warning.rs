@@ -8,7 +8,7 @@ conditions! {
     /// A warning. The texts are lines of `/readyz?verbose` and labels of `jetsink_warning`, so they
     /// never change once released. Of the current warnings, `/status` leads with the first.
     pub enum Warning {
-        /// An [interest stream](docs/internals/nats.md#retention) discards messages that no
+        /// An [interest stream](docs/internals/architecture.md#retention) discards messages that no
         /// consumer wants. Publishers still get a confirmation.
         PublishesVanish = "publishes_vanish" {
             title: "The stream discards publishes",
@@ -61,7 +61,6 @@ conditions! {
             lifetime: Event,
             remedy: "Restore the earlier transform and count until no message is pending, then \
                 change both together.",
-            more: "See [the steps](docs/guides/partitions.md#choose-and-change-the-numbers).",
         },
         /// jetsink had to create its table or index, or its topic has never had a record, although
         /// the durable has settled messages. The durable does not deliver them again. Names from a
@@ -91,7 +90,7 @@ conditions! {
             remedy: "Follow the remedy in the warning's text.",
         },
         /// A `keep` has been [false for a long run of
-        /// messages](docs/guides/checking-rules.md#while-jetsink-runs). They are acknowledged, and
+        /// messages](docs/guides/transform.md#while-jetsink-runs). They are acknowledged, and
         /// not stored.
         EverythingSkipped = "everything_skipped" {
             title: "A rule skips every message",
@@ -101,7 +100,7 @@ conditions! {
                 the stream with a new durable.",
         },
         /// The subject of a rule or a field path [has never matched, or has stopped
-        /// matching](docs/guides/checking-rules.md#while-jetsink-runs). Values can be stored
+        /// matching](docs/guides/transform.md#while-jetsink-runs). Values can be stored
         /// unmasked, unencrypted or as NULL.
         RuleUnmatched = "rule_unmatched" {
             title: "A rule or path matches nothing",
@@ -126,7 +125,7 @@ conditions! {
             remedy: "Discard the dead letters that nobody needs, or raise the limit.",
         },
         /// A work queue holds messages that [exceeded
-        /// `max_deliver`](docs/reference/dlq.md#messages-that-exceeded-max_deliver).
+        /// `max_deliver`](docs/guides/dead-letters.md#messages-that-exceeded-max_deliver).
         MessagesExhausted = "messages_exhausted" {
             title: "Messages exceeded max_deliver",
             part: Consumer,
@@ -149,7 +148,6 @@ conditions! {
             part: DeadLetters,
             lifetime: Polled,
             remedy: "Run jetsink dlq stats, then correct the producer or the checks.",
-            more: "See [Working with dead letters](docs/guides/dead-letters.md).",
         },
         /// The backlog is growing and exceeds ten seconds of work.
         FallsBehind = "falls_behind" {
@@ -157,7 +155,6 @@ conditions! {
             part: Sink,
             lifetime: Polled,
             remedy: "Find out what is slow: the sink, the checks or max_ack_pending.",
-            more: "See [It is too slow](docs/guides/troubleshooting.md#it-is-too-slow).",
         },
         /// The durable was paused.
         DurablePaused = "durable_paused" {
@@ -174,8 +171,6 @@ conditions! {
             lifetime: Event,
             remedy: "Do nothing if the reset was intended. A sink that deduplicates recognizes \
                 repeated messages.",
-            more: "[Other sinks store them \
-                twice](docs/guides/troubleshooting.md#messages-are-stored-twice).",
         },
         /// jetsink cannot read the state of stream and durable. Their metrics are stale, and other
         /// warnings may be missing.
@@ -185,8 +180,6 @@ conditions! {
             lifetime: Event,
             remedy: "Check that the server responds, and that the NATS user has the permissions \
                 that jetsink permissions -c FILE prints.",
-            more: "jetsink reads the state from `$JS.API.STREAM.INFO.<stream>` and \
-                `$JS.API.CONSUMER.INFO.<stream>.<durable>`.",
         },
         /// The file of a running pipeline of a
         /// [folder](docs/guides/pipelines.md#when-a-pipeline-is-down-or-wrong) was wrong at the

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use crate::harness::{Daemon, Postgres, Rig, RigPlan, Settings};
 
-const GUIDE: &str = include_str!("../../docs/guides/decoding.md");
+const GUIDE: &str = include_str!("../../docs/guides/transform.md");
 const VECTORS: &str = include_str!("../decoding/vectors.jsonl");
 const ORDER_PROTO: &str = include_str!("../decoding/proto/shop/order.proto");
 const DESCRIPTOR_SET: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/decoding/schema.binpb");
@@ -206,7 +206,6 @@ async fn decompressed_bytes_and_deletes_of_a_bucket_are_stored() {
     assert_eq!(rig.dead_letters().await, [4]);
 }
 
-/// Prints the figures of docs/internals/performance.md#memory-for-decoding.
 #[tokio::test]
 async fn bombs_are_refused_within_the_memory_limit() {
     let mut plan = RigPlan::patient();
