@@ -313,6 +313,10 @@ impl BindingLoop<'_> {
             "tries again"
         };
         error!(error = text, "jetsink cannot pull messages, and {then}");
+        // Readiness would log the same text again, right before the exit.
+        if fatal.is_some() && self.settings.logging.is_for_terminal() {
+            return fatal;
+        }
         match error {
             NatsError::Missing(_) => {
                 self.health.not_ready(

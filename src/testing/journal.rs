@@ -111,7 +111,7 @@ pub enum Step {
         daemon: u32,
     },
     /// How many deliveries a daemon has in memory, as the server counts them.
-    InHand {
+    InFlight {
         /// Which daemon.
         daemon: u32,
         /// Unsettled deliveries whose ack wait runs.
@@ -218,7 +218,7 @@ impl fmt::Display for Entry {
                 )
             }
             Step::Ended { daemon } => write!(formatter, "ended         daemon {daemon}"),
-            Step::InHand { daemon, deliveries } => {
+            Step::InFlight { daemon, deliveries } => {
                 write!(formatter, "in memory     {deliveries} with daemon {daemon}")
             }
             Step::Readiness {

@@ -67,7 +67,23 @@ async fn row_keys_stay() {
         "timestamp(payload.at).getDayOfYear('+02:00')",
         "tokens[1] + ':' + string(payload.id)",
     ];
-    assert_eq!(row_key("", &expressions).await, ["ROWKEYS"]);
+    assert_eq!(
+        row_key("", &expressions).await,
+        [
+            "7",
+            "119.9",
+            r#"{"room":"a","host":"b"}"#,
+            "A0EEBC99-9C0B-4EF8-BB6D-6BB9BD380A11",
+            "eu",
+            "119.9",
+            r#"{"room":"a","host":"b"}"#,
+            "119.9",
+            "2026-05-31T23:00:00Z",
+            "150",
+            "151",
+            "eu:7"
+        ]
+    );
 }
 
 #[tokio::test]
@@ -80,7 +96,15 @@ async fn hashes_stay() {
     ];
     let transform =
         format!("transform = {{ hash_key_file = 'hash.key', rules = [{{ hash = {fields:?} }}] }}");
-    assert_eq!(row_key(&transform, &fields).await, ["HASHES"]);
+    assert_eq!(
+        row_key(&transform, &fields).await,
+        [
+            "9657f4db0378a439d0a338d5b736d0ce953e0df354ecdb12c80e9c55adeec454",
+            "9f221c7e049916c7d02a10df5a34b3638af7bc65fd5f7b0f94df0405a2821509",
+            "2b53afc500d274860dc26e6a2ecb517391d7446c5acee0674c0112f95e3d69bb",
+            "6570cded14751b2c2fe4787ff5b43092d10ef4520719198ed1fb843094cc4e11"
+        ]
+    );
 }
 
 #[tokio::test]
@@ -117,12 +141,12 @@ async fn durable_names_of_the_one_line_stay() {
     for to in [
         "/srv/archive",
         "/srv/archive --subject orders.eu.>",
-        "/srv/shop.db --table orders",
+        "sqlite:/srv/shop.db --table orders",
         "postgres://ada@127.0.0.1:1/shop --table orders",
         "mysql://ada@127.0.0.1:1/shop",
         "s3://events/orders",
         "http://127.0.0.1:1/hook?token=a",
-        "stream:COPY",
+        "stream:COPY/copy.{subject}",
         "-",
     ] {
         let program = program();
@@ -139,5 +163,18 @@ async fn durable_names_of_the_one_line_stay() {
             .unwrap();
         names.push(file["consumer"]["durable"].as_str().unwrap().to_owned());
     }
-    assert_eq!(names, ["NAMES"]);
+    assert_eq!(
+        names,
+        [
+            "file-dd482dbdf05f",
+            "file-6c06c51052f5",
+            "sqlite-c368cce7b852",
+            "postgres-be2c3419eff8",
+            "mysql-43feaa2e2f8b",
+            "object_store-48c34696bbb3",
+            "http-f51638815c22",
+            "nats-c23cb9a39d11",
+            "stdout-c534b20d69ab"
+        ]
+    );
 }

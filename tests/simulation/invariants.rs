@@ -223,7 +223,7 @@ fn in_hand_is_bounded(entries: &[Entry]) -> Vec<Violation> {
                 daemon,
                 in_hand_limit,
             } => drop(limits.insert(*daemon, *in_hand_limit)),
-            Step::InHand { daemon, deliveries } => {
+            Step::InFlight { daemon, deliveries } => {
                 let limit = limits.get(daemon).copied().unwrap_or(0);
                 if *deliveries > limit {
                     let detail =
@@ -464,7 +464,7 @@ pub(crate) fn trace(entries: &[Entry], violations: &[Violation]) -> String {
             Step::Started { .. } | Step::Stopped { .. } | Step::Ended { .. } | Step::Note(_) => {
                 true
             }
-            Step::InHand { .. } | Step::Readiness { .. } => about.is_empty(),
+            Step::InFlight { .. } | Step::Readiness { .. } => about.is_empty(),
         };
         if shown {
             text.push_str(&format!("{entry}\n"));
@@ -627,7 +627,7 @@ mod tests {
             broken(
                 vec![
                     started,
-                    Step::InHand {
+                    Step::InFlight {
                         daemon: 0,
                         deliveries: 3
                     }

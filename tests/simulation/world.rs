@@ -503,7 +503,7 @@ impl World {
                 0
             };
             let number = daemon.number();
-            self.journal().write(Step::InHand {
+            self.journal().write(Step::InFlight {
                 daemon: number,
                 deliveries: own.max(server),
             });

@@ -103,7 +103,6 @@ fn names_use_the_words_of_the_field() {
         "Hindrance",
         "InHand",
         "Look",
-        "Narrow",
         "PATIENCE",
         "Past",
         "Recollection",

@@ -208,6 +208,10 @@ pub(super) fn facts(status: &Status) -> Vec<(&'static str, String)> {
     }
     facts.push(("rejected", rejected(status)));
     facts.push(("dead letters", dead_letters));
+    if status.watches {
+        // The stream and its backlog concern the application.
+        facts.retain(|(name, _)| !["stream", "published", "waiting", "stored"].contains(name));
+    }
     facts
 }
 

@@ -193,8 +193,8 @@ fn check_expected(expect: &str, stage: Option<&str>) -> Result<(), &'static str>
         }
         "pass" | "warn" | "skip" => Ok(()),
         code if ReasonCode::ALL.iter().any(|known| known.as_str() == code) => Ok(()),
-        _ => {
-            Err("expect must be pass, warn, skip or a reason code (docs/guides/troubleshooting.md#reason-codes)")
-        }
+        _ => Err(
+            "expect must be pass, warn, skip or a reason code (docs/guides/troubleshooting.md#reason-codes)",
+        ),
     }
 }

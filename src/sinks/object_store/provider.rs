@@ -73,7 +73,7 @@ pub(super) fn open(
                 encryption: None,
                 endpoint: settings.endpoint.as_ref().map(Url::expose),
                 region: settings.region.as_deref(),
-                key: settings.access_key()?,
+                key: settings.access_key().read("sink.object_store")?,
                 checksums,
             };
             connector.open_s3(options, bucket)

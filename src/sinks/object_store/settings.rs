@@ -25,7 +25,7 @@ use crate::disposition::{Fault, PartialOutages, Refusal};
 use crate::jetstream::preflight::DestinationHistory;
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::{PayloadMode, Record};
-use crate::sinks::kit::bucket::AccessKey;
+use crate::sinks::kit::bucket::{AccessKey, AccessKeyId, SecretAccessKey};
 use crate::sinks::kit::parquet::BUILTIN_COLUMNS;
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
@@ -79,7 +79,9 @@ pub struct ObjectStoreSettings {
     /// Example: `"jetsink"`.
     pub access_key_id: Option<String>,
     #[serde(flatten)]
-    access_key: AccessKey,
+    access_key_id_source: AccessKeyId,
+    #[serde(flatten)]
+    secret_access_key: SecretAccessKey,
     /// The proxy for requests to the store. Not set: jetsink connects directly and ignores the proxy variables of the
     /// environment. Example: `"http://proxy.example:3128"`.
     pub proxy: Option<Url>,
@@ -129,7 +131,8 @@ impl Default for ObjectStoreSettings {
             endpoint: None,
             region: None,
             access_key_id: None,
-            access_key: AccessKey::default(),
+            access_key_id_source: AccessKeyId::default(),
+            secret_access_key: SecretAccessKey::default(),
             proxy: None,
             tls: TlsFiles::default(),
             payload_mode: PayloadMode::default(),
@@ -232,10 +235,12 @@ impl ObjectStoreSettings {
         })
     }
 
-    /// Reads the access key.
-    pub(super) fn access_key(&self) -> Result<Option<object_store::aws::AwsCredential>, String> {
-        self.access_key
-            .read(self.access_key_id.as_deref(), Self::SECTION)
+    pub(super) fn access_key(&self) -> AccessKey<'_> {
+        AccessKey {
+            written_id: self.access_key_id.as_deref(),
+            id: &self.access_key_id_source,
+            secret: &self.secret_access_key,
+        }
     }
 }
 
@@ -270,10 +275,7 @@ impl UrlSettings for ObjectStoreSettings {
         let for_s3 = [
             ("endpoint", self.endpoint.is_some()),
             ("region", self.region.is_some()),
-            (
-                "access_key_id",
-                self.access_key.has_id(self.access_key_id.as_deref()),
-            ),
+            ("access_key_id", self.access_key().has_id()),
         ];
         if let Some((key, _)) = for_s3
             .into_iter()
@@ -294,8 +296,7 @@ impl SinkSettings for ObjectStoreSettings {
             web::check_url("endpoint", endpoint, "http://127.0.0.1:9000", checks);
         }
         web::check_proxy(self.proxy.as_ref(), checks);
-        self.access_key
-            .check(self.access_key_id.as_deref(), "", checks);
+        self.access_key().check("", checks);
         self.check_columns(checks);
         checks.require(
             self.all_column_keys().is_empty() || self.format == Format::Parquet,

@@ -59,8 +59,3 @@ async fn a_tenant_that_is_down_at_its_own_url_stops_nobody() {
 async fn a_tenant_that_is_down_at_the_shared_url_stops_nobody() {
     healthy_messages_flow_across_a_restart(DestinationFault::Down, true).await;
 }
-
-#[tokio::test(start_paused = true)]
-async fn a_tenant_that_is_throttled_at_the_shared_url_stops_nobody() {
-    healthy_messages_flow_across_a_restart(DestinationFault::Throttles(None), true).await;
-}

@@ -190,9 +190,7 @@ impl Buckets {
         encryption: Option<S3Encryption>,
     ) -> Result<S3Options<'a>, StorageError> {
         let settings = &self.settings;
-        let key = settings
-            .access_key
-            .read(settings.access_key_id.as_deref(), "sink.iceberg.storage");
+        let key = settings.access_key().read("sink.iceberg.storage");
         let key = key
             .map_err(StorageError::down)?
             .or_else(|| vended_key(granted));

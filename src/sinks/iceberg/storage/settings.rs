@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::base::value::{Checks, Url};
-use crate::sinks::kit::bucket::AccessKey;
+use crate::sinks::kit::bucket::{AccessKey, AccessKeyId, SecretAccessKey};
 use crate::sinks::kit::web;
 
 /// How jetsink reaches the bucket of the table. These settings override what the catalog says.
@@ -20,7 +20,9 @@ pub(in crate::sinks::iceberg) struct StorageSettings {
     /// or the machine's cloud identity. Example: `"jetsink"`.
     pub(super) access_key_id: Option<String>,
     #[serde(flatten)]
-    pub(super) access_key: AccessKey,
+    access_key_id_source: AccessKeyId,
+    #[serde(flatten)]
+    secret_access_key: SecretAccessKey,
     /// Whether jetsink asks a REST catalog for credentials for the bucket, if `access_key_id` is
     /// not set.
     vended_credentials: bool,
@@ -32,15 +34,24 @@ impl Default for StorageSettings {
             endpoint: None,
             region: None,
             access_key_id: None,
-            access_key: AccessKey::default(),
+            access_key_id_source: AccessKeyId::default(),
+            secret_access_key: SecretAccessKey::default(),
             vended_credentials: true,
         }
     }
 }
 
 impl StorageSettings {
+    pub(super) fn access_key(&self) -> AccessKey<'_> {
+        AccessKey {
+            written_id: self.access_key_id.as_deref(),
+            id: &self.access_key_id_source,
+            secret: &self.secret_access_key,
+        }
+    }
+
     pub(in crate::sinks::iceberg) fn uses_vended_credentials(&self) -> bool {
-        self.vended_credentials && !self.access_key.has_id(self.access_key_id.as_deref())
+        self.vended_credentials && !self.access_key().has_id()
     }
 
     pub(in crate::sinks::iceberg) fn check(&self, checks: &mut Checks<'_>) {
@@ -52,7 +63,6 @@ impl StorageSettings {
                 checks,
             );
         }
-        self.access_key
-            .check(self.access_key_id.as_deref(), "storage.", checks);
+        self.access_key().check("storage.", checks);
     }
 }

@@ -6,7 +6,7 @@ mod error;
 mod listing;
 mod transport;
 
-pub(in crate::sinks) use access_key::AccessKey;
+pub(in crate::sinks) use access_key::{AccessKey, AccessKeyId, SecretAccessKey};
 #[cfg(feature = "iceberg")]
 pub(in crate::sinks) use client::S3Encryption;
 pub(in crate::sinks) use client::{Checksums, S3Options};

@@ -1,10 +1,12 @@
 //! Which requests the sink sends, and what it makes of the responses of stores that cannot run here.
 
+use std::time::Duration;
+
 use axum::http::Method;
 use tokio::time::Instant;
 
 use super::mock::{KEY, MockS3, Request, error};
-use crate::harness::{Daemon, Rig, RigPlan, eventually, free_port, small};
+use crate::harness::{Daemon, Rig, RigPlan, eventually, free_port, small, stays};
 
 async fn start() -> (Rig, MockS3) {
     (RigPlan::patient().start().await, MockS3::start().await)
@@ -80,10 +82,19 @@ async fn a_rotated_key_is_read_with_its_id_and_an_idle_probe_can_be_turned_off()
         .set("delivery.idle_probe", false);
     let mut daemon = Daemon::start(&settings, &[KEY]);
     daemon.ready().await;
-    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    rig.has_open_pull().await;
     let before = bucket.requests().len();
-    tokio::time::sleep(std::time::Duration::from_secs(8)).await;
-    assert_eq!(bucket.requests().len(), before);
+    stays(
+        Duration::from_secs(8),
+        "the bucket gets no request",
+        async || {
+            let count = bucket.requests().len() - before;
+            (count == 0)
+                .then_some(())
+                .ok_or(format!("{count} requests"))
+        },
+    )
+    .await;
 
     std::fs::write(&id, "new\n").unwrap();
     bucket.intercept(|request| {
