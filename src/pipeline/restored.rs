@@ -61,7 +61,7 @@ pub(crate) async fn repeated_by_new_durable(
     let seen = format!(
         "stream {name} begins with restored messages, and the new durable {durable} would deliver them"
     );
-    match stored.unwrap_or_else(|_| Err(ReadBackError::Unsupported)) {
+    match stored.unwrap_or(Err(ReadBackError::Unsupported)) {
         Ok(stored) if stored.is_empty() => None,
         Ok(_) => Some(Finding::refusal(
             Code::RestoredMessages,

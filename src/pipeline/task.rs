@@ -130,7 +130,7 @@ impl Task {
                 stop: &stop,
                 backfill,
             };
-            let result = binding_loop.run().await;
+            let result = Box::pin(binding_loop.run()).await;
             comparison.report_notices(sink.take_notices());
             rule_watch.finish(backfill);
             // A backfill has a summary of its own.

@@ -67,7 +67,7 @@ impl FactsReader {
             trials,
             ..Self::new(&self.connection, self.deadline)
         };
-        let stream = reader.stream(&plan.stream);
+        let stream = Box::pin(reader.stream(&plan.stream));
         let durable = Box::pin(reader.read_durable(consumer, plan));
         let consumers = Box::pin(reader.consumers(&plan.stream));
         let (dead_letters, advisories) = (
@@ -78,9 +78,15 @@ impl FactsReader {
         let ((stream, facts), consumers, dead_letters, (advisory_streams, advisory_durable)) =
             join4(join(stream, durable), consumers, dead_letters, advisories).await;
         let ends = Instant::now() + self.deadline;
-        let exhausted =
-            exhausted(&self.connection, &stream, &facts.durable, &consumers, ends).await;
-        let oldest = oldest(&self.connection, &stream, ends).await;
+        let exhausted = Box::pin(exhausted(
+            &self.connection,
+            &stream,
+            &facts.durable,
+            &consumers,
+            ends,
+        ))
+        .await;
+        let oldest = Box::pin(oldest(&self.connection, &stream, ends)).await;
         let has_namesake = match &facts.durable {
             FetchResult::Found(own) => {
                 has_namesake(&self.connection, consumer, Some(&own.created)).await
@@ -107,7 +113,7 @@ impl FactsReader {
             now: i64::try_from(jiff::Timestamp::now().as_nanosecond()).unwrap_or(i64::MAX),
             ..facts
         };
-        filtered::probe(&self.connection, plan, &mut facts, ends).await;
+        Box::pin(filtered::probe(&self.connection, plan, &mut facts, ends)).await;
         facts
     }
 

@@ -131,7 +131,7 @@ impl PullSource {
         let envelope = Envelope {
             subject: self.bound.as_published(message.subject.into_string()),
             headers,
-            payload: message.payload,
+            payload: detached(message.payload),
             body,
             source: Arc::clone(&self.bound.names),
             stream_sequence: facts.stream_sequence,
@@ -183,6 +183,17 @@ impl PullSource {
             )
         };
         SourceError::Changed { detail }
+    }
+}
+
+/// A payload is a slice of one of the client's read buffers, and keeps all 32 KiB of it in memory.
+/// Small payloads fill their buffer together, but a large payload can leave half of it unused.
+fn detached(payload: Bytes) -> Bytes {
+    const LARGE_BYTES: usize = 4 << 10;
+    if payload.len() < LARGE_BYTES {
+        payload
+    } else {
+        Bytes::copy_from_slice(&payload)
     }
 }
 

@@ -42,7 +42,9 @@ impl CatchUp {
             Err(error) => {
                 let cause = match error {
                     ReadBackError::Unsupported => String::new(),
-                    error => format!(" ({error})"),
+                    ReadBackError::Refused(_) | ReadBackError::Unavailable(_) => {
+                        format!(" ({error})")
+                    }
                 };
                 warnings.push(format!(
                     "jetsink cannot ask the destination what it has{cause}, so it may get messages a second time; \

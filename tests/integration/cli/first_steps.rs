@@ -62,7 +62,7 @@ async fn the_examples_of_the_help_work_in_their_order() {
             .status
             .success()
             .then_some(())
-            .ok_or(format!("{status:?}"))
+            .ok_or_else(|| format!("{status:?}"))
     })
     .await;
 }

@@ -252,7 +252,7 @@ impl Awaited {
         // The server may have renamed the subject.
         let found = session
             .pages
-            .get_from(&stored.stream(), stored.sequence())
+            .get_from(stored.stream(), stored.sequence())
             .await;
         found.is_ok_and(|found| found.is_some_and(|found| !self.config.delivers(&found.subject)))
     }

@@ -91,7 +91,7 @@ async fn a_rotated_key_is_read_with_its_id_and_an_idle_probe_can_be_turned_off()
             let count = bucket.requests().len() - before;
             (count == 0)
                 .then_some(())
-                .ok_or(format!("{count} requests"))
+                .ok_or_else(|| format!("{count} requests"))
         },
     )
     .await;
