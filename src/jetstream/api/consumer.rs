@@ -1,5 +1,7 @@
 //! A consumer: its configuration and its position.
 
+use std::time::Duration;
+
 use std::collections::BTreeMap;
 
 use serde::de::Error as _;
@@ -149,8 +151,20 @@ pub(crate) const PIPELINE_DESCRIPTION: &str = "Read by a pipeline of jetsink";
 /// The description that `dlq init` gives to the advisory durable of a pipeline with a sink.
 pub(crate) const ADVISORIES_DESCRIPTION: &str =
     "Messages that the server gave up on, read by jetsink";
+/// The ack wait of the advisory durable. jetsink sends in-progress every third of it.
+pub(crate) const ADVISORIES_ACK_WAIT: Duration = Duration::from_secs(30);
 
 impl ConsumerConfig {
+    /// How long after a crash jetsink can publish a dead letter again. A watcher does so when the
+    /// advisory is redelivered, whatever the ack wait of the application is.
+    pub(crate) fn letter_repeats_after(&self, is_watched: bool) -> Duration {
+        if is_watched {
+            ADVISORIES_ACK_WAIT
+        } else {
+            Duration::from_nanos(self.longest_wait())
+        }
+    }
+
     /// Whether an acknowledgement also settles all messages delivered before.
     #[must_use]
     pub fn settles_together(&self) -> bool {

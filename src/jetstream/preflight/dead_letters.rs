@@ -329,7 +329,9 @@ pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
                 source_replicas: source.map_or(0, |source| source.num_replicas),
                 fed_by: &source.map(StreamConfig::fed_by).unwrap_or_default(),
                 filters: &filters,
-                ack_wait: Duration::from_nanos(durable.map_or(0, ConsumerConfig::longest_wait)),
+                ack_wait: durable.map_or(Duration::ZERO, |durable| {
+                    durable.letter_repeats_after(plan.watches)
+                }),
                 max_payload: facts.server.max_payload,
             };
             findings.extend(assess_stream(&view, stream));

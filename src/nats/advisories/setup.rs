@@ -1,12 +1,11 @@
 //! Finds the stream that captures the advisories, and binds the durable there.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use serde_json::{Value, json};
 
 use crate::base::subject::SubjectPattern;
-use crate::jetstream::api::ADVISORIES_DESCRIPTION;
+use crate::jetstream::api::{ADVISORIES_ACK_WAIT, ADVISORIES_DESCRIPTION};
 use crate::nats::advisories::names::{advisory_durable, advisory_filter, advisory_subjects};
 use crate::nats::advisories::reader::{AdvisoryReader, EXPIRES};
 use crate::nats::client::connect::Connection;
@@ -15,9 +14,6 @@ use crate::nats::durable::fields::to_nanoseconds;
 use crate::nats::durable::limits::send_within_limits;
 use crate::nats::error::{ApiError, NatsError};
 use crate::nats::settings::{BindMode, ConsumerSettings};
-
-/// The ack wait of the advisory durable. jetsink sends in-progress every third of it.
-pub(super) const ACK_WAIT: Duration = Duration::from_secs(30);
 
 /// The configuration of the advisory durable. The server chooses a `max_ack_pending` within its limits, usually 1000.
 #[must_use]
@@ -39,7 +35,7 @@ pub(crate) fn advisory_durable_for(stream: &str, durable: &str, watches: bool) -
         "ack_policy": "explicit",
         "deliver_policy": "all",
         "replay_policy": "instant",
-        "ack_wait": to_nanoseconds(ACK_WAIT),
+        "ack_wait": to_nanoseconds(ADVISORIES_ACK_WAIT),
         "max_deliver": -1,
     })
 }

@@ -29,7 +29,7 @@ struct GivenUpSource {
 
 impl Watched {
     /// The lease of a watcher's message is that of its advisory.
-    pub(crate) const ACK_WAIT: Duration = super::setup::ACK_WAIT;
+    pub(crate) const ACK_WAIT: Duration = crate::jetstream::api::ADVISORIES_ACK_WAIT;
 
     pub(crate) async fn open(
         bound: &BoundConsumer,

@@ -1,8 +1,6 @@
 //! Verifies the dead-letter stream: before the first message is pulled, after every reconnect, and after every publish that was
 //! not confirmed.
 
-use std::time::Duration;
-
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::diagnostics::{Finding, Level};
 use crate::jetstream::api::{StreamConfig, StreamInfo};
@@ -129,7 +127,11 @@ impl NatsPublisher {
             source_replicas: source.map_or(0, |source| source.num_replicas),
             fed_by: &source.map(StreamConfig::fed_by).unwrap_or_default(),
             filters: &self.bound.info.config.filters(),
-            ack_wait: Duration::from_nanos(self.bound.info.config.longest_wait()),
+            ack_wait: self
+                .bound
+                .info
+                .config
+                .letter_repeats_after(self.bound.is_watched),
             max_payload: connection.max_payload(),
         };
         let findings = judge_dead_letter_stream(&letters, &info);

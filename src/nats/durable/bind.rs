@@ -34,6 +34,8 @@ pub struct BoundConsumer {
     pub(in crate::nats) names: Arc<SourceNames>,
     pub(in crate::nats) quarantine: Arc<Quarantine>,
     partition: Option<u32>,
+    /// The durable is an application's, and jetsink only watches it.
+    pub(in crate::nats) is_watched: bool,
     /// Where its source counts its pulls.
     pub(crate) own_pulls: OwnPulls,
     /// What the server said about it.
@@ -212,6 +214,7 @@ pub async fn bind(
         names,
         quarantine,
         partition: settings.partition,
+        is_watched: settings.watches(),
         own_pulls: OwnPulls::default(),
         info,
         stream,

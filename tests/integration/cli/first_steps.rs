@@ -7,6 +7,7 @@ use rustix::process::Signal;
 use serde_json::json;
 use tokio::process::Command;
 
+use crate::dead_letters::max_deliver::{answer, take};
 use crate::harness::{
     Daemon, Rig, RigPlan, Server, Settings, Terminal, eventually, free_port, small,
 };
@@ -68,12 +69,34 @@ async fn the_examples_of_the_help_work_in_their_order() {
 }
 
 #[tokio::test]
+async fn three_commands_watch_an_application() {
+    let rig = RigPlan::default().durable("max_deliver", 2).start().await;
+    rig.client.api("STREAM.DELETE.DLQ", &json!(null)).await;
+    let command = |line: &str| jetsink(rig.folder(), &rig.server, line);
+    succeeds(&mut command("init --stream SRC --watch w")).await;
+    succeeds(&mut command("dlq init")).await;
+    let _daemon = command("run").stderr(Stdio::null()).spawn().unwrap();
+    rig.client.publish("src.a", "{}").await;
+    answer(&rig, &take(&rig).await, "+TERM").await;
+    eventually("the message has a dead letter", async || {
+        let listed = succeeds(&mut command("dlq ls")).await;
+        listed
+            .contains("terminated_elsewhere")
+            .then_some(())
+            .ok_or(listed)
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn a_terminal_gets_ticks_totals_and_the_mask_that_hides_nothing() {
     let rig = Rig::start().await;
     let mut settings = rig.settings();
-    settings.unset("logging").merge(&Settings::parse(
-        "dead_letter.include_payload = false\n[[transform.rules]]\nremove = ['payload.email']",
-    ));
+    settings
+        .set("dead_letter.include_payload", false)
+        .merge(&Settings::parse(
+            "transform.rules = [{ remove = ['payload.email'] }]",
+        ));
     let file = rig.folder().join("masked.toml");
     std::fs::write(&file, settings.text()).unwrap();
     let file = file.to_str().unwrap();

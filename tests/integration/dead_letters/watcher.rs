@@ -19,12 +19,7 @@ fn watching(rig: &Rig) -> Settings {
         "consumer = { stream = 'SRC', durable = 'w', mode = 'watch' }\n\
          dead_letter.subject = 'dlq.w'",
     );
-    let usual: toml::Table = rig.settings().text().parse().unwrap();
-    for section in ["nats", "admin", "logging"] {
-        if let Some(keys) = usual.get(section) {
-            settings.set(section, keys.clone());
-        }
-    }
+    settings.set("nats.servers", vec![rig.server.url()]);
     settings
 }
 
@@ -82,10 +77,8 @@ async fn an_exhausted_message_leaves_a_work_queue_and_returns_by_a_redrive() {
         daemon.ready().await;
         fail_one(&rig).await;
         let letter = &letters(&rig, 1).await[0];
-        assert_eq!(
-            [&letter["reason"], &letter["sink"]],
-            ["deliveries_exhausted", "none"]
-        );
+        assert_eq!(letter["reason"], "deliveries_exhausted");
+        assert!(!daemon.log().contains("duplicate window"));
         holds(&rig, 0).await;
 
         for refused in ["--through-pipeline", "--wait"] {
@@ -106,7 +99,7 @@ async fn an_exhausted_message_leaves_a_work_queue_and_returns_by_a_redrive() {
 
         // The application's backlog is not the watcher's, and nobody has pulled it.
         let (_, status) = daemon.status(&[]).await;
-        assert!(status.contains("Watching"), "{status}");
+        assert!(status.contains("watches for failed messages"), "{status}");
         let after = rig.client.consumer_info("SRC", "w").await;
         assert_eq!(
             (&after["config"], &after["num_pending"]),

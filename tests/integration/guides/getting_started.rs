@@ -21,7 +21,11 @@ const HOW_IT_WORKS: &str = include_str!("../../../docs/how-it-works.md");
 const LONG: Duration = Duration::from_secs(240);
 
 /// The only commands that are not run, each with the reason.
-const NOT_RUN: [(&str, &str); 8] = [
+const NOT_RUN: [(&str, &str); 9] = [
+    (
+        "jetsink init --stream ORDERS --watch billing && jetsink dlq init && jetsink run",
+        "needs an application, as in cli/first_steps.rs",
+    ),
     ("cargo build", "builds jetsink"),
     (
         "cargo install --locked --path .",

@@ -53,6 +53,9 @@ async fn the_way_from_one_line_to_typed_columns_loses_no_field() {
         ))
         .await
         .fine();
+    let file = fs::read_to_string(shell.path("jetsink.toml")).unwrap();
+    let narrow = file.replace("\"decimal\"", "\"decimal(10,2)\"");
+    fs::write(shell.path("jetsink.toml"), narrow).unwrap();
     follow_check(&shell, &database).await;
     publish(&shell, json!({ "id": 2, "price": 5.25, "note": "gift" })).await;
     shell.run(run).await.fine();

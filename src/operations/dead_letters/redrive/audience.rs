@@ -13,7 +13,6 @@ use crate::jetstream::preflight::FetchResult;
 use crate::nats::FactsReader;
 use crate::operations::dead_letters::pipelines::Pipeline;
 use crate::operations::dead_letters::session::Session;
-use crate::sinks::NO_SINK;
 
 /// The most streams whose consumers are listed.
 const MAX_STREAMS: usize = 64;
@@ -64,7 +63,10 @@ impl Audience {
         subject: &str,
     ) {
         // A watcher has no pipeline through which the message could go.
-        self.has_recommended |= letter.sink.as_deref() == Some(NO_SINK);
+        self.has_recommended |= session.pipelines.all().iter().any(|pipeline| {
+            let consumer = &pipeline.settings().consumer;
+            consumer.watches() && letter.consumer.as_ref() == Some(&consumer.durable)
+        });
         if !self.streams.contains_key(stream) && self.streams.len() < MAX_STREAMS {
             let receivers = self.list(session, stream).await;
             self.streams.insert(stream.to_owned(), receivers);

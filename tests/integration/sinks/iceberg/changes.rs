@@ -64,9 +64,8 @@ pub(super) async fn jetsink_follows_a_change_or_waits_and_names_it(catalog: &Ice
         (
             "table.update_spec().add_field('timestamp', HourTransform(), 'hour').commit()",
             "the day beside the hour",
-            // The rewritten manifest has both partitions, which Apache's crate refuses to read.
-            "table.overwrite(table.scan().to_arrow())\n\
-             table.update_spec().remove_field('timestamp_day').commit()",
+            "table.update_spec().remove_field('timestamp_day').commit()\n\
+             table.overwrite(table.scan().to_arrow())",
         ),
     ] {
         with_pyiceberg(catalog, change).await;
