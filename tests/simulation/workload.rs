@@ -244,6 +244,8 @@ fn vary_server(seed: u64, setup: &mut Setup, plan: &mut FaultPlan, horizon: Dura
     let rng = &mut Rng::seeded(seed.rotate_left(32));
     if rng.below(4) == 0 {
         setup.durable.quorum_latency = Some(Duration::from_millis(pick(rng, &[1, 20, 700])));
+        // After a lost delivery, the last pull also waits this long for a quorum.
+        setup.delivery.shutdown_timeout += Duration::from_secs(5);
     }
     if rng.below(4) == 0 {
         plan.add_rewinds(rng, horizon);

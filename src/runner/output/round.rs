@@ -17,7 +17,7 @@ use crate::disposition::backpressure::Isolation;
 use crate::disposition::{Destination, Fault, History, RetryClass};
 use crate::message::envelope::Identity;
 use crate::runner::dead_letters::Parking;
-use crate::runner::queues::{KeyOrder, Ready};
+use crate::runner::queues::{FirstTry, KeyOrder, Ready};
 use crate::runner::retry::{Assessment, Failed, FailureAttribution, Refusals, Write};
 use crate::runner::settings::{DeliverySettings, TemporaryFailureAction};
 use crate::runner::settlement::{Redelivery, Settler};
@@ -62,6 +62,9 @@ pub(super) struct RoundOutcome {
     pub(super) is_unclear: bool,
     /// Whether records were left unsent because jetsink stops.
     pub(super) is_cut_short: bool,
+    /// With `delivery.strict` no later record may overtake one that failed. So the lane's next
+    /// batch waits until the loop has put `retries` back.
+    _first_try: Option<FirstTry>,
 }
 
 /// Runs the rounds of one runner, several at once.
@@ -150,9 +153,7 @@ impl Rounds {
             turn.wait().await;
             return round.outcome;
         }
-        // With `delivery.strict` no later record may overtake one that failed. So the next batch
-        // waits until this round ends.
-        let _until_the_end = self.strict.then_some(first_try);
+        round.outcome._first_try = self.strict.then_some(first_try);
         round.settle().await
     }
 

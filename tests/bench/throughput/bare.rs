@@ -10,6 +10,7 @@ use async_nats::jetstream::{self, Message};
 use futures_util::StreamExt as _;
 
 use crate::contestant::Contestant;
+use crate::signatures;
 
 /// How a loop differs from the plain one. Each fetches the next batch while it writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,6 +19,8 @@ pub(crate) enum Loop {
     SmallBatches,
     /// The messages have headers, which the client reads.
     Signed,
+    /// The loop verifies an Ed25519 signature of each message.
+    Verifying,
     /// One acknowledgement for each batch (ack policy `all`).
     Cumulative,
     Protobuf,
@@ -58,6 +61,9 @@ pub(crate) async fn run(words: Vec<String>) {
     loop {
         let mut batch = next.await.unwrap();
         next = start_fetch();
+        if contestant.baseline() == Loop::Verifying {
+            tokio::task::block_in_place(|| signatures::verify_on_all_cores(&batch));
+        }
         for message in &batch {
             lines.extend_from_slice(&message.payload);
             lines.push(b'\n');

@@ -16,7 +16,7 @@ const MANY: u64 = 50_000;
 /// Returns a table in Markdown. The profiles stay in the target folder, for `callgrind_annotate`.
 pub(crate) async fn table() -> String {
     let track = Track::prepare(MANY, 1).await;
-    track.publish_signed(MANY).await;
+    track.publish_signed(Contestant::Signed, MANY).await;
     track.publish_typed(MANY).await;
     let postgres = Postgres::start().await;
     let mut text = String::from("| | instructions per message |\n|---|---|\n");

@@ -41,6 +41,7 @@ mod run;
 #[path = "../shared/mod.rs"]
 #[expect(unused_imports, reason = "the other benches measure more")]
 mod shared;
+mod signatures;
 mod transforms;
 
 use contestant::Contestant;
@@ -132,8 +133,13 @@ async fn compare_contestants(options: &Options) -> Report {
         .filter(is_asked)
         .filter(|one| **one != Contestant::NatsBench || nats_bench::is_installed())
         .collect();
-    if contestants.iter().any(|one| one.stream() == "SIGNED") {
-        track.publish_signed(options.messages).await;
+    for signed in [Contestant::Signed, Contestant::AllChecks] {
+        if contestants
+            .iter()
+            .any(|one| one.stream() == signed.stream())
+        {
+            track.publish_signed(signed, options.messages).await;
+        }
     }
     if contestants.iter().any(|one| one.stream() == "PROTOBUF") {
         track.publish_protobuf(options.messages).await;

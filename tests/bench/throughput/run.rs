@@ -4,11 +4,8 @@ use std::fmt;
 use std::path::Path;
 use std::process::Command;
 
-use async_nats::{ConnectOptions, HeaderMap};
-use jetsink::message::envelope::Metadata;
-use jetsink::stages::authenticity::{
-    Algorithm, AuthenticityHeaders, SignedField, SigningInput, SigningKey,
-};
+use async_nats::ConnectOptions;
+use jetsink::stages::authenticity::Algorithm;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -21,6 +18,7 @@ use crate::nats_bench;
 use crate::shared::{
     Bare, Watch, payload, peak_rss_kib, per_second, publish, publish_with_headers, typed,
 };
+use crate::signatures;
 use crate::transforms::{self, ProtobufOrders};
 
 /// Unacknowledged messages that the durable allows: more than any contestant has in memory.
@@ -59,7 +57,6 @@ impl fmt::Display for Figures {
 pub(crate) struct Track {
     server: Server,
     client: Client,
-    key: SigningKey,
     messages: u64,
 }
 
@@ -74,6 +71,7 @@ impl Track {
         for (stream, subjects) in [
             ("BENCH", "bench.>"),
             ("SIGNED", "signed.>"),
+            ("ED25519", "ed25519.>"),
             ("PROTOBUF", "protobuf.>"),
             ("TYPED", "typed.>"),
         ] {
@@ -94,28 +92,22 @@ impl Track {
         Self {
             server,
             client,
-            key: SigningKey::generate(Algorithm::HmacSha256).unwrap(),
+
             messages,
         }
     }
 
-    /// Publishes the messages of the contestant whose messages are signed.
-    pub(crate) async fn publish_signed(&self, messages: u64) {
-        let names = AuthenticityHeaders::default();
-        publish_with_headers(&self.client, "SIGNED", messages, |number| {
-            let (subject, payload, metadata) =
-                ("signed.orders", payload(number), Metadata::default());
-            let input = SigningInput {
-                subject,
-                message_id: None,
-                metadata: &metadata,
-                payload: &payload,
-            };
-            let signature = self.key.sign("bench", &[SignedField::Subject], &input);
-            let mut headers = HeaderMap::new();
-            for (name, value) in signature.headers(&names) {
-                headers.insert(name, value);
-            }
+    /// Publishes the messages of a contestant that verifies signatures.
+    pub(crate) async fn publish_signed(&self, contestant: Contestant, messages: u64) {
+        let (subject, algorithm) = if contestant == Contestant::AllChecks {
+            ("ed25519.orders", Algorithm::Ed25519)
+        } else {
+            ("signed.orders", Algorithm::HmacSha256)
+        };
+        let key = signatures::key(algorithm);
+        publish_with_headers(&self.client, contestant.stream(), messages, |number| {
+            let payload = payload(number);
+            let headers = signatures::headers(&key, subject, &payload);
             (subject.to_owned(), headers, payload)
         })
         .await;
@@ -254,11 +246,15 @@ impl Track {
                 "[pre_sink_policy]\nenabled = true\n[[pre_sink_policy.rules]]\njson_schema = {:?}",
                 file("schema.json", SCHEMA)
             ),
-            Contestant::Signed => format!(
-                "[message_authenticity]\nenabled = true\n[[message_authenticity.rules]]\nsubject = \">\"\nalgorithm = \"hmac-sha256\"\n\
-                 key_id = \"bench\"\nsigned_fields = [\"subject\"]\nkey_file = {:?}",
-                file("key", self.key.secret_text().expose())
-            ),
+            Contestant::Signed => {
+                let secret = signatures::key(Algorithm::HmacSha256).secret_text();
+                signatures::rule(Algorithm::HmacSha256, &file("key", secret.expose()))
+            }
+            Contestant::AllChecks => {
+                let public = signatures::key(Algorithm::Ed25519).public_text().unwrap();
+                signatures::rule(Algorithm::Ed25519, &file("key", &public))
+                    + signatures::SIZE_AND_POLICY
+            }
             Contestant::Filter => transforms::FILTER.to_owned(),
             Contestant::FilterMaskSet => [transforms::FILTER, transforms::MASK_AND_SET].concat(),
             Contestant::Encrypted => format!(
