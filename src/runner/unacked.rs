@@ -6,13 +6,12 @@
 //! two copies could both be written. Each lock is short and never held across an await.
 
 use std::collections::BTreeMap;
-use std::collections::hash_map::Entry as MapEntry;
+use std::collections::btree_map::Entry as MapEntry;
 use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
-use rustc_hash::FxHashMap;
 use tokio::time::Instant;
 
 use super::waiting::{Wait, Waiting};
@@ -95,8 +94,9 @@ pub(super) enum Arrival {
 
 #[derive(Debug, Default)]
 struct Contents {
-    /// The server chooses the keys, so the hash need not resist an attack.
-    entries: FxHashMap<Identity, Entry>,
+    /// Messages arrive and leave in the order of their keys, so a tree keeps the entries of a batch
+    /// together in the CPU's cache. Entries are boxed, since each removal shifts its neighbours.
+    entries: BTreeMap<Identity, Box<Entry>>,
     usage: Load,
     places: BTreeMap<Arc<str>, Place>,
     bounds: Load,
@@ -185,7 +185,7 @@ impl UnackedMessages {
         } = &mut *contents;
         match entries.entry(received.identity()) {
             MapEntry::Vacant(vacant) => {
-                vacant.insert(Entry {
+                vacant.insert(Box::new(Entry {
                     lease: received.lease(),
                     since: now,
                     arrived: now,
@@ -205,7 +205,7 @@ impl UnackedMessages {
                         .spans
                         .as_ref()
                         .and_then(|spans| spans.begin(received.envelope())),
-                });
+                }));
                 *unsettled += 1;
                 usage.batches.messages += 1;
                 usage.batches.bytes += weight;
@@ -303,9 +303,7 @@ impl UnackedMessages {
     pub(super) fn not_stored(&self) -> Vec<Identity> {
         let contents = self.lock();
         let open = contents.entries.iter().filter(|(_, entry)| !entry.stored);
-        let mut identities: Vec<_> = open.map(|(identity, _)| *identity).collect();
-        identities.sort_unstable();
-        identities
+        open.map(|(identity, _)| *identity).collect()
     }
 
     /// The messages of this durable for which no ack or term can have been sent, with their numbers
@@ -521,6 +519,7 @@ impl UnackedMessages {
         let Contents {
             entries, waiting, ..
         } = &mut *self.lock();
+        // In order, since the server delivers again in the order in which the leases end.
         for (identity, entry) in entries {
             if now.duration_since(entry.extended) >= period
                 && (entry.rejected.is_some()
@@ -529,12 +528,10 @@ impl UnackedMessages {
                     || !may_lapse(entry.deliveries))
             {
                 entry.extended = now;
-                due.push((*identity, entry.lease.clone()));
+                due.push(entry.lease.clone());
             }
         }
-        // The server delivers again in the order in which the leases end.
-        due.sort_unstable_by_key(|(identity, _)| *identity);
-        due.into_iter().map(|(_, lease)| lease).collect()
+        due
     }
 
     fn lock(&self) -> MutexGuard<'_, Contents> {

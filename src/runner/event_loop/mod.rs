@@ -245,6 +245,7 @@ impl Runner {
         let budget = self.update_flow();
         let budget = self.take_turn(budget);
         let wake = self.next_wake();
+        let lingers_until = self.output.lingers_until(self.round_limits());
         let output = &self.output;
         let can_write = output.is_routine_probe() || !(output.is_held() || output.is_half_open());
         self.intake.stay_pinned(can_write);
@@ -267,7 +268,7 @@ impl Runner {
             }
             () = self.wake_loop.notified() => {}
             () = self.turn.begins() => {}
-            event = self.intake.next_event(budget) => match event? {
+            event = self.intake.next_event(budget, lingers_until) => match event? {
                 IntakeEvent::Pulled(deliveries) => self.accept_deliveries(deliveries),
                 IntakeEvent::SinkUnresponsive => {
                     let why = "the sink does not respond when asked whether it has a message";

@@ -3,6 +3,7 @@
 mod catch_up;
 mod crash_loop_guard;
 mod probation_batch;
+mod steady_flow;
 mod unread;
 
 use std::sync::Arc;
@@ -15,6 +16,7 @@ use self::catch_up::CatchUp;
 pub(super) use self::catch_up::Situation;
 use self::crash_loop_guard::CrashLoopGuard;
 use self::probation_batch::ProbationBatch;
+use self::steady_flow::SteadyFlow;
 pub(super) use self::unread::Unread;
 use super::binding::{CurrentBinding, Durable, Unbound};
 use super::dead_letters::Parking;
@@ -39,6 +41,7 @@ pub(super) struct Intake {
     crash_loop_guard: CrashLoopGuard,
     catch_up: CatchUp,
     gathered: ProbationBatch,
+    steady_flow: SteadyFlow,
     /// How many messages the batches can have together.
     permits: usize,
     /// Whether the stream of the bound durable, or of the last one, makes deletion markers.
@@ -85,6 +88,7 @@ impl Intake {
             crash_loop_guard: CrashLoopGuard::new(0, binding.crash_limit()),
             catch_up: CatchUp::new(settings, binding, unacked, metrics),
             gathered: ProbationBatch::new(settings),
+            steady_flow: SteadyFlow::default(),
             permits: 0,
             stream_makes_markers: false,
             sink_takes_markers: unread.sink_takes_markers(),
@@ -145,8 +149,13 @@ impl Intake {
         self.ending.take_if(|_| self.source.open_pulls() == 0)
     }
 
-    /// Pulls within `budget`, until something happens. Cancel-safe.
-    pub(super) async fn next_event(&mut self, budget: Budget) -> Result<IntakeEvent, RunError> {
+    /// Pulls within `budget`, until something happens. Before `lingers_until` only a full batch can
+    /// begin. Cancel-safe.
+    pub(super) async fn next_event(
+        &mut self,
+        budget: Budget,
+        lingers_until: Option<Instant>,
+    ) -> Result<IntakeEvent, RunError> {
         self.source
             .limit_expiry(self.is_on_probation().then_some(PULL_EXPIRY));
         tokio::select! {
@@ -161,7 +170,7 @@ impl Intake {
             response = self.catch_up.next_response() => {
                 Ok(response?.map_or(IntakeEvent::Handled, IntakeEvent::Counted))
             }
-            pulled = self.source.pull(budget) => match pulled {
+            pulled = self.steady_flow.read(self.source.pull(budget), lingers_until) => match pulled {
                 Ok(deliveries) => Ok(IntakeEvent::Pulled(deliveries)),
                 Err(SourceError::Again { detail }) => {
                     self.note_failed_pull(&detail);
@@ -184,6 +193,8 @@ impl Intake {
     /// Takes the deliveries of one pull into memory, and passes those to be written to `output`.
     pub(super) fn accept(&mut self, deliveries: Vec<Received>, output: &mut Output, now: Instant) {
         self.count(&deliveries, now);
+        self.steady_flow
+            .note(deliveries.last().map(Received::envelope), now);
         if !self.is_on_probation() || self.catch_up.is_waiting() {
             // They came before these deliveries.
             self.release_gathered(output);

@@ -280,6 +280,11 @@ impl Output {
         may_come.then_some(self.linger)
     }
 
+    /// Until when only a full batch can begin.
+    pub(super) fn lingers_until(&self, limits: RoundLimits) -> Option<Instant> {
+        self.queues.lanes.lingers_until(self.linger(limits))
+    }
+
     fn start(&mut self, batch: Ready, purpose: Purpose, limits: RoundLimits) {
         self.metrics.batches.increment(match batch.limit {
             Some(limit) => limit,

@@ -16,7 +16,7 @@ use crate::telemetry::BatchEnd;
 /// Without `delivery.linger` a batch that is not full begins at the earliest this long after the
 /// one before it. So a message that comes alone is written at once, and at steady rates one sync
 /// and one acknowledgement serve several messages.
-const PACE: Duration = Duration::from_millis(5);
+pub(in crate::runner) const PACE: Duration = Duration::from_millis(5);
 
 /// All lanes: one with `order = "stream"` or `"any"`, several with `"subject"`.
 #[derive(Debug)]
@@ -266,6 +266,13 @@ impl Lanes {
             .chain(lingering.filter_map(|lane| lane.lingers_until(linger)))
             .filter(|wake| *wake > now)
             .min()
+    }
+
+    /// Until when only a full batch can begin. `None`: a new message can begin a batch at once.
+    pub(in crate::runner) fn lingers_until(&self, linger: Option<Duration>) -> Option<Instant> {
+        let linger = linger.filter(|_| !self.strict);
+        let ends = self.lanes.iter().map(|lane| lane.lingers_until(linger));
+        ends.min().flatten()
     }
 
     /// The subject whose lane holds more than its share of `permits`, if one does.

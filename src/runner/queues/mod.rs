@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use self::key_order::Followers;
 pub(super) use self::key_order::KeyOrder;
 use self::lanes::Lanes;
-pub(super) use self::lanes::{End, FirstTry, Ready};
+pub(super) use self::lanes::{End, FirstTry, PACE, Ready};
 use crate::delivery::{Received, SinkLimits};
 use crate::disposition::{Awaits, Cause, Destination};
 use crate::runner::delivery_count::suspect_from;

@@ -1,0 +1,80 @@
+//! Reads a steady flow once for each batch, instead of waking the loop for each message.
+
+use futures_util::FutureExt as _;
+use tokio::time::{Instant, sleep_until};
+
+use crate::delivery::BoxFuture;
+use crate::message::envelope::Envelope;
+use crate::runner::queues::PACE;
+
+/// Lets deliveries collect in the NATS client while their batch lingers.
+#[derive(Debug, Default)]
+pub(super) struct SteadyFlow {
+    /// When the last pull returned, if it left no backlog.
+    caught_up_at: Option<Instant>,
+}
+
+impl SteadyFlow {
+    /// Notes the last delivery of a pull. A redelivery does not tell how many others follow.
+    pub(super) fn note(&mut self, newest: Option<&Envelope>, now: Instant) {
+        let has_caught_up =
+            newest.is_some_and(|newest| newest.pending == 0 && newest.delivery_count == 1);
+        self.caught_up_at = has_caught_up.then_some(now);
+    }
+
+    /// Waits for a pull. Cancel-safe.
+    pub(super) async fn read<T>(
+        &self,
+        mut pull: BoxFuture<'_, T>,
+        lingers_until: Option<Instant>,
+    ) -> T {
+        if let Some(next_read) = self.next_read(lingers_until, Instant::now()) {
+            // This poll sends the requests that are due. Its waker ignores the next deliveries.
+            if let Some(pulled) = (&mut pull).now_or_never() {
+                return pulled;
+            }
+            sleep_until(next_read).await;
+        }
+        pull.await
+    }
+
+    /// `None`: the next delivery is read at once. A batch can become full during a long linger, so
+    /// no delivery waits for longer than [`PACE`].
+    fn next_read(&self, lingers_until: Option<Instant>, now: Instant) -> Option<Instant> {
+        let next_read = lingers_until?.min(self.caught_up_at? + PACE);
+        (next_read > now).then_some(next_read)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::testing::builders;
+
+    #[test]
+    fn deliveries_collect_only_without_a_backlog_and_while_their_batch_lingers() {
+        let now = Instant::now();
+        let (soon, late) = (now + PACE / 2, now + Duration::from_secs(60));
+        for (pending, delivery_count, lingers_until, expected) in [
+            (0, 1, Some(soon), Some(soon)),
+            (0, 1, Some(late), Some(now + PACE)),
+            (0, 1, Some(now), None),
+            (0, 1, None, None),
+            (1, 1, Some(soon), None),
+            (0, 2, Some(soon), None),
+        ] {
+            let newest = Envelope {
+                pending,
+                delivery_count,
+                ..builders::envelope(1).build()
+            };
+            let mut flow = SteadyFlow::default();
+            flow.note(Some(&newest), now);
+            assert_eq!(flow.next_read(lingers_until, now), expected);
+            flow.note(None, now);
+            assert_eq!(flow.next_read(lingers_until, now), None);
+        }
+    }
+}
