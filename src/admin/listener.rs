@@ -257,7 +257,7 @@ async fn close_after(mut response: Response) -> Response {
 
 pub(super) fn metrics_response(encoded: Result<String, MetricsError>) -> Response {
     match encoded {
-        Ok(text) => answer(StatusCode::OK, prometheus::TEXT_FORMAT, text),
+        Ok(text) => respond(StatusCode::OK, prometheus::TEXT_FORMAT, text),
         Err(error) => {
             tracing::error!(target: LOG_TARGET, %error, "the metrics cannot be shown; jetsink still stores messages");
             plain(
@@ -276,7 +276,7 @@ pub(super) fn html(page: askama::Result<String>) -> Response {
             "the page cannot be rendered\n",
         );
     };
-    let mut response = answer(StatusCode::OK, "text/html; charset=utf-8", page);
+    let mut response = respond(StatusCode::OK, "text/html; charset=utf-8", page);
     let policy = "default-src 'none'; style-src 'unsafe-inline'; frame-ancestors 'none'";
     response
         .headers_mut()
@@ -286,14 +286,14 @@ pub(super) fn html(page: askama::Result<String>) -> Response {
 
 pub(super) fn json(status: &impl Serialize) -> Response {
     let text = serde_json::to_string(status).unwrap_or_default();
-    answer(StatusCode::OK, "application/json", text + "\n")
+    respond(StatusCode::OK, "application/json", text + "\n")
 }
 
 pub(super) fn plain(status: StatusCode, text: impl Into<String>) -> Response {
-    answer(status, "text/plain; charset=utf-8", text.into())
+    respond(status, "text/plain; charset=utf-8", text.into())
 }
 
-fn answer(status: StatusCode, content_type: &'static str, text: String) -> Response {
+fn respond(status: StatusCode, content_type: &'static str, text: String) -> Response {
     let headers = [(CONTENT_TYPE, content_type), (CACHE_CONTROL, "no-store")];
     (status, headers, text).into_response()
 }
@@ -419,9 +419,9 @@ mod tests {
     async fn ask(address: SocketAddr, request: &str) -> String {
         let mut stream = TcpStream::connect(address).await.unwrap();
         stream.write_all(request.as_bytes()).await.unwrap();
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).await.unwrap();
-        answer
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await.unwrap();
+        response
     }
 
     async fn get_path(address: SocketAddr, path: &str) -> String {
@@ -448,29 +448,29 @@ mod tests {
     async fn readiness_tells_its_reasons_line_by_line() {
         let (admin, health, shutdown) = started().await;
         health.not_ready(NotReady::SinkDown, "disk\r\nfull");
-        let answer = get_path(admin.address(), "/readyz").await;
-        assert!(answer.starts_with("HTTP/1.1 503 "), "{answer}");
+        let response = get_path(admin.address(), "/readyz").await;
+        assert!(response.starts_with("HTTP/1.1 503 "), "{response}");
         assert!(
-            answer.ends_with("\r\n\r\nstarting\nsink_down: disk  full\n"),
-            "{answer}"
+            response.ends_with("\r\n\r\nstarting\nsink_down: disk  full\n"),
+            "{response}"
         );
         health.clear(NotReady::Starting);
         health.clear(NotReady::SinkDown);
-        let answer = get_path(admin.address(), "/readyz").await;
-        assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
-        assert!(answer.ends_with("\r\n\r\nready\n"), "{answer}");
+        let response = get_path(admin.address(), "/readyz").await;
+        assert!(response.starts_with("HTTP/1.1 200 "), "{response}");
+        assert!(response.ends_with("\r\n\r\nready\n"), "{response}");
         health.warn(
             Warning::DurablePaused,
             "for 5 s".into(),
             CONNECTION_LIFETIME,
         );
-        let answer = get_path(admin.address(), "/readyz").await;
-        assert!(answer.ends_with("\r\n\r\nready\n"), "{answer}");
-        let answer = get_path(admin.address(), "/readyz?verbose").await;
-        assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
+        let response = get_path(admin.address(), "/readyz").await;
+        assert!(response.ends_with("\r\n\r\nready\n"), "{response}");
+        let response = get_path(admin.address(), "/readyz?verbose").await;
+        assert!(response.starts_with("HTTP/1.1 200 "), "{response}");
         assert!(
-            answer.ends_with("\r\n\r\nready\nwarning durable_paused: for 5 s\n"),
-            "{answer}"
+            response.ends_with("\r\n\r\nready\nwarning durable_paused: for 5 s\n"),
+            "{response}"
         );
         shutdown.cancel();
         admin.closed().await;
@@ -479,15 +479,15 @@ mod tests {
     #[tokio::test]
     async fn metrics_and_liveness_are_shown_and_nothing_else() {
         let (admin, _health, shutdown) = started().await;
-        let answer = get_path(admin.address(), "/metrics").await;
-        assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
+        let response = get_path(admin.address(), "/metrics").await;
+        assert!(response.starts_with("HTTP/1.1 200 "), "{response}");
         assert!(
-            answer.contains("content-type: text/plain; version=0.0.4"),
-            "{answer}"
+            response.contains("content-type: text/plain; version=0.0.4"),
+            "{response}"
         );
         assert!(
-            answer.contains("\njetsink_messages_committed_total 0\n"),
-            "{answer}"
+            response.contains("\njetsink_messages_committed_total 0\n"),
+            "{response}"
         );
         assert!(
             get_path(admin.address(), "/livez")
@@ -520,14 +520,14 @@ mod tests {
             ("localhost.example", 403),
             ("evil.example", 403),
         ] {
-            let answer = ask(
+            let response = ask(
                 address,
                 &format!("GET /status HTTP/1.1\r\nHost: {host}\r\n\r\n"),
             )
             .await;
             assert!(
-                answer.starts_with(&format!("HTTP/1.1 {status} ")),
-                "{host}: {answer}"
+                response.starts_with(&format!("HTTP/1.1 {status} ")),
+                "{host}: {response}"
             );
         }
         shutdown.cancel();

@@ -48,7 +48,7 @@ pub(super) fn run(Command::Import(Arguments { file, out }): &Command) -> Done {
 fn print_file(import: Import) -> Done {
     let file = import
         .into_file()
-        .map_err(|error| fail(1, &format!("cannot write the answer: {error}")))?;
+        .map_err(|error| fail(1, &format!("cannot write the output: {error}")))?;
     let written = output::to_stdout(&file.text);
     print_left_out(&file.left_out);
     check_file(&file)?;

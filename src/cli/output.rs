@@ -1,4 +1,4 @@
-//! Writes answers. It is not an error if the reader has ended (`jetsink show-config | head`), but a full disk is.
+//! Writes the output of commands. It is not an error if the reader has ended (`jetsink show-config | head`), but a full disk is.
 
 use std::io::{self, ErrorKind, IsTerminal as _, Write as _};
 use std::process::ExitCode;
@@ -9,7 +9,7 @@ use serde::Serialize;
 use crate::base::terminal::{Colours, Tone};
 pub(super) use crate::base::text::{json_for_terminal, on_one_line, quoted};
 
-/// How an answer is written.
+/// How a result is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Format {
     /// For people
@@ -19,7 +19,7 @@ pub(super) enum Format {
     Json,
 }
 
-/// Writes an answer to standard output.
+/// Writes a result to standard output.
 pub(super) fn to_stdout(text: &str) -> ExitCode {
     let mut stdout = io::stdout().lock();
     match stdout
@@ -28,15 +28,15 @@ pub(super) fn to_stdout(text: &str) -> ExitCode {
     {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) if error.kind() == ErrorKind::BrokenPipe => ExitCode::SUCCESS,
-        Err(error) => super::fail(1, &format!("cannot write the answer: {error}")),
+        Err(error) => super::fail(1, &format!("cannot write the output: {error}")),
     }
 }
 
-/// Writes an answer to standard output as JSON.
-pub(super) fn json_to_stdout(answer: &impl Serialize) -> ExitCode {
-    match serde_json::to_string_pretty(answer) {
+/// Writes a result to standard output as JSON.
+pub(super) fn json_to_stdout(result: &impl Serialize) -> ExitCode {
+    match serde_json::to_string_pretty(result) {
         Ok(text) => to_stdout(&format!("{}\n", json_for_terminal(&text))),
-        Err(error) => super::fail(1, &format!("cannot write the answer: {error}")),
+        Err(error) => super::fail(1, &format!("cannot write the output: {error}")),
     }
 }
 

@@ -251,7 +251,7 @@ impl WriteReport {
     pub(super) fn into_slots(self, length: usize) -> impl Iterator<Item = (Slot, Destination)> {
         let missing = || {
             Slot::failed(
-                Fault::transient("the sink gave no answer for this record"),
+                Fault::transient("the sink gave no result for this record"),
                 FaultContext::default(),
             )
         };

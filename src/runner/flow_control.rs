@@ -207,7 +207,7 @@ impl FlowControl {
             dead_letters,
             ..
         } = view;
-        let partitions_down = view.unacked.places_in_words().map(Into::into);
+        let partitions_down = view.unacked.partitions_in_words().map(Into::into);
         let unconfirmed = view
             .settler
             .has_unconfirmed()

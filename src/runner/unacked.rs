@@ -20,7 +20,7 @@ use crate::delivery::{Budget, Lease, Received};
 use crate::message::envelope::{Identity, Incarnation};
 use crate::telemetry::{Span, SpanEnd, Spans};
 
-/// How many places of the sink readiness names after the first.
+/// How many partitions of the sink readiness names after the first.
 const NAMED: usize = 5;
 /// Where one acknowledgement settles many messages, a waiting message keeps all later ones unsettled. So many of
 /// `max_ack_pending` stay free for the messages that show whether it is to blame.
@@ -66,17 +66,17 @@ struct Entry {
     skipped: bool,
     /// The stream perhaps no longer has the message, so it is never given back.
     only_copy: bool,
-    /// The message waits until this place of the sink can be written.
-    place: Option<Arc<str>>,
+    /// The message waits until this partition of the sink can be written.
+    partition: Option<Arc<str>>,
     /// Boxed, since there is almost never one.
     copy: Option<Box<Received>>,
     /// `None` if the trace of the message is not sampled.
     span: Option<Box<Span>>,
 }
 
-/// A place of the sink that cannot be written, such as the folder of one partition.
+/// A partition of the sink that cannot be written, such as one folder.
 #[derive(Debug)]
-struct Place {
+struct Partition {
     /// Messages that wait for it.
     waiting: usize,
     detail: String,
@@ -98,7 +98,7 @@ struct Contents {
     /// together in the CPU's cache. Entries are boxed, since each removal shifts its neighbours.
     entries: BTreeMap<Identity, Box<Entry>>,
     usage: Load,
-    places: BTreeMap<Arc<str>, Place>,
+    partitions: BTreeMap<Arc<str>, Partition>,
     bounds: Load,
     waiting_room: WaitingLimit,
     /// Nothing is stored, so untried messages may fill the waiting room: one of them can be good.
@@ -199,7 +199,7 @@ impl UnackedMessages {
                     stored: false,
                     skipped: false,
                     only_copy: false,
-                    place: None,
+                    partition: None,
                     copy: None,
                     span: self
                         .spans
@@ -339,8 +339,8 @@ impl UnackedMessages {
                 if !entry.is_free {
                     contents.usage.release(&entry);
                 }
-                if let Some(place) = &entry.place {
-                    contents.leave_place(place);
+                if let Some(partition) = &entry.partition {
+                    contents.leave_partition(partition);
                 }
                 if let (Some(spans), Some(span)) = (&self.spans, entry.span) {
                     spans.end(*span, end);
@@ -361,42 +361,44 @@ impl UnackedMessages {
         work(&mut self.lock().waiting)
     }
 
-    /// Notes that a message waits until its place in the sink can be written.
-    pub(super) fn wait_for_place(&self, identity: &Identity, place: &str, detail: &str) {
+    /// Notes that a message waits until its partition in the sink can be written.
+    pub(super) fn wait_for_partition(&self, identity: &Identity, partition: &str, detail: &str) {
         let mut contents = self.lock();
         let Contents {
-            entries, places, ..
+            entries,
+            partitions,
+            ..
         } = &mut *contents;
         let Some(entry) = entries
             .get_mut(identity)
-            .filter(|entry| entry.place.is_none())
+            .filter(|entry| entry.partition.is_none())
         else {
             return;
         };
-        let place: Arc<str> = place.into();
-        entry.place = Some(Arc::clone(&place));
-        places
-            .entry(place)
-            .or_insert_with(|| Place {
+        let partition: Arc<str> = partition.into();
+        entry.partition = Some(Arc::clone(&partition));
+        partitions
+            .entry(partition)
+            .or_insert_with(|| Partition {
                 waiting: 0,
                 detail: detail.to_owned(),
             })
             .waiting += 1;
     }
 
-    /// The text for readiness about the places for which messages wait; `None` when there is no such place.
-    pub(super) fn places_in_words(&self) -> Option<String> {
+    /// The text for readiness about the partitions for which messages wait; `None` when there is no such partition.
+    pub(super) fn partitions_in_words(&self) -> Option<String> {
         let contents = self.lock();
-        let (first, Place { waiting, detail }) = contents.places.first_key_value()?;
+        let (first, Partition { waiting, detail }) = contents.partitions.first_key_value()?;
         let mut text = format!("messages that wait for {first}: {waiting}; {detail}");
         let others: Vec<_> = contents
-            .places
+            .partitions
             .keys()
             .skip(1)
             .take(NAMED)
             .map(|name| &**name)
             .collect();
-        let more = contents.places.len().saturating_sub(others.len() + 1);
+        let more = contents.partitions.len().saturating_sub(others.len() + 1);
         // Writing into a string cannot fail.
         let _written = match (others.is_empty(), more) {
             (true, _) => Ok(()),
@@ -568,11 +570,11 @@ impl Contents {
         limits
     }
 
-    fn leave_place(&mut self, name: &Arc<str>) {
-        if let Some(place) = self.places.get_mut(name) {
-            place.waiting = place.waiting.saturating_sub(1);
-            if place.waiting == 0 {
-                self.places.remove(name);
+    fn leave_partition(&mut self, name: &Arc<str>) {
+        if let Some(partition) = self.partitions.get_mut(name) {
+            partition.waiting = partition.waiting.saturating_sub(1);
+            if partition.waiting == 0 {
+                self.partitions.remove(name);
             }
         }
     }

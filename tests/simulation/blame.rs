@@ -174,7 +174,7 @@ impl Case {
         let expectations = Expectations {
             doomed: bad,
             crash_limit: u64::MAX,
-            patience: Duration::from_secs(60) + self.setup.durable.ack_wait,
+            time_limit: Duration::from_secs(60) + self.setup.durable.ack_wait,
             complete: true,
             ..Expectations::default()
         };

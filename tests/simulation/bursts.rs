@@ -60,7 +60,7 @@ pub(crate) async fn run(seed: u64) -> Result<u64, Failure> {
     let expectations = Expectations {
         doomed: bad,
         crash_limit: u64::MAX,
-        patience: 2 * MINUTE,
+        time_limit: 2 * MINUTE,
         ..Expectations::default()
     };
     violations.extend(check(&entries, &expectations));

@@ -187,7 +187,7 @@ impl Case {
         let expectations = Expectations {
             doomed: of_failing,
             crash_limit: u64::MAX,
-            patience: 60 * SECOND + self.setup.durable.ack_wait,
+            time_limit: 60 * SECOND + self.setup.durable.ack_wait,
             complete: true,
             ..Expectations::default()
         };

@@ -49,7 +49,7 @@ pub(crate) struct Expectations {
     /// The durable's own limit of deliveries.
     pub(crate) max_deliver: Option<u64>,
     /// How long a daemon may say that it is ready while messages wait and it makes no progress.
-    pub(crate) patience: Duration,
+    pub(crate) time_limit: Duration,
     /// The stream may remove messages that are not settled. So a daemon must ask the stream before it gives a message back.
     pub(crate) stream_may_remove: bool,
     /// The run is over and everything had time: nothing may be left.
@@ -340,7 +340,7 @@ fn never_idle_in_silence(entries: &[Entry], expectations: &Expectations) -> Vec<
                     continue;
                 }
                 let since = *idle_since.entry(*daemon).or_insert(entry.at);
-                if entry.at.saturating_sub(since) > expectations.patience {
+                if entry.at.saturating_sub(since) > expectations.time_limit {
                     let detail = format!(
                         "daemon {daemon} is ready and idle since {since:?}, backlog {backlog}"
                     );
@@ -528,7 +528,7 @@ mod tests {
     fn expectations() -> Expectations {
         Expectations {
             crash_limit: 3,
-            patience: Duration::from_secs(2),
+            time_limit: Duration::from_secs(2),
             complete: true,
             ..Expectations::default()
         }

@@ -115,7 +115,7 @@ pub(crate) async fn run(seed: u64) -> Result<u64, Failure> {
     let expectations = Expectations {
         doomed,
         crash_limit: u64::MAX,
-        patience: Duration::from_secs(60) + world.setup.durable.ack_wait,
+        time_limit: Duration::from_secs(60) + world.setup.durable.ack_wait,
         complete: true,
         ..Expectations::default()
     };

@@ -149,14 +149,16 @@ impl Case {
                 .keys()
                 .for_each(|sequence| run.world.warehouses[0].set_record_fault(*sequence, None));
         }
-        let patience = Duration::from_secs(7200);
-        if !run.world.settle_down(patience).await {
+        let time_limit = Duration::from_secs(7200);
+        if !run.world.settle_down(time_limit).await {
             let left = run.world.server.unsettled();
             run.world.failures.push(format!(
-                "not settled after {patience:?}: {:?}, unsettled {left:?}",
+                "not settled after {time_limit:?}: {:?}, unsettled {left:?}",
                 run.world.server.facts()
             ));
         }
+        // A status that is late in the network would keep its pull open during the stop.
+        run.world.pass(Duration::from_secs(8)).await;
         run.stop_everybody().await;
         run
     }
@@ -539,7 +541,7 @@ impl Run {
             crash_limit,
             max_deliver: setup.durable.max_deliver,
             stream_may_remove: setup.stream.removes_unsettled(),
-            patience: Duration::from_secs(60) + setup.durable.ack_wait,
+            time_limit: Duration::from_secs(60) + setup.durable.ack_wait,
             complete: true,
         };
         let entries = self.world.journal().entries();

@@ -537,9 +537,9 @@ impl World {
         all.map(|metrics| metrics.catch_ups_abandoned.value()).sum()
     }
 
-    /// Supervises until everything is settled, or until `patience` is over; says whether it is.
-    pub(crate) async fn settle_down(&mut self, patience: Duration) -> bool {
-        let give_up = Instant::now() + patience;
+    /// Supervises until everything is settled, or until `time_limit` is over; says whether it is.
+    pub(crate) async fn settle_down(&mut self, time_limit: Duration) -> bool {
+        let give_up = Instant::now() + time_limit;
         loop {
             self.supervise().await;
             self.sample(false);

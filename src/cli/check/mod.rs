@@ -39,7 +39,7 @@ use crate::stages::policy::{Policy, PolicyRule, PolicySettings};
 use crate::stages::transform::TransformSettings;
 use crate::stages::{Gate, GateSettings};
 
-/// Deadline of one request. The server does not answer a request that it denies, and the whole check should end soon.
+/// Deadline of one request. The server does not respond to a request that it denies, and the whole check should end soon.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 

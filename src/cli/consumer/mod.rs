@@ -26,7 +26,7 @@ use crate::pipeline::{self, wanted_ack_pending};
 
 /// Changes are pending.
 const EXIT_PENDING: u8 = 2;
-/// Deadline of a request whose answer jetsink can do without. The server does not answer a request that it denies.
+/// Deadline of a request whose response jetsink can do without. The server does not respond to a request that it denies.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 const CLOSE: Duration = Duration::from_secs(1);
 

@@ -61,7 +61,7 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
         ask(&session, "discard", "for good", &durables)?;
     }
     let Report { outcome, ended } = plan.run(&mut session, ctrl_c()).await;
-    terminal.answer(&summary(&outcome))?;
+    terminal.print(&summary(&outcome))?;
     terminal.flush()?;
     // Audit lines on standard error name the durables already.
     if arguments.audit_file.is_some() {

@@ -33,7 +33,7 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     let chosen = arguments.chosen.chosen()?;
     let report = match &arguments.output {
         Some(path) => export_to_file(&mut session, &chosen, path).await?,
-        None => export(&mut session, &chosen, |line| terminal.answer(line)).await?,
+        None => export(&mut session, &chosen, |line| terminal.print(line)).await?,
     };
     terminal.flush()?;
     let stream = session.pages.stream();

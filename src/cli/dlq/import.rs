@@ -54,7 +54,7 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
         to: arguments.to.clone(),
     };
     let Report { outcome, ended } = request.run(&mut session).await?;
-    terminal.answer(&format!(
+    terminal.print(&format!(
         "imported {} ({} of them were there already), refused {}\n",
         counted(outcome.imported, "message"),
         outcome.already_there,

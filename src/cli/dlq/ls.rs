@@ -42,7 +42,7 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
         .await?;
     let selection = arguments.selection.selection();
     let layout = Layout::new(arguments.format);
-    terminal.answer(layout.head())?;
+    terminal.print(layout.head())?;
     let is_cut =
         layout != Layout::Json && arguments.limit.is_none() && std::io::stdout().is_terminal();
     let limit = if is_cut {
@@ -53,7 +53,7 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     let mut durables = Durables::default();
     let tally = newest_first(&mut session, &selection, limit, |letter| {
         durables.add(&letter.summary);
-        terminal.answer(&layout.line(&letter))
+        terminal.print(&layout.line(&letter))
     })
     .await?;
     terminal.flush()?;

@@ -115,7 +115,7 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
         ask(&session, "redrive", &how, &durables)?;
     }
     let mut print_line = |letter: &Letter, destination: &Result<Destination, Kept>| {
-        terminal.answer(&line(letter, destination, arguments.format))
+        terminal.print(&line(letter, destination, arguments.format))
     };
     let Report {
         outcome,
@@ -126,7 +126,7 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     } = Box::pin(plan.run(&mut session, &mut print_line)).await?;
     if arguments.dry_run {
         if arguments.format == Format::Text {
-            terminal.answer(&dry_run_summary(
+            terminal.print(&dry_run_summary(
                 &outcome,
                 &how,
                 !session.pipelines.is_absent(),
@@ -137,7 +137,7 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
             .reporter
             .say(summary(&outcome, arguments.format).trim_end());
     } else {
-        terminal.answer(&summary(&outcome, arguments.format))?;
+        terminal.print(&summary(&outcome, arguments.format))?;
     }
     terminal.flush()?;
     durables.report(&session);

@@ -114,7 +114,7 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
         .await?;
     let stats = Stats::count(&mut session, &arguments.selection.selection()).await?;
     refuse_source_stream(&session, &stats.tally)?;
-    terminal.answer(&match arguments.format {
+    terminal.print(&match arguments.format {
         Format::Text => as_text(&stats, arguments.top),
         Format::Json => json_line(as_json(&stats, arguments.top)),
     })?;

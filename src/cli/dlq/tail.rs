@@ -45,7 +45,7 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
         .await?;
     let selection = arguments.selection.selection();
     let layout = Layout::new(arguments.format);
-    terminal.answer(layout.head())?;
+    terminal.print(layout.head())?;
     let mut last = Vec::new();
     let existing = if arguments.new { 0 } else { arguments.last };
     let tally = newest_first(&mut session, &selection, existing, |letter| {
@@ -73,7 +73,7 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
 }
 
 fn show(terminal: &Terminal, layout: Layout, letter: &Letter) -> io::Result<()> {
-    terminal.answer(&layout.line(letter))?;
+    terminal.print(&layout.line(letter))?;
     if layout == Layout::Json {
         return Ok(());
     }
@@ -84,7 +84,7 @@ fn show(terminal: &Terminal, layout: Layout, letter: &Letter) -> io::Result<()> 
         .as_ref()
         .map(|error| format!(": {error}"))
         .unwrap_or_default();
-    terminal.answer(&format!(
+    terminal.print(&format!(
         "          {}\n",
         on_one_line(&format!("durable {durable}{error}"))
     ))

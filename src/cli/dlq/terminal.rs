@@ -27,7 +27,7 @@ pub(in crate::cli) struct Terminal(Mutex<Screen>);
 struct Screen {
     /// Dropped first, so that the progress line is erased before the rest of the response is written.
     phase: Option<Phase>,
-    answer: BufWriter<Stdout>,
+    stdout: BufWriter<Stdout>,
     is_answer_on_terminal: bool,
     /// Standard error is a terminal that only jetsink writes to.
     shows_progress: bool,
@@ -53,7 +53,7 @@ impl Terminal {
             .is_ok_and(|stdout| FileType::from_raw_mode(stdout.st_mode) == FileType::Fifo);
         Arc::new(Self(Mutex::new(Screen {
             phase: None,
-            answer: BufWriter::new(io::stdout()),
+            stdout: BufWriter::new(io::stdout()),
             is_answer_on_terminal: io::stdout().is_terminal(),
             shows_progress: io::stderr().is_terminal() && !is_pipe,
             redrawn: Instant::now(),
@@ -62,13 +62,13 @@ impl Terminal {
     }
 
     /// Writes whole lines of the response.
-    pub(super) fn answer(&self, text: &str) -> io::Result<()> {
+    pub(super) fn print(&self, text: &str) -> io::Result<()> {
         let mut screen = self.0.lock();
-        let overflows = screen.answer.buffer().len() + text.len() >= screen.answer.capacity();
+        let overflows = screen.stdout.buffer().len() + text.len() >= screen.stdout.capacity();
         if overflows {
-            screen.write_answer(|answer| answer.write_all(text.as_bytes()))
+            screen.write_stdout(|stdout| stdout.write_all(text.as_bytes()))
         } else {
-            screen.answer.write_all(text.as_bytes())
+            screen.stdout.write_all(text.as_bytes())
         }
     }
 
@@ -76,20 +76,20 @@ impl Terminal {
     pub(super) fn flush(&self) -> io::Result<()> {
         let mut screen = self.0.lock();
         screen.phase = None;
-        screen.answer.flush()
+        screen.stdout.flush()
     }
 }
 
 impl Screen {
-    fn write_answer(
+    fn write_stdout(
         &mut self,
         write: impl FnOnce(&mut BufWriter<Stdout>) -> io::Result<()>,
     ) -> io::Result<()> {
         match &self.phase {
             Some(phase) if phase.is_drawn && self.is_answer_on_terminal => {
-                phase.bar.suspend(|| write(&mut self.answer))
+                phase.bar.suspend(|| write(&mut self.stdout))
             }
-            Some(_) | None => write(&mut self.answer),
+            Some(_) | None => write(&mut self.stdout),
         }
     }
 
@@ -106,9 +106,9 @@ impl Screen {
             return;
         }
         self.redrawn = Instant::now();
-        if !self.answer.buffer().is_empty() {
+        if !self.stdout.buffer().is_empty() {
             // What cannot be written stays in the buffer, so a later write reports the error.
-            drop(self.write_answer(BufWriter::flush));
+            drop(self.write_stdout(BufWriter::flush));
         }
         if let Some(phase) = &mut self.phase
             && phase.began.elapsed() >= PROGRESS_DELAY

@@ -72,7 +72,7 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
          address can read, redrive and discard dead letters:",
         session.pages.stream()
     ));
-    terminal.answer(&format!("{}\n", server.url()))?;
+    terminal.print(&format!("{}\n", server.url()))?;
     terminal.flush()?;
 
     let mut next_signal = async || {

@@ -97,10 +97,10 @@ pub(super) fn run(arguments: &Arguments) -> Done {
             &chain(&error),
         )
     })?;
-    Ok(answer(&message, &rules, arguments))
+    Ok(print_result(&message, &rules, arguments))
 }
 
-fn answer(message: &Message, rules: &Rules, arguments: &Arguments) -> ExitCode {
+fn print_result(message: &Message, rules: &Rules, arguments: &Arguments) -> ExitCode {
     let envelope = message.envelope(SourceNames::shared("", ""));
     let explanation = explain(&rules.gate, &envelope);
     let mut checks = vec![(
@@ -129,13 +129,13 @@ fn answer(message: &Message, rules: &Rules, arguments: &Arguments) -> ExitCode {
     let signed_bytes = signed_bytes.map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
     let written = match arguments.format {
         Format::Json => {
-            let mut answer = BTreeMap::from([
+            let mut result = BTreeMap::from([
                 ("valid", json!(is_valid)),
                 ("signature_asked", json!(is_asked)),
             ]);
-            answer.extend(checks.iter().map(|(name, finding)| (*name, json!(finding))));
-            answer.extend(signed_bytes.map(|bytes| ("signed_bytes", json!(bytes))));
-            output::json_to_stdout(&answer)
+            result.extend(checks.iter().map(|(name, finding)| (*name, json!(finding))));
+            result.extend(signed_bytes.map(|bytes| ("signed_bytes", json!(bytes))));
+            output::json_to_stdout(&result)
         }
         Format::Text => {
             let has_none = is_asked && !is_signed(&rules.gate.authenticity, &envelope.headers);

@@ -460,7 +460,7 @@ fn is_there(plan: &Plan, facts: &Facts, subject: &str) -> bool {
     }
 }
 
-/// Whether a missing answer is normal: without JetStream, for a consumer that does not exist yet, and for a stream without direct gets.
+/// Whether a missing response is normal: without JetStream, for a consumer that does not exist yet, and for a stream without direct gets.
 /// The server still reports a denial.
 fn is_silent_by_nature(plan: &Plan, facts: &Facts, subject: &str) -> bool {
     let own = format!("{}.{}", plan.stream, plan.durable);

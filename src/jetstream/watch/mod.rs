@@ -135,7 +135,7 @@ impl Watch {
     /// Compares a look with the last one.
     pub fn take(&mut self, mut look: StreamSnapshot) -> Report {
         let before = self.before.take();
-        // One missing answer does not mean that there is room again.
+        // One missing response does not mean that there is room again.
         look.account = look.account.or_else(|| before.as_ref()?.account.clone());
         let mut report = Report::default();
         let was_paused = before.as_ref().is_some_and(|before| before.durable.paused);

@@ -104,7 +104,7 @@ impl Api {
         operation: &str,
         body: &Value,
     ) -> Result<T, ApiError> {
-        let answer = if operation.starts_with("CONSUMER.INFO.") {
+        let response = if operation.starts_with("CONSUMER.INFO.") {
             self.ask_for_consumer(operation).await?
         } else {
             self.ask(operation, body).await?
@@ -113,12 +113,12 @@ impl Api {
             subject: self.subject(operation),
             source,
         };
-        match serde_json::from_slice(&answer) {
+        match serde_json::from_slice(&response) {
             Ok(Outcome {
                 error: Some(failure),
             }) => Err(failure.into()),
             Ok(Outcome { error: None }) | Err(_) => {
-                serde_json::from_slice(&answer).map_err(malformed)
+                serde_json::from_slice(&response).map_err(malformed)
             }
         }
     }
@@ -166,20 +166,20 @@ impl Api {
             ..Request::new().payload(payload).timeout(None)
         };
         let seen = self.denied.count();
-        let answer = self.link.timeout(
+        let response = self.link.timeout(
             self.timeout,
             self.client.send_request(subject.clone(), request),
         );
         let subjects = [subject.as_str()];
-        let answer = tokio::select! {
-            answer = answer => Some(answer),
+        let response = tokio::select! {
+            response = response => Some(response),
             () = self.denied.since(seen, &subjects) => None,
         };
-        let Some(answer) = answer else {
+        let Some(response) = response else {
             return Err(ApiError::Denied(subject));
         };
-        match answer {
-            Some(Ok(answer)) => Ok(answer),
+        match response {
+            Some(Ok(response)) => Ok(response),
             None => Err(ApiError::TimedOut(subject)),
             Some(Err(error)) => Err(match error.kind() {
                 RequestErrorKind::NoResponders => ApiError::NoResponders(subject),

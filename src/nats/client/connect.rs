@@ -271,7 +271,7 @@ impl Connection {
         let ended = timeout(deadline, async {
             let operation = self.round_trip.lock().take();
             if let Some(operation) = operation.filter(|_| self.is_connected()) {
-                // Any answer will do, even an error.
+                // Any response will do, even an error.
                 let response = self
                     .api
                     .call::<serde_json::Value>(&operation, &serde_json::Value::Null);

@@ -92,7 +92,7 @@ pub enum SendError {
 pub struct Requests {
     connection: Connection,
     inbox: String,
-    answers: Subscriber,
+    responses: Subscriber,
     next: Ticket,
     waiting: BTreeMap<Ticket, (Kind, Subject)>,
     /// Changes when the connection is lost.
@@ -108,7 +108,7 @@ impl Requests {
     /// The connection is dead.
     pub async fn open(connection: &Connection) -> Result<Self, NatsError> {
         let inbox = connection.client.new_inbox();
-        let answers = connection
+        let responses = connection
             .client
             .subscribe(format!("{inbox}.*"))
             .await
@@ -116,7 +116,7 @@ impl Requests {
         Ok(Self {
             connection: connection.clone(),
             inbox,
-            answers,
+            responses,
             next: 1,
             waiting: BTreeMap::new(),
             losses: connection.losses(),
@@ -215,7 +215,7 @@ impl Requests {
         Ok(ticket)
     }
 
-    /// Waits for the next answer, in any order; `None` when no request is open.
+    /// Waits for the next response, in any order; `None` when no request is open.
     ///
     /// # Errors
     /// No response came in time, or the connection was lost. The server may have done what was asked.
@@ -227,7 +227,7 @@ impl Requests {
         while !self.waiting.is_empty() {
             let message = tokio::select! {
                 biased;
-                message = timeout_at(end, self.answers.next()) => message,
+                message = timeout_at(end, self.responses.next()) => message,
                 _lost = self.losses.changed() => {
                     return Err(NatsError::Connect("the connection was lost before all responses arrived".into()));
                 }
@@ -345,7 +345,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_are_read_by_meaning() {
+    fn responses_are_read_by_meaning() {
         let published = read(
             Kind::Publish,
             false,

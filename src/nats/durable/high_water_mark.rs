@@ -14,7 +14,7 @@ use crate::nats::reply::DeliveryFacts;
 use crate::nats::streams::stored::StreamReader;
 
 /// Deadline for reading the last message.
-const ANSWER: Duration = Duration::from_secs(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The highest numbers that were delivered.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -64,7 +64,7 @@ impl HighWaterMark {
         let Some(last) = self.last.filter(|_| delivered.last_active.is_some()) else {
             return false;
         };
-        match timeout(ANSWER, reader.get(last.sequence)).await {
+        match timeout(RESPONSE_TIMEOUT, reader.get(last.sequence)).await {
             Ok(Ok(message)) => message.stored_at.0 != 0 && message.stored_at != last.stored_at,
             Ok(Err(_)) | Err(_) => false,
         }

@@ -20,7 +20,7 @@ use crate::nats::error::ApiError;
 const SILENCE: Duration = Duration::from_millis(5500);
 /// The same while the durable does not work, so that its recovery shows soon.
 const SILENCE_OF_AN_OUTAGE: Duration = Duration::from_millis(2500);
-const ANSWER: Duration = Duration::from_secs(3);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// A follower that the leader has not seen for this long counts as lost. Each follower reports every second.
 const UNSEEN: Duration = Duration::from_secs(4);
 
@@ -55,7 +55,12 @@ impl BoundConsumer {
                 continue;
             }
             let connects = self.connection.connects();
-            let silence = match self.connection.link.timeout(ANSWER, self.guard.ask()).await {
+            let silence = match self
+                .connection
+                .link
+                .timeout(RESPONSE_TIMEOUT, self.guard.ask())
+                .await
+            {
                 Some(Ok(_)) => continue,
                 // Other parts of jetsink report these errors.
                 Some(Err(
@@ -69,7 +74,7 @@ impl BoundConsumer {
                 _ if connects != self.connection.connects() || !self.connection.is_connected() => {
                     continue;
                 }
-                None => format!("no response for {} s", ANSWER.as_secs()),
+                None => format!("no response for {} s", RESPONSE_TIMEOUT.as_secs()),
                 Some(Err(error)) => error.to_string(),
             };
             alarm.raise(&if is_clustered {

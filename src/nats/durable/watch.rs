@@ -19,7 +19,7 @@ use crate::nats::error::ApiError;
 use crate::nats::streams::stored::StreamReader;
 
 /// Deadline for reading messages of the stream.
-const ANSWERS: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Deadline for the limits of the account.
 const ACCOUNT: Duration = Duration::from_secs(1);
 /// How often the limits of an account are read while it has none.
@@ -204,7 +204,7 @@ impl ConsumerWatch for BoundConsumer {
     }
 
     fn presence(&self, messages: Vec<Identity>) -> BoxFuture<'_, Vec<Presence>> {
-        let deadline = Instant::now() + ANSWERS;
+        let deadline = Instant::now() + RESPONSE_TIMEOUT;
         let reader = StreamReader::new(&self.connection, &self.names.stream);
         let questions = messages.into_iter().map(move |message| {
             let reader = reader.clone();

@@ -60,19 +60,23 @@ pub(super) async fn exhausted(
 fn classify(found: &[u64], durable: &ConsumerInfo) -> Exhausted {
     let below = found.partition_point(|sequence| *sequence <= durable.ack_floor.stream_seq);
     let above = found.len().saturating_sub(below);
-    let in_hand = usize::try_from(durable.num_ack_pending)
+    let in_flight = usize::try_from(durable.num_ack_pending)
         .unwrap_or(usize::MAX)
         .min(above);
-    let named = if in_hand < above {
+    let named = if in_flight < above {
         found
     } else {
         found.get(..below).unwrap_or_default()
     };
     let count = |messages: usize| u64::try_from(messages).unwrap_or(u64::MAX);
     Exhausted {
-        count: count(below + above - in_hand),
+        count: count(below + above - in_flight),
         sequences: named.iter().copied().take(NAMED).collect(),
-        in_hand: if in_hand < above { count(in_hand) } else { 0 },
+        in_hand: if in_flight < above {
+            count(in_flight)
+        } else {
+            0
+        },
     }
 }
 

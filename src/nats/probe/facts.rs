@@ -123,7 +123,7 @@ impl FactsReader {
     }
 
     /// Whether the API sends only the first response to each request, since another account exports it wrongly. Tried with a direct
-    /// get of a batch: it has two answers. Returns false where the stream allows no direct gets.
+    /// get of a batch: it has two responses. Returns false where the stream allows no direct gets.
     pub async fn answers_once(&self, stream: &str) -> bool {
         let Connection {
             client,

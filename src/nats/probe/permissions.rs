@@ -14,7 +14,7 @@ use crate::nats::advisories::names::advisory_filter;
 use crate::nats::client::connect::Connection;
 use crate::nats::durable::create::create_operations;
 
-/// Where the user may not receive answers, a denial of the request arrives within this time.
+/// Where the user may not receive responses, a denial of the request arrives within this time.
 const WITHOUT_ANSWERS: Duration = Duration::from_millis(500);
 /// jetsink tests the permission to publish for this many dead-letter subjects at each end of their list, and not for all of them.
 const LETTERS: usize = 8;
@@ -138,7 +138,7 @@ async fn send(connection: &Connection, plan: &Plan, probe: Probe, deadline: Dura
     }
 }
 
-/// The requests that test a permission. There is none for a subscription (the other answers show it) and for a subject with
+/// The requests that test a permission. There is none for a subscription (the other responses show it) and for a subject with
 /// wildcards.
 fn probes(plan: &Plan, permission: &Permission) -> Vec<Probe> {
     let Permission {

@@ -72,7 +72,7 @@ impl PullSource {
                 self.inbox.change().await?;
                 // No heartbeat comes any more, and the response must be here before one is missed.
                 self.heard = Instant::now();
-                let after = Box::pin(delivered(self.bound.clone(), self.patience() / 2));
+                let after = Box::pin(delivered(self.bound.clone(), self.silence_timeout() / 2));
                 self.closing = Closing::Confirming { before, after };
                 Ok(false)
             }

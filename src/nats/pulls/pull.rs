@@ -399,7 +399,7 @@ impl PullSource {
 
     fn next_wake(&self, budget: Budget) -> Instant {
         let now = Instant::now();
-        let silence = (self.pulls.count() > 0).then(|| self.heard + self.patience());
+        let silence = (self.pulls.count() > 0).then(|| self.heard + self.silence_timeout());
         let not_before = self.pace.not_before();
         let pull = (not_before > now && self.next_ask(budget).is_some()).then_some(not_before);
         let renewal = self.pin.as_ref().and_then(GroupPin::renewal_due);
@@ -408,7 +408,7 @@ impl PullSource {
     }
 
     /// How long the server may be silent while a pull is open.
-    pub(super) fn patience(&self) -> Duration {
+    pub(super) fn silence_timeout(&self) -> Duration {
         let usual = if self.settings.expires < SHORT {
             SHORT
         } else {
@@ -427,7 +427,7 @@ impl PullSource {
         let now = Instant::now();
         let before = self.pulls.count();
         self.pulls.expire(now);
-        if self.pulls.count() > 0 && now >= self.heard + self.patience() {
+        if self.pulls.count() > 0 && now >= self.heard + self.silence_timeout() {
             self.bound
                 .connection
                 .observer

@@ -303,7 +303,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_under_way_are_bounded_by_bytes() {
+    fn responses_in_flight_are_bounded_by_bytes() {
         assert_eq!(
             [at_once(1000), at_once(1 << 20), at_once(64 << 20)],
             [AT_ONCE, 35, 1]

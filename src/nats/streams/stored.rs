@@ -192,7 +192,7 @@ impl StreamReader {
                 let responses: Vec<_> = stream::iter(responses).buffered(at_once).collect().await;
                 let messages = responses
                     .into_iter()
-                    .filter_map(|answer| found(answer).transpose());
+                    .filter_map(|response| found(response).transpose());
                 let messages = messages.collect::<Result<Vec<_>, _>>()?;
                 let next = match last.checked_add(1) {
                     // One request finds the end of a gap.
@@ -261,13 +261,13 @@ impl StreamReader {
             return Ok(message);
         }
         let operation = format!("STREAM.MSG.GET.{}", self.stream);
-        let answer = connection.api.ask(&operation, &query.body()).await?;
+        let response = connection.api.ask(&operation, &query.body()).await?;
         let malformed = |source| ApiError::Malformed {
             subject: self.subject(),
             source,
         };
-        let answer: GetResponse<'_> = serde_json::from_slice(&answer).map_err(malformed)?;
-        match answer {
+        let response: GetResponse<'_> = serde_json::from_slice(&response).map_err(malformed)?;
+        match response {
             GetResponse {
                 error: Some(failure),
                 ..
@@ -283,9 +283,9 @@ impl StreamReader {
 
 /// `None` where the stream does not have the message.
 pub(in crate::nats) fn found(
-    answer: Result<StreamMessage, ApiError>,
+    response: Result<StreamMessage, ApiError>,
 ) -> Result<Option<StreamMessage>, ApiError> {
-    match answer {
+    match response {
         Ok(message) => Ok(Some(message)),
         Err(ApiError::MessageNotFound) => Ok(None),
         Err(error) => Err(error),
@@ -331,14 +331,14 @@ impl fmt::Debug for StreamMessage {
 mod tests {
     use super::*;
 
-    fn answer(text: &str) -> StreamMessage {
-        let answer: GetResponse<'_> = serde_json::from_str(text).unwrap();
-        read(answer.message.unwrap()).unwrap()
+    fn parsed(text: &str) -> StreamMessage {
+        let response: GetResponse<'_> = serde_json::from_str(text).unwrap();
+        read(response.message.unwrap()).unwrap()
     }
 
     #[test]
     fn an_answer_is_read() {
-        let message = answer(
+        let message = parsed(
             r#"{"type":"io.nats.jetstream.api.v1.stream_msg_get_response","message":{"subject":"src.a","seq":7,
                 "hdrs":"TkFUUy8xLjANClg6IP/+DQoNCg==","data":"aGk=","time":"2026-12-01T00:00:00.000000009Z"}}"#,
         );
@@ -353,14 +353,14 @@ mod tests {
 
     #[test]
     fn missing_value_is_empty() {
-        let message = answer(r#"{"message":{"subject":"s","seq":1,"time":"x"}}"#);
+        let message = parsed(r#"{"message":{"subject":"s","seq":1,"time":"x"}}"#);
         assert!(message.readable_headers().unwrap().is_empty() && message.body.is_empty());
         assert_eq!(message.stored_at.0, 0);
     }
 
     #[test]
     fn debug_shows_no_content() {
-        let message = answer(
+        let message = parsed(
             r#"{"message":{"subject":"CANARY","seq":1,"data":"Q0FOQVJZ","hdrs":"Q0FOQVJZ"}}"#,
         );
         assert!(!format!("{message:?}").contains("CANARY"));

@@ -42,13 +42,13 @@ pub(super) async fn delete<'a>(
         }
         sent.push(tickets);
     }
-    let (mut answers, ended) = session.answers(requests).await;
+    let (mut responses, ended) = session.responses(requests).await;
     let mut may_read = ended.is_ok();
     let mut deletions = Vec::new();
     for tickets in sent {
         let mut of_letter = Deletion::GoneAlready;
         for (sequence, ticket) in tickets {
-            let of_part = match ticket.map(|ticket| answers.remove(&ticket)) {
+            let of_part = match ticket.map(|ticket| responses.remove(&ticket)) {
                 Ok(Some(Answer::Deleted(Ok(true)))) => Deletion::Deleted,
                 Ok(Some(Answer::Deleted(Ok(false)))) => Deletion::GoneAlready,
                 // Servers have one error for a missing message and for a deletion that fails. Only a read tells them apart.

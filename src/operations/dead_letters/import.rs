@@ -156,9 +156,9 @@ impl Import<'_> {
             .requests
             .publish(subject, headers, body.clone())
             .await?;
-        let (mut answers, ended) = self.session.answers(&mut self.requests).await;
+        let (mut responses, ended) = self.session.responses(&mut self.requests).await;
         ended?;
-        let stored = match answers.remove(&ticket) {
+        let stored = match responses.remove(&ticket) {
             Some(Answer::Published(stored)) => {
                 stored.map_err(|refused| DlqError::kept(refused.to_string()))?
             }

@@ -133,11 +133,11 @@ impl Session {
     }
 
     /// All responses to the requests that were sent. The second result is the error that ended the wait.
-    pub(super) async fn answers(
+    pub(super) async fn responses(
         &self,
         requests: &mut Requests,
     ) -> (BTreeMap<Ticket, Answer>, Result<(), NatsError>) {
-        let mut answers = BTreeMap::new();
+        let mut responses = BTreeMap::new();
         let mut refused = None;
         let ended = loop {
             match requests.next(self.request_timeout).await {
@@ -147,7 +147,7 @@ impl Session {
                     Answer::Published(Err(denied @ Refused::Denied))
                     | Answer::Deleted(Err(denied @ Refused::Denied)),
                 ))) => refused = Some(denied),
-                Ok(Some((ticket, response))) => drop(answers.insert(ticket, response)),
+                Ok(Some((ticket, response))) => drop(responses.insert(ticket, response)),
                 Ok(None) => {
                     break refused
                         .map_or(Ok(()), |denied| Err(NatsError::Missing(denied.to_string())));
@@ -156,7 +156,7 @@ impl Session {
             }
         };
         requests.forget();
-        (answers, ended)
+        (responses, ended)
     }
 
     /// Reports what has become of one dead letter.

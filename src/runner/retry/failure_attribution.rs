@@ -398,7 +398,7 @@ impl FailureAttribution {
             .add(usize::from(cause == Cause::Throttled));
 
         if let Fault::PlaceDown { place, detail } = fault {
-            self.unacked.wait_for_place(&identity, place, detail);
+            self.unacked.wait_for_partition(&identity, place, detail);
         }
         let is_destination_down =
             seen.destination != DestinationState::Unsuspected || fault.retry_after().is_some();

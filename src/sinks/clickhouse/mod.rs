@@ -152,7 +152,7 @@ impl Clickhouse {
             response
         });
         let Ok(Ok(inserted)) = response.await else {
-            return Err(Fault::transient("ClickHouse did not answer an insert").into());
+            return Err(Fault::transient("ClickHouse did not respond to an insert").into());
         };
         if let Err(failure) = &inserted
             && failure.reached_views()

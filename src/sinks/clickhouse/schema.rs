@@ -252,7 +252,7 @@ pub(super) async fn json_rows<const COLUMNS: usize>(
         values.try_into().ok()
     });
     let rows: Option<_> = rows.collect();
-    rows.ok_or_else(|| Fault::sink_down("the server does not answer like ClickHouse").into())
+    rows.ok_or_else(|| Fault::sink_down("the server does not respond like ClickHouse").into())
 }
 
 /// The SQL that creates the table. Its columns have the types of the `old` one.

@@ -136,14 +136,14 @@ impl Server {
         request.send().await.map_err(web::no_response)
     }
 
-    async fn text(&self, answer: Response) -> Result<String, Failure> {
-        let status = answer.status();
-        let code = answer
+    async fn text(&self, response: Response) -> Result<String, Failure> {
+        let status = response.status();
+        let code = response
             .headers()
             .get("x-clickhouse-exception-code")
             .and_then(|code| code.to_str().ok()?.parse().ok());
         // A part of the response could name a sequence that the table does not have.
-        let body = web::body(answer).await?;
+        let body = web::body(response).await?;
         let text = String::from_utf8_lossy(&body);
         // The server can fail after it has sent its status and headers.
         let code = code.or_else(|| code_in_body(&text));
@@ -291,11 +291,11 @@ impl Session {
 
     /// Runs a query that returns a number.
     pub(super) async fn number(&self, sql: &str) -> Result<u64, Failure> {
-        let answer = self.ask(sql.to_owned()).await?;
-        answer
+        let response = self.ask(sql.to_owned()).await?;
+        response
             .trim()
             .parse()
-            .map_err(|_| Fault::sink_down("the server does not answer like ClickHouse").into())
+            .map_err(|_| Fault::sink_down("the server does not response like ClickHouse").into())
     }
 
     /// How many messages have rows that match the condition.

@@ -114,7 +114,7 @@ pub(in crate::sinks) fn no_response(error: reqwest::Error) -> Fault {
         Fault::sink_down(format!("cannot connect: {cause}"))
     } else {
         Fault::transient(format!(
-            "the connection was lost before the answer: {cause}"
+            "the connection was lost before the response: {cause}"
         ))
     }
 }

@@ -184,10 +184,10 @@ impl NatsSink {
         &self,
         target: &Target,
         subject: &str,
-        answer: Result<Stored, Refused>,
+        response: Result<Stored, Refused>,
     ) -> Result<(), Fault> {
         let expected = &self.stream;
-        let refused = match answer {
+        let refused = match response {
             Ok(stored) => {
                 return target.stream.verify(stored).map(drop).map_err(|wrong| {
                     place_down(

@@ -133,7 +133,7 @@ impl SqlSettings for PostgresSettings {
         DIALECT
     }
 
-    /// Each batch costs several answers of the server and one wait for its disk.
+    /// Each batch costs several responses of the server and one wait for its disk.
     fn preferred_batches() -> BatchDefaults {
         BatchDefaults {
             batch_size: Some(2000),

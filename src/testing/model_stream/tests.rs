@@ -487,7 +487,7 @@ async fn dead_letters_are_confirmed_once_and_refused_as_told() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_message_can_come_again_while_it_is_in_hand() {
+async fn a_message_can_come_again_while_it_is_in_flight() {
     let server = server(durable());
     let connection = server.connect(EXPIRES);
     let mut source = connection.source();

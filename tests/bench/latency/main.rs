@@ -54,7 +54,7 @@ const COMPARED_RATE: u64 = 1_000;
 /// The bench publishes once in this time.
 const TICK: Duration = Duration::from_millis(1);
 /// How long one acknowledgement may take.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 fn main() {
     let (mut seconds, mut only) = (10, None);
@@ -125,7 +125,7 @@ async fn starts() -> Vec<Duration> {
         client.publish("bench.orders", payload(number)).await;
         let began = Instant::now();
         let mut daemon = Daemon::start(&settings, &[]);
-        timeout(PATIENCE, acks.next()).await.unwrap().unwrap();
+        timeout(TIMEOUT, acks.next()).await.unwrap().unwrap();
         times.push(began.elapsed());
         daemon.kill();
     }
@@ -217,7 +217,7 @@ async fn publish(client: &Client, rate: u64, duration: Duration) -> Vec<Instant>
 async fn watch(mut acks: Subscriber, count: usize) -> Vec<(usize, Instant)> {
     let mut seen = std::collections::BTreeMap::new();
     while seen.len() < count {
-        let ack = timeout(PATIENCE, acks.next()).await.unwrap().unwrap();
+        let ack = timeout(TIMEOUT, acks.next()).await.unwrap().unwrap();
         if ack.payload.is_empty() || ack.payload.starts_with(b"+ACK") {
             // $JS.ACK.(domain.account.)stream.durable.delivered.STREAM_SEQUENCE.…
             let words: Vec<_> = ack.subject.split('.').collect();

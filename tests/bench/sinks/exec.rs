@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 use tokio::time::Instant;
 
 use crate::shared::{peak_rss_kib, per_second};
-use crate::{Options, PATIENCE, Rates, message_of, open, write};
+use crate::{Options, Rates, TIMEOUT, message_of, open, write};
 
 const EXAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/plugins/dbapi.py");
 
@@ -43,7 +43,7 @@ pub(crate) async fn compare(options: &Options) {
         peak_rss_kib(std::process::id()) / 1024,
         peak_rss_kib(child.id()) / 1024
     );
-    sink.close(PATIENCE).await.unwrap();
+    sink.close(TIMEOUT).await.unwrap();
     assert!(child.wait().unwrap().success());
 }
 

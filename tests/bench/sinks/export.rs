@@ -15,7 +15,7 @@ use tokio::time::{Instant, interval, timeout};
 
 use crate::harness::{Client, Server, ServerPlan};
 use crate::shared::{payload, per_second, publish};
-use crate::{Options, PATIENCE, Rates};
+use crate::{Options, Rates, TIMEOUT};
 
 const PULL_MESSAGES: u64 = 2000;
 const BUFFER_BYTES: usize = 256 << 10;
@@ -142,7 +142,7 @@ async fn bare(server: &Server, path: &Path, messages: u64) {
                 received += 1;
             }
         };
-        timeout(PATIENCE, receive).await.unwrap();
+        timeout(TIMEOUT, receive).await.unwrap();
         remaining -= batch;
     }
     let deletion = "CONSUMER.DELETE.ORDERS.bare";

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use crate::harness::{Kafka, KafkaClient};
 use crate::shared::{peak_rss_kib, per_second};
-use crate::{Options, PATIENCE, Rates, message_of, open, write_messages};
+use crate::{Options, Rates, TIMEOUT, message_of, open, write_messages};
 
 pub(crate) async fn compare(options: &Options) {
     let kafka = Kafka::start().await;
@@ -107,7 +107,7 @@ impl Bare {
         };
         let producer: ThreadedProducer<_> = config.create_with_context(context).unwrap();
         if transactional {
-            producer.init_transactions(PATIENCE).unwrap();
+            producer.init_transactions(TIMEOUT).unwrap();
         }
         Self {
             producer,
@@ -140,11 +140,11 @@ impl Bare {
                 record.key = self.has_keys.then_some(message.subject.as_str());
                 self.producer.send(record.headers(headers)).unwrap();
             }
-            self.completed.recv_timeout(PATIENCE).unwrap();
+            self.completed.recv_timeout(TIMEOUT).unwrap();
             if self.transactional {
                 // As in the sink, this avoids a pause of 100 ms in the crate's commit.
                 while self.producer.flush(Duration::from_millis(1)).is_err() {}
-                self.producer.commit_transaction(PATIENCE).unwrap();
+                self.producer.commit_transaction(TIMEOUT).unwrap();
             }
         }
         per_second(count, began.elapsed())

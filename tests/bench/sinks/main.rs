@@ -234,4 +234,4 @@ async fn write_messages(sink: &Arc<dyn Sink>, batches: Batches, messages: Vec<En
 /// As many batches as the daemon writes at once by default (`delivery.max_in_flight_batches`).
 const IN_FLIGHT: usize = 4;
 /// How long one message may take.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);

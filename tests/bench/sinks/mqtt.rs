@@ -9,7 +9,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::harness::Mosquitto;
 use crate::shared::per_second;
-use crate::{Options, PATIENCE, Rates, open, write};
+use crate::{Options, Rates, TIMEOUT, open, write};
 
 const WINDOW: usize = 100;
 /// Bytes of a PUBACK of MQTT 3.1.1.
@@ -56,7 +56,7 @@ async fn bare(port: u16, sequences: Range<u64>) -> f64 {
                 .unwrap();
             sent = end;
         }
-        confirmed += timeout(PATIENCE, socket.read(&mut answers))
+        confirmed += timeout(TIMEOUT, socket.read(&mut answers))
             .await
             .unwrap()
             .unwrap();

@@ -8,7 +8,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::harness::{Client, Server, ServerPlan};
 use crate::shared::per_second;
-use crate::{Options, PATIENCE, Rates, open, write};
+use crate::{Options, Rates, TIMEOUT, open, write};
 
 const WINDOW: usize = 500;
 
@@ -51,7 +51,7 @@ async fn bare(url: &str, sequences: std::ops::Range<u64>) -> f64 {
         headers.insert("Nats-Msg-Id", sequence.to_string().as_str());
         let sent = context.publish_with_headers("bare.orders", headers, vec![b'x'; 256].into());
         async move {
-            timeout(PATIENCE, sent.await.unwrap())
+            timeout(TIMEOUT, sent.await.unwrap())
                 .await
                 .unwrap()
                 .unwrap()

@@ -14,7 +14,7 @@ use tokio::time::{Instant, interval};
 
 use crate::harness::{Bucket, Client, Server, ServerPlan};
 use crate::shared::per_second;
-use crate::{Options, PATIENCE, Rates, message_of, open, write};
+use crate::{Options, Rates, TIMEOUT, message_of, open, write};
 
 const WINDOW: usize = 500;
 /// The archive is written in parts, so that its messages need not all be in memory.
@@ -71,7 +71,7 @@ async fn write_archive(sink: &str, messages: u64) {
         write(&sink, batches, next..end).await;
         next = end;
     }
-    sink.close(PATIENCE).await.unwrap();
+    sink.close(TIMEOUT).await.unwrap();
 }
 
 /// Lets `publish` fill a new stream. Returns the messages a second, and its result.

@@ -50,16 +50,19 @@ fn publish(world: &World, messages: usize) -> Vec<Identity> {
         .collect()
 }
 
-/// Lets the world run until `reached` is true, for `patience` at most.
+/// Lets the world run until `reached` is true, for `time_limit` at most.
 async fn until(
     world: &mut World,
-    patience: Duration,
+    time_limit: Duration,
     what: &str,
     reached: impl Fn(&World) -> bool,
 ) {
-    let give_up = Instant::now() + patience;
+    let give_up = Instant::now() + time_limit;
     while !reached(world) {
-        assert!(Instant::now() < give_up, "not within {patience:?}: {what}");
+        assert!(
+            Instant::now() < give_up,
+            "not within {time_limit:?}: {what}"
+        );
         world.supervise().await;
         sleep(Duration::from_millis(10)).await;
     }
@@ -83,14 +86,14 @@ async fn trickle_until_dead_letters(world: &mut World, letters: usize) -> usize 
 /// Lets everything settle and checks every invariant; `bad` and `doomed` are the messages that may be dead-lettered.
 async fn settle_and_check(
     world: &mut World,
-    patience: Duration,
+    time_limit: Duration,
     bad: HashSet<Identity>,
     doomed: HashSet<Identity>,
 ) {
     let began = Instant::now();
     assert!(
-        world.settle_down(patience).await,
-        "not settled within {patience:?}: {:?}",
+        world.settle_down(time_limit).await,
+        "not settled within {time_limit:?}: {:?}",
         world.server.facts()
     );
     world
@@ -104,7 +107,7 @@ async fn settle_and_check(
         crash_limit: world.setup.delivery.crash_limit,
         max_deliver: world.setup.durable.max_deliver,
         stream_may_remove: world.setup.stream.removes_unsettled(),
-        patience: Duration::from_secs(60) + world.setup.durable.ack_wait,
+        time_limit: Duration::from_secs(60) + world.setup.durable.ack_wait,
         complete: true,
     };
     let violations = check(&world.journal().entries(), &expectations);

@@ -39,8 +39,8 @@ async fn a_reset_with_messages_in_flight_replays_the_stream() {
         let mut world = in_mid_flow(setup).await;
         let before = world.warehouses[0].len();
         world.server.reset_consumer(100);
-        let patience = Duration::from_secs(30);
-        settle_and_check(&mut world, patience, HashSet::new(), HashSet::new()).await;
+        let time_limit = Duration::from_secs(30);
+        settle_and_check(&mut world, time_limit, HashSet::new(), HashSet::new()).await;
         let since: HashSet<_> = stored_sequences(&world).into_iter().skip(before).collect();
         assert!((100..=1_000).all(|sequence| since.contains(&sequence)));
         assert!(!since.contains(&99));

@@ -15,8 +15,8 @@ use crate::world::{Setup, World};
 const ACK_WAIT: Duration = Duration::from_secs(10);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The sink of one of two daemons fails while both have messages in memory; the other one gets them within `patience`.
-async fn does_not_starve_its_sibling(conduct: Conduct, patience: Duration) {
+/// The sink of one of two daemons fails while both have messages in memory; the other one gets them within `time_limit`.
+async fn does_not_starve_its_sibling(conduct: Conduct, time_limit: Duration) {
     let mut world = World::new(Setup {
         durable: DurableConfig {
             ack_wait: ACK_WAIT,
@@ -64,7 +64,7 @@ async fn does_not_starve_its_sibling(conduct: Conduct, patience: Duration) {
     };
     until(
         &mut world,
-        patience,
+        time_limit,
         "the sibling has stored everything",
         everything,
     )

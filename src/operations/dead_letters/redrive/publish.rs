@@ -326,7 +326,7 @@ impl Publisher {
 
     /// Awaits all confirmations, and deletes the dead letters whose messages are confirmed.
     pub(super) async fn confirm(&mut self, pass: &mut Pass<'_>) -> Result<(), DlqError> {
-        let (mut answers, ended) = pass.session.answers(&mut pass.requests).await;
+        let (mut responses, ended) = pass.session.responses(&mut pass.requests).await;
         let mut ended = ended.map_err(DlqError::from);
         let mut confirmed = std::mem::take(&mut self.sharing);
         self.bytes = 0;
@@ -337,7 +337,7 @@ impl Publisher {
                 addressed: Addressed { message, stream },
                 original,
             } = sent;
-            let Some(Answer::Published(response)) = answers.remove(&ticket) else {
+            let Some(Answer::Published(response)) = responses.remove(&ticket) else {
                 pass.outcome.kept += 1;
                 continue;
             };

@@ -71,7 +71,7 @@ pub(in crate::sinks) struct BatchEncoder<'a> {
     encoder: RecordEncoder,
     batch: EncodedBatch,
     /// The index of each part by its partition.
-    places: HashMap<Arc<str>, usize>,
+    indexes: HashMap<Arc<str>, usize>,
     /// Initial capacity for the data of a part.
     reserve: usize,
     /// How many records there are.
@@ -93,7 +93,7 @@ impl<'a> BatchEncoder<'a> {
             directory,
             encoder: RecordEncoder::new(directory.record, directory.payload_mode),
             batch: EncodedBatch::default(),
-            places: HashMap::new(),
+            indexes: HashMap::new(),
             reserve: if directory.partition.is_none() {
                 sizes.sum()
             } else {
@@ -134,9 +134,9 @@ impl<'a> BatchEncoder<'a> {
 
     /// Returns the index of the record's part.
     fn encode(&mut self, record: usize, message: &Record) -> Result<usize, Refusal> {
-        let place = self.place(message)?;
-        let Some(part) = self.batch.parts.get_mut(place) else {
-            return Ok(place);
+        let index = self.part_index(message)?;
+        let Some(part) = self.batch.parts.get_mut(index) else {
+            return Ok(index);
         };
         let data = Arc::make_mut(&mut part.data);
         match self.directory.layout {
@@ -148,18 +148,18 @@ impl<'a> BatchEncoder<'a> {
             identity: message.identity(),
             end: data.len(),
         });
-        Ok(place)
+        Ok(index)
     }
 
-    fn place(&mut self, message: &Record) -> Result<usize, Refusal> {
+    fn part_index(&mut self, message: &Record) -> Result<usize, Refusal> {
         if self.directory.partition.is_none() && !self.batch.parts.is_empty() {
             return Ok(0);
         }
         let partition = self.directory.partition.folder_of(message)?;
-        if let Some(place) = self.places.get(&*partition) {
-            return Ok(*place);
+        if let Some(index) = self.indexes.get(&*partition) {
+            return Ok(*index);
         }
-        let (place, partition) = (self.batch.parts.len(), Arc::<str>::from(partition));
+        let (index, partition) = (self.batch.parts.len(), Arc::<str>::from(partition));
         let data = Arc::new(Vec::with_capacity(self.reserve));
         self.batch.parts.push(Part {
             partition: Arc::clone(&partition),
@@ -172,7 +172,7 @@ impl<'a> BatchEncoder<'a> {
         } else {
             Destination::default()
         });
-        self.places.insert(partition, place);
-        Ok(place)
+        self.indexes.insert(partition, index);
+        Ok(index)
     }
 }

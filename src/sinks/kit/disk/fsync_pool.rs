@@ -18,16 +18,16 @@ use crate::base::pipeline_name::inherited;
 /// Something to do for one file.
 pub(in crate::sinks) type Job = Box<dyn FnOnce() -> Result<(), FileFailure> + Send>;
 
-type Answer = (usize, Result<(), FileFailure>);
+type JobResult = (usize, Result<(), FileFailure>);
 
 /// The threads. They end when the pool is dropped.
 #[derive(Debug)]
 pub(in crate::sinks) struct FsyncPool {
     jobs: SyncSender<(usize, Job)>,
-    answers: Receiver<Answer>,
+    finished: Receiver<JobResult>,
     queue: Arc<Mutex<Receiver<(usize, Job)>>>,
     /// For the threads that are not started yet, one each.
-    spare: Vec<SyncSender<Answer>>,
+    spare: Vec<SyncSender<JobResult>>,
     started: usize,
 }
 
@@ -37,10 +37,10 @@ impl FsyncPool {
     pub(in crate::sinks) fn start(threads: usize) -> Result<Self, FileFailure> {
         let (jobs, queue) = sync_channel::<(usize, Job)>(threads);
         // Large enough that no thread ever waits to send its response.
-        let (sender, answers) = sync_channel(threads * 2 + 2);
+        let (sender, finished) = sync_channel(threads * 2 + 2);
         let mut fsync_pool = Self {
             jobs,
-            answers,
+            finished,
             queue: Arc::new(Mutex::new(queue)),
             spare: vec![sender; threads],
             started: 0,
@@ -78,8 +78,8 @@ impl FsyncPool {
                     TrySendError::Full((index, job)) | TrySendError::Disconnected((index, job)),
                 ) => {
                     keep(&mut results, (index, perform(job)));
-                    // The queue is full. Take answers out, so that the threads never wait to send them.
-                    while let Ok(response) = self.answers.try_recv() {
+                    // The queue is full. Take results out, so that the threads never wait to send them.
+                    while let Ok(response) = self.finished.try_recv() {
                         outstanding -= 1;
                         keep(&mut results, response);
                     }
@@ -90,7 +90,7 @@ impl FsyncPool {
             keep(&mut results, (index, perform(job)));
         }
         for _ in 0..outstanding {
-            if let Ok(response) = self.answers.recv() {
+            if let Ok(response) = self.finished.recv() {
                 keep(&mut results, response);
             }
         }
@@ -133,17 +133,17 @@ fn do_all<T, R>(items: &[T], work: &impl Fn(&T) -> R) -> Vec<R> {
     items.iter().map(work).collect()
 }
 
-fn keep(results: &mut [Result<(), FileFailure>], (index, result): Answer) {
+fn keep(results: &mut [Result<(), FileFailure>], (index, result): JobResult) {
     if let Some(slot) = results.get_mut(index) {
         *slot = result;
     }
 }
 
-fn work(queue: &Mutex<Receiver<(usize, Job)>>, answers: &SyncSender<Answer>) {
+fn work(queue: &Mutex<Receiver<(usize, Job)>>, finished: &SyncSender<JobResult>) {
     loop {
         let next = queue.lock().recv();
         let Ok((index, job)) = next else { return };
-        if answers.send((index, perform(job))).is_err() {
+        if finished.send((index, perform(job))).is_err() {
             return;
         }
     }

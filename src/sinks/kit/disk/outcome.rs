@@ -54,7 +54,7 @@ impl Outcome {
         self.committed
             .into_iter()
             .for_each(|record| call.report(record, Ok(())));
-        Err(shared.unwrap_or_else(|| Fault::transient("the sink gave no answer for this record")))
+        Err(shared.unwrap_or_else(|| Fault::transient("the sink gave no result for this record")))
     }
 
     /// Gives copies the result of the first copy. Each pair has the index of a copy and of the first copy.

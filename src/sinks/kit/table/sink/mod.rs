@@ -388,7 +388,7 @@ impl<D: Database> Sink for TableSink<D> {
                 .map(D::close)
                 .collect();
             let closed = timeout(deadline, join_all(closing)).await.map(drop);
-            closed.map_err(|_| Fault::transient("the database did not answer in time"))
+            closed.map_err(|_| Fault::transient("the database did not respond in time"))
         })
     }
 }
