@@ -4,66 +4,102 @@ use crate::keys::{Configuration, Key, Kind};
 
 const TABLE_HEAD: &str = "\n| key | type | default | meaning |\n|---|---|---|---|\n";
 
+/// One line of a table.
+#[derive(PartialEq)]
+struct Row {
+    /// How a list of shared keys names the row. The keys inside a table have the same name.
+    listed_as: String,
+    text: String,
+    /// A sink's own table shows the keys that the sink requires.
+    may_be_shared: bool,
+}
+
+/// The rows of each sink, by its name.
+struct SinkRows<'name>(Vec<(&'name str, Vec<Row>)>);
+
+impl SinkRows<'_> {
+    /// The sinks that have exactly this row, if there are several.
+    fn sharing(&self, row: &Row) -> Option<Vec<&str>> {
+        let sinks = self.0.iter().filter(|(_, rows)| rows.contains(row));
+        let names: Vec<_> = sinks.map(|(name, _)| *name).collect();
+        (row.may_be_shared && names.len() > 1).then_some(names)
+    }
+}
+
 pub(crate) fn render(configuration: &Configuration) -> String {
     let mut page = String::new();
     for section in &configuration.sections {
         page += &format!("\n### `[{}]`\n\n", section.name);
         page += &format!("{}\n", with_links(&section.description));
-        page += &table(section.kind.keys());
+        page += &table(&rows_inside(section, ""));
     }
+    let sinks = configuration.sinks.iter();
+    let sinks = SinkRows(
+        sinks
+            .map(|sink| (sink.name.as_str(), rows_inside(sink, "")))
+            .collect(),
+    );
     for sink in &configuration.sinks {
-        page += &sink_section(sink, configuration);
+        page += &sink_section(sink, &sinks);
     }
-    page + &shared_keys(configuration)
+    page + &shared_keys(&sinks)
 }
 
-fn sink_section(sink: &Key, configuration: &Configuration) -> String {
-    let (shared, specific): (Vec<_>, Vec<_>) = sink
-        .kind
-        .keys()
-        .iter()
-        .partition(|key| configuration.sinks_sharing(key).is_some());
+fn sink_section(sink: &Key, sinks: &SinkRows<'_>) -> String {
+    let (shared, specific): (Vec<_>, Vec<_>) = rows_inside(sink, "")
+        .into_iter()
+        .partition(|row| sinks.sharing(row).is_some());
     let mut text = format!("\n### `[sink.{}]`\n\n", sink.name);
     text += &format!("{}\n", with_links(&sink.description));
     if !specific.is_empty() {
-        text += &table(specific);
+        text += &table(&specific);
     }
     if !shared.is_empty() {
-        let names: Vec<_> = shared.iter().map(|key| label(key, "")).collect();
+        let mut names: Vec<_> = shared.iter().map(|row| row.listed_as.as_str()).collect();
+        names.dedup();
         text += &format!("\n[Shared keys](#shared-keys): {}.\n", names.join(", "));
     }
     text
 }
 
 /// The keys that several sinks have, each once, in one table for each group of sinks.
-fn shared_keys(configuration: &Configuration) -> String {
-    let mut groups: Vec<(Vec<&str>, Vec<&Key>)> = Vec::new();
-    for key in configuration.sinks.iter().flat_map(|sink| sink.kind.keys()) {
-        let Some(sinks) = configuration.sinks_sharing(key) else {
+fn shared_keys(sinks: &SinkRows<'_>) -> String {
+    let mut groups: Vec<(Vec<&str>, Vec<&Row>)> = Vec::new();
+    for row in sinks.0.iter().flat_map(|(_, rows)| rows) {
+        let Some(names) = sinks.sharing(row) else {
             continue;
         };
-        match groups.iter_mut().find(|(group, _)| *group == sinks) {
-            Some((_, keys)) if keys.contains(&key) => {}
-            Some((_, keys)) => keys.push(key),
-            None => groups.push((sinks, vec![key])),
+        match groups.iter_mut().find(|(group, _)| *group == names) {
+            Some((_, rows)) if rows.contains(&row) => {}
+            Some((_, rows)) => rows.push(row),
+            None => groups.push((names, vec![row])),
         }
     }
 
     let mut text = String::from("\n### Shared keys\n");
-    for (sinks, keys) in groups {
-        text += &format!("\nIn the sinks {}:\n", code_list(&sinks));
-        text += &table(keys);
+    for (names, rows) in groups {
+        text += &format!("\nIn the sinks {}:\n", code_list(&names));
+        text += &table(rows);
     }
     text
 }
 
-fn table<'key>(keys: impl IntoIterator<Item = &'key Key>) -> String {
-    let rows: String = keys.into_iter().map(|key| rows(key, "")).collect();
+fn table<'row>(rows: impl IntoIterator<Item = &'row Row>) -> String {
+    let rows: String = rows.into_iter().map(|row| row.text.as_str()).collect();
     format!("{TABLE_HEAD}{rows}")
 }
 
-/// The row of a key, and the rows of the keys inside it.
-fn rows(key: &Key, prefix: &str) -> String {
+/// The rows of all keys inside a table, at any depth.
+fn rows_inside(table: &Key, prefix: &str) -> Vec<Row> {
+    let mut rows = Vec::new();
+    for key in table.kind.keys() {
+        rows.push(row(key, prefix));
+        rows.extend(rows_inside(key, &format!("{}.", path(key, prefix))));
+    }
+    rows
+}
+
+fn row(key: &Key, prefix: &str) -> Row {
     let default = match &key.default {
         _ if key.is_section() => String::new(),
         _ if key.is_required => "required".to_owned(),
@@ -77,13 +113,14 @@ fn rows(key: &Key, prefix: &str) -> String {
     }
     let cells = [label(key, prefix), type_name(&key.kind), default, meaning];
     let cells = cells.map(|cell| cell.replace('|', "\\|"));
-
-    let mut text = format!("| {} |\n", cells.join(" | "));
-    let prefix = format!("{}.", path(key, prefix));
-    for inner in key.kind.keys() {
-        text += &rows(inner, &prefix);
+    Row {
+        listed_as: match prefix {
+            "" => label(key, ""),
+            table => format!("`{table}*`"),
+        },
+        text: format!("| {} |\n", cells.join(" | ")),
+        may_be_shared: !(key.is_required && prefix.is_empty()),
     }
-    text
 }
 
 fn label(key: &Key, prefix: &str) -> String {
