@@ -97,7 +97,7 @@ impl Contestant {
             Self::Confirmed => "jetsink, every acknowledgement confirmed",
             Self::Schema => "jetsink with a JSON Schema",
             Self::Filter => "jetsink with a filter on three fields",
-            Self::FilterMaskSet => "jetsink with that filter, one field masked and one added",
+            Self::FilterMaskSet => "jetsink with a filter, one field masked and one added",
             Self::Encrypted => "jetsink, encrypted for a public key",
             Self::SmallBatches => "jetsink, batches of 500",
             Self::Signed => "jetsink, HMAC signatures verified",
