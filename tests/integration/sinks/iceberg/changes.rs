@@ -64,8 +64,7 @@ pub(super) async fn jetsink_follows_a_change_or_waits_and_names_it(catalog: &Ice
         (
             "table.update_spec().add_field('timestamp', HourTransform(), 'hour').commit()",
             "the day beside the hour",
-            "table.update_spec().remove_field('timestamp_day').commit()\n\
-             table.overwrite(table.scan().to_arrow())",
+            "table.update_spec().remove_field('timestamp_day').commit()",
         ),
     ] {
         with_pyiceberg(catalog, change).await;
@@ -77,6 +76,8 @@ pub(super) async fn jetsink_follows_a_change_or_waits_and_names_it(catalog: &Ice
         daemon.ready().await;
     }
 
+    // The daemon is idle now. A commit between the scan and the overwrite would fail the overwrite.
+    with_pyiceberg(catalog, "table.overwrite(table.scan().to_arrow())").await;
     let expiry = "from datetime import datetime, timezone\n\
                   table.maintenance.expire_snapshots().older_than(datetime.now(timezone.utc)).commit()";
     with_pyiceberg(catalog, expiry).await;
