@@ -5,7 +5,7 @@
 //! malformed message, and only a page can prove that there are no more messages.
 
 use std::collections::VecDeque;
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -235,6 +235,7 @@ impl Scan<'_> {
             };
             if let Some(first) = batch.messages.first() {
                 self.first_read.get_or_insert(first.sequence);
+                self.messages_read += wide(batch.messages.len());
                 return Ok(Some(batch));
             }
         }
@@ -256,24 +257,16 @@ impl Scan<'_> {
 
     /// `None` if there is no bulk read, or it has ended.
     async fn read_in_bulk(&mut self) -> Option<Batch> {
-        // Where every gap is a removed message, counting them needs no request.
-        let has_other_gaps =
-            self.filter.is_some() || deleted_sequences(&self.scanner.stream.state) > 0;
-        if self.bulk.is_some() && self.only.is_none() && has_other_gaps {
-            let state = Box::pin(self.present_state()).await.ok()?;
-            self.is_overtaken |= state.first_seq > self.next;
-        }
-        let (began_at, end) = (self.next, self.end());
+        let (mut next, end) = (self.next, self.end());
         let bulk = self.bulk.as_mut()?;
         let mut messages = Vec::with_capacity(BATCH_MESSAGES);
         let mut bytes = 0;
         let mut failure = None;
-        while messages.len() < BATCH_MESSAGES && bytes < BATCH_BYTES && self.next < end {
+        while messages.len() < BATCH_MESSAGES && bytes < BATCH_BYTES && next < end {
             match bulk.next().await {
-                Ok(Some(message)) if message.sequence >= end => self.next = end,
-                Ok(Some(message)) if message.sequence >= self.next => {
-                    self.next = message.sequence + 1;
-                    self.messages_read += 1;
+                Ok(Some(message)) if message.sequence >= end => next = end,
+                Ok(Some(message)) if message.sequence >= next => {
+                    next = message.sequence + 1;
                     if self.only.is_none_or(|only| only.contains(message.sequence)) {
                         bytes += message.weight();
                         messages.push(message);
@@ -295,10 +288,35 @@ impl Scan<'_> {
             self.close().await;
             self.note_bulk_failure(&error);
         }
-        (self.next > began_at).then(|| Batch {
+        if next == self.next {
+            return None;
+        }
+        // Where every gap is a removed message, counting them needs no request.
+        let has_other_gaps =
+            self.filter.is_some() || deleted_sequences(&self.scanner.stream.state) > 0;
+        if has_other_gaps && let Some(gap) = self.gap_in(&messages, next) {
+            // Only the state after the read shows a purge during the read. If the request fails, a
+            // page reads these messages again.
+            let state = Box::pin(self.present_state()).await.ok()?;
+            self.is_overtaken |= state.first_seq > gap;
+        }
+        self.next = next;
+        Some(Batch {
             messages,
             inexact_subjects: Vec::new(),
         })
+    }
+
+    /// The first sequence of a range that the next batch passes over, if the scan continues at `next`.
+    fn gap_in(&self, batch: &[StreamMessage], next: u64) -> Option<u64> {
+        if self.only.is_some() {
+            return None;
+        }
+        let from = match self.first_read {
+            Some(_) => self.next,
+            None => batch.first()?.sequence,
+        };
+        first_missing(from..next, batch.iter().map(|message| message.sequence))
     }
 
     /// Opens a bulk read, if the stream allows it and it is worth the effort.
@@ -358,13 +376,12 @@ impl Scan<'_> {
                 inexact_subjects.push(message.sequence);
             }
         }
-        let first = page.messages.first().map(|message| message.sequence);
-        let has_skipped = self.first_read.is_some() && first != Some(self.next);
-        self.is_overtaken |= has_skipped && state.first_seq > self.next;
-        self.next = page.next.unwrap_or_else(|| self.end());
+        let next = page.next.unwrap_or_else(|| self.end());
+        let gap = self.gap_in(&page.messages, next);
+        self.is_overtaken |= gap.is_some_and(|gap| state.first_seq > gap);
+        self.next = next;
         let count = wide(page.messages.len());
         let bytes = wide(page.messages.iter().map(StreamMessage::weight).sum());
-        self.messages_read += count;
         self.page_messages = messages_per_batch(bytes, count);
         Ok(Batch {
             messages: page.messages,
@@ -398,6 +415,11 @@ fn pays_off(wanted: u64, span: u64, page_messages: usize) -> bool {
     wanted > MAX_PAGES_WITHOUT_BULK * wide(page_messages) && span / wanted <= MAX_BULK_SPREAD
 }
 
+/// The first sequence of the range that is not among the ascending sequences that were read.
+fn first_missing(mut range: Range<u64>, mut read: impl Iterator<Item = u64>) -> Option<u64> {
+    range.find(|sequence| read.next() != Some(*sequence))
+}
+
 /// How many messages fill a batch, if `count` messages have `bytes` together.
 fn messages_per_batch(bytes: u64, count: u64) -> usize {
     let average = bytes.checked_div(count).unwrap_or(0).max(1);
@@ -425,6 +447,16 @@ mod tests {
         assert!(!pays_off(1000, 1000, BATCH_MESSAGES));
         assert!(!pays_off(0, 0, BATCH_MESSAGES));
         assert!(!pays_off(5000, 500_000, BATCH_MESSAGES));
+    }
+
+    #[test]
+    fn a_gap_is_found_anywhere_in_a_batch() {
+        let gap = |read: &[u64]| first_missing(5..9, read.iter().copied());
+        assert_eq!(gap(&[5, 6, 7, 8]), None);
+        assert_eq!(gap(&[7, 8]), Some(5));
+        assert_eq!(gap(&[5, 8]), Some(6));
+        assert_eq!(gap(&[5, 6, 7]), Some(8));
+        assert_eq!(gap(&[]), Some(5));
     }
 
     #[test]
