@@ -9,6 +9,8 @@ LIMIT=60m
 mounter=()
 [ "$(id -u)" != 0 ] && unshare -rm true 2>/dev/null && mounter=(unshare -rm)
 failed=()
+failures=target/failures.log
+rm -f "$failures"
 session=
 
 banner() { printf '\n=== %s (%s) ===\n' "$1" "$(date -u +%H:%M:%SZ)"; }
@@ -42,7 +44,7 @@ alone() {
     return "$status"
 }
 
-# Runs a command. If it fails, prints at the end once more what the failed tests said: many tools show only the end of an output.
+# Runs a command, and adds its output to $failures if it fails.
 recorded() {
     local log=target/tests.log status printer
     mkdir -p target
@@ -52,12 +54,17 @@ recorded() {
     status=$?
     exec 3>&-
     wait "$printer"
-    [ "$status" = 0 ] && return
-    banner "what the failed tests said"
-    sed -n '/^failures:$/,/^test result:/p' "$log" | cut -c1-600 | tail -n 300
-    banner "where they failed"
-    grep -A 3 '^thread .* panicked at' "$log" | cut -c1-400 | tail -n 25
+    [ "$status" = 0 ] || cat "$log" >>"$failures"
     return "$status"
+}
+
+# Comes after the last stage, because many tools show only the end of an output.
+repeat_failures() {
+    [ -s "$failures" ] || return 0
+    banner "what the failed tests said"
+    sed -n '/^failures:$/,/^test result:/p' "$failures" | cut -c1-600 | tail -n 300
+    banner "where they failed"
+    grep -A 3 '^thread .* panicked at' "$failures" | cut -c1-400 | tail -n 25
 }
 
 interrupted() {
@@ -150,6 +157,7 @@ for name in "${stages[@]}"; do
 done
 
 if [ ${#failed[@]} -gt 0 ]; then
+    repeat_failures
     banner "FAILED: ${failed[*]}"
     exit 1
 fi
