@@ -348,15 +348,7 @@ async fn messages_that_a_stranger_has_taken_are_not_acknowledged() {
     rig.client.publish_many("src.a", small(5)).await;
     rig.drained().await;
     daemon.signal(Signal::STOP);
-    eventually("the pulls of the daemon have ended", async || {
-        let waiting = rig.client.consumer_info("SRC", "w").await["num_waiting"].as_u64();
-        if waiting == Some(0) {
-            Ok(())
-        } else {
-            Err(format!("{waiting:?}"))
-        }
-    })
-    .await;
+    rig.client.has_no_open_pull("SRC", "w").await;
     rig.client.publish_many("src.a", small(5)).await;
     rig.client.api("CONSUMER.RESET.SRC.w", &Value::Null).await;
     let core = rig.client.core();

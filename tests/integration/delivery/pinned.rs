@@ -418,13 +418,7 @@ async fn a_graceful_stop_gives_up_its_own_pin_and_no_other() {
 
     // The second daemon does not notice that its pin moves, and is stopped before it pulls again.
     second.signal(Signal::STOP);
-    eventually("its pulls have expired", async || {
-        let info = rig.client.consumer_info("SRC", "w").await;
-        (info["num_waiting"] == 0)
-            .then_some(())
-            .ok_or_else(|| info.to_string())
-    })
-    .await;
+    rig.client.has_no_open_pull("SRC", "w").await;
     let group = json!({ "group": "jetsink" });
     rig.client.api("CONSUMER.UNPIN.SRC.w", &group).await;
     let third = daemon(&rig, "a").await;

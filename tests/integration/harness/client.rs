@@ -87,6 +87,18 @@ impl Client {
         eventually(subject, async || self.try_api(subject, body).await).await
     }
 
+    /// Waits until the server has dropped all pulls of a durable. Until then a new message can move
+    /// the position of the durable, although nobody receives the message.
+    pub(crate) async fn has_no_open_pull(&self, stream: &str, durable: &str) {
+        eventually("no pull is open", async || {
+            let info = self.consumer_info(stream, durable).await;
+            (info["num_waiting"] == 0)
+                .then_some(())
+                .ok_or_else(|| info.to_string())
+        })
+        .await;
+    }
+
     /// Creates a stream.
     pub(crate) async fn create_stream(&self, config: &Value) {
         self.api(

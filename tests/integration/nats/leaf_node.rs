@@ -13,11 +13,14 @@ use crate::nats::fixture::{connect, connection_settings};
 use crate::preflight::bench::Bench;
 
 const MAX_PAYLOAD: usize = 65_536;
+const LINK_CLOSED: &str = "Leafnode connection closed";
 
 /// A hub with the streams, and a leaf node in another domain.
 struct Site {
     rig: Rig,
     leaf: Server,
+    /// On a busy machine the first handshake with the hub can time out.
+    failed_handshakes: usize,
     _store: TempDir,
 }
 
@@ -45,6 +48,7 @@ impl Site {
         .await;
         Self {
             rig,
+            failed_handshakes: leaf.log().matches(LINK_CLOSED).count(),
             leaf,
             _store: store,
         }
@@ -72,7 +76,8 @@ impl Site {
 
     fn has_kept_its_link(&self) {
         let log = self.leaf.log();
-        assert!(!log.contains("Leafnode connection closed"), "{log}");
+        let closed = log.matches(LINK_CLOSED).count();
+        assert_eq!(closed, self.failed_handshakes, "{log}");
     }
 }
 
@@ -181,6 +186,7 @@ async fn the_check_misses_no_response_of_a_stream_without_direct_gets() {
         rig,
         leaf: _leaf,
         _store,
+        ..
     } = site;
     let checked = Bench::on(rig.server, rig.client).check(&settings).await;
     checked.says("stream_state", "info", &["stream SRC"]);

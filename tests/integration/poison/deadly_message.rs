@@ -75,7 +75,9 @@ async fn a_message_that_kills_the_process_is_dead_lettered_unread_at_the_crash_l
 async fn a_message_that_kills_the_process_costs_no_neighbour_at_a_crash_limit_of_three() {
     on_both(async |kind| {
         let one = async |traffic| {
-            let rig = RigPlan::redelivering()
+            // This limit leaves no room for a redelivery that a busy machine causes.
+            let rig = RigPlan::patient()
+                .durable("ack_wait", 8_000_000_000_u64)
                 .durable("max_deliver", 4)
                 .on(kind)
                 .start()

@@ -249,6 +249,7 @@ async fn messages_that_a_limit_removed_while_no_daemon_was_there_are_said() {
         .await;
         daemon.ready().await;
         daemon.stop().await;
+        bench.client.has_no_open_pull("R", "w").await;
         bench.client.publish_many("r.x", small(100)).await;
         let mut daemon = Daemon::start(&settings(&bench, "R"), &[]);
         daemon.ready().await;

@@ -263,7 +263,9 @@ async fn a_metric_says_what_closed_each_object() {
     settings
         .set("delivery.batch_size", 10)
         .set("delivery.batch_bytes", "128KiB")
-        .set("delivery.linger", "5s");
+        .set("delivery.linger", "5s")
+        // A missed heartbeat closes the batch, and those of the rig's short pulls are easy to miss.
+        .set("consumer.expires", "20s");
     // Two full batches, two large messages that leave no room for the third, and the third.
     rig.client.publish_many("src.a", small(20)).await;
     rig.client
