@@ -1,8 +1,6 @@
 //! The messages that a graceful stop could not store, and what becomes of them.
 
-use std::time::Duration;
-
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
 use tracing::{error, warn};
 
 use super::binding::CurrentBinding;
@@ -16,14 +14,14 @@ use crate::telemetry::Metrics;
 pub(super) struct Unfinished(Vec<(Identity, Presence)>);
 
 impl Unfinished {
-    /// Asks the stream about them, for `limit` at the most.
+    /// Asks the stream about them, until `deadline` at the latest.
     pub(super) async fn find(
         unacked: &UnackedMessages,
         binding: &CurrentBinding,
-        limit: Duration,
+        deadline: Instant,
     ) -> Self {
         let messages = unacked.not_stored();
-        let presence = timeout(limit, binding.presence(&messages)).await;
+        let presence = timeout_at(deadline, binding.presence(&messages)).await;
         let presence = presence.unwrap_or_else(|_| vec![Presence::Unknown; messages.len()]);
         Self(messages.into_iter().zip(presence).collect())
     }

@@ -10,9 +10,9 @@ use crate::runner::outcome::{Ended, RunError};
 use crate::runner::unacked::Load;
 use crate::runner::unfinished::Unfinished;
 
-/// How long the stop asks the stream whether it still has the unfinished messages. At most a
-/// quarter of `delivery.shutdown_timeout`.
-const PRESENCE_TIMEOUT: Duration = Duration::from_secs(1);
+/// The time that the stop reserves to ask the stream whether it still has the unfinished messages.
+/// At most a quarter of `delivery.shutdown_timeout`.
+const PRESENCE_RESERVE: Duration = Duration::from_secs(1);
 /// How long the stop tries to give up the pin, within `delivery.shutdown_timeout`.
 const UNPIN_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -36,8 +36,8 @@ impl Runner {
     pub async fn stop(&mut self, why: &str) -> Result<Ended, RunError> {
         let now = Instant::now();
         let shutdown_timeout = self.settings.shutdown_timeout;
-        let presence_timeout = PRESENCE_TIMEOUT.min(shutdown_timeout / 4);
-        let deadline = now + shutdown_timeout - presence_timeout;
+        let end = now + shutdown_timeout;
+        let deadline = end - PRESENCE_RESERVE.min(shutdown_timeout / 4);
         self.output.begin_stop(now + shutdown_timeout / 3);
         self.binding.make_final();
         self.flow_control.begin_stop(why);
@@ -50,22 +50,20 @@ impl Runner {
         self.output.skip_routine_probe();
 
         let mut drained = self.drain(deadline, Rejections::MayStay).await?;
-        let mut unfinished = Unfinished::find(&self.unacked, &self.binding, presence_timeout).await;
+        let mut unfinished = Unfinished::find(&self.unacked, &self.binding, end).await;
         if drained && !unfinished.are_on_the_stream() {
             // A rejected message can be the only copy, so jetsink waits for its dead letter.
             drained = self.drain(deadline, Rejections::AreAwaited).await?;
-            unfinished = Unfinished::find(&self.unacked, &self.binding, presence_timeout).await;
+            unfinished = Unfinished::find(&self.unacked, &self.binding, end).await;
         }
         if !drained && unfinished.count() == 0 {
             // Everything in memory is stored, so jetsink need not ask the stream. It uses that time
             // to wait for the open pulls.
-            drained = self
-                .drain(deadline + presence_timeout, Rejections::MayStay)
-                .await?;
-            unfinished = Unfinished::find(&self.unacked, &self.binding, Duration::ZERO).await;
+            drained = self.drain(end, Rejections::MayStay).await?;
+            unfinished = Unfinished::find(&self.unacked, &self.binding, end).await;
         }
         unfinished.report(&self.metrics);
-        let unpinned_by = (Instant::now() + UNPIN_TIMEOUT).min(now + shutdown_timeout);
+        let unpinned_by = (Instant::now() + UNPIN_TIMEOUT).min(end);
         // Otherwise the pin ends after `priority_timeout`.
         let _timed_out = timeout_at(unpinned_by, self.intake.unpin()).await;
         Ok(Ended {

@@ -4,8 +4,9 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use jetsink::runner::{DeliverySettings, Ended};
+use jetsink::testing::model_stream::DeadLetterConduct;
 use jetsink::testing::{Conduct, Step};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::{count, publish, settle_and_check, until, world_with};
 use crate::world::{Setup, World};
@@ -261,4 +262,28 @@ async fn a_stop_while_an_idle_daemon_tries_its_sink_repeats_nothing() {
         again, 0,
         "after an orderly stop the server delivers nothing again"
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stop_with_a_parked_message_outlasts_a_short_silence_of_the_server() {
+    const SILENCE: Duration = Duration::from_secs(3);
+    let mut world = world_with(setup(), 0);
+    world.server.set_dead_letters(DeadLetterConduct::Missing);
+    world.publish("src.a", true);
+    world.pass(Duration::from_secs(15)).await;
+    let connection = world.daemons[0].as_ref().unwrap().connection.clone();
+    connection.disconnect();
+    let began = Instant::now();
+    let (ended, ()) = tokio::join!(world.stop(0), async {
+        sleep(SILENCE).await;
+        connection.reconnect();
+    });
+    assert_eq!(
+        ended,
+        Some(Ended {
+            drained: true,
+            unfinished: 1
+        })
+    );
+    assert!(began.elapsed() < SHUTDOWN / 2, "{:?}", began.elapsed());
 }
