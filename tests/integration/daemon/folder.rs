@@ -367,49 +367,54 @@ async fn a_hung_pipeline_on_probation_does_not_stall_its_neighbour() {
     daemon.kill();
 }
 
-#[tokio::test]
-async fn pipelines_on_probation_never_have_messages_in_flight_together() {
-    const WRITE: Duration = Duration::from_millis(200);
-    let plan = RigPlan::redelivering();
-    let rig = plan.clone().start().await;
-    let endpoint = Endpoint::start();
-    endpoint.slow_down(WRITE);
-    let writes = Arc::new(Mutex::new(Vec::new()));
-    endpoint.answer({
-        let writes = Arc::clone(&writes);
-        move |request| {
-            if !request.body.is_empty() {
-                writes.lock().unwrap().push(Instant::now());
-            }
-            ().into_response()
-        }
-    });
-    rig.client.publish_many("src.a", small(3)).await;
-    let folder = Folder::new(&rig, "");
-    for name in ["a", "b"] {
-        let mut durable = plan.durable.clone();
-        durable["durable_name"] = name.into();
-        rig.client.create_consumer("SRC", &durable).await;
-        // Unsettled deliveries, as a crash leaves them. The rig's crash limit makes one enough.
-        pull_and_drop(&rig, name, 3).await;
-        let text = format!(
-            "extends = '../common.toml'\n\
-             consumer = {{ stream = 'SRC', durable = '{name}', expires = '1s' }}\n\
-             sink = {{ type = 'http', http.url = '{}' }}\n",
-            endpoint.url()
-        );
-        folder.write(name, &text);
-    }
+mod timing {
+    use super::*;
 
-    let daemon = Daemon::start_folder(&folder.path, &[]);
-    for name in ["a", "b"] {
-        rig.settled("SRC", name).await;
+    /// The turn passes on if a response takes longer than half a second, so the machine must be idle.
+    #[tokio::test]
+    async fn pipelines_on_probation_never_have_messages_in_flight_together() {
+        const WRITE: Duration = Duration::from_millis(200);
+        let plan = RigPlan::redelivering();
+        let rig = plan.clone().start().await;
+        let endpoint = Endpoint::start();
+        endpoint.slow_down(WRITE);
+        let writes = Arc::new(Mutex::new(Vec::new()));
+        endpoint.answer({
+            let writes = Arc::clone(&writes);
+            move |request| {
+                if !request.body.is_empty() {
+                    writes.lock().unwrap().push(Instant::now());
+                }
+                ().into_response()
+            }
+        });
+        rig.client.publish_many("src.a", small(3)).await;
+        let folder = Folder::new(&rig, "");
+        for name in ["a", "b"] {
+            let mut durable = plan.durable.clone();
+            durable["durable_name"] = name.into();
+            rig.client.create_consumer("SRC", &durable).await;
+            // Unsettled deliveries, as a crash leaves them. The rig's crash limit makes one enough.
+            pull_and_drop(&rig, name, 3).await;
+            let text = format!(
+                "extends = '../common.toml'\n\
+                 consumer = {{ stream = 'SRC', durable = '{name}', expires = '1s' }}\n\
+                 sink = {{ type = 'http', http.url = '{}' }}\n",
+                endpoint.url()
+            );
+            folder.write(name, &text);
+        }
+
+        let daemon = Daemon::start_folder(&folder.path, &[]);
+        for name in ["a", "b"] {
+            rig.settled("SRC", name).await;
+        }
+        assert_eq!(daemon.log().matches("one message at a time").count(), 2);
+        assert_eq!(rig.dead_letters().await, [0; 0]);
+        let writes = writes.lock().unwrap().clone();
+        assert_eq!(writes.len(), 6);
+        let gaps: Vec<_> = writes.windows(2).map(|pair| pair[1] - pair[0]).collect();
+        assert!(gaps.iter().all(|gap| *gap >= WRITE), "{gaps:?}");
+        daemon.stop().await;
     }
-    assert_eq!(daemon.log().matches("one message at a time").count(), 2);
-    assert_eq!(rig.dead_letters().await, [0; 0]);
-    let writes = writes.lock().unwrap().clone();
-    assert_eq!(writes.len(), 6);
-    let gaps: Vec<_> = writes.windows(2).map(|pair| pair[1] - pair[0]).collect();
-    assert!(gaps.iter().all(|gap| *gap >= WRITE), "{gaps:?}");
-    daemon.stop().await;
 }

@@ -39,36 +39,6 @@ async fn stays_ready(daemon: &mut Daemon, duration: Duration) {
 }
 
 #[tokio::test]
-async fn a_backlog_fills_a_link_of_one_megabit_with_messages_that_are_stored() {
-    const SIZE: usize = 10_000;
-    on_both(async |kind| {
-        let rig = plan().on(kind).start().await;
-        rig.client
-            .publish_many("src.a", vec![vec![b'x'; SIZE]; 1500])
-            .await;
-        let proxy = Proxy::start(rig.server.port()).await;
-        proxy.limit_rate(RATE);
-        let mut daemon = daemon(&rig, &proxy).await;
-        // Longer than the server's write deadline.
-        stays_ready(&mut daemon, Duration::from_secs(12)).await;
-        let info = rig.client.consumer_info("SRC", "w").await;
-        assert_eq!(info["num_redelivered"], 0);
-        let in_flight = info["num_ack_pending"].as_u64().unwrap();
-        assert!(in_flight < 100, "{in_flight} messages wait for the link");
-        daemon.stop().await;
-        let (stored, carried) = (sequences(&rig.sink()).len() * SIZE, proxy.carried());
-        eprintln!("{kind:?}: {stored} of {carried} carried bytes are stored messages");
-        assert!(stored * 10 >= carried * 8, "{stored} of {carried}");
-        assert!(
-            carried >= 5 * usize::try_from(RATE).unwrap(),
-            "the link was mostly idle: {carried}"
-        );
-        assert_eq!(proxy.connections(), 1);
-    })
-    .await;
-}
-
-#[tokio::test]
 async fn a_message_that_takes_longer_than_every_timeout_is_no_failure() {
     let rig = plan().start().await;
     let proxy = Proxy::start(rig.server.port()).await;
@@ -112,4 +82,38 @@ async fn a_connection_that_is_lost_on_a_congested_link_is_blamed_on_the_link() {
     daemon.logs("Slow Consumer Detected").await;
     rig.sink_holds(&[1]).await;
     assert!(!daemon.log().contains("malformed"), "{}", daemon.log());
+}
+
+mod timing {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_backlog_fills_a_link_of_one_megabit_with_messages_that_are_stored() {
+        const SIZE: usize = 10_000;
+        on_both(async |kind| {
+            let rig = plan().on(kind).start().await;
+            rig.client
+                .publish_many("src.a", vec![vec![b'x'; SIZE]; 1500])
+                .await;
+            let proxy = Proxy::start(rig.server.port()).await;
+            proxy.limit_rate(RATE);
+            let mut daemon = daemon(&rig, &proxy).await;
+            // Longer than the server's write deadline.
+            stays_ready(&mut daemon, Duration::from_secs(12)).await;
+            let info = rig.client.consumer_info("SRC", "w").await;
+            assert_eq!(info["num_redelivered"], 0);
+            let in_flight = info["num_ack_pending"].as_u64().unwrap();
+            assert!(in_flight < 100, "{in_flight} messages wait for the link");
+            daemon.stop().await;
+            let (stored, carried) = (sequences(&rig.sink()).len() * SIZE, proxy.carried());
+            eprintln!("{kind:?}: {stored} of {carried} carried bytes are stored messages");
+            assert!(stored * 10 >= carried * 8, "{stored} of {carried}");
+            assert!(
+                carried >= 5 * usize::try_from(RATE).unwrap(),
+                "the link was mostly idle: {carried}"
+            );
+            assert_eq!(proxy.connections(), 1);
+        })
+        .await;
+    }
 }
