@@ -1,6 +1,6 @@
 //! A message that kills every daemon that reads it.
 
-use crate::harness::{Daemon, Rig, RigPlan, Settings, eventually, on_both};
+use crate::harness::{Daemon, Rig, RigPlan, ServerKind, Settings, eventually, on_both};
 use tokio_util::sync::CancellationToken;
 
 /// Runs one daemon after the other until one has dead-lettered the deadly message. Returns that daemon.
@@ -71,20 +71,13 @@ async fn a_message_that_kills_the_process_is_dead_lettered_unread_at_the_crash_l
 }
 
 /// The limits of the rig: `crash_limit` 3, `max_deliver` 4. The deadly message kills two daemons; the others must all be stored.
+/// Server 2.9 is left out: it counts a redelivery also if the pull has just expired, and this limit has no delivery to spare.
 #[tokio::test]
 async fn a_message_that_kills_the_process_costs_no_neighbour_at_a_crash_limit_of_three() {
-    on_both(async |kind| {
-        let one = async |traffic| {
-            // This limit leaves no room for a redelivery that a busy machine causes.
-            let rig = RigPlan::patient()
-                .durable("ack_wait", 8_000_000_000_u64)
-                .durable("max_deliver", 4)
-                .on(kind)
-                .start()
-                .await;
-            one_that_kills(&rig, &mut rig.settings(), 6, traffic).await;
-        };
-        tokio::join!(one(false), one(true));
-    })
-    .await;
+    let one = async |traffic| {
+        let plan = RigPlan::redelivering().durable("max_deliver", 4);
+        let rig = plan.on(ServerKind::New).start().await;
+        one_that_kills(&rig, &mut rig.settings(), 6, traffic).await;
+    };
+    tokio::join!(one(false), one(true));
 }
