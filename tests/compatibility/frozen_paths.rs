@@ -14,3 +14,6 @@ mod of_d1fd5cf;
 #[rustfmt::skip]
 #[path = "releases/29e62e4/library/paths.rs"]
 mod of_29e62e4;
+#[rustfmt::skip]
+#[path = "releases/c631c79/library/paths.rs"]
+mod of_c631c79;

@@ -12,3 +12,6 @@ mod of_d1fd5cf;
 #[rustfmt::skip]
 #[path = "releases/29e62e4/library/example_sink.rs"]
 mod of_29e62e4;
+#[rustfmt::skip]
+#[path = "releases/c631c79/library/example_sink.rs"]
+mod of_c631c79;
