@@ -30,7 +30,7 @@
 //!
 //! | around the parts | what it does |
 //! |---|---|
-//! | `event_loop/`, `parts.rs` | the loop, with its bindings, its upkeep, the handover and the graceful stop; the wiring of the parts |
+//! | `event_loop/`, `parts.rs`, `context.rs` | the loop, with its bindings, its upkeep, the handover and the graceful stop; the wiring of the parts; what they share |
 //! | `flow_control.rs` | how much may be pulled, and why the runner is not ready |
 //! | `monitor.rs`, `standstill.rs` | read the state of the durable, and notice when nothing moves |
 //! | `unacked.rs`, `waiting.rs` | every message in memory: how much there is, whose lease to extend, which deliveries are copies, why it waits |
@@ -45,6 +45,7 @@
 mod attempts;
 mod backfill;
 mod binding;
+mod context;
 mod dead_letters;
 mod delays;
 mod delivery_count;

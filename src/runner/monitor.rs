@@ -9,12 +9,11 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tracing::warn;
 
-use super::binding::{Bound, CurrentBinding};
+use super::binding::Bound;
+use super::context::Context;
 use super::outcome::RunError;
-use super::settings::DeliverySettings;
 use super::standstill::{Position, Standstill};
 use crate::delivery::{ConsumerFacts, Sink, SourceError};
-use crate::telemetry::Metrics;
 
 /// The part of the loop that asks the server about the durable.
 #[derive(Debug)]
@@ -30,8 +29,7 @@ pub(super) struct Monitor {
     delivered: Option<u64>,
     /// Everything up to this stream sequence is known to be settled.
     ack_floor: watch::Sender<u64>,
-    binding: Arc<CurrentBinding>,
-    metrics: Arc<Metrics>,
+    context: Arc<Context>,
 }
 
 /// Why the state of the durable is read.
@@ -51,11 +49,8 @@ pub(super) struct Response {
 }
 
 impl Monitor {
-    pub(super) fn new(
-        settings: &DeliverySettings,
-        binding: &Arc<CurrentBinding>,
-        metrics: &Arc<Metrics>,
-    ) -> Self {
+    pub(super) fn new(context: &Arc<Context>) -> Self {
+        let settings = &context.settings;
         // A write, its retry after the longest delay, and the time until the next check.
         let longest_round =
             2 * (settings.write_timeout + settings.retry.max) + settings.watch_interval;
@@ -66,8 +61,7 @@ impl Monitor {
             standstill: Standstill::new(longest_round, Instant::now()),
             delivered: None,
             ack_floor: watch::Sender::new(0),
-            binding: Arc::clone(binding),
-            metrics: Arc::clone(metrics),
+            context: Arc::clone(context),
         }
     }
 
@@ -92,7 +86,7 @@ impl Monitor {
 
     /// Asks for the state of the durable, if one is bound.
     pub(super) fn request(&mut self, occasion: PollReason) {
-        let Some(bound) = self.binding.get() else {
+        let Some(bound) = self.context.binding.get() else {
             return;
         };
         self.requests.spawn(async move {
@@ -111,7 +105,7 @@ impl Monitor {
             return std::future::pending().await;
         };
         let response = response.map_err(|error| RunError::task_failed(&error))?;
-        let current = self.binding.get();
+        let current = self.context.binding.get();
         let is_current = current.is_some_and(|bound| Arc::ptr_eq(&bound, &response.bound));
         Ok(is_current.then_some(response))
     }
@@ -125,6 +119,7 @@ impl Monitor {
         response: Response,
         now: Instant,
     ) -> Result<Option<ConsumerFacts>, SourceError> {
+        let metrics = &self.context.metrics;
         if response.occasion == PollReason::Regular {
             self.next_request = Some(now + self.interval);
         }
@@ -142,10 +137,10 @@ impl Monitor {
             let detail = "the durable was replaced, or restored from a copy".into();
             return Err(SourceError::Gone { detail });
         }
-        self.metrics.consumer_pending.set(facts.pending);
-        self.metrics.consumer_ack_pending.set(facts.ack_pending);
-        self.metrics.consumer_redelivered.set(facts.redelivered);
-        self.metrics.consumer_ack_floor.set(facts.ack_floor);
+        metrics.consumer_pending.set(facts.pending);
+        metrics.consumer_ack_pending.set(facts.ack_pending);
+        metrics.consumer_redelivered.set(facts.redelivered);
+        metrics.consumer_ack_floor.set(facts.ack_floor);
         self.ack_floor.send_replace(facts.ack_floor);
         Ok(Some(facts))
     }

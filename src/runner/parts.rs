@@ -5,6 +5,7 @@ use std::sync::Arc;
 use tokio::sync::Notify;
 
 use super::binding::CurrentBinding;
+use super::context::Context;
 use super::dead_letters::{DeadLetters, Parking, PublishQueue};
 use super::delays::Delays;
 use super::intake::{Intake, Unread};
@@ -25,17 +26,14 @@ pub(super) struct Parts {
     pub(super) dead_letters: DeadLetters,
     pub(super) publish_queue: PublishQueue,
     pub(super) settler: Arc<Settler>,
-    pub(super) binding: Arc<CurrentBinding>,
-    pub(super) unacked: Arc<UnackedMessages>,
-    /// A task has freed permits, or has changed something that stops the pulls.
-    pub(super) wake_loop: Arc<Notify>,
+    pub(super) context: Arc<Context>,
 }
 
 impl Parts {
     /// `seed` is for jitter.
     pub(super) fn new(
         ports: &Ports,
-        settings: &Arc<DeliverySettings>,
+        settings: DeliverySettings,
         metrics: &Arc<Metrics>,
         seed: u64,
     ) -> Self {
@@ -45,47 +43,34 @@ impl Parts {
             clock,
             spans,
         } = ports;
-        let binding = Arc::new(CurrentBinding::new(settings.crash_limit));
-        let unacked = Arc::new(UnackedMessages::new(spans.clone()));
-        let delays = Arc::new(Delays::new(settings.retry, seed));
-        let wake_loop = Arc::new(Notify::new());
+        let context = Arc::new(Context {
+            metrics: Arc::clone(metrics),
+            clock: Arc::clone(clock),
+            delays: Delays::new(settings.retry, seed),
+            binding: CurrentBinding::new(settings.crash_limit),
+            unacked: UnackedMessages::new(spans.clone()),
+            wake_loop: Notify::new(),
+            settings,
+        });
+        let settings = &context.settings;
+        let settler = Arc::new(Settler::new(ports, &context));
+        let parking = Arc::new(Parking::new(&context));
 
-        let settler = Settler::new(
-            ports, settings, &binding, &unacked, &delays, metrics, &wake_loop,
-        );
-        let settler = Arc::new(settler);
-
-        let parking = Arc::new(Parking::new(settings.breaker, metrics, &wake_loop));
-        let dead_letters = DeadLetters::new(&parking);
-        let breaker = Breaker::new(&parking, &delays, metrics);
-        let publish_queue =
-            PublishQueue::new(&parking, &binding, &unacked, clock, &delays, metrics);
-
-        let writer = Writer::new(sink, settings, &settler, metrics, &wake_loop);
-        let writer = Arc::new(writer);
-        let attribution = FailureAttribution::new(
-            settings, &writer, &settler, &parking, &unacked, &delays, metrics,
-        );
+        let writer = Arc::new(Writer::new(sink, &context, &settler));
+        let attribution = FailureAttribution::new(&context, &writer, &settler, &parking);
         let max_bytes = settings.batch_bytes.min(sink.limits().max_bytes);
-        let checker = Checker::new(gate, max_bytes, &unacked, &settler, &parking, metrics);
+        let checker = Checker::new(gate, max_bytes, &context, &settler, &parking);
         let rounds = Rounds::new(checker, settings, writer, attribution, &settler, &parking);
-        let output = Output::new(rounds, settings, &unacked, &delays, clock, metrics);
-
         let unread = Unread::new(sink, settings.write_timeout, &settler, &parking, metrics);
-        let intake = Intake::new(
-            unread, settings, &binding, &unacked, &settler, &parking, metrics,
-        );
 
         Self {
-            intake,
-            output,
-            breaker,
-            dead_letters,
-            publish_queue,
+            intake: Intake::new(unread, &context, &settler, &parking),
+            output: Output::new(rounds, &context),
+            breaker: Breaker::new(&parking, &context),
+            dead_letters: DeadLetters::new(&parking),
+            publish_queue: PublishQueue::new(&parking, &context),
             settler,
-            binding,
-            unacked,
-            wake_loop,
+            context,
         }
     }
 }

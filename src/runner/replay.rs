@@ -11,12 +11,12 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
+use super::context::Context;
 use super::dead_letters::DeadLetters;
 use super::output::Rounds;
 use super::parts::Parts;
 use super::ports::Ports;
 use super::settings::DeliverySettings;
-use super::unacked::UnackedMessages;
 use super::work::PendingRetry;
 use crate::delivery::{Admitted, Committed, Recalled, Received, Rejected, Sink};
 use crate::disposition::{Cause, Destination};
@@ -41,7 +41,7 @@ pub(crate) struct Replay {
     sink: Arc<dyn Sink>,
     rounds: Arc<Rounds>,
     dead_letters: DeadLetters,
-    unacked: Arc<UnackedMessages>,
+    context: Arc<Context>,
     /// The destinations that have failed, with their errors. `None`: the first failure ends the
     /// replay.
     failing: Option<BTreeMap<Destination, Arc<str>>>,
@@ -95,14 +95,14 @@ impl Replay {
             ..DeliverySettings::default()
         };
         // The seed is for delays, and a replay uses its own.
-        let parts = Parts::new(&ports, &Arc::new(settings), metrics, 0);
+        let parts = Parts::new(&ports, settings, metrics, 0);
         Self {
             batch: Vec::new(),
             bytes: 0,
             sink: ports.sink,
             rounds: parts.output.into_rounds(),
             dead_letters: parts.dead_letters,
-            unacked: parts.unacked,
+            context: parts.context,
             failing: None,
         }
     }
@@ -206,7 +206,7 @@ impl Replay {
         flushed
             .refused
             .extend(self.dead_letters.take_rejected().map(|rejected| *rejected));
-        self.unacked.with_waiting(|waiting| {
+        self.context.unacked.with_waiting(|waiting| {
             let with_error = |tried: PendingRetry| {
                 let error = waiting.error_of(&tried.record.identity());
                 (tried, error.unwrap_or_default())
@@ -305,7 +305,10 @@ mod tests {
             assert!(!replay.has_room_for(&builders::envelope(sequence).build()));
         }
         let flushed = replay.flush().await;
-        assert_eq!(replay.unacked.with_waiting(|waiting| waiting.len()), 0);
+        assert_eq!(
+            replay.context.unacked.with_waiting(|waiting| waiting.len()),
+            0
+        );
         let writes = *sink.writes.lock();
         (flushed, writes)
     }

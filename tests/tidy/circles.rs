@@ -100,7 +100,7 @@ fn imports_are_found_in_each_form() {
     for (importer, imported) in [
         ("runner::retry", "runner::retry::hold"),
         ("runner::retry::hold", "runner::retry::circuit"),
-        ("runner::retry::hold", "runner::delays"),
+        ("runner::retry::hold", "runner::context"),
     ] {
         assert!(
             graph[&path(importer)].contains(&path(imported)),

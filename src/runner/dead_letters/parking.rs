@@ -11,8 +11,7 @@ use super::rejections::RejectionWindow;
 use crate::delivery::{Rejected, Rejection};
 use crate::diagnostics::NotReady;
 use crate::message::envelope::Envelope;
-use crate::runner::settings::BreakerSettings;
-use crate::telemetry::Metrics;
+use crate::runner::context::Context;
 
 /// Takes rejected messages from any task, and passes them on to the task that publishes.
 #[derive(Debug)]
@@ -21,8 +20,7 @@ pub(in crate::runner) struct Parking {
     pub(super) notices: Notices,
     state: Mutex<State>,
     pub(in crate::runner) wake_publisher: Notify,
-    wake_loop: Arc<Notify>,
-    metrics: Arc<Metrics>,
+    context: Arc<Context>,
 }
 
 #[derive(Debug, Default)]
@@ -57,18 +55,13 @@ pub(super) struct Backlog {
 }
 
 impl Parking {
-    pub(in crate::runner) fn new(
-        breaker: Option<BreakerSettings>,
-        metrics: &Arc<Metrics>,
-        wake_loop: &Arc<Notify>,
-    ) -> Self {
+    pub(in crate::runner) fn new(context: &Arc<Context>) -> Self {
         Self {
-            rejections: RejectionWindow::new(breaker),
+            rejections: RejectionWindow::new(context.settings.breaker),
             notices: Notices::default(),
             state: Mutex::default(),
             wake_publisher: Notify::new(),
-            wake_loop: Arc::clone(wake_loop),
-            metrics: Arc::clone(metrics),
+            context: Arc::clone(context),
         }
     }
 
@@ -76,7 +69,8 @@ impl Parking {
     pub(in crate::runner) fn reject(&self, rejected: impl Into<Box<Rejected>>) {
         let rejected = rejected.into();
         let rejection = rejected.rejection();
-        self.metrics
+        self.context
+            .metrics
             .messages_rejected
             .increment((rejection.stage, rejection.reason));
         let was_open = self.rejections.is_tripped();
@@ -146,6 +140,6 @@ impl Parking {
 
     /// Makes the loop read the breaker, the backlog and the troubles again.
     pub(in crate::runner) fn wake_loop(&self) {
-        self.wake_loop.notify_one();
+        self.context.wake_loop.notify_one();
     }
 }

@@ -19,15 +19,12 @@ use tokio::time::{Instant, sleep_until};
 use tracing::{debug, error, info, warn};
 
 use super::parking::{Backlog, Incoming, Parking};
-use crate::base::clock::Clock;
 use crate::delivery::{DeadLetterError, DeadLettered, Rejected};
 use crate::diagnostics::NotReady;
 use crate::message::envelope::Identity;
-use crate::runner::binding::CurrentBinding;
-use crate::runner::delays::Delays;
+use crate::runner::context::Context;
 use crate::runner::settlement::Settler;
-use crate::runner::unacked::UnackedMessages;
-use crate::telemetry::{Metrics, PublishFailure};
+use crate::telemetry::PublishFailure;
 
 /// How many publishes can run at once.
 const MAX_IN_FLIGHT: usize = 256;
@@ -121,22 +118,11 @@ pub(in crate::runner) struct PublishQueue {
     /// The parking limit is reached and has been logged.
     is_parking_full: bool,
     parking: Arc<Parking>,
-    binding: Arc<CurrentBinding>,
-    unacked: Arc<UnackedMessages>,
-    clock: Arc<dyn Clock>,
-    delays: Arc<Delays>,
-    metrics: Arc<Metrics>,
+    context: Arc<Context>,
 }
 
 impl PublishQueue {
-    pub(in crate::runner) fn new(
-        parking: &Arc<Parking>,
-        binding: &Arc<CurrentBinding>,
-        unacked: &Arc<UnackedMessages>,
-        clock: &Arc<dyn Clock>,
-        delays: &Arc<Delays>,
-        metrics: &Arc<Metrics>,
-    ) -> Self {
+    pub(in crate::runner) fn new(parking: &Arc<Parking>, context: &Arc<Context>) -> Self {
         let pace = || Pace {
             failures: 0,
             next: Instant::now(),
@@ -153,11 +139,7 @@ impl PublishQueue {
             repeats: pace(),
             is_parking_full: false,
             parking: Arc::clone(parking),
-            binding: Arc::clone(binding),
-            unacked: Arc::clone(unacked),
-            clock: Arc::clone(clock),
-            delays: Arc::clone(delays),
-            metrics: Arc::clone(metrics),
+            context: Arc::clone(context),
         }
     }
 
@@ -205,12 +187,16 @@ impl PublishQueue {
         }
         self.waiting
             .extend(self.withheld.drain(..released.min(self.withheld.len())));
-        self.metrics.withheld_messages.set(self.withheld.len());
+        self.context
+            .metrics
+            .withheld_messages
+            .set(self.withheld.len());
         self.note_unparked();
     }
 
     fn park(&self, rejected: Box<Rejected>, failures: u32) -> Waiting {
         let parked = self
+            .context
             .unacked
             .park(rejected.identity(), rejected.rejection().reason);
         Waiting {
@@ -250,11 +236,11 @@ impl PublishQueue {
             rejected, failures, ..
         } = waiting;
         self.pace(failures).in_flight += 1;
-        let clock = Arc::clone(&self.clock);
-        let binding = Arc::clone(&self.binding);
+        let context = Arc::clone(&self.context);
         self.publishing.push(Box::pin(async move {
-            let failed_at = clock.now();
-            let outcome = rejected.dead_letter(&*binding.publisher(), failed_at).await;
+            let failed_at = context.clock.now();
+            let publisher = context.binding.publisher();
+            let outcome = rejected.dead_letter(&*publisher, failed_at).await;
             Published {
                 outcome,
                 failures,
@@ -302,7 +288,10 @@ impl PublishQueue {
             pace.in_flight = pace.in_flight.saturating_sub(1);
             match outcome {
                 Ok(dead_lettered) => {
-                    self.metrics.dead_letter_seconds.observe(began.elapsed());
+                    self.context
+                        .metrics
+                        .dead_letter_seconds
+                        .observe(began.elapsed());
                     self.confirmed.push(dead_lettered);
                     self.failing = self.failing.saturating_sub(usize::from(failures > 0));
                 }
@@ -314,12 +303,15 @@ impl PublishQueue {
         if confirmed.is_empty() {
             return;
         }
-        self.metrics.dead_letters_published.add(confirmed.len());
+        self.context
+            .metrics
+            .dead_letters_published
+            .add(confirmed.len());
         let duplicates = confirmed
             .iter()
             .filter(|letter| letter.receipt().duplicate)
             .count();
-        self.metrics.dead_letters_duplicate.add(duplicates);
+        self.context.metrics.dead_letters_duplicate.add(duplicates);
         let now = Instant::now();
         self.first_tries.worked(now);
         self.repeats.worked(now);
@@ -339,7 +331,10 @@ impl PublishQueue {
         let now = Instant::now();
         let sequence = rejected.identity().sequence;
         let (kind, reason, fixed_delay) = trouble(error);
-        self.metrics.dead_letter_publish_failures.increment(kind);
+        self.context
+            .metrics
+            .dead_letter_publish_failures
+            .increment(kind);
         let full = if self.is_parking_full {
             "; the parking limit is reached: pulling stops"
         } else {
@@ -360,14 +355,14 @@ impl PublishQueue {
             if began >= self.pace(failures).next {
                 warn!(stream_sequence = sequence, %error, failures = failures_now, "dead_letter_publish_failed: jetsink keeps the message and tries again");
                 let in_a_row = self.pace(failures).failures.saturating_add(1);
-                let next = now + self.delays.retry(in_a_row);
+                let next = now + self.context.delays.retry(in_a_row);
                 let pace = self.pace(failures);
                 pace.failures = in_a_row;
                 pace.next = next;
             } else {
                 debug!(stream_sequence = sequence, %error, failures = failures_now, "dead_letter_publish_failed: jetsink keeps the message and tries again");
             }
-            self.delays.retry(failures_now)
+            self.context.delays.retry(failures_now)
         };
         if self.is_stream_failing() && !was_failing {
             self.waiting
@@ -393,12 +388,13 @@ impl PublishQueue {
             .map(|waiting| (waiting, will_wait_long));
         let withheld = self.withheld.iter_mut().map(|waiting| (waiting, true));
         for (waiting, will_wait_long) in failed.chain(new).chain(withheld) {
-            if self.unacked.is_parking_full() {
+            if self.context.unacked.is_parking_full() {
                 break;
             }
             if !waiting.parked {
                 let rejected = &waiting.rejected;
                 waiting.parked = self
+                    .context
                     .unacked
                     .park(rejected.identity(), rejected.rejection().reason);
                 if will_wait_long {

@@ -21,9 +21,10 @@ impl Runner {
             durable,
         } = binding;
         let now = Instant::now();
-        let crash_limit = fit_crash_limit(self.settings.crash_limit, durable.max_deliver);
-        let (batch_size, bounds) = fit_memory(&self.settings, durable.max_ack_pending);
-        self.unacked
+        let crash_limit = fit_crash_limit(self.context.settings.crash_limit, durable.max_deliver);
+        let (batch_size, bounds) = fit_memory(&self.context.settings, durable.max_ack_pending);
+        self.context
+            .unacked
             .set_bounds(bounds, durable.settles_together, durable.max_ack_pending);
         let permits = bounds.batches.messages;
         self.intake
@@ -31,7 +32,7 @@ impl Runner {
         self.output.bind(batch_size, durable.ack_wait, now);
         let keeps_order = self.intake.catch_up().keeps_order();
         let is_blocking = keeps_order || durable.settles_together;
-        self.unacked.set_waiting_room(fit_waiting_room(
+        self.context.unacked.set_waiting_room(fit_waiting_room(
             bounds,
             durable.max_ack_pending,
             is_blocking,
@@ -50,7 +51,7 @@ impl Runner {
             watch,
             durable,
         };
-        self.binding.set(bound, crash_limit);
+        self.context.binding.set(bound, crash_limit);
         if let Some(unstarted) = self.unstarted.take() {
             let (publish_queue, sink) = *unstarted;
             self.start_background_tasks(publish_queue, sink);
@@ -63,14 +64,14 @@ impl Runner {
         self.background
             .spawn(publish_queue.run(Arc::clone(&self.settler)));
         self.background.spawn(self.monitor.forward_ack_floor(sink));
-        if self.settings.in_progress {
+        if self.context.settings.in_progress {
             self.background
                 .spawn(Arc::clone(&self.settler).extend_leases());
         }
     }
 
     pub(super) fn unbind(&mut self) {
-        self.binding.clear();
+        self.context.binding.clear();
         self.monitor.unbind();
         self.settler.freeze().watch(None, Instant::now());
         let rest = self.intake.unbind();

@@ -11,14 +11,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::OptionFuture;
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use super::backfill::Backfill;
-use super::binding::CurrentBinding;
+use super::context::Context;
 use super::dead_letters::{DeadLetters, PublishQueue};
 use super::flow_control::{FlowControl, View};
 use super::freeze::Recovery;
@@ -32,7 +32,7 @@ use super::retry::{Breaker, TrialResult};
 use super::settings::DeliverySettings;
 use super::settlement::Settler;
 use super::turns::{Step, Turn, Turns};
-use super::unacked::{Load, UnackedMessages};
+use super::unacked::Load;
 use crate::delivery::{Budget, Received, Sink, SourceError};
 use crate::message::envelope::Identity;
 use crate::telemetry::{Health, Metrics};
@@ -56,11 +56,7 @@ pub struct Runner {
     unstarted: Option<Box<(PublishQueue, Arc<dyn Sink>)>>,
     /// Tasks that never end.
     background: JoinSet<()>,
-    binding: Arc<CurrentBinding>,
-    unacked: Arc<UnackedMessages>,
-    wake_loop: Arc<Notify>,
-    settings: Arc<DeliverySettings>,
-    metrics: Arc<Metrics>,
+    context: Arc<Context>,
 }
 
 impl Runner {
@@ -73,25 +69,21 @@ impl Runner {
         seed: u64,
     ) -> Self {
         let (metrics, health) = telemetry;
-        let settings = Arc::new(settings);
-        let parts = Parts::new(&ports, &settings, &metrics, seed);
+        let flow_control = FlowControl::new(settings.batch_bytes, &metrics, health);
+        let parts = Parts::new(&ports, settings, &metrics, seed);
         Self {
             intake: parts.intake,
             output: parts.output,
             breaker: parts.breaker,
             dead_letters: parts.dead_letters,
             settler: parts.settler,
-            monitor: Monitor::new(&settings, &parts.binding, &metrics),
-            flow_control: FlowControl::new(settings.batch_bytes, &metrics, health),
+            monitor: Monitor::new(&parts.context),
+            flow_control,
             turn: Turn::default(),
             backfill: None,
             unstarted: Some(Box::new((parts.publish_queue, ports.sink))),
             background: JoinSet::new(),
-            binding: parts.binding,
-            unacked: parts.unacked,
-            wake_loop: parts.wake_loop,
-            settings,
-            metrics,
+            context: parts.context,
         }
     }
 
@@ -212,7 +204,7 @@ impl Runner {
     }
 
     fn messages_in_memory(&self) -> usize {
-        let Load { batches, parked } = self.unacked.usage();
+        let Load { batches, parked } = self.context.unacked.usage();
         batches.messages + parked.messages
     }
 
@@ -266,7 +258,7 @@ impl Runner {
                 ended.map_err(|error| RunError::task_failed(&error))?;
                 return Err(RunError::Bug("a background task ended".into()));
             }
-            () = self.wake_loop.notified() => {}
+            () = self.context.wake_loop.notified() => {}
             () = self.turn.begins() => {}
             event = self.intake.next_event(budget, lingers_until) => match event? {
                 IntakeEvent::Pulled(deliveries) => self.accept_deliveries(deliveries),
@@ -286,7 +278,9 @@ impl Runner {
 
     /// Updates readiness, and returns how much can be pulled.
     fn update_flow(&mut self) -> Budget {
-        self.unacked.set_read_ahead(self.output.is_half_open());
+        self.context
+            .unacked
+            .set_read_ahead(self.output.is_half_open());
         let budget = self.flow_control.update(&View {
             intake: &self.intake,
             output: &self.output,
@@ -294,7 +288,7 @@ impl Runner {
             dead_letters: &self.dead_letters,
             settler: &self.settler,
             monitor: &self.monitor,
-            unacked: &self.unacked,
+            unacked: &self.context.unacked,
         });
         if self.settler.freeze().is_recovering() {
             return Budget::default();
@@ -323,7 +317,7 @@ impl Runner {
             },
             Step::Write => {
                 self.intake.release_batch(&mut self.output);
-                self.wake_loop.notify_one();
+                self.context.wake_loop.notify_one();
                 Budget::default()
             }
             Step::Wait => Budget::default(),
@@ -340,7 +334,7 @@ impl Runner {
         let of_backfill = self
             .backfill
             .as_ref()
-            .filter(|_| self.binding.get().is_some())
+            .filter(|_| self.context.binding.get().is_some())
             .and_then(|backfill| backfill.next_check(self.messages_in_memory(), now));
         of_output
             .into_iter()
@@ -387,8 +381,8 @@ impl std::fmt::Debug for Runner {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         formatter
             .debug_struct("Runner")
-            .field("binding", &self.binding.get())
-            .field("in_memory", &self.unacked.usage())
+            .field("binding", &self.context.binding.get())
+            .field("in_memory", &self.context.unacked.usage())
             .finish_non_exhaustive()
     }
 }

@@ -35,34 +35,35 @@ impl Runner {
     /// Only [`RunError::Bug`].
     pub async fn stop(&mut self, why: &str) -> Result<Ended, RunError> {
         let now = Instant::now();
-        let shutdown_timeout = self.settings.shutdown_timeout;
+        let shutdown_timeout = self.context.settings.shutdown_timeout;
         let end = now + shutdown_timeout;
         let deadline = end - PRESENCE_RESERVE.min(shutdown_timeout / 4);
         self.output.begin_stop(now + shutdown_timeout / 3);
-        self.binding.make_final();
+        self.context.binding.make_final();
         self.flow_control.begin_stop(why);
         self.update_flow();
         debug!(open_pulls = self.intake.open_pulls(), "{why}");
         // A redelivery would come after newer messages.
-        if !self.settings.strict {
+        if !self.context.settings.strict {
             self.intake.close_pulls_when_idle();
         }
         self.output.skip_routine_probe();
 
         let mut drained = self.drain(deadline, Rejections::MayStay).await?;
-        let mut unfinished = Unfinished::find(&self.unacked, &self.binding, end).await;
+        let mut unfinished =
+            Unfinished::find(&self.context.unacked, &self.context.binding, end).await;
         if drained && !unfinished.are_on_the_stream() {
             // A rejected message can be the only copy, so jetsink waits for its dead letter.
             drained = self.drain(deadline, Rejections::AreAwaited).await?;
-            unfinished = Unfinished::find(&self.unacked, &self.binding, end).await;
+            unfinished = Unfinished::find(&self.context.unacked, &self.context.binding, end).await;
         }
         if !drained && unfinished.count() == 0 {
             // Everything in memory is stored, so jetsink need not ask the stream. It uses that time
             // to wait for the open pulls.
             drained = self.drain(end, Rejections::MayStay).await?;
-            unfinished = Unfinished::find(&self.unacked, &self.binding, end).await;
+            unfinished = Unfinished::find(&self.context.unacked, &self.context.binding, end).await;
         }
-        unfinished.report(&self.metrics);
+        unfinished.report(&self.context.metrics);
         let unpinned_by = (Instant::now() + UNPIN_TIMEOUT).min(end);
         // Otherwise the pin ends after `priority_timeout`.
         let _timed_out = timeout_at(unpinned_by, self.intake.unpin()).await;
@@ -98,7 +99,7 @@ impl Runner {
     }
 
     fn give_back_what_cannot_be_written(&mut self) {
-        if self.binding.get().is_none() {
+        if self.context.binding.get().is_none() {
             return;
         }
         if self.output.is_blocked() || self.breaker.is_open() {
@@ -110,16 +111,16 @@ impl Runner {
     }
 
     fn has_drained(&self, rejections: Rejections) -> bool {
-        let Load { batches, parked } = self.unacked.usage();
+        let Load { batches, parked } = self.context.unacked.usage();
         let may_stay = match rejections {
             Rejections::MayStay => self.dead_letters.stalled(),
             Rejections::AreAwaited => 0,
         };
         // A rejected message that stays also keeps those after it from being acknowledged.
-        if may_stay > 0 && self.binding.settles_together() && !self.output.is_writing() {
+        if may_stay > 0 && self.context.binding.settles_together() && !self.output.is_writing() {
             return !self.intake.has_open_pulls()
                 && !self.output.has_batches()
-                && self.unacked.not_stored().len() <= may_stay;
+                && self.context.unacked.not_stored().len() <= may_stay;
         }
         self.intake.is_idle()
             && self.output.is_idle()

@@ -31,7 +31,7 @@ fn runner(arrivals: usize) -> Runner {
     let telemetry = (Arc::new(Metrics::new().unwrap()), Health::new());
     let mut runner = Runner::new(ports, settings, telemetry, 1);
     runner.flow_control.health().clear(NotReady::Starting);
-    runner.unacked.set_bounds(
+    runner.context.unacked.set_bounds(
         Load {
             batches: FREE,
             parked: Budget::default(),

@@ -47,9 +47,10 @@ impl Runner {
     }
 
     fn position(&self) -> Position {
-        let usage = self.unacked.usage();
+        let usage = self.context.unacked.usage();
         // A message without its dead letter holds up the acknowledgements of those after it.
-        let waits_for_dead_letter = self.binding.settles_together() && usage.parked.messages > 0;
+        let waits_for_dead_letter =
+            self.context.binding.settles_together() && usage.parked.messages > 0;
         Position {
             in_flight: usage.batches.messages,
             waits: self.flow_control.is_held_up()
@@ -78,19 +79,20 @@ impl Runner {
     }
 
     fn measure_memory(&self) {
-        let Load { batches, parked } = self.unacked.usage();
-        self.metrics
+        let metrics = &self.context.metrics;
+        let Load { batches, parked } = self.context.unacked.usage();
+        metrics
             .in_hand_messages
             .set(batches.messages + parked.messages);
-        self.metrics.in_hand_bytes.set(batches.bytes + parked.bytes);
-        self.metrics.parked_messages.set(parked.messages);
-        self.metrics.parked_bytes.set(parked.bytes);
+        metrics.in_hand_bytes.set(batches.bytes + parked.bytes);
+        metrics.parked_messages.set(parked.messages);
+        metrics.parked_bytes.set(parked.bytes);
         let pull_cap = if self.intake.is_on_probation() {
             1
         } else {
             self.intake.cap()
         };
-        self.metrics.suspicion_pull_cap.set(pull_cap);
+        metrics.suspicion_pull_cap.set(pull_cap);
     }
 
     fn follow_breaker(&mut self) {
@@ -117,7 +119,7 @@ impl Runner {
 
     fn check_backfill(&mut self) {
         let (in_memory, open_pulls) = (self.messages_in_memory(), self.intake.open_pulls());
-        if let (Some(backfill), Some(bound)) = (&mut self.backfill, self.binding.get()) {
+        if let (Some(backfill), Some(bound)) = (&mut self.backfill, self.context.binding.get()) {
             backfill.check_if_due(bound, in_memory, open_pulls);
         }
     }

@@ -18,20 +18,19 @@ use self::crash_loop_guard::CrashLoopGuard;
 use self::probation_batch::ProbationBatch;
 use self::steady_flow::SteadyFlow;
 pub(super) use self::unread::Unread;
-use super::binding::{CurrentBinding, Durable, Unbound};
+use super::binding::{Durable, Unbound};
+use super::context::Context;
 use super::dead_letters::Parking;
 use super::delivery_count::suspect_from;
 use super::outcome::RunError;
 use super::output::Output;
-use super::settings::DeliverySettings;
 use super::settlement::{Redelivery, Settler};
 use super::turns::{Batch, PULL_EXPIRY, Workload};
-use super::unacked::{Arrival, UnackedMessages};
+use super::unacked::Arrival;
 use super::work::Work;
 use crate::base::reason::ReasonCode;
 use crate::delivery::{Budget, ConsumerFacts, Marker, Received, Source, SourceError};
 use crate::message::envelope::Body;
-use crate::telemetry::Metrics;
 
 /// The part of the loop that receives messages.
 pub(super) struct Intake {
@@ -52,11 +51,9 @@ pub(super) struct Intake {
     /// Settle markers and unread messages. Each returns the message that it could not decide.
     tasks: JoinSet<Option<Box<Received>>>,
     unread: Arc<Unread>,
-    binding: Arc<CurrentBinding>,
-    unacked: Arc<UnackedMessages>,
+    context: Arc<Context>,
     settler: Arc<Settler>,
     parking: Arc<Parking>,
-    metrics: Arc<Metrics>,
 }
 
 /// What the intake has waited for.
@@ -75,19 +72,16 @@ pub(super) enum IntakeEvent {
 impl Intake {
     pub(super) fn new(
         unread: Unread,
-        settings: &DeliverySettings,
-        binding: &Arc<CurrentBinding>,
-        unacked: &Arc<UnackedMessages>,
+        context: &Arc<Context>,
         settler: &Arc<Settler>,
         parking: &Arc<Parking>,
-        metrics: &Arc<Metrics>,
     ) -> Self {
         Self {
             source: Box::new(Unbound),
             ending: None,
-            crash_loop_guard: CrashLoopGuard::new(0, binding.crash_limit()),
-            catch_up: CatchUp::new(settings, binding, unacked, metrics),
-            gathered: ProbationBatch::new(settings),
+            crash_loop_guard: CrashLoopGuard::new(0, context.binding.crash_limit()),
+            catch_up: CatchUp::new(context),
+            gathered: ProbationBatch::new(&context.settings),
             steady_flow: SteadyFlow::default(),
             permits: 0,
             stream_makes_markers: false,
@@ -95,11 +89,9 @@ impl Intake {
             undecided: Vec::new(),
             tasks: JoinSet::new(),
             unread: Arc::new(unread),
-            binding: Arc::clone(binding),
-            unacked: Arc::clone(unacked),
+            context: Arc::clone(context),
             settler: Arc::clone(settler),
             parking: Arc::clone(parking),
-            metrics: Arc::clone(metrics),
         }
     }
 
@@ -218,6 +210,7 @@ impl Intake {
     }
 
     fn count(&mut self, deliveries: &[Received], now: Instant) {
+        let metrics = &self.context.metrics;
         // Messages without a consumer sequence were read from the stream, not delivered.
         let counts = deliveries
             .iter()
@@ -226,13 +219,13 @@ impl Intake {
             .map(|envelope| envelope.delivery_count);
         self.crash_loop_guard
             .arrived(counts.clone().max().unwrap_or(0), now);
-        self.metrics.messages_received.add(counts.clone().count());
+        metrics.messages_received.add(counts.clone().count());
         let redeliveries = counts.filter(|count| *count > 1).count();
-        self.metrics.redeliveries_received.add(redeliveries);
+        metrics.redeliveries_received.add(redeliveries);
         // A delivery knows the backlog better than the last response to CONSUMER.INFO.
         let mut envelopes = deliveries.iter().map(Received::envelope);
         if let Some(newest) = envelopes.rfind(|envelope| envelope.consumer_sequence > 0) {
-            self.metrics.consumer_pending.set(newest.pending);
+            metrics.consumer_pending.set(newest.pending);
         }
     }
 
@@ -241,7 +234,7 @@ impl Intake {
             count = markers.len(),
             "jetsink acknowledges markers that the server has stored for deleted or expired messages, and does not write them to the sink"
         );
-        self.metrics.markers_acknowledged.add(markers.len());
+        self.context.metrics.markers_acknowledged.add(markers.len());
         let settler = Arc::clone(&self.settler);
         self.tasks.spawn(async move {
             settler.acknowledge_markers(markers).await;
@@ -252,16 +245,24 @@ impl Intake {
     /// Takes one delivery into memory, unless a copy of the message is there already.
     fn accept_message(&mut self, received: Received, output: &mut Output, now: Instant) {
         let envelope = received.envelope();
-        if envelope.body == Body::Lost && self.unacked.holds_sequence(envelope.stream_sequence) {
+        if envelope.body == Body::Lost
+            && self
+                .context
+                .unacked
+                .holds_sequence(envelope.stream_sequence)
+        {
             // This delivery reports a message as lost that is still in memory. The server delivers
             // the advisory again, and jetsink then checks again.
             return;
         }
-        match self.unacked.arrive(received, now) {
+        match self.context.unacked.arrive(received, now) {
             Arrival::First(received) => self.route(received, output, now),
             Arrival::Copy { replaced } => {
-                self.metrics.second_deliveries.increment();
-                self.metrics.deliveries_dropped.add(usize::from(replaced));
+                self.context.metrics.second_deliveries.increment();
+                self.context
+                    .metrics
+                    .deliveries_dropped
+                    .add(usize::from(replaced));
             }
         }
     }
@@ -270,7 +271,8 @@ impl Intake {
     /// question whether the sink has it already.
     fn route(&mut self, received: Received, output: &mut Output, now: Instant) {
         let reason = received.verdict().map(|verdict| verdict.reason);
-        let is_at_crash_limit = received.envelope().delivery_count >= self.binding.crash_limit();
+        let is_at_crash_limit =
+            received.envelope().delivery_count >= self.context.binding.crash_limit();
         if reason == Some(ReasonCode::UndeliverableMessage) {
             // No client can receive it, so no sink has it.
             match received.into_rejected() {
@@ -305,7 +307,7 @@ impl Intake {
         if is_urgent && matches!(batch, Batch::Lingering | Batch::Due) {
             batch = Batch::Full;
         }
-        let in_flight = self.unacked.usage().batches.messages;
+        let in_flight = self.context.unacked.usage().batches.messages;
         let unwritten = in_flight.saturating_sub(harmless);
         Workload {
             wants_to_pull: budget.messages > 0,
@@ -423,7 +425,7 @@ impl Intake {
         if !self.is_on_probation() {
             return;
         }
-        let here = self.unacked.unsettled(facts.incarnation);
+        let here = self.context.unacked.unsettled(facts.incarnation);
         let redelivered_here = here.iter().filter(|(_, deliveries)| *deliveries > 1);
         let has_missing = facts.redelivered > redelivered_here.count();
         self.crash_loop_guard
@@ -450,7 +452,7 @@ impl Intake {
 
     /// How many more messages the cap allows, if `tried` of those in memory have been in a write.
     pub(super) fn room(&self, tried: usize) -> usize {
-        let in_flight = self.unacked.usage().batches.messages;
+        let in_flight = self.context.unacked.usage().batches.messages;
         let room = self.crash_loop_guard.room(in_flight, tried, Instant::now());
         // New messages come with the pin, and must leave the memory to those of its last owner.
         if self.catch_up.keeps_order() && self.source.is_standing_by() {

@@ -22,11 +22,10 @@ use tokio::time::Instant;
 use crate::delivery::{Admitted, Gate, Screened, Skipped};
 use crate::disposition::History;
 use crate::message::envelope::Identity;
+use crate::runner::context::Context;
 use crate::runner::dead_letters::{Event, Parking};
 use crate::runner::settlement::Settler;
-use crate::runner::unacked::UnackedMessages;
 use crate::runner::work::{PendingRetry, Work};
-use crate::telemetry::Metrics;
 
 /// How many messages one task of the blocking pool checks. This takes some milliseconds.
 const CHUNK: usize = 64;
@@ -74,30 +73,27 @@ pub(in crate::runner) struct Checker {
     gate_threads: Semaphore,
     /// The size of a batch.
     max_bytes: usize,
-    unacked: Arc<UnackedMessages>,
+    context: Arc<Context>,
     settler: Arc<Settler>,
     parking: Arc<Parking>,
-    metrics: Arc<Metrics>,
 }
 
 impl Checker {
     pub(in crate::runner) fn new(
         gate: &Arc<dyn Gate>,
         max_bytes: usize,
-        unacked: &Arc<UnackedMessages>,
+        context: &Arc<Context>,
         settler: &Arc<Settler>,
         parking: &Arc<Parking>,
-        metrics: &Arc<Metrics>,
     ) -> Self {
         let cores = std::thread::available_parallelism().map_or(1, NonZeroUsize::get);
         Self {
             gate: Arc::clone(gate),
             gate_threads: Semaphore::new(cores),
             max_bytes,
-            unacked: Arc::clone(unacked),
+            context: Arc::clone(context),
             settler: Arc::clone(settler),
             parking: Arc::clone(parking),
-            metrics: Arc::clone(metrics),
         }
     }
 
@@ -124,7 +120,7 @@ impl Checker {
             }
         }
         if has_new {
-            self.metrics.check_seconds.observe(began.elapsed());
+            self.context.metrics.check_seconds.observe(began.elapsed());
         }
         admission
     }
@@ -153,7 +149,9 @@ impl Checker {
             Ok(record) => {
                 let added_bytes = record.added_bytes().saturating_sub(bytes_before);
                 if added_bytes > 0 {
-                    self.unacked.add_weight(&record.identity(), added_bytes);
+                    self.context
+                        .unacked
+                        .add_weight(&record.identity(), added_bytes);
                 }
                 self.queue(admission, PendingRetry { record, ..tried });
             }
@@ -166,7 +164,8 @@ impl Checker {
         if !admission.postponed.is_empty() {
             return admission.postponed.push(tried.into());
         }
-        self.metrics
+        self.context
+            .metrics
             .retries
             .add(usize::from(tried.history.failures > 0));
         admission
@@ -176,14 +175,17 @@ impl Checker {
     }
 
     fn accept(&self, admission: &mut Admission, record: Admitted) {
+        let metrics = &self.context.metrics;
         if let Some(warning) = record.warning() {
-            self.metrics.policy_warnings.increment(warning.reason);
+            metrics.policy_warnings.increment(warning.reason);
             self.parking.log(Event::Warned, record.envelope(), warning);
         }
         let added_bytes = record.added_bytes();
         if added_bytes > 0 {
-            self.unacked.add_weight(&record.identity(), added_bytes);
-            self.metrics.unknown_fields.add(record.unknown_fields());
+            self.context
+                .unacked
+                .add_weight(&record.identity(), added_bytes);
+            metrics.unknown_fields.add(record.unknown_fields());
         }
         let history = self.settler.take_history(&record.identity());
         self.parking.note_passed();

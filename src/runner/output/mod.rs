@@ -18,18 +18,16 @@ pub(super) use self::admit::Checker;
 use self::handover::Handover;
 pub(super) use self::round::Rounds;
 use self::round::{Purpose, RoundOutcome};
-use super::delays::Delays;
+use super::context::Context;
 use super::outcome::RunError;
 use super::queues::{Queues, Ready};
 use super::retry::{Change, Hold, RetryScheduler, RoundResult, TRIAL, WaitReport};
-use super::settings::DeliverySettings;
 use super::settlement::Redelivery;
-use super::unacked::{Load, UnackedMessages};
+use super::unacked::Load;
 use super::work::Work;
-use crate::base::clock::Clock;
 use crate::delivery::Received;
 use crate::disposition::Fault;
-use crate::telemetry::{BatchEnd, Metrics};
+use crate::telemetry::BatchEnd;
 
 /// The part of the loop that gets messages into the sink.
 pub(super) struct Output {
@@ -57,16 +55,8 @@ pub(super) struct Output {
     is_round_exclusive: bool,
     /// Tasks that give messages back.
     giving_back: usize,
-    max_in_flight_batches: usize,
-    /// `delivery.batch_bytes`.
-    batch_bytes: usize,
-    linger: Duration,
-    /// `delivery.retry.initial`.
-    witness_interval: Duration,
-    delays: Arc<Delays>,
+    context: Arc<Context>,
     rounds: Arc<Rounds>,
-    unacked: Arc<UnackedMessages>,
-    metrics: Arc<Metrics>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -113,14 +103,8 @@ pub(super) struct RoundLimits {
 }
 
 impl Output {
-    pub(super) fn new(
-        rounds: Rounds,
-        settings: &DeliverySettings,
-        unacked: &Arc<UnackedMessages>,
-        delays: &Arc<Delays>,
-        clock: &Arc<dyn Clock>,
-        metrics: &Arc<Metrics>,
-    ) -> Self {
+    pub(super) fn new(rounds: Rounds, context: &Arc<Context>) -> Self {
+        let settings = &context.settings;
         let writer = &rounds.writer;
         let write_stats = Arc::clone(&rounds.attribution.write_stats);
         Self {
@@ -129,15 +113,10 @@ impl Output {
                 writer.sink_limits(),
                 rounds.attribution.key_order.clone(),
             ),
-            hold: Hold::new(writer, delays, metrics),
-            scheduler: RetryScheduler::new(
-                settings.strict,
-                writer.sink_name(),
-                write_stats,
-                delays,
-            ),
+            hold: Hold::new(writer, context),
+            scheduler: RetryScheduler::new(writer.sink_name(), write_stats, context),
             handover: Handover::default(),
-            wait_report: WaitReport::new(clock, Instant::now()),
+            wait_report: WaitReport::new(context, Instant::now()),
             abandoned: watch::channel(settings.dead_letter_sequences.clone()).1,
             phase: Phase::Running,
             tasks: JoinSet::new(),
@@ -148,14 +127,8 @@ impl Output {
             next_destination_trial: None,
             is_round_exclusive: false,
             giving_back: 0,
-            max_in_flight_batches: settings.max_in_flight_batches,
-            batch_bytes: settings.batch_bytes,
-            linger: settings.linger,
-            witness_interval: settings.retry.initial,
-            delays: Arc::clone(delays),
+            context: Arc::clone(context),
             rounds: Arc::new(rounds),
-            unacked: Arc::clone(unacked),
-            metrics: Arc::clone(metrics),
         }
     }
 
@@ -214,10 +187,8 @@ impl Output {
         }
         self.queues.release_followers(now);
         // New messages keep half of the rounds, since the waiting ones can be slow to fail.
-        let for_retries = self
-            .max_in_flight_batches
-            .div_ceil(2)
-            .saturating_sub(self.retrying);
+        let half = self.context.settings.max_in_flight_batches.div_ceil(2);
+        let for_retries = half.saturating_sub(self.retrying);
         let mut for_retries = for_retries.min(self.free_rounds(limits));
         if for_retries > 0
             && let Some(work) = self.take_destination_trials(now)
@@ -263,21 +234,21 @@ impl Output {
         }
     }
 
-    const fn free_rounds(&self, limits: RoundLimits) -> usize {
+    fn free_rounds(&self, limits: RoundLimits) -> usize {
         let most = if limits.is_breaker_open || self.is_round_exclusive {
             1
         } else {
-            self.max_in_flight_batches
+            self.context.settings.max_in_flight_batches
         };
         most.saturating_sub(self.running)
     }
 
     /// How long a batch that is not full waits for more messages. `None`: no more can come.
     fn linger(&self, limits: RoundLimits) -> Option<Duration> {
-        let in_flight = self.unacked.permits_in_use();
+        let in_flight = self.context.unacked.permits_in_use();
         let may_come =
             self.phase == Phase::Running && (self.is_writing() || in_flight < limits.intake_cap);
-        may_come.then_some(self.linger)
+        may_come.then_some(self.context.settings.linger)
     }
 
     /// Until when only a full batch can begin.
@@ -286,7 +257,7 @@ impl Output {
     }
 
     fn start(&mut self, batch: Ready, purpose: Purpose, limits: RoundLimits) {
-        self.metrics.batches.increment(match batch.limit {
+        self.context.metrics.batches.increment(match batch.limit {
             Some(limit) => limit,
             None if self.phase != Phase::Running => BatchEnd::Stopping,
             None if self.linger(limits).is_none() => BatchEnd::Recovery,
@@ -466,7 +437,7 @@ impl Output {
     /// Starts the probe of a hold if it is due, or that of a sink that has been idle.
     pub(super) fn start_due_probe(&mut self, is_breaker_open: bool, now: Instant) {
         let is_idle =
-            !self.is_held() && !is_breaker_open && self.unacked.usage() == Load::default();
+            !self.is_held() && !is_breaker_open && self.context.unacked.usage() == Load::default();
         if is_idle && self.phase == Phase::Running && self.rounds.writer.needs_probe(now) {
             self.begin_routine_probe(now);
         }
@@ -681,12 +652,14 @@ impl Output {
 
     /// Updates the metrics, and what the log and readiness say about waiting messages.
     pub(super) fn report(&mut self) {
-        self.metrics.hold_active.set(i64::from(self.is_outage()));
+        self.context
+            .metrics
+            .hold_active
+            .set(i64::from(self.is_outage()));
         let is_sink_down = self.hold.sink_down().is_some();
         let pacer = self.rounds.writer.pacer();
         let pause = self.pause_end();
-        self.wait_report
-            .refresh(&self.unacked, pacer, is_sink_down, pause, &self.metrics);
+        self.wait_report.refresh(pacer, is_sink_down, pause);
     }
 
     /// Updates [`slow_writes`](Self::slow_writes).

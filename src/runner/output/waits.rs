@@ -99,8 +99,9 @@ impl Output {
         if self.queues.backlogs.is_empty() || self.has_suspects() {
             return None;
         }
-        let delays = Arc::clone(&self.delays);
-        let (work, next_due) = self.with_waiting_room(now, |room| room.take_trials(&delays));
+        let context = Arc::clone(&self.context);
+        let (work, next_due) =
+            self.with_waiting_room(now, |room| room.take_trials(&context.delays));
         self.next_destination_trial = next_due;
         (!work.is_empty()).then_some(work)
     }
@@ -165,15 +166,15 @@ impl Output {
 
     /// Whether no batch can be pulled, because the records that wait have used up the memory.
     fn is_filled_by_waiting(&self) -> bool {
-        let waiting = self.unacked.with_waiting(|waiting| waiting.len());
+        let waiting = self.context.unacked.with_waiting(|waiting| waiting.len());
         if waiting == 0 {
             return false;
         }
         let waiting = waiting + self.queues.followers.len();
-        let free = self.unacked.free();
-        let in_memory = self.unacked.usage().batches.messages;
+        let free = self.context.unacked.free();
+        let in_memory = self.context.unacked.usage().batches.messages;
         let others = in_memory.saturating_sub(waiting + self.late_requests);
-        (free.messages == 0 || free.bytes < self.batch_bytes)
+        (free.messages == 0 || free.bytes < self.context.settings.batch_bytes)
             && (others <= in_memory / FULL_UP_TO || self.queues.lanes.is_blocked())
     }
 
@@ -235,6 +236,7 @@ impl Output {
     /// When the waiting records can have used the last witness. Each message that is pulled can
     /// fail too and stay, so witnesses must not come faster than the tries.
     pub(super) fn next_witness(&self) -> Instant {
-        self.rounds.attribution.write_stats.lock().last_success + self.witness_interval
+        self.rounds.attribution.write_stats.lock().last_success
+            + self.context.settings.retry.initial
     }
 }

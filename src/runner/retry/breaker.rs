@@ -14,9 +14,9 @@ use tracing::{error, info, warn};
 
 use super::circuit::Circuit;
 use crate::base::backoff::Backoff;
+use crate::runner::context::Context;
 use crate::runner::dead_letters::Parking;
 use crate::runner::delays::Delays;
-use crate::telemetry::Metrics;
 
 /// The number of messages in one trial, and of those that give way at once.
 pub(in crate::runner) const TRIAL: usize = 16;
@@ -39,8 +39,7 @@ pub(in crate::runner) struct Breaker {
     /// Open while newer messages find no room. Its trial lets the oldest ones give way.
     starvation: Circuit,
     parking: Arc<Parking>,
-    delays: Arc<Delays>,
-    metrics: Arc<Metrics>,
+    context: Arc<Context>,
 }
 
 /// The result of a trial of the open breaker.
@@ -51,18 +50,13 @@ pub(in crate::runner) enum TrialResult {
 }
 
 impl Breaker {
-    pub(in crate::runner) fn new(
-        parking: &Arc<Parking>,
-        delays: &Arc<Delays>,
-        metrics: &Arc<Metrics>,
-    ) -> Self {
+    pub(in crate::runner) fn new(parking: &Arc<Parking>, context: &Arc<Context>) -> Self {
         Self {
             rejections: Circuit::default(),
             detail: None,
             starvation: Circuit::default(),
             parking: Arc::clone(parking),
-            delays: Arc::clone(delays),
-            metrics: Arc::clone(metrics),
+            context: Arc::clone(context),
         }
     }
 
@@ -108,10 +102,10 @@ impl Breaker {
             of = counts.checked,
             "too_many_rejections: jetsink stops pulling, and lets a few messages through from time to time. Fix the producer or the policy"
         );
-        self.metrics.breaker_trips.increment();
-        self.metrics.breaker_open.set(1);
+        self.context.metrics.breaker_trips.increment();
+        self.context.metrics.breaker_open.set(1);
         self.detail = Some(detail.into());
-        self.rejections.open(now, backoff(&self.delays));
+        self.rejections.open(now, backoff(&self.context.delays));
         true
     }
 
@@ -140,11 +134,11 @@ impl Breaker {
             );
             self.rejections.close();
             self.detail = None;
-            self.metrics.breaker_open.set(0);
+            self.context.metrics.breaker_open.set(0);
             self.parking.wake_publisher.notify_one();
             return Some(TrialResult::Passed);
         }
-        self.rejections.open(now, backoff(&self.delays));
+        self.rejections.open(now, backoff(&self.context.delays));
         warn!(
             judged = trial.checked,
             rejected = trial.rejected,
@@ -161,11 +155,11 @@ impl Breaker {
             return false;
         }
         if self.starvation.is_closed() {
-            self.starvation.open(now, backoff(&self.delays));
+            self.starvation.open(now, backoff(&self.context.delays));
         }
         let is_due = self.starvation.begin_trial(now);
         if is_due {
-            self.starvation.open(now, backoff(&self.delays));
+            self.starvation.open(now, backoff(&self.context.delays));
         }
         is_due
     }

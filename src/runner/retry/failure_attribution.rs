@@ -20,16 +20,14 @@ use crate::disposition::{
     History, Rules, Step, Symptom, WaitLimits, next_step, step_after_hold_back,
 };
 use crate::message::envelope::Identity;
+use crate::runner::context::Context;
 use crate::runner::dead_letters::Parking;
-use crate::runner::delays::Delays;
 use crate::runner::queues::KeyOrder;
-use crate::runner::settings::{DeliverySettings, TemporaryFailureAction};
+use crate::runner::settings::TemporaryFailureAction;
 use crate::runner::settlement::Settler;
-use crate::runner::unacked::UnackedMessages;
 use crate::runner::waiting::Wait;
 use crate::runner::work::PendingRetry;
 use crate::runner::writer::Writer;
-use crate::telemetry::Metrics;
 
 /// Decides what follows from failed writes. All rounds share it.
 pub(in crate::runner) struct FailureAttribution {
@@ -39,13 +37,10 @@ pub(in crate::runner) struct FailureAttribution {
     pub(in crate::runner) key_order: Option<Arc<KeyOrder>>,
     /// When the log last named a failed write.
     log_throttle: LogThrottle<10>,
-    settings: Arc<DeliverySettings>,
+    context: Arc<Context>,
     writer: Arc<Writer>,
     settler: Arc<Settler>,
     parking: Arc<Parking>,
-    unacked: Arc<UnackedMessages>,
-    delays: Arc<Delays>,
-    metrics: Arc<Metrics>,
 }
 
 /// The records of one write.
@@ -114,32 +109,26 @@ impl Write<'_> {
 
 impl FailureAttribution {
     pub(in crate::runner) fn new(
-        settings: &Arc<DeliverySettings>,
+        context: &Arc<Context>,
         writer: &Arc<Writer>,
         settler: &Arc<Settler>,
         parking: &Arc<Parking>,
-        unacked: &Arc<UnackedMessages>,
-        delays: &Arc<Delays>,
-        metrics: &Arc<Metrics>,
     ) -> Self {
         Self {
             write_stats: Arc::new(Mutex::new(WriteStats::new(Instant::now()))),
-            verdicts: Verdicts::new(writer, parking, unacked),
-            key_order: KeyOrder::new(writer.sink(), settings).map(Arc::new),
+            verdicts: Verdicts::new(writer, parking, context),
+            key_order: KeyOrder::new(writer.sink(), &context.settings).map(Arc::new),
             log_throttle: LogThrottle::default(),
-            settings: Arc::clone(settings),
+            context: Arc::clone(context),
             writer: Arc::clone(writer),
             settler: Arc::clone(settler),
             parking: Arc::clone(parking),
-            unacked: Arc::clone(unacked),
-            delays: Arc::clone(delays),
-            metrics: Arc::clone(metrics),
         }
     }
 
     /// The settings of the decision, with the limits that the bound stream allows.
     pub(in crate::runner) fn rules(&self) -> Rules {
-        let settings = &self.settings;
+        let settings = &self.context.settings;
         let exemption = if settings.strict {
             Some(Exemption::Strict)
         } else {
@@ -319,7 +308,7 @@ impl FailureAttribution {
                     .evidence
                     .has_witness(&history.case, record.destination())
         };
-        if self.settings.strict || !failed.iter().any(lacks_witness) {
+        if self.context.settings.strict || !failed.iter().any(lacks_witness) {
             return;
         }
         if let Some(is_accepted) = self.writer.rehearse().await {
@@ -367,6 +356,7 @@ impl FailureAttribution {
         fault: &Fault,
         shared: &mut Shared,
     ) -> Step {
+        let metrics = &self.context.metrics;
         let identity = record.identity();
         let cause = Cause::of(fault);
         let scope = match (write.is_single, record.failed_individually()) {
@@ -392,25 +382,28 @@ impl FailureAttribution {
             seen
         };
         let is_attempt = seen.is_counted && cause == Cause::Unclear;
-        self.metrics.attempts_counted.add(usize::from(is_attempt));
-        self.metrics
+        metrics.attempts_counted.add(usize::from(is_attempt));
+        metrics
             .throttled
             .add(usize::from(cause == Cause::Throttled));
 
         if let Fault::PlaceDown { place, detail } = fault {
-            self.unacked.wait_for_partition(&identity, place, detail);
+            self.context
+                .unacked
+                .wait_for_partition(&identity, place, detail);
         }
         let is_destination_down =
             seen.destination != DestinationState::Unsuspected || fault.retry_after().is_some();
         let wait = Wait::new(&history, error, shared.now);
-        self.unacked
+        self.context
+            .unacked
             .note_waiting(identity, wait.for_destination(is_destination_down));
 
         let delays = &mut shared.delays;
         let delay_of = |step| {
             *delays
                 .entry(step)
-                .or_insert_with(|| self.delays.retry(step))
+                .or_insert_with(|| self.context.delays.retry(step))
         };
         next_step(history, fault, &seen, &shared.rules, delay_of)
     }
@@ -442,7 +435,7 @@ impl FailureAttribution {
                     Exhaustion::Undecided(record) => assessment.waiting.push(PendingRetry {
                         record,
                         history,
-                        due: Instant::now() + self.delays.retry(history.backoff_step),
+                        due: Instant::now() + self.context.delays.retry(history.backoff_step),
                     }),
                 }
             }
@@ -458,7 +451,7 @@ impl FailureAttribution {
                 });
             }
             Step::Retry { history, due } => {
-                let stays = self.settings.temporary_failure_action
+                let stays = self.context.settings.temporary_failure_action
                     == TemporaryFailureAction::HoldBatch
                     || Cause::of(fault) == Cause::SinkDown
                     || history.awaits == Awaits::Destination
@@ -519,7 +512,7 @@ impl FailureAttribution {
         };
         let is_destination_down = symptom.is_some() || state != DestinationState::Unsuspected;
         let wait = Wait::new(&history, shared.share(&detail), shared.now);
-        self.unacked.with_waiting(|waiting| {
+        self.context.unacked.with_waiting(|waiting| {
             waiting.insert_unsent(record.identity(), wait.for_destination(is_destination_down));
         });
         match step_after_hold_back(history, shared.now + defer_reason.delay(), state) {

@@ -8,9 +8,8 @@ use tracing::{info, warn};
 
 use super::circuit::Circuit;
 use crate::disposition::Fault;
-use crate::runner::delays::Delays;
+use crate::runner::context::Context;
 use crate::runner::writer::Writer;
-use crate::telemetry::Metrics;
 
 /// Whether the output is on hold, and when it probes the sink.
 #[derive(Debug)]
@@ -24,8 +23,7 @@ pub(in crate::runner) struct Hold {
     /// The last error of a sink that is down. It stays until a write shows that the sink works.
     sink_down: Option<Arc<str>>,
     writer: Arc<Writer>,
-    delays: Arc<Delays>,
-    metrics: Arc<Metrics>,
+    context: Arc<Context>,
 }
 
 /// What the result of a probe has changed.
@@ -38,18 +36,13 @@ pub(in crate::runner) enum Change {
 }
 
 impl Hold {
-    pub(in crate::runner) fn new(
-        writer: &Arc<Writer>,
-        delays: &Arc<Delays>,
-        metrics: &Arc<Metrics>,
-    ) -> Self {
+    pub(in crate::runner) fn new(writer: &Arc<Writer>, context: &Arc<Context>) -> Self {
         Self {
             circuit: Circuit::default(),
             is_routine_probe: false,
             sink_down: None,
             writer: Arc::clone(writer),
-            delays: Arc::clone(delays),
-            metrics: Arc::clone(metrics),
+            context: Arc::clone(context),
         }
     }
 
@@ -79,7 +72,7 @@ impl Hold {
         if self.is_active() {
             return Change::None;
         }
-        self.metrics.holds.increment();
+        self.context.metrics.holds.increment();
         warn!(
             sink = self.writer.sink_name(),
             detail, "the sink is down: jetsink stops pulling and probes the sink until it works"
@@ -138,8 +131,9 @@ impl Hold {
 
     fn pause(&mut self, detail: &str) {
         self.sink_down = Some(detail.into());
-        self.circuit
-            .open(Instant::now(), |failures| self.delays.retry(failures));
+        self.circuit.open(Instant::now(), |failures| {
+            self.context.delays.retry(failures)
+        });
     }
 
     /// The sink has stored a record, so the delays of the next hold start from the shortest.

@@ -15,7 +15,7 @@ use tracing::{info, warn};
 use super::circuit::Circuit;
 use super::write_stats::{FAILURES_OF_AN_OUTAGE, WriteStats};
 use crate::disposition::{Awaits, Cause};
-use crate::runner::delays::Delays;
+use crate::runner::context::Context;
 use crate::runner::queues::End;
 use crate::runner::queues::Queues;
 use crate::runner::work::{PendingRetry, Work};
@@ -34,11 +34,9 @@ pub(in crate::runner) struct RetryScheduler {
     circuit: Circuit,
     series: Series,
     is_probing: bool,
-    /// `delivery.strict`.
-    strict: bool,
     sink_name: &'static str,
     write_stats: Arc<Mutex<WriteStats>>,
-    delays: Arc<Delays>,
+    context: Arc<Context>,
 }
 
 /// The trials since the last success.
@@ -93,19 +91,17 @@ impl Series {
 
 impl RetryScheduler {
     pub(in crate::runner) fn new(
-        strict: bool,
         sink_name: &'static str,
         write_stats: Arc<Mutex<WriteStats>>,
-        delays: &Arc<Delays>,
+        context: &Arc<Context>,
     ) -> Self {
         Self {
             series: Series::new(0, Instant::now()),
             circuit: Circuit::default(),
             is_probing: false,
-            strict,
             sink_name,
             write_stats,
-            delays: Arc::clone(delays),
+            context: Arc::clone(context),
         }
     }
 
@@ -125,7 +121,7 @@ impl RetryScheduler {
 
     /// Whether only trials are written. A strict lane waits for its first record instead.
     pub(in crate::runner) fn is_half_open(&self) -> bool {
-        !self.strict && self.seems_down()
+        !self.context.settings.strict && self.seems_down()
     }
 
     /// Whether messages wait here that another daemon can perhaps store.
@@ -207,7 +203,7 @@ impl RetryScheduler {
         };
         let seems_down = failures >= FAILURES_OF_AN_OUTAGE;
         let series = &mut self.series;
-        let backoff = |failures| self.delays.retry(failures);
+        let backoff = |failures| self.context.delays.retry(failures);
         if round.was_trial || (self.circuit.is_closed() && self.circuit.failures() == 0) {
             self.circuit.open(now, backoff);
         } else if !self.circuit.is_half_open() {
@@ -223,7 +219,7 @@ impl RetryScheduler {
             };
             series.lookahead = series.lookahead.saturating_mul(growth);
         }
-        series.next_new_message = now + self.delays.retry(failures / FAILURES_OF_AN_OUTAGE);
+        series.next_new_message = now + self.context.delays.retry(failures / FAILURES_OF_AN_OUTAGE);
         if seems_down && !series.is_announced {
             series.is_announced = true;
             warn!(

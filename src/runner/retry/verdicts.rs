@@ -6,15 +6,15 @@ use tracing::warn;
 
 use crate::base::reason::{ErrorType, ReasonCode, Stage};
 use crate::delivery::{Admitted, Committed, LookupResult, Rejection};
+use crate::runner::context::Context;
 use crate::runner::dead_letters::{Event, Parking};
-use crate::runner::unacked::UnackedMessages;
 use crate::runner::writer::Writer;
 
 /// Hands such records to the dead letters, each with its reason.
 pub(in crate::runner) struct Verdicts {
     writer: Arc<Writer>,
     parking: Arc<Parking>,
-    unacked: Arc<UnackedMessages>,
+    context: Arc<Context>,
 }
 
 /// What has become of a convicted record.
@@ -30,19 +30,19 @@ impl Verdicts {
     pub(in crate::runner) fn new(
         writer: &Arc<Writer>,
         parking: &Arc<Parking>,
-        unacked: &Arc<UnackedMessages>,
+        context: &Arc<Context>,
     ) -> Self {
         Self {
             writer: Arc::clone(writer),
             parking: Arc::clone(parking),
-            unacked: Arc::clone(unacked),
+            context: Arc::clone(context),
         }
     }
 
     /// Takes the record off the list of waiting messages, and returns its last error.
     pub(in crate::runner) fn take_error(&self, record: &Admitted) -> Arc<str> {
         let identity = record.identity();
-        self.unacked.with_waiting(|waiting| {
+        self.context.unacked.with_waiting(|waiting| {
             let error = waiting.error_of(&identity).unwrap_or_default();
             waiting.remove(&identity);
             error

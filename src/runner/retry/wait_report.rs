@@ -7,12 +7,10 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tracing::warn;
 
-use crate::base::clock::Clock;
 use crate::disposition::Exemption;
 use crate::disposition::backpressure::Pacer;
-use crate::runner::unacked::UnackedMessages;
+use crate::runner::context::Context;
 use crate::runner::waiting::Named;
-use crate::telemetry::Metrics;
 
 /// How often the waiting messages are examined.
 const REFRESH: Duration = Duration::from_millis(500);
@@ -23,7 +21,7 @@ pub(in crate::runner) struct WaitReport {
     refreshed: Instant,
     /// The last pause with its text, which would otherwise change with each reading of the clock.
     pause: Option<(PauseEnd, String)>,
-    clock: Arc<dyn Clock>,
+    context: Arc<Context>,
 }
 
 /// What ends a pause of the flow, which waiting messages have caused by filling the memory.
@@ -38,12 +36,12 @@ pub(in crate::runner) enum PauseEnd {
 }
 
 impl WaitReport {
-    pub(in crate::runner) fn new(clock: &Arc<dyn Clock>, now: Instant) -> Self {
+    pub(in crate::runner) fn new(context: &Arc<Context>, now: Instant) -> Self {
         Self {
             text: None,
             refreshed: now,
             pause: None,
-            clock: Arc::clone(clock),
+            context: Arc::clone(context),
         }
     }
 
@@ -54,12 +52,12 @@ impl WaitReport {
     /// Updates the text, the log and the metrics.
     pub(in crate::runner) fn refresh(
         &mut self,
-        unacked: &UnackedMessages,
         pacer: &Pacer,
         is_sink_down: bool,
         pause: Option<PauseEnd>,
-        metrics: &Metrics,
     ) {
+        let metrics = &self.context.metrics;
+        let unacked = &self.context.unacked;
         let now = Instant::now();
         let count = unacked.with_waiting(|waiting| waiting.len());
         metrics.waiting_messages.set(count);
@@ -75,9 +73,9 @@ impl WaitReport {
             .map_or(0, |since| now.duration_since(since).as_secs());
         metrics.waiting_age.set(age);
         let has_cause = summary.text.is_some() || summary.has_partition_down;
+        let room = unacked.waiting_room_if_full().filter(|_| has_cause);
         let pause = pause.filter(|_| has_cause);
         let pause = pause.map(|end| self.describe(end, now));
-        let room = unacked.waiting_room_if_full().filter(|_| has_cause);
         let remedy = room.and_then(|room| room.needed_ack_pending).map(|needed| format!("the durable's max_ack_pending limits how many messages can wait: raise it to {needed}"));
         let parts: Vec<_> = summary
             .text
@@ -97,7 +95,7 @@ impl WaitReport {
         }
         let until = match end {
             PauseEnd::Limit(deadline) => {
-                let time = self.clock.now().plus(deadline.duration_since(now));
+                let time = self.context.clock.now().plus(deadline.duration_since(now));
                 let time = time.strftime("%Y-%m-%dT%H:%M:%SZ").unwrap_or_default();
                 format!(
                     "until {time}, when delivery.give_up_after makes dead letters of them if the sink \

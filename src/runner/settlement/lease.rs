@@ -7,46 +7,38 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::ownership::Ownership;
 use crate::delivery::Confirm;
-use crate::runner::binding::CurrentBinding;
+use crate::runner::context::Context;
 use crate::runner::delivery_count::may_lapse;
-use crate::runner::unacked::UnackedMessages;
-use crate::telemetry::Metrics;
 
 /// How often to check for a binding while there is none.
 const UNBOUND: Duration = Duration::from_millis(100);
 
-/// Sends in-progress for each message in memory every third of the ack wait. `cap` is
-/// `delivery.in_progress_cap`. Never ends.
-pub(super) async fn extend_leases(
-    binding: &CurrentBinding,
-    unacked: &UnackedMessages,
-    ownership: Option<&Ownership>,
-    cap: Duration,
-    metrics: &Metrics,
-) {
+/// Sends in-progress for each message in memory every third of the ack wait. Never ends.
+pub(super) async fn extend_leases(context: &Context, ownership: Option<&Ownership>) {
+    let cap = context.settings.in_progress_cap;
     let mut is_confirmed = true;
     loop {
-        let Some(bound) = binding.get() else {
+        let Some(bound) = context.binding.get() else {
             sleep(UNBOUND).await;
             continue;
         };
         let now = Instant::now();
         let third = bound.durable.ack_wait / 3;
-        let crash_limit = binding.crash_limit();
+        let crash_limit = context.binding.crash_limit();
         let may_lapse = |deliveries| {
             ownership.is_none()
                 && !bound.durable.settles_together
                 && may_lapse(deliveries, crash_limit)
         };
         let period = if is_confirmed { third } else { Duration::ZERO };
-        let due = unacked.due_leases(now, period, cap, may_lapse);
+        let due = context.unacked.due_leases(now, period, cap, may_lapse);
         let confirm = if ownership.is_some() {
             Confirm::Last
         } else {
             Confirm::Nothing
         };
         if !due.is_empty() {
-            metrics.leases_extended.add(due.len());
+            context.metrics.leases_extended.add(due.len());
             is_confirmed = bound.acker.extend(due, confirm).await || ownership.is_none();
         }
         if let Some(ownership) = ownership.filter(|_| is_confirmed) {

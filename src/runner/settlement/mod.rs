@@ -9,28 +9,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
 pub(super) use self::ownership::Ownership;
 use self::sender::Sender;
 use super::attempts::Ledger;
-use super::binding::CurrentBinding;
-use super::delays::Delays;
+use super::context::Context;
 use super::delivery_count::{is_read_again, may_be_given_back};
 use super::freeze::Freeze;
 use super::ports::Ports;
-use super::settings::DeliverySettings;
-use super::unacked::UnackedMessages;
 use super::work::Work;
-use crate::base::clock::{Clock, Timestamp};
+use crate::base::clock::Timestamp;
 use crate::delivery::{
     CommitProof, Committed, Confirm, DeadLetterProof, DeadLettered, Marker, Presence, Settlement,
     SkipProof, Skipped,
 };
 use crate::disposition::History;
 use crate::message::envelope::Identity;
-use crate::telemetry::Metrics;
 
 const NANOSECONDS_PER_SECOND: i64 = 1_000_000_000;
 /// How often a round checks whether jetsink owns its messages again.
@@ -55,49 +50,23 @@ pub(super) struct Settler {
     freeze: Arc<Freeze>,
     /// How often the records that were given back have failed.
     ledger: Mutex<Ledger>,
-    /// `dead_letter.ack_term_after_publish`.
-    terminates: bool,
-    in_progress_cap: Duration,
-    binding: Arc<CurrentBinding>,
-    unacked: Arc<UnackedMessages>,
-    clock: Arc<dyn Clock>,
-    metrics: Arc<Metrics>,
-    wake_loop: Arc<Notify>,
+    context: Arc<Context>,
 }
 
 impl Settler {
-    pub(super) fn new(
-        ports: &Ports,
-        settings: &DeliverySettings,
-        binding: &Arc<CurrentBinding>,
-        unacked: &Arc<UnackedMessages>,
-        delays: &Arc<Delays>,
-        metrics: &Arc<Metrics>,
-        wake_loop: &Arc<Notify>,
-    ) -> Self {
+    pub(super) fn new(ports: &Ports, context: &Arc<Context>) -> Self {
+        let settings = &context.settings;
         let confirm = if settings.ack_confirmation.enabled {
             Confirm::Every
         } else {
             Confirm::Last
         };
         Self {
-            sender: Sender::new(
-                Arc::clone(binding),
-                confirm,
-                Arc::clone(delays),
-                Arc::clone(metrics),
-                Arc::clone(wake_loop),
-            ),
+            sender: Sender::new(context, confirm),
             ownership: Ownership::new(ports.sink.guarantee(), settings).map(Arc::new),
             freeze: Arc::default(),
             ledger: Mutex::default(),
-            terminates: settings.ack_term_after_publish,
-            in_progress_cap: settings.in_progress_cap,
-            binding: Arc::clone(binding),
-            unacked: Arc::clone(unacked),
-            clock: Arc::clone(&ports.clock),
-            metrics: Arc::clone(metrics),
-            wake_loop: Arc::clone(wake_loop),
+            context: Arc::clone(context),
         }
     }
 
@@ -108,17 +77,17 @@ impl Settler {
         }
         #[cfg(feature = "testing")]
         crate::base::failpoint::hit("runner.before_ack");
-        self.metrics.messages_committed.add(committed.len());
+        self.context.metrics.messages_committed.add(committed.len());
         let proofs: Vec<CommitProof> = committed.iter().map(Committed::proof).collect();
         let identities = || proofs.iter().map(CommitProof::identity);
         self.measure_lag(identities().map(|identity| identity.stored_at));
-        let bytes = self.unacked.note_stored(identities());
-        self.metrics.bytes_committed.add(bytes);
+        let bytes = self.context.unacked.note_stored(identities());
+        self.context.metrics.bytes_committed.add(bytes);
         let acks = committed.into_iter().map(Committed::acknowledge);
         self.sender.send(acks.collect()).await;
         #[cfg(feature = "testing")]
         crate::base::failpoint::hit("runner.after_ack");
-        let copies = self.unacked.leave(identities());
+        let copies = self.context.unacked.leave(identities());
         let acks = copies.into_iter().filter_map(|copy| {
             let proof = proofs
                 .iter()
@@ -130,19 +99,20 @@ impl Settler {
 
     /// Acknowledges the skipped messages, and all copies of them that arrived meanwhile.
     pub(super) async fn acknowledge_skipped(&self, skipped: Vec<Skipped>) {
-        self.metrics.messages_skipped.add(skipped.len());
+        self.context.metrics.messages_skipped.add(skipped.len());
         let proofs: Vec<SkipProof> = skipped.iter().map(Skipped::proof).collect();
         let identities = || proofs.iter().map(SkipProof::identity);
         // Otherwise a pipeline that skips nearly everything would seem to fall behind.
         if let Some(Timestamp(newest)) = identities().map(|identity| identity.stored_at).max() {
-            self.metrics
+            self.context
+                .metrics
                 .stored_up_to
                 .set(newest / NANOSECONDS_PER_SECOND);
         }
-        self.unacked.note_skipped(identities());
+        self.context.unacked.note_skipped(identities());
         let acks = skipped.into_iter().map(Skipped::acknowledge);
         self.sender.send(acks.collect()).await;
-        let copies = self.unacked.leave(identities());
+        let copies = self.context.unacked.leave(identities());
         let acks = copies.into_iter().filter_map(|copy| {
             let proof = proofs
                 .iter()
@@ -154,16 +124,15 @@ impl Settler {
 
     /// Notes how far behind the sink is.
     fn measure_lag(&self, stored_at: impl Iterator<Item = Timestamp> + Clone) {
-        let Timestamp(now) = self.clock.now();
-        self.metrics.last_commit.set(now / NANOSECONDS_PER_SECOND);
+        let metrics = &self.context.metrics;
+        let Timestamp(now) = self.context.clock.now();
+        metrics.last_commit.set(now / NANOSECONDS_PER_SECOND);
         if let Some(Timestamp(oldest)) = stored_at.clone().min()
             && let Some(Timestamp(newest)) = stored_at.max()
         {
             let age = u64::try_from(now.saturating_sub(oldest)).unwrap_or(0);
-            self.metrics.message_age.observe(Duration::from_nanos(age));
-            self.metrics
-                .stored_up_to
-                .set(newest / NANOSECONDS_PER_SECOND);
+            metrics.message_age.observe(Duration::from_nanos(age));
+            metrics.stored_up_to.set(newest / NANOSECONDS_PER_SECOND);
         }
     }
 
@@ -179,16 +148,16 @@ impl Settler {
         crate::base::failpoint::hit("dead_letter.before_settle");
         let proofs: Vec<DeadLetterProof> = confirmed.iter().map(DeadLettered::proof).collect();
         let identities = || proofs.iter().map(DeadLetterProof::identity);
-        let _bytes = self.unacked.note_stored(identities());
-        let settle = if self.terminates {
+        let _bytes = self.context.unacked.note_stored(identities());
+        let settle = if self.context.settings.ack_term_after_publish {
             DeadLettered::terminate
         } else {
             DeadLettered::acknowledge
         };
         let settlements = confirmed.into_iter().map(settle);
         self.sender.send(settlements.collect()).await;
-        let copies = self.unacked.leave(identities());
-        self.wake_loop.notify_one();
+        let copies = self.context.unacked.leave(identities());
+        self.context.wake_loop.notify_one();
         let settlements = copies.into_iter().filter_map(|copy| {
             let proof = proofs
                 .iter()
@@ -205,12 +174,12 @@ impl Settler {
 
     /// Whether one acknowledgement settles a message and all before it.
     pub(super) fn settles_together(&self) -> bool {
-        self.binding.settles_together()
+        self.context.binding.settles_together()
     }
 
     /// Whether every message can still be redriven after its dead letter.
     pub(super) fn dead_letters_preserve_messages(&self) -> bool {
-        self.binding.publisher().preserves_messages()
+        self.context.binding.publisher().preserves_messages()
     }
 
     /// Whether the bound durable can take this message back, whatever its delivery count is.
@@ -220,26 +189,28 @@ impl Settler {
 
     /// Whether a nak can give this message back without bringing it near the crash limit.
     pub(super) fn may_give_back(&self, identity: &Identity) -> bool {
-        let crash_limit = self.binding.crash_limit();
+        let crash_limit = self.context.binding.crash_limit();
         self.deliveries_if_returnable(identity)
             .is_some_and(|deliveries| may_be_given_back(deliveries, crash_limit))
     }
 
     /// Whether this message is written if jetsink drops it and the server delivers it again.
     pub(super) fn may_drop(&self, identity: &Identity) -> bool {
-        let crash_limit = self.binding.crash_limit();
+        let crash_limit = self.context.binding.crash_limit();
         self.deliveries_if_returnable(identity)
             .is_some_and(|deliveries| is_read_again(deliveries, crash_limit))
     }
 
     fn deliveries_if_returnable(&self, identity: &Identity) -> Option<u64> {
-        let durable = self.binding.get()?.durable;
+        let durable = self.context.binding.get()?.durable;
         // The server would deliver the message out of order, and no later one could be
         // acknowledged.
-        if durable.settles_together && !self.binding.is_final() {
+        if durable.settles_together && !self.context.binding.is_final() {
             return None;
         }
-        self.unacked.returnable(identity, durable.incarnation)
+        self.context
+            .unacked
+            .returnable(identity, durable.incarnation)
     }
 
     /// Gives messages back to the server, so that another daemon gets them, or this one later.
@@ -252,13 +223,13 @@ impl Settler {
             .iter()
             .map(|message| message.envelope().identity())
             .collect();
-        let presence = self.binding.presence(&identities).await;
+        let presence = self.context.binding.presence(&identities).await;
         let mut kept = Vec::new();
         let mut naks = Vec::new();
         for (message, presence) in work.into_iter().zip(presence) {
             let identity = message.envelope().identity();
             if presence != Presence::Stored {
-                self.unacked.keep([identity]);
+                self.context.unacked.keep([identity]);
                 kept.push(message);
                 continue;
             }
@@ -272,11 +243,11 @@ impl Settler {
             }
             naks.push(message.release(delay));
             // A copy of the message is a delivery too, so it is given back as well.
-            let copies = self.unacked.leave([identity]);
+            let copies = self.context.unacked.leave([identity]);
             naks.extend(copies.into_iter().map(|copy| copy.release(delay)));
         }
         if redelivery == Redelivery::Silently {
-            self.metrics.deliveries_dropped.add(naks.len());
+            self.context.metrics.deliveries_dropped.add(naks.len());
         } else {
             self.sender.release(naks).await;
         }
@@ -310,7 +281,7 @@ impl Settler {
             return work;
         };
         while !ownership.is_certain() {
-            if self.binding.is_final() && self.binding.get().is_none() {
+            if self.context.binding.is_final() && self.context.binding.get().is_none() {
                 // jetsink stops without a connection. If the messages come again, the sink
                 // recognises them.
                 return work;
@@ -322,7 +293,7 @@ impl Settler {
         };
         let is_lost = |message: &Work| {
             let identity = message.envelope().identity();
-            self.unacked.arrived_before(&identity, before) && self.may_give_back(&identity)
+            self.context.unacked.arrived_before(&identity, before) && self.may_give_back(&identity)
         };
         let (lost, mut owned): (Vec<_>, Vec<_>) = work.into_iter().partition(is_lost);
         if !lost.is_empty() {
@@ -333,14 +304,7 @@ impl Settler {
 
     /// Keeps the server from redelivering the messages in memory. Never ends.
     pub(super) async fn extend_leases(self: Arc<Self>) {
-        lease::extend_leases(
-            &self.binding,
-            &self.unacked,
-            self.ownership.as_deref(),
-            self.in_progress_cap,
-            &self.metrics,
-        )
-        .await;
+        lease::extend_leases(&self.context, self.ownership.as_deref()).await;
     }
 }
 

@@ -4,44 +4,30 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
 use crate::delivery::{Confirm, ConsumerFacts, Settled, Settlement, SettlementKind};
-use crate::runner::binding::{Bound, CurrentBinding};
-use crate::runner::delays::Delays;
-use crate::telemetry::Metrics;
+use crate::runner::binding::Bound;
+use crate::runner::context::Context;
 
 /// After this many tries jetsink asks the server whether the durable was replaced or reset.
 const TRIES: u32 = 3;
 
 /// Sends acks, terms and naks through the current binding.
 pub(super) struct Sender {
-    binding: Arc<CurrentBinding>,
+    context: Arc<Context>,
     confirm: Confirm,
     /// Batches that the server does not confirm.
     unconfirmed: AtomicUsize,
-    delays: Arc<Delays>,
-    metrics: Arc<Metrics>,
-    wake_loop: Arc<Notify>,
 }
 
 impl Sender {
-    pub(super) const fn new(
-        binding: Arc<CurrentBinding>,
-        confirm: Confirm,
-        delays: Arc<Delays>,
-        metrics: Arc<Metrics>,
-        wake_loop: Arc<Notify>,
-    ) -> Self {
+    pub(super) fn new(context: &Arc<Context>, confirm: Confirm) -> Self {
         Self {
-            binding,
+            context: Arc::clone(context),
             confirm,
             unconfirmed: AtomicUsize::new(0),
-            delays,
-            metrics,
-            wake_loop,
         }
     }
 
@@ -66,13 +52,13 @@ impl Sender {
         let mut rest = settlements;
         let mut tries = 0u32;
         let mut ended = None;
-        while let Some(bound) = self.binding.next(ended.as_ref()).await {
+        while let Some(bound) = self.context.binding.next(ended.as_ref()).await {
             rest = self.drop_stale(rest, &bound);
             if rest.is_empty() {
                 return;
             }
             rest = match bound.acker.settle(rest, self.confirm).await {
-                Settled::Done => return self.metrics.ack_seconds.observe(began.elapsed()),
+                Settled::Done => return self.context.metrics.ack_seconds.observe(began.elapsed()),
                 Settled::Gone(rest) => {
                     ended = Some(bound);
                     rest
@@ -88,7 +74,7 @@ impl Sender {
                             Ok(facts) if self.drop_void(&mut rest, &facts, &bound) => {}
                             Ok(_) | Err(_) => {
                                 unconfirmed.announce(tries);
-                                sleep(self.delays.retry(tries - TRIES + 1)).await;
+                                sleep(self.context.delays.retry(tries - TRIES + 1)).await;
                             }
                         }
                     }
@@ -105,7 +91,7 @@ impl Sender {
         settlements.retain(|settlement| settlement.incarnation() == bound.durable.incarnation);
         let dropped = before - settlements.len();
         if dropped > 0 {
-            self.metrics.settlements_gone.add(dropped);
+            self.context.metrics.settlements_gone.add(dropped);
             info!(
                 settlements = dropped,
                 "the durable was replaced, or restored from a copy: jetsink does not acknowledge messages of the old one, so the server can deliver them again"
@@ -134,7 +120,7 @@ impl Sender {
         });
         let dropped = before - settlements.len();
         if dropped > 0 {
-            self.metrics.deliveries_dropped.add(dropped);
+            self.context.metrics.deliveries_dropped.add(dropped);
             info!(
                 settlements = dropped,
                 delivered,
@@ -151,34 +137,38 @@ impl Sender {
             return;
         }
         self.count_sent(&settlements);
-        let Some(bound) = self.binding.get() else {
-            self.metrics.deliveries_dropped.add(settlements.len());
+        let Some(bound) = self.context.binding.get() else {
+            self.context
+                .metrics
+                .deliveries_dropped
+                .add(settlements.len());
             return;
         };
         let settlements = self.drop_stale(settlements, &bound);
         match bound.acker.settle(settlements, Confirm::Nothing).await {
             Settled::Done => {}
-            Settled::Unconfirmed(rest) => self.metrics.deliveries_dropped.add(rest.len()),
-            Settled::Gone(rest) => self.metrics.settlements_gone.add(rest.len()),
+            Settled::Unconfirmed(rest) => self.context.metrics.deliveries_dropped.add(rest.len()),
+            Settled::Gone(rest) => self.context.metrics.settlements_gone.add(rest.len()),
         }
     }
 
     fn count_sent(&self, settlements: &[Settlement]) {
+        let metrics = &self.context.metrics;
         for settlement in settlements {
             match settlement.kind() {
-                SettlementKind::Ack => self.metrics.acks_sent.increment(),
-                SettlementKind::Nak { .. } => self.metrics.naks_sent.increment(),
-                SettlementKind::Term { .. } => self.metrics.terms_sent.increment(),
+                SettlementKind::Ack => metrics.acks_sent.increment(),
+                SettlementKind::Nak { .. } => metrics.naks_sent.increment(),
+                SettlementKind::Term { .. } => metrics.terms_sent.increment(),
             }
         }
     }
 
     fn count_unconfirmed(&self, rest: &[Settlement]) {
-        self.metrics.settlements_unconfirmed.add(rest.len());
+        self.context.metrics.settlements_unconfirmed.add(rest.len());
         let terms = rest
             .iter()
             .filter(|settlement| matches!(settlement.kind(), SettlementKind::Term { .. }));
-        self.metrics.terms_unconfirmed.add(terms.count());
+        self.context.metrics.terms_unconfirmed.add(terms.count());
     }
 }
 
@@ -199,14 +189,14 @@ impl UnconfirmedBatch<'_> {
             tries,
             "the server does not confirm acknowledgements: jetsink stops pulling and sends them again"
         );
-        self.sender.wake_loop.notify_one();
+        self.sender.context.wake_loop.notify_one();
     }
 }
 
 impl Drop for UnconfirmedBatch<'_> {
     fn drop(&mut self) {
         if self.is_counted && self.sender.unconfirmed.fetch_sub(1, Ordering::AcqRel) == 1 {
-            self.sender.wake_loop.notify_one();
+            self.sender.context.wake_loop.notify_one();
         }
     }
 }

@@ -5,7 +5,6 @@ mod writes;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
 use self::writes::Writes;
@@ -14,10 +13,9 @@ use crate::delivery::{
 };
 use crate::disposition::Fault;
 use crate::disposition::backpressure::{Isolation, Pacer, Pacing};
+use crate::runner::context::Context;
 use crate::runner::freeze::Freeze;
-use crate::runner::settings::DeliverySettings;
 use crate::runner::settlement::{Ownership, Settler};
-use crate::telemetry::Metrics;
 
 /// A write begins no request after this time. What it has stored is acknowledged, and another write
 /// continues with the rest.
@@ -39,18 +37,12 @@ pub(super) struct Writer {
     pacer: Arc<Pacer>,
     writes: Writes,
     probes_when_idle: bool,
-    metrics: Arc<Metrics>,
-    wake_loop: Arc<Notify>,
+    context: Arc<Context>,
 }
 
 impl Writer {
-    pub(super) fn new(
-        sink: &Arc<dyn Sink>,
-        settings: &DeliverySettings,
-        settler: &Settler,
-        metrics: &Arc<Metrics>,
-        wake_loop: &Arc<Notify>,
-    ) -> Self {
+    pub(super) fn new(sink: &Arc<dyn Sink>, context: &Arc<Context>, settler: &Settler) -> Self {
+        let settings = &context.settings;
         let order = match settings.order {
             _ if settings.strict => BatchOrder::Strict,
             Order::Any => BatchOrder::Any,
@@ -65,8 +57,7 @@ impl Writer {
             pacer: Arc::new(Pacer::new(settings.rate_limit)),
             writes: Writes::new(Instant::now()),
             probes_when_idle: settings.idle_probe,
-            metrics: Arc::clone(metrics),
-            wake_loop: Arc::clone(wake_loop),
+            context: Arc::clone(context),
         }
     }
 
@@ -125,7 +116,7 @@ impl Writer {
             }
         };
         let began = Instant::now();
-        self.metrics.batch_records.observe(records.len());
+        self.context.metrics.batch_records.observe(records.len());
         self.begin_call(began);
         let (written, in_flight) = delivery::write_paced(
             records,
@@ -136,7 +127,7 @@ impl Writer {
             Arc::clone(&pacing),
         )
         .await;
-        self.metrics.write_seconds.observe(began.elapsed());
+        self.context.metrics.write_seconds.observe(began.elapsed());
         let has_timed_out = began.elapsed() >= timeout
             && written.failed.iter().any(|(_, fault)| fault.is_unclear());
         let may_hang = has_timed_out || !in_flight.is_empty();
@@ -186,7 +177,7 @@ impl Writer {
 
     pub(super) fn end_call(&self, has_timed_out: bool) {
         if self.writes.ended(has_timed_out, Instant::now()) {
-            self.wake_loop.notify_one();
+            self.context.wake_loop.notify_one();
         }
     }
 

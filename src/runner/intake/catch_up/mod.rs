@@ -21,13 +21,12 @@ use self::wait::{Census, GiveUp, Progress, Rules, Wait};
 use crate::delivery::{ConsumerFacts, Received};
 use crate::disposition::{Death, LeftBehind};
 use crate::message::envelope::{Identity, Incarnation};
-use crate::runner::binding::{CurrentBinding, Durable};
+use crate::runner::binding::Durable;
+use crate::runner::context::Context;
 use crate::runner::outcome::RunError;
 use crate::runner::output::Output;
-use crate::runner::settings::{DeliverySettings, Order};
-use crate::runner::unacked::UnackedMessages;
+use crate::runner::settings::Order;
 use crate::runner::work::Work;
-use crate::telemetry::Metrics;
 
 /// The part of the intake that holds messages back while older ones may be missing.
 pub(in crate::runner) struct CatchUp {
@@ -42,9 +41,7 @@ pub(in crate::runner) struct CatchUp {
     collected: Vec<Received>,
     /// At most one request for the state of the durable.
     requests: JoinSet<Option<Response>>,
-    binding: Arc<CurrentBinding>,
-    unacked: Arc<UnackedMessages>,
-    metrics: Arc<Metrics>,
+    context: Arc<Context>,
 }
 
 enum State {
@@ -75,12 +72,8 @@ pub(in crate::runner) struct Situation {
 }
 
 impl CatchUp {
-    pub(in crate::runner) fn new(
-        settings: &DeliverySettings,
-        binding: &Arc<CurrentBinding>,
-        unacked: &Arc<UnackedMessages>,
-        metrics: &Arc<Metrics>,
-    ) -> Self {
+    pub(in crate::runner) fn new(context: &Arc<Context>) -> Self {
+        let settings = &context.settings;
         Self {
             order: settings.order,
             strict: settings.strict,
@@ -89,9 +82,7 @@ impl CatchUp {
             last_delivery: Some(0),
             collected: Vec::new(),
             requests: JoinSet::new(),
-            binding: Arc::clone(binding),
-            unacked: Arc::clone(unacked),
-            metrics: Arc::clone(metrics),
+            context: Arc::clone(context),
         }
     }
 
@@ -101,7 +92,7 @@ impl CatchUp {
         let keeps_order = (self.strict || durable.is_pinned)
             && self.order != Order::Any
             && !durable.settles_together;
-        let rules = Rules::new(durable, crash_limit, self.unacked.capacity());
+        let rules = Rules::new(durable, crash_limit, self.context.unacked.capacity());
         let next = keeps_order.then_some((durable.incarnation, rules));
         let incarnation = |(incarnation, _): (Incarnation, Rules)| incarnation;
         if next.map(incarnation) != self.durable.map(incarnation) {
@@ -184,7 +175,7 @@ impl CatchUp {
     /// How many messages the open pulls can ask for together. `None`: nothing is missing.
     pub(in crate::runner) fn wanted(&self, now: Instant) -> Option<usize> {
         self.wait()
-            .map(|wait| wait.wanted(self.unacked.room_with_reserve(), now))
+            .map(|wait| wait.wanted(self.context.unacked.room_with_reserve(), now))
     }
 
     /// Asks for the state of the durable, if that is due.
@@ -194,10 +185,10 @@ impl CatchUp {
         if !is_due || !self.requests.is_empty() || output.is_giving_back() {
             return;
         }
-        let Some(bound) = self.binding.get() else {
+        let Some(bound) = self.context.binding.get() else {
             return;
         };
-        let in_memory = self.unacked.unsettled(bound.durable.incarnation);
+        let in_memory = self.context.unacked.unsettled(bound.durable.incarnation);
         let in_memory_before = in_memory
             .into_iter()
             .map(|(identity, _)| identity)
@@ -278,28 +269,28 @@ impl CatchUp {
     fn census(&self, response: &Response, situation: Situation, is_standing_by: bool) -> Census {
         let facts = &response.facts;
         // Only a message that was unsettled here before and after the request is surely counted.
-        let mut here = self.unacked.unsettled(facts.incarnation);
+        let mut here = self.context.unacked.unsettled(facts.incarnation);
         here.retain(|(identity, _)| {
             // After a reset the server no longer counts what it had delivered before.
             (facts.ack_floor + 1..=facts.delivered).contains(&identity.sequence)
                 && response.in_memory_before.contains(identity)
         });
         let redelivered_here = here.iter().filter(|(_, deliveries)| *deliveries > 1);
-        let only_collected = self.unacked.usage().batches.messages <= self.collected.len();
+        let only_collected = self.context.unacked.usage().batches.messages <= self.collected.len();
         Census {
             missing: facts
                 .ack_pending
                 .saturating_sub(here.len() + situation.set_aside),
             were_redelivered: facts.redelivered > redelivered_here.count(),
             collected: self.collected.len(),
-            is_memory_full: only_collected && self.unacked.room_with_reserve() == 0,
+            is_memory_full: only_collected && self.context.unacked.room_with_reserve() == 0,
             could_arrive: situation.may_pull && !facts.paused,
             is_standing_by,
         }
     }
 
     fn give_up(&mut self, why: GiveUp, missing: usize, rules: Rules, output: &mut Output) {
-        self.metrics.catch_ups_abandoned.increment();
+        self.context.metrics.catch_ups_abandoned.increment();
         warn!(
             missing,
             "jetsink stops catching up, so messages may be stored out of order: {why}"

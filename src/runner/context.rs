@@ -1,0 +1,25 @@
+//! What all parts of one runner share.
+
+use std::sync::Arc;
+
+use tokio::sync::Notify;
+
+use super::binding::CurrentBinding;
+use super::delays::Delays;
+use super::settings::DeliverySettings;
+use super::unacked::UnackedMessages;
+use crate::base::clock::Clock;
+use crate::telemetry::Metrics;
+
+/// The settings and the shared state of one runner.
+#[derive(Debug)]
+pub(super) struct Context {
+    pub(super) settings: DeliverySettings,
+    pub(super) metrics: Arc<Metrics>,
+    pub(super) clock: Arc<dyn Clock>,
+    pub(super) delays: Delays,
+    pub(super) binding: CurrentBinding,
+    pub(super) unacked: UnackedMessages,
+    /// Notified when a task has freed permits, or has changed something that stops the pulls.
+    pub(super) wake_loop: Notify,
+}
