@@ -207,7 +207,7 @@ impl Output {
         } else {
             usize::MAX
         };
-        while self.free_rounds(limits) > 0 && !self.scheduler.is_half_open() {
+        while self.free_rounds(limits) > 0 && !self.scheduler.health().is_trials_only {
             let linger = self.linger(limits);
             let Some(batch) = self.queues.lanes.next_batch(now, linger, most_records) else {
                 break;
@@ -226,7 +226,8 @@ impl Output {
             );
         }
         // Such a trial takes messages from the lanes, and must not overtake their earlier batches.
-        let is_exclusive = self.queues.key_order.is_some() && self.scheduler.is_half_open();
+        let is_exclusive =
+            self.queues.key_order.is_some() && self.scheduler.health().is_trials_only;
         let may_start = self.free_rounds(limits) > 0 && !(is_exclusive && self.is_writing());
         if let Some(work) = self.scheduler.take_trial(&mut self.queues, may_start, now) {
             self.is_round_exclusive |= is_exclusive;
@@ -337,7 +338,7 @@ impl Output {
             Finished::OutageProbe(result) => {
                 self.scheduler.end_probe();
                 if let Err(fault) = result
-                    && self.scheduler.seems_down()
+                    && self.scheduler.health().seems_down
                 {
                     self.begin_hold(fault.detail());
                 }
@@ -496,7 +497,7 @@ impl Output {
     /// key waits.
     pub(super) fn is_blocked(&self) -> bool {
         self.is_held()
-            || self.scheduler.is_half_open()
+            || self.scheduler.health().is_trials_only
             || self.queues.lanes.is_blocked()
             || (self.queues.key_order.is_some() && self.queues.has_failed())
             || self.phase == Phase::OutOfTime
@@ -604,7 +605,7 @@ impl Output {
 
     /// Whether only trials are written, since new messages fail too.
     pub(super) fn is_half_open(&self) -> bool {
-        self.scheduler.is_half_open()
+        self.scheduler.health().is_trials_only
     }
 
     /// Whether messages wait here that another daemon can perhaps store.
@@ -671,7 +672,7 @@ impl Output {
     pub(super) fn sink_down(&self) -> Option<Arc<str>> {
         self.hold.sink_down().or_else(|| {
             // The failed messages may have gone to other daemons.
-            let still_fails = self.scheduler.seems_down() && self.may_fail_again();
+            let still_fails = self.scheduler.health().seems_down && self.may_fail_again();
             still_fails.then(|| self.scheduler.last_error()).flatten()
         })
     }

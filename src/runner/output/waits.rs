@@ -25,7 +25,7 @@ impl Output {
         if !self.queues.has_failed() {
             return;
         }
-        let may_give_up = self.phase == Phase::Running && !self.scheduler.seems_down();
+        let may_give_up = self.phase == Phase::Running && !self.scheduler.health().seems_down;
         let is_room_needed = may_give_up && self.is_filled_by_waiting();
         let is_rest_of_backfill = may_give_up
             && limits.is_end_of_backfill

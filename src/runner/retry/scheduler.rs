@@ -3,7 +3,7 @@
 //! A failed message is tried again once. Each further try waits until the sink has stored something
 //! else: only then can it tell anything about the message. While nothing is stored, trials find out
 //! whether the sink works: the oldest message and one other, with growing delays. When new messages
-//! fail too, the flow is half-open: only these trials are written.
+//! fail too, only these trials are written.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -13,8 +13,8 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::circuit::Circuit;
-use super::write_stats::{FAILURES_OF_AN_OUTAGE, WriteStats};
-use crate::disposition::{Awaits, Cause};
+use super::write_stats::{FAILURES_OF_AN_OUTAGE, SinkHealth, WriteStats};
+use crate::disposition::{Awaits, Cause, History};
 use crate::runner::context::Context;
 use crate::runner::queues::End;
 use crate::runner::queues::Queues;
@@ -47,7 +47,7 @@ struct Series {
     /// When a trial is due that has a message which has not failed yet. This comes sooner, so that
     /// a series of bad messages does not delay the good ones behind it for long.
     next_new_message: Instant,
-    /// How many untried messages a half-open flow holds. Each failed trial multiplies it, so that
+    /// How many untried messages the trials can choose from. Each failed trial multiplies it, so that
     /// the newest message soon lies behind a long series of bad ones.
     lookahead: usize,
     /// Other daemons can store what this one pulls ahead.
@@ -80,7 +80,6 @@ impl Series {
     const fn new(successes: u64, now: Instant) -> Self {
         Self {
             successes,
-
             next_new_message: now,
             lookahead: 1,
             is_shared: false,
@@ -105,13 +104,8 @@ impl RetryScheduler {
         }
     }
 
-    fn successes(&self) -> u64 {
-        self.write_stats.lock().successes
-    }
-
-    /// Whether so many new messages have failed in a row that jetsink suspects the sink.
-    pub(in crate::runner) fn seems_down(&self) -> bool {
-        self.write_stats.lock().failures_in_a_row >= FAILURES_OF_AN_OUTAGE
+    pub(in crate::runner) fn health(&self) -> SinkHealth {
+        self.write_stats.lock().health(self.context.settings.strict)
     }
 
     /// The last error since the last success.
@@ -119,22 +113,18 @@ impl RetryScheduler {
         self.write_stats.lock().last_error.clone()
     }
 
-    /// Whether only trials are written. A strict lane waits for its first record instead.
-    pub(in crate::runner) fn is_half_open(&self) -> bool {
-        !self.context.settings.strict && self.seems_down()
-    }
-
     /// Whether messages wait here that another daemon can perhaps store.
     pub(in crate::runner) fn nothing_succeeds(&self) -> bool {
         let has_failed_trial = self.circuit.failures() > 1;
-        self.seems_down() || (has_failed_trial && self.series.successes == self.successes())
+        let health = self.health();
+        health.seems_down || (has_failed_trial && self.series.successes == health.successes)
     }
 
-    /// How many more messages the next trial wants to choose from. `None`: the flow is not
-    /// half-open.
+    /// How many more messages the next trial wants to choose from. `None`: not only trials
+    /// are written.
     pub(in crate::runner) fn wanted_for_trial(&self, queues: &Queues) -> Option<usize> {
         let lanes = &queues.lanes;
-        self.is_half_open().then(|| {
+        self.health().is_trials_only.then(|| {
             // After a restart the server delivers the messages first that were failing before it.
             let lookahead = if lanes.ends_with_redelivery() && !self.series.is_shared {
                 usize::MAX
@@ -173,7 +163,7 @@ impl RetryScheduler {
                 .failed()
                 .filter(|tried| has_limit || !waits_for_partition(tried))
         };
-        let successes = self.successes();
+        let successes = self.health().successes;
         // Where one acknowledgement settles many messages, each witness stays unsettled behind the
         // waiting record, so none must be wasted.
         let is_unused = |tried: &PendingRetry| {
@@ -193,7 +183,7 @@ impl RetryScheduler {
             return FollowUp::default();
         }
         let postpones_handover =
-            !self.nothing_succeeds() || (!self.series.is_announced && self.seems_down());
+            !self.nothing_succeeds() || (!self.series.is_announced && self.health().seems_down);
         let (failures, last_error) = {
             let write_stats = self.write_stats.lock();
             (
@@ -242,7 +232,7 @@ impl RetryScheduler {
     }
 
     fn restart_after_success(&mut self, now: Instant) {
-        let successes = self.successes();
+        let successes = self.health().successes;
         if successes == self.series.successes {
             return;
         }
@@ -268,7 +258,7 @@ impl RetryScheduler {
     /// newer ones, so an outage does not change the order.
     pub(in crate::runner) fn retry_after_hold(&mut self, queues: &mut Queues, now: Instant) {
         self.allow_trial();
-        if !self.is_half_open() {
+        if !self.health().is_trials_only {
             return_to_lanes(queues, now, |tried| tried.due <= now);
         }
     }
@@ -285,16 +275,15 @@ impl RetryScheduler {
         if queues.retries.is_empty() || !queues.suspects.is_empty() {
             return rounds;
         }
-        let successes = self.successes();
-        let is_half_open = self.is_half_open();
-        let is_ready = |tried: &PendingRetry| {
-            tried.due <= now && has_reason_to_retry(tried, successes, is_half_open)
-        };
-        if !is_half_open {
+        let health = self.health();
+        let is_ready =
+            |tried: &PendingRetry| tried.due <= now && has_reason_to_retry(&tried.history, health);
+        if !health.is_trials_only {
             return_to_lanes(queues, now, is_ready);
         }
-        let is_wanted =
-            |tried: &PendingRetry| is_ready(tried) && (!is_half_open || waits_for_partition(tried));
+        let is_wanted = |tried: &PendingRetry| {
+            is_ready(tried) && (!health.is_trials_only || waits_for_partition(tried))
+        };
         let kind = |tried: &PendingRetry| {
             (
                 tried.history.largest_batch,
@@ -325,12 +314,12 @@ impl RetryScheduler {
         may_start: bool,
         now: Instant,
     ) -> Option<Vec<Work>> {
-        let is_half_open = self.is_half_open();
-        if queues.retries.is_empty() && !is_half_open {
+        let health = self.health();
+        if queues.retries.is_empty() && !health.is_trials_only {
             return None;
         }
         self.restart_after_success(now);
-        let has_new_message = is_half_open && !queues.lanes.is_empty();
+        let has_new_message = health.is_trials_only && !queues.lanes.is_empty();
         let is_due = self.circuit.next_trial().is_none_or(|due| due <= now)
             || (has_new_message && self.series.next_new_message <= now);
         if !is_due || self.circuit.is_half_open() || !may_start {
@@ -376,12 +365,11 @@ impl RetryScheduler {
         now: Instant,
         key: impl Fn(&PendingRetry) -> Key,
     ) -> Option<Work> {
-        let successes = self.successes();
-        let is_half_open = self.is_half_open();
+        let health = self.health();
         let candidates = queues.retries.iter().enumerate().filter(|(_, tried)| {
             tried.due <= now
                 && !waits_for_partition(tried)
-                && (is_half_open || !has_reason_to_retry(tried, successes, false))
+                && (health.is_trials_only || !has_reason_to_retry(&tried.history, health))
         });
         let (index, _) = candidates.min_by_key(|(_, tried)| key(tried))?;
         Some(queues.retries.remove(index).into())
@@ -402,13 +390,44 @@ fn return_to_lanes(queues: &mut Queues, now: Instant, is_ready: impl Fn(&Pending
 }
 
 /// Whether the next try is worth more than the last one.
-fn has_reason_to_retry(tried: &PendingRetry, successes: u64, is_half_open: bool) -> bool {
-    waits_for_partition(tried)
-        || tried.history.awaits == Awaits::Delay
-        || tried.history.has_seen_success(successes)
-        || (tried.history.failures == 1 && !is_half_open)
+fn has_reason_to_retry(history: &History, health: SinkHealth) -> bool {
+    history.cause() == Some(Cause::PartitionDown)
+        || history.awaits == Awaits::Delay
+        || history.has_seen_success(health.successes)
+        || (history.failures == 1 && !health.is_trials_only)
 }
 
 fn waits_for_partition(tried: &PendingRetry) -> bool {
     tried.history.cause() == Some(Cause::PartitionDown)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_second_retry_needs_a_stored_message() {
+        for (failures, successes, is_trials_only, expected) in [
+            (1, 0, false, true),
+            (1, 0, true, false),
+            (2, 0, false, false),
+            (2, 1, false, true),
+            (2, 1, true, true),
+        ] {
+            let mut history = History::default();
+            for _ in 0..failures {
+                history.note_failure(Cause::Unclear, true, 0, Instant::now());
+            }
+            let health = SinkHealth {
+                successes,
+                seems_down: is_trials_only,
+                is_trials_only,
+            };
+            assert_eq!(
+                has_reason_to_retry(&history, health),
+                expected,
+                "{failures} {health:?}"
+            );
+        }
+    }
 }

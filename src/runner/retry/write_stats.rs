@@ -43,6 +43,17 @@ pub(in crate::runner) struct WriteStats {
     partly_down_at: Option<Instant>,
 }
 
+/// One reading of the statistics, so that no round changes them in the middle of a decision.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::runner) struct SinkHealth {
+    /// The number of writes that stored something.
+    pub(super) successes: u64,
+    /// Whether so many new messages have failed in a row that jetsink suspects the sink.
+    pub(in crate::runner) seems_down: bool,
+    /// Whether only trials are written. A strict lane waits for its first record instead.
+    pub(in crate::runner) is_trials_only: bool,
+}
+
 /// What `delivery.give_up_after` has done since the start or the last total outage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::runner) enum LimitReached {
@@ -79,6 +90,15 @@ impl WriteStats {
             redeliveries_fail: false,
             outage_began: None,
             partly_down_at: None,
+        }
+    }
+
+    pub(super) const fn health(&self, strict: bool) -> SinkHealth {
+        let seems_down = self.failures_in_a_row >= FAILURES_OF_AN_OUTAGE;
+        SinkHealth {
+            successes: self.successes,
+            seems_down,
+            is_trials_only: seems_down && !strict,
         }
     }
 
