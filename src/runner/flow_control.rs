@@ -107,7 +107,7 @@ impl FlowControl {
                 bytes: self.batch_bytes,
             };
         }
-        let wanted = view.output.wanted_for_trial().unwrap_or(usize::MAX);
+        let wanted = view.output.wanted();
         Budget {
             messages: free.messages.min(room).min(wanted),
             ..free
@@ -179,18 +179,18 @@ impl FlowControl {
             dead_letters,
             ..
         } = view;
-        let waits_for_trial = breaker.is_waiting_for_trial(output.is_writing());
+        let waits_for_trial = breaker.is_waiting_for_trial(output.status().is_writing);
         let is_lane_full = output.subject_over_share(intake.permits()).is_some();
         let free = view.unacked.free();
         let is_memory_full = free.messages == 0 && !self.uses_reserve(view, free);
         let causes = [
-            (output.is_testing_sink(), Pause::ProbingSink),
+            (output.wanted() == 0, Pause::ProbingSink),
             (self.is_stopping(), Pause::Stopping),
             (view.settler.has_unconfirmed(), Pause::AcksUnconfirmed),
             (dead_letters.is_parking_full(), Pause::ParkingFull),
             (intake.is_ending(), Pause::BindingEnds),
             (waits_for_trial, Pause::TooManyRejections),
-            (output.has_suspects(), Pause::Suspect),
+            (output.status().has_suspects, Pause::Suspect),
             (is_lane_full, Pause::LaneFull),
             (is_memory_full, Pause::InHandFull),
         ];
@@ -212,10 +212,11 @@ impl FlowControl {
             .settler
             .has_unconfirmed()
             .then(|| ACKS_UNCONFIRMED.into());
-        let no_progress = output.slow_writes().or_else(|| view.monitor.standstill());
+        let problems = output.problems();
+        let no_progress = problems.slow_writes.or_else(|| view.monitor.standstill());
         let others = [
-            (NotReady::SinkDown, output.sink_down()),
-            (NotReady::MessagesWaiting, output.waiting_messages()),
+            (NotReady::SinkDown, problems.sink_down),
+            (NotReady::MessagesWaiting, problems.waiting_messages),
             (NotReady::SinkPlaceDown, partitions_down),
             (NotReady::TooManyRejections, breaker.detail()),
             (NotReady::AcksUnconfirmed, unconfirmed),

@@ -21,7 +21,7 @@
 //! | `catch_up/` | holds arrivals back while older messages are unsettled elsewhere (adr/0032) |
 //! | `output/` | forms batches and starts their rounds |
 //! | `round.rs`, `admit.rs` | one try of one batch, and its checks |
-//! | `waits.rs`, `handover.rs` | end the waits of failed messages; give messages to other daemons |
+//! | `waits.rs`, `handover.rs`, `status.rs` | end the waits of failed messages; give messages to other daemons; describe the output to the other parts |
 //! | `retry/` | decides what follows from a failed write (adr/0027); `circuit.rs` times every pause, probe and trial |
 //! | `queues/`, `writer/` | keep messages in their order, also for each key (adr/0034); call the sink, with timeouts and the rate limit |
 //! | `dead_letters/` | `parking.rs` takes rejected messages, `publish_queue.rs` publishes their dead letters, `rejections.rs` counts them for the breaker, `notices.rs` limits their log lines |

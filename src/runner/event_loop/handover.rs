@@ -6,11 +6,12 @@ use tracing::info;
 use super::Runner;
 use crate::delivery::ConsumerFacts;
 use crate::runner::monitor::PollReason;
+use crate::runner::retry::HoldReason;
 
 impl Runner {
     /// Why messages wait here that another daemon could write.
     fn why_messages_wait(&self) -> Option<&'static str> {
-        if self.output.is_outage() {
+        if self.output.status().hold == Some(HoldReason::Outage) {
             Some("the sink is down")
         } else if self.breaker.next_trial().is_some() {
             Some("too many messages are rejected")
@@ -25,7 +26,7 @@ impl Runner {
         if self.why_messages_wait().is_none() || !self.output.handover().is_due(now) {
             return;
         }
-        let has_stopped = self.output.is_held() || self.breaker.is_open();
+        let has_stopped = self.output.status().hold.is_some() || self.breaker.is_open();
         if !has_stopped && !self.output.has_work_to_hand_over() {
             self.output.handover().postpone(now);
         } else if self.intake.has_open_pulls() {

@@ -150,11 +150,14 @@ impl Runner {
     /// Starts every round that can start now.
     fn dispatch(&mut self) {
         self.recover_from_freeze();
-        if self.settler.freeze().is_recovering() || self.output.is_held() {
+        if self.settler.freeze().is_recovering() || self.output.status().hold.is_some() {
             return;
         }
         self.output.abandon_listed();
-        if self.breaker.is_waiting_for_trial(self.output.is_writing()) {
+        if self
+            .breaker
+            .is_waiting_for_trial(self.output.status().is_writing)
+        {
             return;
         }
         let now = Instant::now();
@@ -166,10 +169,11 @@ impl Runner {
 
     /// After a freeze, drops the messages in memory once all have left the socket and the sink.
     fn recover_from_freeze(&mut self) {
+        let output = self.output.status();
         let now = Instant::now();
         let freeze = self.settler.freeze();
         match freeze.check(now) {
-            Some(Recovery::Draining { until }) if until <= now && !self.output.is_writing() => {
+            Some(Recovery::Draining { until }) if until <= now && !output.is_writing => {
                 self.intake.release_after_freeze(&mut self.output);
                 let messages = self.output.drop_unsent();
                 if messages > 0 {
@@ -180,7 +184,7 @@ impl Runner {
                 }
                 freeze.continue_with((messages > 0).then_some(Recovery::Dropping));
             }
-            Some(Recovery::Dropping) if !self.output.is_giving_back() => freeze.continue_with(None),
+            Some(Recovery::Dropping) if !output.is_giving_back => freeze.continue_with(None),
             Some(Recovery::Draining { .. } | Recovery::Dropping) | None => {}
         }
     }
@@ -238,9 +242,7 @@ impl Runner {
         let budget = self.take_turn(budget);
         let wake = self.next_wake();
         let lingers_until = self.output.lingers_until(self.round_limits());
-        let output = &self.output;
-        let can_write = output.is_routine_probe() || !(output.is_held() || output.is_half_open());
-        self.intake.stay_pinned(can_write);
+        self.intake.stay_pinned(self.output.status().can_write());
         tokio::select! {
             biased;
             event = self.output.next_event() => {
@@ -280,7 +282,7 @@ impl Runner {
     fn update_flow(&mut self) -> Budget {
         self.context
             .unacked
-            .set_read_ahead(self.output.is_half_open());
+            .set_read_ahead(self.output.status().is_trials_only);
         let budget = self.flow_control.update(&View {
             intake: &self.intake,
             output: &self.output,
@@ -306,7 +308,7 @@ impl Runner {
             return budget;
         }
         // A trial needs its few messages at once.
-        let is_urgent = self.breaker.is_open() || self.output.is_half_open();
+        let is_urgent = self.breaker.is_open() || self.output.status().is_trials_only;
         let workload = self.intake.workload(budget, is_urgent, &self.output);
         match self.turn.next_step(workload, Instant::now()) {
             // A catch-up limits its own pulls by the delivery counts.

@@ -111,19 +111,18 @@ impl Runner {
     }
 
     fn has_drained(&self, rejections: Rejections) -> bool {
+        let output = self.output.status();
         let Load { batches, parked } = self.context.unacked.usage();
         let may_stay = match rejections {
             Rejections::MayStay => self.dead_letters.stalled(),
             Rejections::AreAwaited => 0,
         };
         // A rejected message that stays also keeps those after it from being acknowledged.
-        if may_stay > 0 && self.context.binding.settles_together() && !self.output.is_writing() {
+        if may_stay > 0 && self.context.binding.settles_together() && !output.is_writing {
             return !self.intake.has_open_pulls()
-                && !self.output.has_batches()
+                && !output.has_batches
                 && self.context.unacked.not_stored().len() <= may_stay;
         }
-        self.intake.is_idle()
-            && self.output.is_idle()
-            && batches.messages + parked.messages <= may_stay
+        self.intake.is_idle() && output.is_idle && batches.messages + parked.messages <= may_stay
     }
 }

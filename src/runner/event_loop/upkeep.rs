@@ -5,6 +5,7 @@ use tokio::time::Instant;
 use super::Runner;
 use crate::delivery::{ConsumerFacts, SourceError};
 use crate::runner::monitor::{PollReason, Response};
+use crate::runner::retry::HoldReason;
 use crate::runner::standstill::Position;
 use crate::runner::unacked::Load;
 
@@ -25,11 +26,12 @@ impl Runner {
 
     /// Lets the oldest messages that a breaker keeps give way, if they leave no room for newer ones.
     fn make_room_if_starved(&mut self, facts: &ConsumerFacts, now: Instant) {
+        let output = self.output.status();
         let has_none_delivered = self.monitor.has_none_delivered(facts);
         let could_get = facts.pending > 0 && !facts.paused && !self.flow_control.is_held_up();
         if self.breaker.is_open() {
             let has_trial = self.breaker.next_trial().is_none();
-            let gets_nothing = !self.output.has_batches() && !self.output.has_suspects();
+            let gets_nothing = !output.has_batches && !output.has_suspects;
             if self
                 .breaker
                 .must_make_room(has_trial && gets_nothing && could_get, now)
@@ -71,7 +73,9 @@ impl Runner {
         self.measure_memory();
         self.output.report();
         self.follow_breaker();
-        if !self.flow_control.is_held_up() || self.output.is_routine_probe() {
+        if !self.flow_control.is_held_up()
+            || self.output.status().hold == Some(HoldReason::RoutineProbe)
+        {
             self.output.check_write_speed();
         }
         self.dead_letters.log_suppressed();
@@ -96,11 +100,12 @@ impl Runner {
     }
 
     fn follow_breaker(&mut self) {
+        let output = self.output.status();
         let now = Instant::now();
         if self.breaker.open_if_tripped(now) {
             self.output.handover().postpone(now);
         }
-        if !self.output.is_writing() && !self.output.is_held() && !self.flow_control.is_stopping() {
+        if !output.is_writing && output.hold.is_none() && !self.flow_control.is_stopping() {
             self.breaker.begin_trial_if_due(now);
         }
     }

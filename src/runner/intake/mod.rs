@@ -313,7 +313,11 @@ impl Intake {
             wants_to_pull: budget.messages > 0,
             has_open_pulls: self.has_open_pulls(),
             batch,
-            unwritten: if output.is_held() { 0 } else { unwritten },
+            unwritten: if output.status().hold.is_some() {
+                0
+            } else {
+                unwritten
+            },
         }
     }
 

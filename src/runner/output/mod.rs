@@ -5,6 +5,7 @@
 mod admit;
 mod handover;
 mod round;
+mod status;
 mod waits;
 
 use std::sync::Arc;
@@ -180,7 +181,7 @@ impl Output {
         if let Some(key_order) = &self.queues.key_order
             && key_order.is_interrupted()
         {
-            if self.is_writing() || self.is_giving_back() {
+            if self.is_writing() || self.status().is_giving_back {
                 return;
             }
             key_order.resume();
@@ -281,8 +282,8 @@ impl Output {
     ) -> Option<Instant> {
         // What is due but could not start waits for other work, whose end wakes the loop.
         let is_ahead = |wake: &Instant| *wake > now;
-        if self.is_held() || next_trial.is_some() {
-            let end = if self.is_held() {
+        if self.hold.is_active() || next_trial.is_some() {
+            let end = if self.hold.is_active() {
                 self.hold.next_probe()
             } else {
                 next_trial
@@ -437,8 +438,9 @@ impl Output {
 
     /// Starts the probe of a hold if it is due, or that of a sink that has been idle.
     pub(super) fn start_due_probe(&mut self, is_breaker_open: bool, now: Instant) {
-        let is_idle =
-            !self.is_held() && !is_breaker_open && self.context.unacked.usage() == Load::default();
+        let is_idle = !self.hold.is_active()
+            && !is_breaker_open
+            && self.context.unacked.usage() == Load::default();
         if is_idle && self.phase == Phase::Running && self.rounds.writer.needs_probe(now) {
             self.begin_routine_probe(now);
         }
@@ -489,14 +491,14 @@ impl Output {
     }
 
     /// Lets the messages be written that have arrived during a routine probe.
-    pub(super) const fn skip_routine_probe(&mut self) {
+    pub(super) fn skip_routine_probe(&mut self) {
         self.hold.skip_routine_probe();
     }
 
     /// Whether the stop can write no more: the sink is down or too slow, or a strict lane or a
     /// key waits.
     pub(super) fn is_blocked(&self) -> bool {
-        self.is_held()
+        self.hold.is_active()
             || self.scheduler.health().is_trials_only
             || self.queues.lanes.is_blocked()
             || (self.queues.key_order.is_some() && self.queues.has_failed())
@@ -562,129 +564,9 @@ impl Output {
             .spawn(async move { Finished::Kept(settler.give_back(work, redelivery).await) });
     }
 
-    // The state, for the other parts
-
     /// Whether a round is running.
-    pub(super) const fn is_writing(&self) -> bool {
+    const fn is_writing(&self) -> bool {
         self.running > 0
-    }
-
-    /// Whether messages are in memory that are about to be given back.
-    pub(super) const fn is_giving_back(&self) -> bool {
-        self.giving_back > 0
-    }
-
-    /// Whether a batch is in a round or in a lane.
-    pub(super) fn has_batches(&self) -> bool {
-        self.is_writing() || !self.queues.lanes.is_empty()
-    }
-
-    pub(super) fn has_suspects(&self) -> bool {
-        !self.queues.suspects.is_empty()
-    }
-
-    /// Whether no message is in the care of the output.
-    pub(super) fn is_idle(&self) -> bool {
-        self.tasks.is_empty() && self.queues.is_empty()
-    }
-
-    /// Whether no write can begin before a probe has passed.
-    pub(super) const fn is_held(&self) -> bool {
-        self.hold.is_active()
-    }
-
-    /// Whether the hold is for a probe although no write has failed: at the start, or when idle.
-    pub(super) const fn is_routine_probe(&self) -> bool {
-        self.hold.is_routine_probe()
-    }
-
-    /// Whether the hold is for a sink that is down.
-    pub(super) const fn is_outage(&self) -> bool {
-        self.hold.is_outage()
-    }
-
-    /// Whether only trials are written, since new messages fail too.
-    pub(super) fn is_half_open(&self) -> bool {
-        self.scheduler.health().is_trials_only
-    }
-
-    /// Whether messages wait here that another daemon can perhaps store.
-    pub(super) fn nothing_succeeds(&self) -> bool {
-        self.scheduler.nothing_succeeds()
-    }
-
-    /// Whether the output is slow because of the destination, and not stuck: a long write makes
-    /// progress, or the next try is not due yet.
-    pub(super) fn waits_for_destination(&self) -> bool {
-        if self.is_writing() {
-            self.rounds.writer.is_progressing()
-        } else {
-            self.late_requests > 0 || self.queues.has_failed() || self.queues.lanes.is_blocked()
-        }
-    }
-
-    /// How many more messages the next trial wants to choose from. `None`: the flow is not
-    /// half-open.
-    pub(super) fn wanted_for_trial(&self) -> Option<usize> {
-        self.scheduler.wanted_for_trial(&self.queues)
-    }
-
-    /// Whether the output wants no message now, because it tests the sink or is about to hand its
-    /// messages over.
-    pub(super) fn is_testing_sink(&self) -> bool {
-        self.is_held()
-            || (self.nothing_succeeds() && self.handover.is_imminent(Instant::now()))
-            || self
-                .wanted_for_trial()
-                .is_some_and(|wanted| self.is_writing() || wanted == 0)
-    }
-
-    /// How many waiting records have been in a round before.
-    pub(super) fn tried(&self) -> usize {
-        self.queues.tried().count() + self.late_requests
-    }
-
-    /// The subject whose lane holds more than its share of `permits`, if one does.
-    pub(super) fn subject_over_share(&self, permits: usize) -> Option<&str> {
-        self.queues.lanes.subject_over_share(permits)
-    }
-
-    // Readiness and metrics
-
-    /// Updates the metrics, and what the log and readiness say about waiting messages.
-    pub(super) fn report(&mut self) {
-        self.context
-            .metrics
-            .hold_active
-            .set(i64::from(self.is_outage()));
-        let is_sink_down = self.hold.sink_down().is_some();
-        let pacer = self.rounds.writer.pacer();
-        let pause = self.pause_end();
-        self.wait_report.refresh(pacer, is_sink_down, pause);
-    }
-
-    /// Updates [`slow_writes`](Self::slow_writes).
-    pub(super) fn check_write_speed(&self) {
-        self.rounds.writer.check_speed();
-    }
-
-    /// The text for readiness while the sink is down, or new messages fail and none is stored.
-    pub(super) fn sink_down(&self) -> Option<Arc<str>> {
-        self.hold.sink_down().or_else(|| {
-            // The failed messages may have gone to other daemons.
-            let still_fails = self.scheduler.health().seems_down && self.may_fail_again();
-            still_fails.then(|| self.scheduler.last_error()).flatten()
-        })
-    }
-
-    /// The text for readiness about messages that keep failing.
-    pub(super) fn waiting_messages(&self) -> Option<Arc<str>> {
-        self.wait_report.text()
-    }
-
-    /// The text for readiness while writes take too long.
-    pub(super) fn slow_writes(&self) -> Option<Arc<str>> {
-        self.rounds.writer.slow_writes()
     }
 }
 

@@ -29,7 +29,7 @@ impl Output {
         let is_room_needed = may_give_up && self.is_filled_by_waiting();
         let is_rest_of_backfill = may_give_up
             && limits.is_end_of_backfill
-            && !self.has_batches()
+            && !self.status().has_batches
             && self.late_requests == 0;
         let rounds = Arc::clone(&self.rounds);
         let (given_up, convicted) = self.with_waiting_room(now, |room| {
@@ -65,8 +65,12 @@ impl Output {
 
     /// Whether the output would take another message now, and has no write that could free room.
     pub(in crate::runner) fn wants_message(&self) -> bool {
-        let is_busy = self.is_held() || self.is_writing() || self.phase != Phase::Running;
-        !is_busy && self.wanted_for_trial().is_none_or(|wanted| wanted > 0)
+        let is_busy = self.hold.is_active() || self.is_writing() || self.phase != Phase::Running;
+        !is_busy
+            && self
+                .scheduler
+                .wanted_for_trial(&self.queues)
+                .is_none_or(|wanted| wanted > 0)
     }
 
     /// Writes the oldest refused messages once more, and lets each get its dead letter if the sink
@@ -96,7 +100,7 @@ impl Output {
     /// Takes the records for the trials of failing destinations, if any is due.
     pub(super) fn take_destination_trials(&mut self, now: Instant) -> Option<Vec<Work>> {
         self.next_destination_trial = None;
-        if self.queues.backlogs.is_empty() || self.has_suspects() {
+        if self.queues.backlogs.is_empty() || self.status().has_suspects {
             return None;
         }
         let context = Arc::clone(&self.context);
@@ -181,7 +185,7 @@ impl Output {
     /// What ends the pause of the flow. `None`: waiting records cause no pause, or nothing at all
     /// is stored.
     pub(super) fn pause_end(&self) -> Option<PauseEnd> {
-        if !self.is_filled_by_waiting() || self.is_half_open() {
+        if !self.is_filled_by_waiting() || self.status().is_trials_only {
             return None;
         }
         let attribution = &self.rounds.attribution;
@@ -217,7 +221,7 @@ impl Output {
         {
             return Witnesses::None;
         }
-        if self.is_half_open() {
+        if self.status().is_trials_only {
             return Witnesses::Needed;
         }
         let now = Instant::now();

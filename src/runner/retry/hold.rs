@@ -16,14 +16,23 @@ use crate::runner::writer::Writer;
 pub(in crate::runner) struct Hold {
     /// Closed while writes can begin. Its trial is a probe.
     circuit: Circuit,
-    /// Nothing has failed. jetsink has just started, or has written nothing for a while, and probes
-    /// the sink before it pulls. Each useless pull raises the delivery counts, and during a long
-    /// outage with many restarts the messages would reach their crash limit.
-    is_routine_probe: bool,
+    /// The reason of the current hold, or of the last hold.
+    reason: HoldReason,
     /// The last error of a sink that is down. It stays until a write shows that the sink works.
     sink_down: Option<Arc<str>>,
     writer: Arc<Writer>,
     context: Arc<Context>,
+}
+
+/// Why the output is on hold.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::runner) enum HoldReason {
+    /// Nothing has failed. jetsink has just started, or has written nothing for a while, and probes
+    /// the sink before it pulls. Each useless pull raises the delivery counts, and during a long
+    /// outage with many restarts the messages would reach their crash limit.
+    RoutineProbe,
+    /// The sink is down.
+    Outage,
 }
 
 /// What the result of a probe has changed.
@@ -39,7 +48,7 @@ impl Hold {
     pub(in crate::runner) fn new(writer: &Arc<Writer>, context: &Arc<Context>) -> Self {
         Self {
             circuit: Circuit::default(),
-            is_routine_probe: false,
+            reason: HoldReason::RoutineProbe,
             sink_down: None,
             writer: Arc::clone(writer),
             context: Arc::clone(context),
@@ -50,12 +59,8 @@ impl Hold {
         !self.circuit.is_closed()
     }
 
-    pub(in crate::runner) const fn is_routine_probe(&self) -> bool {
-        self.is_routine_probe
-    }
-
-    pub(in crate::runner) const fn is_outage(&self) -> bool {
-        self.is_active() && !self.is_routine_probe
+    pub(in crate::runner) fn reason(&self) -> Option<HoldReason> {
+        self.is_active().then_some(self.reason)
     }
 
     /// The text for readiness while the sink counts as down.
@@ -77,21 +82,22 @@ impl Hold {
             sink = self.writer.sink_name(),
             detail, "the sink is down: jetsink stops pulling and probes the sink until it works"
         );
+        self.reason = HoldReason::Outage;
         self.pause(detail);
         Change::OutageBegan
     }
 
     /// Probes the sink before pulling more. A probe can hang like a write, so it is timed like one.
     pub(in crate::runner) fn begin_routine_probe(&mut self, now: Instant) {
-        self.is_routine_probe = true;
+        self.reason = HoldReason::RoutineProbe;
         self.circuit.open_until(now);
         self.writer.begin_call(now);
     }
 
     /// Lets writes begin without the result of a routine probe.
-    pub(in crate::runner) const fn skip_routine_probe(&mut self) {
-        if self.is_routine_probe() {
-            self.end();
+    pub(in crate::runner) fn skip_routine_probe(&mut self) {
+        if self.reason == HoldReason::RoutineProbe {
+            self.circuit.close();
         }
     }
 
@@ -104,14 +110,14 @@ impl Hold {
         if !self.is_active() {
             return Change::None;
         }
-        if self.is_routine_probe {
+        if self.reason == HoldReason::RoutineProbe {
             return self.end_routine_probe(result);
         }
         if let Err(fault) = result {
             self.pause(fault.detail());
             return Change::None;
         }
-        self.end();
+        self.circuit.close();
         info!(
             sink = self.writer.sink_name(),
             "the sink works again: pulling starts again"
@@ -120,7 +126,7 @@ impl Hold {
     }
 
     fn end_routine_probe(&mut self, result: Result<(), Fault>) -> Change {
-        self.end();
+        self.circuit.close();
         self.writer.end_call(false);
         if let Err(fault) = result {
             return self.begin_outage(fault.detail());
@@ -146,10 +152,5 @@ impl Hold {
         if !self.is_active() {
             self.sink_down = None;
         }
-    }
-
-    const fn end(&mut self) {
-        self.circuit.close();
-        self.is_routine_probe = false;
     }
 }

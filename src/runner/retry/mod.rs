@@ -27,7 +27,7 @@ mod write_stats;
 pub(super) use self::breaker::{Breaker, TRIAL, TrialResult};
 pub(super) use self::failure_attribution::{Assessment, FailureAttribution, Write};
 pub(super) use self::give_up::{WaitingRoom, Witnesses, first_deadline, lacks_witness};
-pub(super) use self::hold::{Change, Hold};
+pub(super) use self::hold::{Change, Hold, HoldReason};
 pub(super) use self::refusals::{Failed, Refusals};
 pub(super) use self::scheduler::{RetryScheduler, RoundResult};
 pub(super) use self::verdicts::Exhaustion;

@@ -182,7 +182,7 @@ impl CatchUp {
     pub(in crate::runner) fn request_if_due(&mut self, output: &Output, now: Instant) {
         let is_due = self.wait().is_some_and(|wait| wait.next_request() <= now);
         // Messages that are being given back would count as being here.
-        if !is_due || !self.requests.is_empty() || output.is_giving_back() {
+        if !is_due || !self.requests.is_empty() || output.status().is_giving_back {
             return;
         }
         let Some(bound) = self.context.binding.get() else {

@@ -1,0 +1,132 @@
+//! The state of the [`Output`], as the other parts of the loop and the operator see it.
+
+use std::sync::Arc;
+
+use tokio::time::Instant;
+
+use super::Output;
+use crate::runner::retry::HoldReason;
+
+/// What the output is doing. A hold and the restriction to trials can overlap.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::runner) struct Status {
+    /// Why no write can begin before a probe has passed.
+    pub(in crate::runner) hold: Option<HoldReason>,
+    /// Whether only trials are written, since new messages fail too.
+    pub(in crate::runner) is_trials_only: bool,
+    /// Whether a round is running.
+    pub(in crate::runner) is_writing: bool,
+    /// Whether messages in memory are about to be given back.
+    pub(in crate::runner) is_giving_back: bool,
+    /// Whether a batch is in a round or in a lane.
+    pub(in crate::runner) has_batches: bool,
+    pub(in crate::runner) has_suspects: bool,
+    /// Whether the output has no message.
+    pub(in crate::runner) is_idle: bool,
+}
+
+/// Why the output is not ready, in words for operators.
+pub(in crate::runner) struct Problems {
+    pub(in crate::runner) sink_down: Option<Arc<str>>,
+    pub(in crate::runner) waiting_messages: Option<Arc<str>>,
+    pub(in crate::runner) slow_writes: Option<Arc<str>>,
+}
+
+impl Status {
+    /// Whether new messages can be stored here, as far as jetsink knows.
+    pub(in crate::runner) const fn can_write(self) -> bool {
+        match self.hold {
+            Some(HoldReason::RoutineProbe) => true,
+            Some(HoldReason::Outage) => false,
+            None => !self.is_trials_only,
+        }
+    }
+}
+
+impl Output {
+    pub(in crate::runner) fn status(&self) -> Status {
+        Status {
+            hold: self.hold.reason(),
+            is_trials_only: self.scheduler.health().is_trials_only,
+            is_writing: self.is_writing(),
+            is_giving_back: self.giving_back > 0,
+            has_batches: self.is_writing() || !self.queues.lanes.is_empty(),
+            has_suspects: !self.queues.suspects.is_empty(),
+            is_idle: self.tasks.is_empty() && self.queues.is_empty(),
+        }
+    }
+
+    /// Whether messages wait here that another daemon can perhaps store.
+    pub(in crate::runner) fn nothing_succeeds(&self) -> bool {
+        self.scheduler.nothing_succeeds()
+    }
+
+    /// How many more messages the output wants. It wants none while it tests the sink, or is about
+    /// to hand its messages over.
+    pub(in crate::runner) fn wanted(&self) -> usize {
+        let hands_over = self.nothing_succeeds() && self.handover.is_imminent(Instant::now());
+        if self.hold.is_active() || hands_over {
+            return 0;
+        }
+        match self.scheduler.wanted_for_trial(&self.queues) {
+            Some(_) if self.is_writing() => 0,
+            Some(wanted) => wanted,
+            None => usize::MAX,
+        }
+    }
+
+    /// Whether the output is slow because of the destination, and not stuck: a long write makes
+    /// progress, or the next try is not due yet.
+    pub(in crate::runner) fn waits_for_destination(&self) -> bool {
+        if self.is_writing() {
+            self.rounds.writer.is_progressing()
+        } else {
+            self.late_requests > 0 || self.queues.has_failed() || self.queues.lanes.is_blocked()
+        }
+    }
+
+    /// How many waiting records have been in a round before.
+    pub(in crate::runner) fn tried(&self) -> usize {
+        self.queues.tried().count() + self.late_requests
+    }
+
+    /// The subject whose lane holds more than its share of `permits`, if one does.
+    pub(in crate::runner) fn subject_over_share(&self, permits: usize) -> Option<&str> {
+        self.queues.lanes.subject_over_share(permits)
+    }
+
+    /// Updates the metrics, and what the log and readiness say about waiting messages.
+    pub(in crate::runner) fn report(&mut self) {
+        self.context
+            .metrics
+            .hold_active
+            .set(i64::from(self.status().hold == Some(HoldReason::Outage)));
+        let is_sink_down = self.hold.sink_down().is_some();
+        let pacer = self.rounds.writer.pacer();
+        let pause = self.pause_end();
+        self.wait_report.refresh(pacer, is_sink_down, pause);
+    }
+
+    /// Updates what readiness says about slow writes.
+    pub(in crate::runner) fn check_write_speed(&self) {
+        self.rounds.writer.check_speed();
+    }
+
+    /// The texts for readiness.
+    pub(in crate::runner) fn problems(&self) -> Problems {
+        Problems {
+            sink_down: self.sink_down(),
+            waiting_messages: self.wait_report.text(),
+            slow_writes: self.rounds.writer.slow_writes(),
+        }
+    }
+
+    /// The text for readiness while the sink is down, or new messages fail and none is stored.
+    fn sink_down(&self) -> Option<Arc<str>> {
+        self.hold.sink_down().or_else(|| {
+            // The failed messages may have gone to other daemons.
+            let still_fails = self.scheduler.health().seems_down && self.may_fail_again();
+            still_fails.then(|| self.scheduler.last_error()).flatten()
+        })
+    }
+}
