@@ -10,7 +10,7 @@ use serde::{Deserialize, Deserializer};
 use crate::base::value::{Form, duration};
 
 /// The limit where `delivery.give_up_after` is not set, and a limit applies all the same.
-const DEFAULT_LIMIT: Duration = Duration::from_secs(600);
+pub(crate) const DEFAULT_LIMIT: Duration = Duration::from_secs(600);
 
 /// The value of `delivery.give_up_after`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,17 +45,17 @@ pub(crate) struct WaitLimits {
     pub(crate) unclear: Option<Duration>,
     /// The message or its destination keeps getting "down" or "slow down".
     pub(crate) busy: Option<Duration>,
-    /// Refused messages get dead letters, a few at a time, when they leave no room for others.
-    pub(crate) refused_give_way: bool,
+    /// The sink refuses nearly every message.
+    pub(crate) refused: Option<Duration>,
     /// Why the last three have no limit, whatever the setting says.
     pub(crate) exemption: Option<Exemption>,
 }
 
-/// Why jetsink makes no dead letters with the reason `destination_failed`.
+/// Why jetsink does not give up on a destination, or on a sink that refuses nearly everything.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Exemption {
     Strict,
-    /// There is no dead-letter stream, or a dead letter can lack the only copy of the body.
+    /// There is no dead-letter stream, or that stream can lack or evict the only copy of the body.
     WouldLoseBody,
 }
 
@@ -95,7 +95,7 @@ impl WaitLimits {
             convicted,
             unclear: unclear.filter(|_| exemption.is_none()),
             busy: written.filter(|_| exemption.is_none()),
-            refused_give_way: or_default.is_some() && exemption.is_none(),
+            refused: unclear.filter(|_| exemption.is_none()),
             exemption,
         }
     }
@@ -159,6 +159,7 @@ mod tests {
             (set, http, only_copy, [Some(20), None, None]),
         ] {
             let limits = WaitLimits::new(setting, sink, exemption);
+            assert_eq!(limits.refused, limits.unclear);
             let found = [limits.convicted, limits.unclear, limits.busy];
             assert_eq!(
                 found.map(|limit| limit.map(|limit| limit.as_secs())),

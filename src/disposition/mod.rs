@@ -15,7 +15,7 @@ mod next_step;
 pub(crate) use destinations::{DestinationState, Destinations, Symptom};
 pub(crate) use evidence::{Evidence, FirstTries};
 pub use fault::{Destination, Fault, Quote, Refusal};
-pub(crate) use give_up::{Exemption, WaitLimits};
+pub(crate) use give_up::{DEFAULT_LIMIT, Exemption, WaitLimits};
 pub use give_up::{GiveUpAfter, PartialOutages};
 pub(crate) use history::{Awaits, Cause, History, RetryClass};
 pub use left_behind::{Death, LeftBehind};

@@ -25,8 +25,6 @@ pub(super) struct Monitor {
     /// `delivery.watch_interval`.
     interval: Duration,
     standstill: Standstill,
-    /// The last stream sequence that the durable had delivered at the previous response.
-    delivered: Option<u64>,
     /// Everything up to this stream sequence is known to be settled.
     ack_floor: watch::Sender<u64>,
     context: Arc<Context>,
@@ -59,7 +57,6 @@ impl Monitor {
             next_request: None,
             interval: settings.watch_interval,
             standstill: Standstill::new(longest_round, Instant::now()),
-            delivered: None,
             ack_floor: watch::Sender::new(0),
             context: Arc::clone(context),
         }
@@ -143,11 +140,6 @@ impl Monitor {
         metrics.consumer_ack_floor.set(facts.ack_floor);
         self.ack_floor.send_replace(facts.ack_floor);
         Ok(Some(facts))
-    }
-
-    /// Whether the durable has delivered no new message since the last call.
-    pub(super) fn has_none_delivered(&mut self, facts: &ConsumerFacts) -> bool {
-        self.delivered.replace(facts.delivered) == Some(facts.delivered)
     }
 
     /// Checks whether messages move. If that is in doubt, the next request comes sooner.

@@ -60,7 +60,7 @@ impl Parts {
         let attribution = FailureAttribution::new(&context, &writer, &settler, &parking);
         let max_bytes = settings.batch_bytes.min(sink.limits().max_bytes);
         let checker = Checker::new(gate, max_bytes, &context, &settler, &parking);
-        let rounds = Rounds::new(checker, settings, writer, attribution, &settler, &parking);
+        let rounds = Rounds::new(checker, &context, writer, attribution, &settler, &parking);
         let unread = Unread::new(sink, settings.write_timeout, &settler, &parking, metrics);
 
         Self {

@@ -39,10 +39,10 @@ pub struct DeliverySettings {
     #[schemars(range(min = 1, max = u32::MAX))]
     pub max_attempts: u32,
     /// How long messages wait before they become dead letters, if their destination (such as one
-    /// URL or table) keeps failing while other messages are stored. Not set: 10 minutes for unclear
-    /// errors such as 404 or 502, and no limit if the destination is down or throttles requests, or
-    /// for Kafka with a `key`. If it is set, it also ends the wait for a sink that refuses nearly
-    /// every message. See docs/internals/guarantees.md#giving-up. Example: `"30m"`.
+    /// URL or table) keeps failing while other messages are stored, or if the sink refuses nearly
+    /// every message. Not set: 10 minutes for refusals and for unclear errors such as 404 or 502,
+    /// and no limit if the destination is down or throttles requests, or for Kafka with a `key`.
+    /// See docs/internals/guarantees.md#giving-up. Example: `"30m"`.
     pub give_up_after: Option<GiveUpAfter>,
     /// To give up on messages that keep failing, list their stream sequences here and send SIGHUP.
     /// The messages become dead letters without further attempts.
@@ -137,7 +137,7 @@ pub struct RejectionSettings {
     pub ack_term_after_publish: bool,
     /// A circuit breaker that stops pulling when too many messages are rejected, so that a faulty
     /// producer cannot turn the whole stream into dead letters. Not set: the breaker opens only if
-    /// the sink refuses 16 of the last 20 messages. See docs/internals/guarantees.md#the-breaker.
+    /// the sink refuses over 16 messages in a row. See docs/internals/guarantees.md#the-breaker.
     pub breaker: Option<BreakerSettings>,
 }
 

@@ -17,3 +17,8 @@ pub use journal::{Entry, Journal, Step};
 pub use scripted_sink::{
     Conduct, DestinationFault, RecordFault, ScriptedSink, StoredRecord, Warehouse,
 };
+
+/// Makes the runner a backfill that ends when the messages up to `last` are settled.
+pub fn end_after(runner: &mut crate::runner::Runner, last: crate::message::envelope::Identity) {
+    runner.end_after(last);
+}

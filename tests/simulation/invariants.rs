@@ -15,7 +15,7 @@
 //! | I11 | With `strict`, messages are first stored in order, also across crashes, unless a daemon reports that it gave up. |
 //! | I12 | With `give_up_after`, the messages for healthy destinations are stored within a bound and get no dead letter, while other destinations refuse, hang, throttle or are down, also across restarts that leave room for witnesses. |
 //! | I13 | With a sink that has keys and one daemon, the messages of each key are first stored in order, however the sink fails. |
-//! | I14 | The good messages behind a burst of refused ones are stored within a bound. |
+//! | I14 | Refused messages delay good ones by at most `give_up_after`, and are sent only a few times. |
 //!
 //! I9 and I10 have seeds of their own (`blame.rs`), without crashes. So do I12 (`destinations.rs`),
 //! with the real driver and pacer, I13 (`keys.rs`) and I14 (`bursts.rs`).

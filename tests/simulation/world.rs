@@ -209,6 +209,8 @@ pub(crate) struct World {
     pub(crate) has_one_url: bool,
     /// The daemons send a request for each batch, which passes this gateway.
     pub(crate) gateway: Option<Arc<Gateway>>,
+    /// The daemons are backfills that end after this message.
+    pub(crate) last_message: Option<Identity>,
     pub(crate) crashes: usize,
     pub(crate) failures: Vec<String>,
     starts: u64,
@@ -246,6 +248,7 @@ impl World {
             has_destinations: false,
             has_one_url: false,
             gateway: None,
+            last_message: None,
             crashes: 0,
             failures: Vec::new(),
             starts: 0,
@@ -346,6 +349,9 @@ impl World {
             (Arc::clone(&metrics), health.clone()),
             self.setup.seed.wrapping_add(self.starts),
         );
+        if let Some(last) = self.last_message {
+            jetsink::testing::end_after(&mut runner, last);
+        }
         let stop = CancellationToken::new();
         let in_hand_limit = self.in_hand_limit();
         self.journal().write(Step::Started {
@@ -467,6 +473,11 @@ impl World {
                 daemon.sink.kill();
                 match daemon.task.await {
                     Ok(Err(error)) => self.note_error(number, &error),
+                    // A backfill ends by itself.
+                    Ok(Ok(_)) if self.last_message.is_some() => {
+                        self.journal().write(Step::Ended { daemon: number });
+                        continue;
+                    }
                     Ok(Ok(ended)) => self
                         .failures
                         .push(format!("daemon {number} ended unasked: {ended:?}")),

@@ -54,7 +54,7 @@ fn failure(fault: Fault) -> Row {
                 convicted: Some(Duration::ZERO),
                 unclear: None,
                 busy: None,
-                refused_give_way: true,
+                refused: None,
                 exemption: None,
             },
         },

@@ -198,6 +198,16 @@ impl StreamInfo {
 }
 
 impl StreamConfig {
+    /// Whether a limit of count or size removes the oldest messages.
+    pub(crate) fn evicts_when_full(&self) -> bool {
+        self.discard != "new" && (self.max_msgs > 0 || self.max_bytes > 0)
+    }
+
+    /// Whether a new message can remove an older message of its subject.
+    pub(crate) const fn evicts_per_subject(&self) -> bool {
+        self.max_msgs_per_subject > 0 && !self.discard_new_per_subject
+    }
+
     /// Whether messages stay after they are settled.
     #[must_use]
     pub fn keeps_what_is_settled(&self) -> bool {

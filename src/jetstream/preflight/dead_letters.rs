@@ -131,7 +131,7 @@ fn discards(config: &StreamConfig, findings: &mut Vec<Finding>) {
         max_msgs_per_subject: most,
         ..
     } = config;
-    if config.discard != "new" && (config.max_msgs > 0 || config.max_bytes > 0) {
+    if config.evicts_when_full() {
         let limits = limits(config);
         let seen = format!(
             "dead-letter stream {name} discards its oldest messages when it is full ({limits})"
@@ -142,7 +142,7 @@ fn discards(config: &StreamConfig, findings: &mut Vec<Finding>) {
             "set its discard policy to new",
         ));
     }
-    if *most > 0 && !config.discard_new_per_subject {
+    if config.evicts_per_subject() {
         let seen = format!(
             "dead-letter stream {name} keeps {most} messages of a subject and discards older ones"
         );

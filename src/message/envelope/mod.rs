@@ -59,6 +59,8 @@ pub const MESSAGE_ID_HEADERS: [&str; 3] = ["Nats-Msg-Id", "Nats-Message-Id", "me
 /// The `Nats-Msg-Id` of a redriven message begins with this. The stream can still know the original id and would drop
 /// the message as a duplicate. The original id is in [`ORIGINAL_ID_HEADER`].
 pub const REDRIVE_ID: &str = "jetsink.redrive.";
+/// The header that says how often a message was redriven.
+pub(crate) const REDRIVE_COUNT_HEADER: &str = "Jetsink-Redrive-Count";
 
 /// The `Nats-Msg-Id` of a message that the NATS sink has copied begins with this. The stream and the durable, the sequence and the
 /// time of its original follow.

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::num::NonZeroU64;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use async_nats::{HeaderMap, HeaderName, Request, RequestErrorKind};
 use parking_lot::RwLock;
@@ -38,6 +38,8 @@ pub struct NatsPublisher {
     /// The number of the connection on which the stream was verified; 0 where it has to be verified.
     looked_on: AtomicU64,
     looking: Mutex<()>,
+    /// Whether the stream evicted by count or size when it was last read.
+    pub(super) evicts: AtomicBool,
     sink: &'static str,
     coming_back: LoopRateLimiter,
     encryption: Option<Arc<LetterEncryption>>,
@@ -65,6 +67,7 @@ impl NatsPublisher {
             stream: RwLock::new(Arc::new(stream)),
             looked_on: AtomicU64::new(0),
             looking: Mutex::default(),
+            evicts: AtomicBool::new(false),
             sink,
             coming_back: LoopRateLimiter::default(),
             encryption: None,
@@ -355,7 +358,7 @@ impl DeadLetterPublisher for NatsPublisher {
     fn preserves_messages(&self) -> bool {
         let record = &self.settings.record;
         let source = self.bound.stream.as_ref();
-        (record.include_payload && !record.allow_body_loss)
+        (record.include_payload && !record.allow_body_loss && !self.evicts.load(Ordering::Relaxed))
             || source.is_some_and(|source| source.config.keeps_what_is_settled())
     }
 }

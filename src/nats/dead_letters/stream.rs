@@ -1,6 +1,8 @@
 //! Verifies the dead-letter stream: before the first message is pulled, after every reconnect, and after every publish that was
 //! not confirmed.
 
+use std::sync::atomic::Ordering;
+
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::diagnostics::{Finding, Level};
 use crate::jetstream::api::{StreamConfig, StreamInfo};
@@ -105,6 +107,8 @@ impl NatsPublisher {
                 });
             }
         };
+        let evicts = info.config.evicts_when_full() || info.config.evicts_per_subject();
+        self.evicts.store(evicts, Ordering::Relaxed);
         let [messages, bytes] = info
             .fills()
             .map(|(_, limit, used)| percent(used, limit.unwrap_or(0)));

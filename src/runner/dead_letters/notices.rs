@@ -28,6 +28,10 @@ type Kind = (Event, Stage, ReasonCode);
 pub(in crate::runner) enum Event {
     /// A check rejected the message.
     Rejected,
+    /// The sink refused the message.
+    Refused,
+    /// The sink kept failing for the message while it stored others.
+    Exhausted,
     /// The policy would have rejected the message, but its mode is `warn`.
     Warned,
     /// jetsink can only publish a dead letter: the server gave up on the message, another client
@@ -73,6 +77,14 @@ impl Notices {
         }
         match event {
             Event::Rejected => line!(info, "the message is rejected, so it needs a dead letter"),
+            Event::Refused => line!(
+                warn,
+                "the sink refuses the message, so it needs a dead letter"
+            ),
+            Event::Exhausted => line!(
+                warn,
+                "the sink keeps failing for this message while it stores others, so it needs a dead letter"
+            ),
             Event::Warned => line!(
                 warn,
                 "the policy would reject the message, but its mode is warn: jetsink stores the message"
@@ -120,7 +132,7 @@ impl Notices {
                     )
                 }
                 Event::GivenUp if is_lost => error!(stage, reason, count, "more messages are lost"),
-                Event::GivenUp => {
+                Event::Refused | Event::Exhausted | Event::GivenUp => {
                     warn!(
                         stage,
                         reason, count, "jetsink dead-letters more messages for this reason"

@@ -85,6 +85,17 @@ impl Parking {
         }
     }
 
+    /// Calls [`log`](Self::log) and [`reject`](Self::reject).
+    pub(in crate::runner) fn log_and_reject(
+        &self,
+        event: Event,
+        rejected: impl Into<Box<Rejected>>,
+    ) {
+        let rejected = rejected.into();
+        self.log(event, rejected.envelope(), rejected.rejection());
+        self.reject(rejected);
+    }
+
     /// Tells the breaker that a message has passed the checks.
     pub(in crate::runner) fn note_passed(&self) {
         self.rejections.note_passed();

@@ -24,27 +24,13 @@ impl Runner {
         Ok(())
     }
 
-    /// Lets the oldest messages that a breaker keeps give way, if they leave no room for newer ones.
+    /// Publishes the oldest dead letters that the breaker withholds, if their messages leave no room
+    /// for its trial.
     fn make_room_if_starved(&mut self, facts: &ConsumerFacts, now: Instant) {
         let output = self.output.status();
-        let has_none_delivered = self.monitor.has_none_delivered(facts);
         let could_get = facts.pending > 0 && !facts.paused && !self.flow_control.is_held_up();
-        if self.breaker.is_open() {
-            let has_trial = self.breaker.next_trial().is_none();
-            let gets_nothing = !output.has_batches && !output.has_suspects;
-            if self
-                .breaker
-                .must_make_room(has_trial && gets_nothing && could_get, now)
-            {
-                self.breaker.release_withheld();
-            }
-        } else if self.output.keeps_refused() {
-            let is_starved = could_get && has_none_delivered && self.output.wants_message();
-            if self.breaker.must_make_room(is_starved, now) {
-                self.output.let_refused_give_way(self.round_limits());
-            }
-        } else {
-            self.breaker.end_starvation();
+        if could_get && !output.has_batches && !output.has_suspects {
+            self.breaker.make_room(now);
         }
     }
 

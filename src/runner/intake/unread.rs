@@ -64,9 +64,7 @@ impl Unread {
                 self.metrics
                     .messages_lost
                     .add(usize::from(rejected.envelope().body == Body::Lost));
-                self.parking
-                    .log(Event::GivenUp, rejected.envelope(), rejected.rejection());
-                self.parking.reject(rejected);
+                self.parking.log_and_reject(Event::GivenUp, rejected);
             }
             Err(received) => {
                 let deliveries = received.envelope().delivery_count;

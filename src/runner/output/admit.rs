@@ -135,9 +135,7 @@ impl Checker {
                 admission.skipped.push(skipped);
             }
             Checked::New(Screened::Rejected(rejected)) => {
-                self.parking
-                    .log(Event::Rejected, rejected.envelope(), rejected.rejection());
-                self.parking.reject(rejected);
+                self.parking.log_and_reject(Event::Rejected, rejected);
             }
         }
     }

@@ -142,6 +142,7 @@ impl Output {
     pub(super) fn bind(&mut self, batch_size: usize, ack_wait: Duration, now: Instant) {
         self.queues.lanes.set_batch_size(batch_size);
         self.handover.bind(ack_wait, now);
+        self.rounds.refusals.note_new_binding();
     }
 
     /// Follows the changes of `delivery.dead_letter_sequences`.

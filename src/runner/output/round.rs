@@ -16,10 +16,13 @@ use crate::delivery::{
 use crate::disposition::backpressure::Isolation;
 use crate::disposition::{Destination, Fault, History, RetryClass};
 use crate::message::envelope::Identity;
+use crate::runner::context::Context;
 use crate::runner::dead_letters::Parking;
 use crate::runner::queues::{FirstTry, KeyOrder, Ready};
-use crate::runner::retry::{Assessment, Failed, FailureAttribution, Refusals, Write};
-use crate::runner::settings::{DeliverySettings, TemporaryFailureAction};
+use crate::runner::retry::{
+    Assessment, Failed, FailureAttribution, Refusals, RoundRefusals, Write,
+};
+use crate::runner::settings::TemporaryFailureAction;
 use crate::runner::settlement::{Redelivery, Settler};
 use crate::runner::work::{PendingRetry, Work};
 use crate::runner::writer::{SLICE, Writer};
@@ -95,27 +98,27 @@ struct Round<'a> {
     postponed: Vec<Work>,
     committed: Vec<Committed>,
     given_back: Vec<Work>,
-    /// The sink has shown that it still works, so its refusals are about the messages.
-    messages_are_wrong: bool,
+    refusals: RoundRefusals,
     outcome: RoundOutcome,
 }
 
 impl Rounds {
     pub(in crate::runner) fn new(
         checker: Checker,
-        settings: &DeliverySettings,
+        context: &Arc<Context>,
         writer: Arc<Writer>,
         attribution: FailureAttribution,
         settler: &Arc<Settler>,
         parking: &Arc<Parking>,
     ) -> Self {
+        let settings = &context.settings;
         let redelivery = match settings.temporary_failure_action {
             TemporaryFailureAction::LeaveUnacked => Redelivery::Silently,
             TemporaryFailureAction::HoldBatch | TemporaryFailureAction::Nak => Redelivery::WhenDue,
         };
         Self {
             checker,
-            refusals: Refusals::new(settings.breaker.is_some(), &writer, parking),
+            refusals: Refusals::new(context, &writer, parking),
             writer,
             attribution,
             settler: Arc::clone(settler),
@@ -263,7 +266,10 @@ impl<'a> Round<'a> {
             histories: HashMap::new(),
             committed: Vec::new(),
             given_back: Vec::new(),
-            messages_are_wrong: purpose == Purpose::Replay,
+            refusals: RoundRefusals {
+                began: Instant::now(),
+                are_final: purpose == Purpose::Replay,
+            },
             outcome: RoundOutcome {
                 purpose,
                 ..RoundOutcome::default()
@@ -396,18 +402,11 @@ impl<'a> Round<'a> {
                     held_back.push((record, defer_reason))
                 }
                 (Fault::Deferred, _) => deferred.push(record),
-                (fault, _) => {
-                    let history = self.histories.entry(record.identity()).or_default();
-                    history.was_refused = fault.is_refusal();
-                    failed.push((record, fault));
-                }
+                (fault, _) => failed.push((record, fault)),
             }
         }
-        let limits = rounds.attribution.rules().limits;
-        let (mut failed, mut undecided) = rounds
-            .refusals
-            .sort_out(&committed, failed, &limits, &mut self.messages_are_wrong)
-            .await;
+        let mut undecided = take_refused_together(&mut failed);
+        let mut failed = self.sort_out_refusals(&committed, failed).await;
         undecided.extend(self.take_locked(&mut failed));
         if rounds.strict && failed.len() > 1 {
             // Only the first failure stops the lane, and the records behind it wait with it.
@@ -448,6 +447,31 @@ impl<'a> Round<'a> {
                 .acknowledge(std::mem::take(&mut self.committed))
                 .await;
         }
+    }
+
+    /// Rejects refused records, or lets them wait as in an outage. Returns the remaining failures.
+    async fn sort_out_refusals(&mut self, committed: &[Committed], failed: Failed) -> Failed {
+        let refusals = &self.rounds.refusals;
+        let attribution = &self.rounds.attribution;
+        let limits = attribution.rules().limits;
+        let has_response = failed
+            .iter()
+            .any(|(record, _)| record.failure_origin() == Origin::Response);
+        let mut failed = refusals
+            .sort_out(committed, failed, &limits, &mut self.refusals)
+            .await;
+        if has_response && failed.is_empty() {
+            // The sink has decided about each record, so it is not down.
+            attribution.write_stats.lock().failures_in_a_row = 0;
+        }
+        for (record, fault) in &mut failed {
+            let history = self.histories.entry(record.identity()).or_default();
+            history.was_refused = fault.is_refusal();
+            if history.was_refused {
+                *fault = refusals.as_outage(fault, &limits);
+            }
+        }
+        failed
     }
 
     /// Takes the records among which some are locked, to search for those at once. A locked
@@ -556,6 +580,16 @@ impl<'a> Round<'a> {
         }
         self.outcome
     }
+}
+
+/// Takes the records among which the sink refuses one without saying which.
+fn take_refused_together(failed: &mut Failed) -> Vec<Admitted> {
+    let is_shared = |fault: &Fault| matches!(fault, Fault::RefusedSomewhere(_));
+    if failed.iter().filter(|(_, fault)| is_shared(fault)).count() < 2 {
+        return Vec::new();
+    }
+    let together = failed.extract_if(.., |(_, fault)| is_shared(fault));
+    together.map(|(record, _)| record).collect()
 }
 
 /// Splits records among which the sink refuses one, to find it.

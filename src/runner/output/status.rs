@@ -114,8 +114,9 @@ impl Output {
 
     /// The texts for readiness.
     pub(in crate::runner) fn problems(&self) -> Problems {
+        let past_limit = || self.rounds.refusals.past_limit().map(Arc::from);
         Problems {
-            sink_down: self.sink_down(),
+            sink_down: self.sink_down().or_else(past_limit),
             waiting_messages: self.wait_report.text(),
             slow_writes: self.rounds.writer.slow_writes(),
         }
@@ -124,8 +125,9 @@ impl Output {
     /// The text for readiness while the sink is down, or new messages fail and none is stored.
     fn sink_down(&self) -> Option<Arc<str>> {
         self.hold.sink_down().or_else(|| {
+            let seems_down = self.scheduler.health().seems_down || self.rounds.refusals.is_open();
             // The failed messages may have gone to other daemons.
-            let still_fails = self.scheduler.health().seems_down && self.may_fail_again();
+            let still_fails = seems_down && self.may_fail_again();
             still_fails.then(|| self.scheduler.last_error()).flatten()
         })
     }

@@ -4,15 +4,11 @@
 use std::sync::Arc;
 
 use tokio::time::Instant;
-use tracing::warn;
 
-use super::round::Purpose;
 use super::{Finished, Output, Phase, RoundLimits};
 use crate::disposition::Cause;
-use crate::runner::queues::{End, Ready};
 use crate::runner::retry::{
-    Exhaustion, LimitReached, PauseEnd, TRIAL, WaitingRoom, Witnesses, first_deadline,
-    lacks_witness,
+    Exhaustion, LimitReached, PauseEnd, WaitingRoom, Witnesses, first_deadline, lacks_witness,
 };
 use crate::runner::work::{PendingRetry, Work};
 
@@ -31,11 +27,9 @@ impl Output {
             && limits.is_end_of_backfill
             && !self.status().has_batches
             && self.late_requests == 0;
-        let rounds = Arc::clone(&self.rounds);
+        let still_waits = self.rounds.refusals.still_waits(now);
         let (given_up, convicted) = self.with_waiting_room(now, |room| {
-            if rounds.refusals.has_given_up(&room.rules.limits, now) {
-                room.retry_refused();
-            }
+            room.retry_refused(still_waits);
             room.release_recovered();
             room.join_backlogs();
             let given_up = room.take_given_up();
@@ -55,46 +49,6 @@ impl Output {
                 .destination_failed(tried.record);
         }
         self.exhaust(exhausted);
-    }
-
-    /// Whether refused messages wait that get dead letters when their room is needed.
-    pub(in crate::runner) fn keeps_refused(&self) -> bool {
-        let limits = self.rounds.attribution.rules().limits;
-        limits.refused_give_way && self.rounds.refusals.keeps_messages()
-    }
-
-    /// Whether the output would take another message now, and has no write that could free room.
-    pub(in crate::runner) fn wants_message(&self) -> bool {
-        let is_busy = self.hold.is_active() || self.is_writing() || self.phase != Phase::Running;
-        !is_busy
-            && self
-                .scheduler
-                .wanted_for_trial(&self.queues)
-                .is_none_or(|wanted| wanted > 0)
-    }
-
-    /// Writes the oldest refused messages once more, and lets each get its dead letter if the sink
-    /// refuses it again. So a sink that has gone down meanwhile causes none.
-    pub(in crate::runner) fn let_refused_give_way(&mut self, limits: RoundLimits) {
-        let refused = self
-            .queues
-            .take_oldest_failed(TRIAL, |tried| tried.history.was_refused);
-        if refused.is_empty() {
-            return;
-        }
-        let mut work: Vec<_> = refused.into_iter().map(Work::from).collect();
-        // Most messages of a half-open flow have not been tried yet.
-        let untried = std::iter::from_fn(|| self.queues.lanes.take_one(End::Oldest));
-        work.extend(untried.take(TRIAL - work.len()));
-        work.sort_by_key(|work| work.envelope().identity());
-        warn!(
-            most = work.len(),
-            "the refused messages leave no room for newer ones: jetsink dead-letters the oldest of \
-             them, unless the sink now stores them"
-        );
-        self.rounds.refusals.allow_dead_letters();
-        self.is_round_exclusive = true;
-        self.start(Ready::out_of_turn(work), Purpose::Retry, limits);
     }
 
     /// Takes the records for the trials of failing destinations, if any is due.
@@ -192,11 +146,13 @@ impl Output {
         let rules = attribution.rules();
         let deadline = first_deadline(&self.queues, &attribution.write_stats.lock(), &rules);
         match (rules.limits.exemption, deadline) {
-            (Some(exemption), _) => Some(PauseEnd::Exempt(exemption)),
+            (Some(exemption), _) => Some(PauseEnd::NoLimit(Some(exemption))),
             (None, Some(deadline)) => Some(PauseEnd::Limit(deadline)),
             // The experiment is still gathering evidence, and will end the pause by itself.
             (None, None) if self.has_undecided_record() => None,
-            (None, None) => Some(PauseEnd::NoLimit),
+            // The error of a refused record says when its wait ends.
+            (None, None) if self.queues.failed().any(|retry| retry.history.was_refused) => None,
+            (None, None) => Some(PauseEnd::NoLimit(None)),
         }
     }
 

@@ -1,10 +1,9 @@
 //! The breaker stops the flow while too many messages are rejected, and makes sure that this pause
 //! ends (adr/0015).
 //!
-//! Two counts can open it. With `dead_letter.breaker` the dead letters of further rejections are
-//! withheld (`dead_letters/rejections.rs`). Without that setting further refused messages wait for
-//! the sink (`refusals.rs`). Either way the messages that are kept can leave no room for newer
-//! ones, which could show that the cause is gone. Then the oldest few must give way.
+//! This is `dead_letter.breaker`; without that setting, `refusals.rs` applies. While the breaker is
+//! open, dead letters are withheld (`dead_letters/rejections.rs`). Their messages can leave no room
+//! for newer ones, which could show that the cause is gone. Then the oldest few must give way.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +28,7 @@ const BACKOFF: Backoff = Backoff {
     jitter: 0.5,
 };
 
-/// The pauses that rejected and refused messages cause.
+/// The pauses that rejected messages cause.
 #[derive(Debug)]
 pub(in crate::runner) struct Breaker {
     /// The pause of `dead_letter.breaker`. Its trial checks and writes a few new messages.
@@ -133,6 +132,7 @@ impl Breaker {
                 "enough messages pass the checks again: jetsink pulls normally and publishes the dead letters that it withheld"
             );
             self.rejections.close();
+            self.starvation = Circuit::default();
             self.detail = None;
             self.context.metrics.breaker_open.set(0);
             self.parking.wake_publisher.notify_one();
@@ -148,29 +148,18 @@ impl Breaker {
         Some(TrialResult::Failed)
     }
 
-    /// Notes whether the flow `is_starved`: messages wait at the server, and those that are kept
-    /// here leave no room for them. Returns whether the oldest kept messages must give way now.
-    pub(in crate::runner) fn must_make_room(&mut self, is_starved: bool, now: Instant) -> bool {
-        if !is_starved {
-            return false;
+    /// Publishes the oldest withheld dead letters, at growing intervals, while a trial gets no message.
+    pub(in crate::runner) fn make_room(&mut self, now: Instant) {
+        if !self.rejections.is_half_open() {
+            return;
         }
         if self.starvation.is_closed() {
             self.starvation.open(now, backoff(&self.context.delays));
         }
-        let is_due = self.starvation.begin_trial(now);
-        if is_due {
-            self.starvation.open(now, backoff(&self.context.delays));
+        if !self.starvation.begin_trial(now) {
+            return;
         }
-        is_due
-    }
-
-    /// No message is kept any more, so the next lack of room begins with the shortest delay.
-    pub(in crate::runner) fn end_starvation(&mut self) {
-        self.starvation = Circuit::default();
-    }
-
-    /// Publishes the oldest withheld dead letters.
-    pub(in crate::runner) fn release_withheld(&self) {
+        self.starvation.open(now, backoff(&self.context.delays));
         info!(
             most = TRIAL,
             "the rejected messages that the open breaker holds back fill max_ack_pending: jetsink dead-letters the oldest of \

@@ -422,7 +422,7 @@ impl FailureAttribution {
             "the record is not committed"
         );
         match step {
-            Step::Refuse(refusal) => refusals::reject(&self.parking, &self.writer, record, refusal),
+            Step::Refuse(refusal) => refusals::reject(&self.parking, record, refusal),
             Step::Exhausted(history) => {
                 let attempts = history.case.counted();
                 match self

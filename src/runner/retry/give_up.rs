@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::scheduler::WRITES_OF_A_ROUND;
 use super::write_stats::{LimitReached, WriteStats};
-use crate::disposition::{Awaits, Cause, Rules};
+use crate::disposition::{Awaits, Cause, History, Rules};
 use crate::runner::delays::Delays;
 use crate::runner::queues::Queues;
 use crate::runner::work::{PendingRetry, Work};
@@ -154,22 +154,22 @@ impl WaitingRoom<'_> {
         self.queues.take_oldest_failed(most, gives_way)
     }
 
-    /// Makes the refused records due at once, since their next refusal gets them a dead letter.
-    pub(in crate::runner) fn retry_refused(&mut self) {
-        let refused = self
-            .queues
-            .take_failed_if(|tried| tried.history.was_refused);
-        for mut tried in refused {
-            // Their refusals no longer count against the sink or their destination.
+    /// Returns the refused records whose wait has ended to their lanes. They are written once more,
+    /// so that a sink that has gone down or was repaired meanwhile causes no dead letter.
+    pub(in crate::runner) fn retry_refused(&mut self, still_waits: impl Fn(u64) -> bool) {
+        let mut released = self.queues.take_failed_if(|retry| {
+            retry.history.was_refused && !still_waits(retry.record.identity().sequence)
+        });
+        for retry in &mut released {
+            // The refusals no longer count against the sink or the destination.
             self.write_stats.failures_in_a_row = 0;
             self.write_stats
                 .destinations
-                .forget(tried.record.destination());
-            tried.history.was_refused = false;
-            tried.history.awaits = Awaits::Delay;
-            tried.due = self.now;
-            self.queues.retries.push(tried);
+                .forget(retry.record.destination());
+            retry.history = History::default();
         }
+        self.queues
+            .put_back(released.into_iter().map(Work::from).collect());
     }
 
     /// Takes the records that the experiment has convicted, if no other record waits.

@@ -10,14 +10,16 @@
 //! | `breaker.rs` | too many messages are rejected | 16 new messages |
 //!
 //! `failure_attribution.rs` decides about each failed record, with the evidence in
-//! `write_stats.rs`. `refusals.rs` does so for the records that the sink refuses. `give_up.rs` ends
-//! waits, `verdicts.rs` makes their dead letters, and `wait_report.rs` tells the operator.
+//! `write_stats.rs`. `refusals.rs` and `mass_refusal.rs` do so for the records that the sink
+//! refuses. `give_up.rs` ends waits, `verdicts.rs` makes their dead letters, and `wait_report.rs`
+//! tells the operator.
 
 mod breaker;
 mod circuit;
 mod failure_attribution;
 mod give_up;
 mod hold;
+mod mass_refusal;
 mod refusals;
 mod scheduler;
 mod verdicts;
@@ -28,7 +30,7 @@ pub(super) use self::breaker::{Breaker, TRIAL, TrialResult};
 pub(super) use self::failure_attribution::{Assessment, FailureAttribution, Write};
 pub(super) use self::give_up::{WaitingRoom, Witnesses, first_deadline, lacks_witness};
 pub(super) use self::hold::{Change, Hold, HoldReason};
-pub(super) use self::refusals::{Failed, Refusals};
+pub(super) use self::refusals::{Failed, Refusals, RoundRefusals};
 pub(super) use self::scheduler::{RetryScheduler, RoundResult};
 pub(super) use self::verdicts::Exhaustion;
 pub(super) use self::wait_report::{PauseEnd, WaitReport};

@@ -391,6 +391,10 @@ fn return_to_lanes(queues: &mut Queues, now: Instant, is_ready: impl Fn(&Pending
 
 /// Whether the next try is worth more than the last one.
 fn has_reason_to_retry(history: &History, health: SinkHealth) -> bool {
+    if history.was_refused {
+        // Until its wait ends, a refused record takes part only in trials.
+        return false;
+    }
     history.cause() == Some(Cause::PartitionDown)
         || history.awaits == Awaits::Delay
         || history.has_seen_success(health.successes)

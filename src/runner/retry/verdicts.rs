@@ -61,18 +61,11 @@ impl Verdicts {
             LookupResult::NoResponse(record) => return Exhaustion::Undecided(record),
             LookupResult::Absent(record) => record,
         };
-        warn!(
-            stream_sequence = record.identity().sequence,
-            subject = record.envelope().subject,
-            attempts,
-            error,
-            "the sink keeps failing for this message while it stores others, so it needs a dead letter"
-        );
         let detail = format!(
             "{attempts} attempts failed while the sink worked for others; the last: {error}"
         );
-        self.parking
-            .reject(record.reject(rejection(ReasonCode::AttemptsExhausted, detail)));
+        let rejected = record.reject(rejection(ReasonCode::AttemptsExhausted, detail));
+        self.parking.log_and_reject(Event::Exhausted, rejected);
         Exhaustion::Rejected
     }
 
@@ -84,9 +77,7 @@ impl Verdicts {
             self.take_error(&record)
         );
         let rejected = record.reject(rejection(ReasonCode::DestinationFailed, detail));
-        self.parking
-            .log(Event::Rejected, rejected.envelope(), rejected.rejection());
-        self.parking.reject(rejected);
+        self.parking.log_and_reject(Event::Rejected, rejected);
     }
 
     /// Gives up on a record that the operator has listed in `delivery.dead_letter_sequences`.

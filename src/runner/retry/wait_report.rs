@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tracing::warn;
 
+use crate::base::clock::Clock;
 use crate::disposition::Exemption;
 use crate::disposition::backpressure::Pacer;
 use crate::runner::context::Context;
@@ -29,10 +30,8 @@ pub(in crate::runner) struct WaitReport {
 pub(in crate::runner) enum PauseEnd {
     /// `delivery.give_up_after`, at this time.
     Limit(Instant),
-    /// Only the destination, since the limit does not apply as it is set.
-    NoLimit,
-    /// Only the destination, whatever the limit is.
-    Exempt(Exemption),
+    /// Only the destination, since the limit is not set for this failure, or cannot apply.
+    NoLimit(Option<Exemption>),
 }
 
 impl WaitReport {
@@ -75,7 +74,7 @@ impl WaitReport {
         let has_cause = summary.text.is_some() || summary.has_partition_down;
         let room = unacked.waiting_room_if_full().filter(|_| has_cause);
         let pause = pause.filter(|_| has_cause);
-        let pause = pause.map(|end| self.describe(end, now));
+        let pause = pause.map(|end| self.describe(end));
         let remedy = room.and_then(|room| room.needed_ack_pending).map(|needed| format!("the durable's max_ack_pending limits how many messages can wait: raise it to {needed}"));
         let parts: Vec<_> = summary
             .text
@@ -89,34 +88,43 @@ impl WaitReport {
         summary.unlogged.iter().for_each(log);
     }
 
-    fn describe(&mut self, end: PauseEnd, now: Instant) -> String {
+    fn describe(&mut self, end: PauseEnd) -> String {
         if let Some((_, text)) = self.pause.as_ref().filter(|(known, _)| *known == end) {
             return text.clone();
         }
         let until = match end {
             PauseEnd::Limit(deadline) => {
-                let time = self.context.clock.now().plus(deadline.duration_since(now));
-                let time = time.strftime("%Y-%m-%dT%H:%M:%SZ").unwrap_or_default();
+                let time = time_of(deadline, &*self.context.clock);
                 format!(
                     "until {time}, when delivery.give_up_after makes dead letters of them if the sink \
                      stores other messages"
                 )
             }
-            PauseEnd::NoLimit => {
-                "without a limit; set delivery.give_up_after to a duration to limit the pause".into()
-            }
-            PauseEnd::Exempt(Exemption::Strict) => {
-                "without a limit: delivery.give_up_after does not apply with delivery.strict".into()
-            }
-            PauseEnd::Exempt(Exemption::WouldLoseBody) => {
-                "without a limit: delivery.give_up_after applies only if dead_letter.subject is set, \
-                 and the dead letters or the stream keep every body"
-                    .into()
-            }
+            PauseEnd::NoLimit(exemption) => without_limit(exemption).into(),
         };
         let text = format!("the waiting messages fill the memory, so the flow pauses {until}");
         self.pause = Some((end, text.clone()));
         text
+    }
+}
+
+/// A deadline as a date and time.
+pub(super) fn time_of(deadline: Instant, clock: &dyn Clock) -> String {
+    let time = clock.now().plus(deadline.duration_since(Instant::now()));
+    time.strftime("%Y-%m-%dT%H:%M:%SZ").unwrap_or_default()
+}
+
+/// Says that a wait has no limit, and why.
+pub(super) const fn without_limit(exemption: Option<Exemption>) -> &'static str {
+    match exemption {
+        None => "without a limit; set delivery.give_up_after to a duration to limit the pause",
+        Some(Exemption::Strict) => {
+            "without a limit: delivery.give_up_after does not apply with delivery.strict"
+        }
+        Some(Exemption::WouldLoseBody) => {
+            "without a limit: delivery.give_up_after applies only if there is a dead-letter stream, \
+             and that stream (with discard new) or the source keeps every body"
+        }
     }
 }
 

@@ -5,6 +5,7 @@ mod destinations;
 mod endpoints;
 mod nginx;
 mod partial_outages;
+mod refusals;
 mod tables;
 mod waiting;
 

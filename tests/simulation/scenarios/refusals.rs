@@ -7,7 +7,7 @@ use jetsink::runner::DeliverySettings;
 use jetsink::testing::model_stream::DurableConfig;
 use jetsink::testing::{Conduct, RecordFault};
 
-use super::{publish, until};
+use super::{is_ready, publish, until};
 use crate::world::{Setup, World};
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -36,22 +36,51 @@ fn world(burst: usize, change: impl FnOnce(&mut DeliverySettings)) -> World {
     world
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_sink_that_refuses_everything_costs_few_dead_letters_an_hour() {
-    let mut world = world(2000, |_| {});
-    world.pass(HOUR).await;
-    let first = world.server.dead_letters().len();
-    world.pass(HOUR).await;
-    let second = world.server.dead_letters().len() - first;
-    println!("{first} dead letters in the first hour, {second} in the second");
-    assert!((200..450).contains(&first) && (150..350).contains(&second));
-
-    world.warehouses[0].set_conduct(Conduct::DownToWrites);
-    for sequence in 1..=2000 {
+fn repair(world: &World, burst: u64) {
+    for sequence in 1..=burst {
         world.warehouses[0].set_record_fault(sequence, None);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_default_wait_is_ten_minutes_and_only_a_stored_message_restores_readiness() {
+    let mut world = world(2000, |_| {});
+    world.pass(10 * MINUTE - Duration::from_secs(1)).await;
+    assert_eq!(world.server.dead_letters().len(), 16);
+    world.pass(MINUTE / 4).await;
+    assert_eq!(world.server.dead_letters().len(), 2000);
     world.pass(HOUR).await;
-    assert_eq!(world.server.dead_letters().len(), first + second);
+    assert!(!is_ready(&world, 0));
+    publish(&world, 1);
+    until(&mut world, MINUTE, "ready", |world| is_ready(world, 0)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_repair_during_the_wait_stores_the_waiting_messages() {
+    let mut world = world(300, |_| {});
+    world.pass(5 * MINUTE).await;
+    repair(&world, 300);
+    world.pass(2 * MINUTE).await;
+    assert_eq!(world.warehouses[0].len(), 284);
+    assert!(is_ready(&world, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_outage_that_outlasts_the_wait_causes_no_dead_letter() {
+    for conduct in [
+        Conduct::Down,
+        Conduct::DownToWrites,
+        Conduct::Transient { probe_passes: true },
+    ] {
+        let mut world = world(300, |_| {});
+        world.pass(5 * MINUTE).await;
+        world.warehouses[0].set_conduct(conduct);
+        world.pass(HOUR).await;
+        assert_eq!(world.server.dead_letters().len(), 16, "{conduct:?}");
+        world.warehouses[0].set_conduct(Conduct::Works);
+        world.pass(2 * MINUTE).await;
+        assert_eq!(world.server.dead_letters().len(), 300, "{conduct:?}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -69,8 +98,9 @@ async fn give_up_after_lets_refused_messages_leave_at_full_speed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn never_and_strict_keep_the_pause() {
-    let changes: [fn(&mut DeliverySettings); 2] = [
+async fn never_strict_and_the_order_of_keys_keep_the_pause() {
+    let changes: [fn(&mut DeliverySettings); 3] = [
+        |delivery| delivery.partial_outages.needs_key_order = true,
         |delivery| delivery.give_up_after = Some(GiveUpAfter::Never),
         |delivery| delivery.strict = true,
     ];

@@ -17,14 +17,15 @@ use crate::base::clock::Timestamp;
 use crate::base::subject::{LONGEST_SUBJECT, is_service};
 use crate::config::parse_duration;
 use crate::message::envelope::{
-    Headers, ORIGIN_HEADERS, ORIGINAL_ID_HEADER, Origin, REDRIVE_ID, is_command, is_id_of_jetsink,
+    Headers, ORIGIN_HEADERS, ORIGINAL_ID_HEADER, Origin, REDRIVE_COUNT_HEADER, REDRIVE_ID,
+    is_command, is_id_of_jetsink,
 };
 use crate::operations::dead_letters::Kept;
 use crate::operations::message::Message;
 
 pub(crate) const DEFAULT_MAX_REDRIVES: u64 = 3;
 /// How often a message was redriven.
-pub(super) const COUNT: &str = "Jetsink-Redrive-Count";
+pub(super) const COUNT: &str = REDRIVE_COUNT_HEADER;
 const RENAMED: &str = "Jetsink-Original-";
 pub(super) const MESSAGE_ID: &str = "Nats-Msg-Id";
 const SCHEDULE: &str = "Nats-Schedule";

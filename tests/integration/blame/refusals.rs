@@ -1,0 +1,61 @@
+//! An endpoint fails a long run of messages.
+
+use axum::http::StatusCode;
+use axum::response::IntoResponse as _;
+
+use super::http_settings;
+use crate::harness::{Daemon, Endpoint, Rig, RigPlan, small};
+
+const RUN: usize = 300;
+
+/// A daemon whose memory is too small for the run of messages that get this status.
+async fn start(plan: RigPlan, status: StatusCode) -> (Rig, Endpoint, Daemon) {
+    let endpoint = Endpoint::start();
+    endpoint.answer(move |request| match request.body == "\"bad\"" {
+        true => status.into_response(),
+        false => StatusCode::OK.into_response(),
+    });
+    let rig = plan.durable("max_ack_pending", 60).start().await;
+    let bodies = vec![b"\"bad\"".to_vec(); RUN];
+    rig.client.publish_many("src.a", bodies).await;
+    let mut settings = http_settings(&rig, &endpoint.url());
+    settings
+        .set("delivery.give_up_after", "1s")
+        .set("delivery.retry.max", "1s");
+    (rig, endpoint, Daemon::start(&settings, &[]))
+}
+
+#[tokio::test]
+async fn refused_messages_leave_after_the_limit_with_few_log_lines() {
+    let (rig, endpoint, mut daemon) = start(RigPlan::patient(), StatusCode::BAD_REQUEST).await;
+    rig.drained().await;
+    assert_eq!(rig.dead_letters().await.len(), RUN);
+    daemon.not_ready_because("jetsink dlq redrive").await;
+    rig.client.publish_many("src.a", small(1)).await;
+    daemon.ready().await;
+    assert_eq!(endpoint.accepted().len(), 1);
+    let log = daemon.log_after_stop().await;
+    assert!(log.lines().count() < RUN / 2, "{log}");
+}
+
+#[tokio::test]
+async fn the_wait_has_no_limit_while_the_dead_letter_stream_would_evict_the_only_copy() {
+    let plan = RigPlan::patient()
+        .source("retention", "workqueue")
+        .dead_letters("discard", "old")
+        .dead_letters("max_msgs", 100);
+    let (rig, _endpoint, mut daemon) = start(plan, StatusCode::BAD_REQUEST).await;
+    daemon.not_ready_because("without a limit").await;
+    for _ in 0..3 {
+        daemon
+            .counts_again("jetsink_waiting_age_seconds", &[])
+            .await;
+    }
+    assert!(rig.dead_letters().await.len() <= 16);
+
+    rig.client
+        .update_stream(&RigPlan::patient().dead_letters)
+        .await;
+    rig.drained().await;
+    assert_eq!(rig.dead_letters().await.len(), RUN);
+}
