@@ -348,7 +348,7 @@ fn verdict(
         Ok(flow) => {
             let count = flow.waiting;
             let verb = if count == 1 { "waits" } else { "wait" };
-            let age = about(", for at most", flow.behind_seconds);
+            let age = about(", with an age of up to", flow.behind_seconds);
             let end = about(
                 "; done in about",
                 flow.caught_up_in_seconds.filter(|_| reasons.is_empty()),

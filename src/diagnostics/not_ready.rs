@@ -78,15 +78,18 @@ conditions! {
         DeadLetterUnavailable = "dead_letter_unavailable" {
             title: "Dead letters cannot be stored",
             part: DeadLetters,
-            remedy: "Check that the dead-letter stream exists, has room, is not sealed and \
-                captures the subject.",
+            remedy: "Create a missing stream with jetsink dlq init. Make room in a full one with \
+                jetsink dlq redrive or discard, or raise its limit. Otherwise rejected messages \
+                fill the memory, and the flow stops.",
         },
         /// A message was rejected and there is no dead-letter subject. The message stays on its
         /// stream.
         DeadLetterNotConfigured = "dead_letter_not_configured" {
             title: "No dead-letter subject is set",
             part: DeadLetters,
-            remedy: "Set dead_letter.subject, run jetsink dlq init, and restart jetsink.",
+            remedy: "Set dead_letter.subject, run jetsink dlq init, and restart jetsink. Without a \
+                file, only run the command that jetsink printed at its start. Otherwise rejected \
+                messages fill the memory, and the flow stops.",
         },
         /// [The breaker](docs/internals/guarantees.md#the-breaker) is open. jetsink pulls only an
         /// occasional sample.

@@ -19,6 +19,7 @@ use tokio::time::{Instant, sleep_until};
 use tracing::{debug, error, info, warn};
 
 use super::parking::{Backlog, Incoming, Parking};
+use crate::base::log_throttle::LogThrottle;
 use crate::delivery::{DeadLetterError, DeadLettered, Rejected};
 use crate::diagnostics::NotReady;
 use crate::message::envelope::Identity;
@@ -117,6 +118,7 @@ pub(in crate::runner) struct PublishQueue {
     repeats: Pace,
     /// The parking limit is reached and has been logged.
     is_parking_full: bool,
+    letter_problem_log: LogThrottle<1>,
     parking: Arc<Parking>,
     context: Arc<Context>,
 }
@@ -138,6 +140,7 @@ impl PublishQueue {
             first_tries: pace(),
             repeats: pace(),
             is_parking_full: false,
+            letter_problem_log: LogThrottle::default(),
             parking: Arc::clone(parking),
             context: Arc::clone(context),
         }
@@ -345,8 +348,8 @@ impl PublishQueue {
         let was_failing = self.is_stream_failing();
         let failures_now = failures.saturating_add(1);
         let delay = if let Some(delay) = fixed_delay {
-            // Logged once for each dead letter. Readiness keeps reporting it.
-            if failures == 0 {
+            // Logged at most once for each dead letter. Readiness keeps reporting it.
+            if failures == 0 && self.letter_problem_log.is_due() {
                 let subject = &rejected.envelope().subject;
                 error!(stream_sequence = sequence, subject, %error, "dead_letter_publish_failed: the message stays on its stream, and jetsink tries again later");
             }

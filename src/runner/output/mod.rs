@@ -14,6 +14,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
+use tracing::info;
 
 pub(super) use self::admit::Checker;
 use self::handover::Handover;
@@ -558,6 +559,15 @@ impl Output {
     fn start_giving_back(&mut self, work: Vec<Work>, redelivery: Redelivery) {
         if work.is_empty() {
             return;
+        }
+        if self.phase != Phase::Running {
+            let sequences = work.iter().map(|work| work.envelope().stream_sequence);
+            info!(
+                count = work.len(),
+                first_sequence = sequences.clone().min(),
+                last_sequence = sequences.max(),
+                "jetsink stops and returns unstored messages to the server; no alarm follows if the stream removes them before the next start"
+            );
         }
         self.giving_back += 1;
         let settler = Arc::clone(&self.rounds.settler);

@@ -5,7 +5,14 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 use super::Output;
+use crate::disposition::Cause;
 use crate::runner::retry::HoldReason;
+
+/// Messages with unclear errors can fill the memory, and then no good message can show that the
+/// sink works.
+const UNCLEAR_RUN: &str = "jetsink waits as in an outage. If the messages are wrong instead, \
+    restart it with a policy that rejects them or, for an HTTP endpoint, with their status as a \
+    refusal: statuses = { 500 = \"refused\" }";
 
 /// What the output is doing. A hold and the restriction to trials can overlap.
 #[derive(Clone, Copy, Debug)]
@@ -128,7 +135,12 @@ impl Output {
             let seems_down = self.scheduler.health().seems_down || self.rounds.refusals.is_open();
             // The failed messages may have gone to other daemons.
             let still_fails = seems_down && self.may_fail_again();
-            still_fails.then(|| self.scheduler.last_error()).flatten()
+            let error = self.scheduler.last_error().filter(|_| still_fails)?;
+            let mut causes = self.queues.failed().map(|tried| tried.history.cause());
+            if causes.any(|cause| cause == Some(Cause::Unclear)) {
+                return Some(format!("{error}; {UNCLEAR_RUN}").into());
+            }
+            Some(error)
         })
     }
 }

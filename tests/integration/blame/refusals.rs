@@ -4,7 +4,7 @@ use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
 
 use super::http_settings;
-use crate::harness::{Daemon, Endpoint, Rig, RigPlan, small};
+use crate::harness::{Daemon, Endpoint, Rig, RigPlan, eventually, small};
 
 const RUN: usize = 300;
 
@@ -58,4 +58,27 @@ async fn the_wait_has_no_limit_while_the_dead_letter_stream_would_evict_the_only
         .await;
     rig.drained().await;
     assert_eq!(rig.dead_letters().await.len(), RUN);
+}
+
+#[tokio::test]
+async fn a_run_of_status_500_names_the_way_out() {
+    let (rig, endpoint, mut daemon) =
+        start(RigPlan::patient(), StatusCode::INTERNAL_SERVER_ERROR).await;
+    daemon.not_ready_because("statuses = { 500").await;
+    let log = daemon.log_after_stop().await;
+    assert!(log.contains("returns unstored messages"), "{log}");
+    assert_eq!(rig.dead_letters().await, [0; 0]);
+
+    let mut settings = http_settings(&rig, &endpoint.url());
+    settings
+        .set("delivery.give_up_after", "1s")
+        .set("sink.http.statuses.500", "refused");
+    let _daemon = Daemon::start(&settings, &[]);
+    eventually("the run leaves", async || {
+        let letters = rig.dead_letters().await.len();
+        (letters > RUN / 2)
+            .then_some(())
+            .ok_or_else(|| letters.to_string())
+    })
+    .await;
 }
