@@ -73,6 +73,7 @@ impl Settings {
             consumer: self.consumer.of_partition(partition),
             delivery: self.delivery.clone(),
             dead_letter: self.dead_letter.clone(),
+            awaited_dead_letter: self.awaited_dead_letter.clone(),
             gate: self.gate.clone(),
             sink: Box::new(sink.clone()),
             rule_context: self.rule_context.clone(),

@@ -30,6 +30,8 @@ pub struct Settings {
     pub delivery: DeliverySettings,
     /// `[dead_letter]`; `None` = rejected messages stay on the stream.
     pub dead_letter: Option<PublisherSettings>,
+    /// Without `dead_letter`: where dead letters go once a stream captures their subject.
+    pub awaited_dead_letter: Option<Box<PublisherSettings>>,
     /// `[message_metadata]`, `[message_authenticity]`, `[size_policy]`, `[pre_sink_policy]`,
     /// `[transform]`, `[encryption]`.
     pub gate: GateSettings,

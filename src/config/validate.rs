@@ -125,6 +125,7 @@ pub(super) fn validate(
         consumer,
         delivery,
         dead_letter,
+        awaited_dead_letter: None,
         gate: GateSettings {
             authenticity,
             size: size_policy,

@@ -17,9 +17,9 @@ use crate::disposition::{Death, LeftBehind};
 use crate::jetstream::api::limit;
 use crate::jetstream::preflight::DestinationHistory;
 use crate::nats::{
-    AdvisoryMemory, AdvisoryReader, BindPlan, BoundConsumer, Connection, IsolatingSource,
-    LetterEncryption, NatsAcker, NatsError, NatsPublisher, NoDeadLetters, OwnPulls, PullSettings,
-    Quarantine, Watched, advisory_durable, bind,
+    AdvisoryMemory, AdvisoryReader, AwaitedPublisher, BindPlan, BoundConsumer, Connection,
+    IsolatingSource, LetterEncryption, NatsAcker, NatsError, NatsPublisher, NoDeadLetters,
+    OwnPulls, PullSettings, Quarantine, Watched, advisory_durable, bind,
 };
 use crate::runner::{Binding, Durable};
 use crate::sinks::DestinationCheck;
@@ -254,11 +254,17 @@ impl<'a> Binder<'a> {
         bound: &BoundConsumer,
         tasks: &mut JoinSet<()>,
     ) -> Result<Arc<dyn DeadLetterPublisher>, NatsError> {
-        let Some(settings) = &self.settings.dead_letter else {
+        let awaited = self.settings.awaited_dead_letter.as_deref();
+        let Some(settings) = self.settings.dead_letter.as_ref().or(awaited) else {
             return Ok(Arc::new(NoDeadLetters));
         };
         let publisher = NatsPublisher::new(bound, settings.clone(), self.sink.name());
         let publisher = Arc::new(publisher.with_encryption(Arc::clone(&self.letter_encryption)));
+        if self.settings.dead_letter.is_none() {
+            let publisher = Arc::new(AwaitedPublisher::new(publisher));
+            tasks.spawn(Arc::clone(&publisher).watch());
+            return Ok(publisher);
+        }
         match publisher.look().await {
             // The dead-letter stream was usable when jetsink started, and broke later. So jetsink
             // stores good messages, keeps rejected ones waiting, and is not ready.

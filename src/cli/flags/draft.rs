@@ -107,29 +107,22 @@ impl Draft {
 
     /// The configuration for this process, with the secrets of the flags.
     pub(in crate::cli) fn for_run(&self) -> Text {
-        self.write(Secrets::Inline, true)
-    }
-
-    /// The same for a server without a dead-letter stream: rejected messages stay on their stream.
-    pub(in crate::cli) fn for_run_without_dead_letters(&self) -> Text {
-        self.write(Secrets::Inline, false)
+        self.write(Secrets::Inline)
     }
 
     /// The configuration for a file, without secrets.
     pub(in crate::cli) fn for_file(&self) -> Text {
-        self.write(Secrets::InVariables, true)
+        self.write(Secrets::InVariables)
     }
 
-    fn write(&self, secrets: Secrets, has_dead_letters: bool) -> Text {
+    fn write(&self, secrets: Secrets) -> Text {
         let mut text = Text::default();
         text.comment("A pipeline of jetsink. `jetsink show-config` lists every setting.");
         self.server.write(&mut text, secrets);
         self.write_consumer(&mut text);
-        if has_dead_letters {
-            text.section("dead_letter");
-            text.comment("Rejected messages go here. `jetsink dlq init` creates their stream.");
-            text.set("--dead-letter", "subject", self.dead_letter.as_str());
-        }
+        text.section("dead_letter");
+        text.comment("Rejected messages go here. `jetsink dlq init` creates their stream.");
+        text.set("--dead-letter", "subject", self.dead_letter.as_str());
         text.section("admin");
         text.comment("For `jetsink status`, the status page and metrics.");
         match &self.admin {

@@ -84,11 +84,9 @@ impl Draft {
     /// The pipeline that `jetsink run` makes of the same flags.
     pub(in crate::cli) fn settings(mut self) -> Result<crate::config::Settings, ExitCode> {
         let survey = self.survey()?.map_err(|error| error.report())?;
-        let text = match survey.dead_letter_stream {
-            Some(_) => self.for_run(),
-            None => self.for_run_without_dead_letters(),
-        };
-        Ok(text.load()?.settings)
+        let mut settings = self.for_run().load()?.settings;
+        survey.await_missing_dead_letter_stream(&mut settings);
+        Ok(settings)
     }
 
     /// Checks the flags, and compares them with the server.
@@ -180,6 +178,16 @@ async fn first_unsettled_before(
 }
 
 impl Survey {
+    /// Lets a pipeline run without dead letters until their stream exists.
+    pub(in crate::cli) fn await_missing_dead_letter_stream(
+        &self,
+        settings: &mut crate::config::Settings,
+    ) {
+        if self.dead_letter_stream.is_none() {
+            settings.awaited_dead_letter = settings.dead_letter.take().map(Box::new);
+        }
+    }
+
     async fn read(
         connection: &Connection,
         settings: &Settings,

@@ -13,14 +13,8 @@ use crate::config::{Loaded, Settings};
 /// Checks the flags at the server, describes the pipeline on standard error, and loads it.
 pub(super) fn prepare(mut draft: Draft) -> Result<Loaded, ExitCode> {
     let survey = draft.survey()?.map_err(|error| error.report())?;
-    let text = match survey.dead_letter_stream {
-        Some(_) => draft.for_run(),
-        None => draft.for_run_without_dead_letters(),
-    };
-    let mut loaded = text.load()?;
-    // `describe_dead_letters` says the same, with the remedy.
-    let warnings = &mut loaded.settings.warnings;
-    warnings.retain(|warning| !warning.starts_with("dead_letter: not configured"));
+    let mut loaded = draft.for_run().load()?;
+    survey.await_missing_dead_letter_stream(&mut loaded.settings);
     output::to_stderr(&describe_pipeline(&loaded.settings, &survey));
     draft.warn_of_destination();
     output::to_stderr(&describe_dead_letters(&draft, &survey));
@@ -67,8 +61,8 @@ fn describe_dead_letters(draft: &Draft, survey: &Survey) -> String {
         flags.push(("--replicas", survey.stream.num_replicas.to_string()));
     }
     format!(
-        "A rejected message stays unacknowledged until you create a dead-letter stream and start \
-         again:\n{}",
+        "A rejected message stays unacknowledged until you create a dead-letter stream, and many \
+         of them stop the flow. You can create it while jetsink runs:\n{}",
         draft.dlq_command("init", &flags)
     )
 }

@@ -1,5 +1,6 @@
 //! The dead-letter stream: how it is verified, watched and published to.
 
+pub(super) mod awaited;
 pub(super) mod encryption;
 mod loop_rate_limiter;
 pub(super) mod publish;

@@ -141,10 +141,6 @@ impl Parking {
         self.state.lock().troubles.insert(reason, detail.into());
     }
 
-    pub(super) fn end_trouble(&self, reason: NotReady) {
-        self.state.lock().troubles.remove(&reason);
-    }
-
     pub(super) fn end_all_troubles(&self) {
         self.state.lock().troubles.clear();
     }

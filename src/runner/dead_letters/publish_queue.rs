@@ -319,7 +319,7 @@ impl PublishQueue {
         self.first_tries.worked(now);
         self.repeats.worked(now);
         if self.failing == 0 {
-            self.parking.end_trouble(NotReady::DeadLetterUnavailable);
+            self.parking.end_all_troubles();
             self.parking.wake_loop();
         }
     }

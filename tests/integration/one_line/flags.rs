@@ -1,11 +1,13 @@
 //! What the flags stand for: the server, the durable, dead letters, and the file of `init`.
 
+use axum::http::StatusCode;
+use axum::response::IntoResponse as _;
 use jetsink::base::clock::{Clock as _, SystemClock};
 use rustix::process::Signal;
 use serde_json::json;
 
 use super::shell::{Shell, assert_ended, durable};
-use crate::harness::{Ran, ServerKind, eventually, sequences};
+use crate::harness::{Endpoint, Ran, ServerKind, eventually, sequences};
 
 #[tokio::test]
 async fn two_lines_run_side_by_side_in_the_selected_context_and_survive_sighup() {
@@ -151,4 +153,21 @@ async fn a_backfill_stores_nothing_from_before_its_absolute_start() {
 
     let age = format!("{line} --since 0s --until-end");
     assert_eq!(shell.run(&age).await.fine().lines().len(), 2);
+}
+
+#[tokio::test]
+async fn a_dead_letter_stream_that_is_created_later_is_used_without_a_restart() {
+    let shell = Shell::new(ServerKind::New).await;
+    let endpoint = Endpoint::start();
+    endpoint.answer(|_| StatusCode::BAD_REQUEST.into_response());
+    shell.publish("orders.new", 3).await;
+    let job = shell.start(&format!(
+        "exec jetsink run --stream ORDERS --durable w --to {}",
+        endpoint.url()
+    ));
+    job.logs("dead_letter_publish_failed").await;
+    let init = "jetsink dlq init --stream ORDERS_DLQ --subject dlq.orders";
+    shell.run(init).await.fine();
+    shell.client.drained("ORDERS", "w").await;
+    assert_eq!(shell.client.messages("ORDERS_DLQ").await.len(), 3);
 }
