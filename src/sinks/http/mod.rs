@@ -87,13 +87,17 @@ async fn send(
         return Ok(response);
     }
     // A token can be revoked before it expires.
-    let token = tokens.authorization(client, Some(&token)).await?;
-    request
-        .build(client)
-        .header(AUTHORIZATION, token)
-        .send()
-        .await
-        .map_err(web::no_response)
+    let renewed = tokens.authorization(client, Some(&token)).await?;
+    let response = if renewed == token {
+        response
+    } else {
+        let retry = request.build(client).header(AUTHORIZATION, renewed);
+        retry.send().await.map_err(web::no_response)?
+    };
+    if response.status() == StatusCode::UNAUTHORIZED {
+        tokens.note_futile_renewal().await;
+    }
+    Ok(response)
 }
 
 fn client(settings: &HttpSettings) -> Result<Client, Fault> {

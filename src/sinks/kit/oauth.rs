@@ -25,6 +25,9 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const RENEWAL_MARGIN: Duration = Duration::from_secs(60);
 /// Requests that wait for a token share its failure for this long, so that they do not all ask again.
 const FAILURE_MEMORY: Duration = Duration::from_millis(100);
+/// If a new token is refused too, the next renewal waits this long. The time doubles with each token.
+const MIN_RENEWAL_PAUSE: Duration = Duration::from_secs(5);
+const MAX_RENEWAL_PAUSE: Duration = Duration::from_secs(300);
 const FORM_ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'-')
     .remove(b'.')
@@ -120,6 +123,10 @@ struct Cached {
     token: Result<AccessToken, Fault>,
     /// `None`: until the endpoint refuses it.
     valid_until: Option<Instant>,
+    /// Until when a refusal does not replace this token.
+    kept_until: Option<Instant>,
+    /// How long this token is kept if it is refused although it is new.
+    renewal_pause: Duration,
 }
 
 impl OAuth2Settings {
@@ -193,7 +200,7 @@ impl Tokens {
         Ok(self.token(client, refused).await?.header)
     }
 
-    /// A token that is still valid, and is not the one with the header `refused`.
+    /// A token that is still valid. It replaces the token with the header `refused`, unless that is kept.
     pub(in crate::sinks) async fn token(
         &self,
         client: &Client,
@@ -208,18 +215,44 @@ impl Tokens {
                 .token
                 .as_ref()
                 .is_ok_and(|token| Some(&token.header) == refused);
-            is_valid && !is_refused
+            let is_kept = cached
+                .kept_until
+                .is_some_and(|until| Instant::now() < until);
+            is_valid && (is_kept || !is_refused)
         });
         if let Some(cached) = usable {
             return cached.token.clone();
         }
         let fetched = timeout(REQUEST_TIMEOUT, self.fetch(client)).await;
         let fetched = fetched.unwrap_or(Err(TokenError::Timeout));
-        let cached = fetched.unwrap_or_else(|error| Cached {
-            token: Err(self.fault(&error)),
-            valid_until: Some(Instant::now() + FAILURE_MEMORY),
-        });
+        let (token, valid_until) = match fetched {
+            Ok((token, renew_at)) => (Ok(token), renew_at),
+            Err(error) => (
+                Err(self.fault(&error)),
+                Some(Instant::now() + FAILURE_MEMORY),
+            ),
+        };
+        let renewal_pause = match current.as_ref().filter(|last| last.kept_until.is_some()) {
+            Some(last) => (last.renewal_pause * 2).min(MAX_RENEWAL_PAUSE),
+            None => MIN_RENEWAL_PAUSE,
+        };
+        let cached = Cached {
+            token,
+            valid_until,
+            kept_until: None,
+            renewal_pause,
+        };
         current.insert(cached).token.clone()
+    }
+
+    /// Notes that a request was refused with a renewed token too. Then the token is not the cause, and
+    /// it is kept for a while, since issuers ration tokens.
+    #[cfg(any(feature = "http", feature = "iceberg"))]
+    pub(in crate::sinks) async fn note_futile_renewal(&self) {
+        if let Some(cached) = self.current.lock().await.as_mut() {
+            let until = Instant::now() + cached.renewal_pause;
+            cached.kept_until.get_or_insert(until);
+        }
     }
 
     fn fault(&self, error: &TokenError) -> Fault {
@@ -242,7 +275,8 @@ impl Tokens {
         Fault::sink_down(detail)
     }
 
-    async fn fetch(&self, client: &Client) -> Result<Cached, TokenError> {
+    /// Returns a new token, and when to renew it.
+    async fn fetch(&self, client: &Client) -> Result<(AccessToken, Option<Instant>), TokenError> {
         let asked_at = Instant::now();
         let response = self.request(client)?.send().await;
         let response = response.map_err(|error| TokenError::Connection(web::no_response(error)))?;
@@ -268,13 +302,11 @@ impl Tokens {
             .and_then(|life| life.as_u64().or_else(|| life.as_str()?.parse().ok()))
             .map(Duration::from_secs);
         let used_for = life.map(|life| life.saturating_sub(RENEWAL_MARGIN).max(life / 2));
-        Ok(Cached {
-            token: Ok(AccessToken {
-                header,
-                expires_at: life.and_then(|life| asked_at.checked_add(life)),
-            }),
-            valid_until: used_for.and_then(|time| asked_at.checked_add(time)),
-        })
+        let token = AccessToken {
+            header,
+            expires_at: life.and_then(|life| asked_at.checked_add(life)),
+        };
+        Ok((token, used_for.and_then(|time| asked_at.checked_add(time))))
     }
 
     fn request(&self, client: &Client) -> Result<RequestBuilder, TokenError> {

@@ -264,6 +264,15 @@ async fn an_access_token_is_kept_until_the_endpoint_refuses_it() {
         panic!("{failed:?}")
     };
     assert!(detail.ends_with("status 401 (invalid_client)"), "{detail}");
+
+    // If new tokens are refused too, their number grows only with the logarithm of the time.
+    std::fs::write(&secret, "s:cret").unwrap();
+    lowest_valid.store(u32::MAX, Ordering::SeqCst);
+    let sink = open(&endpoint.url(), &settings).await;
+    for sequence in 12..50 {
+        assert_eq!(write_now(&*sink, messages([sequence])).await.len(), 1);
+    }
+    assert!(issued.load(Ordering::SeqCst) <= 10);
 }
 
 #[tokio::test]

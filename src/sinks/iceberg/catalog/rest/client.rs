@@ -43,7 +43,13 @@ impl Client {
         let response = self.send_once(path, body, None).await?;
         match &response.authorization {
             Some(refused) if response.is_unauthenticated() => {
-                self.send_once(path, body, Some(refused)).await
+                let response = self.send_once(path, body, Some(refused)).await?;
+                if let Authentication::OAuth2(tokens) = &self.authentication
+                    && response.is_unauthenticated()
+                {
+                    tokens.note_futile_renewal().await;
+                }
+                Ok(response)
             }
             Some(_) | None => Ok(response),
         }
