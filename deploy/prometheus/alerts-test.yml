@@ -325,3 +325,24 @@ tests:
             exp_annotations:
               summary: "partition 0: Messages wait, and jetsink stores none."
               remedy: "Another client may have them: nats consumer report STREAM."
+  - interval: 1m
+    input_series:
+      - { series: 'jetsink_not_ready{instance="flows",reason="messages_waiting"}', values: '1x20' }
+      - { series: 'jetsink_consumer_pending_messages{instance="flows"}', values: '0x20' }
+      - { series: 'jetsink_in_hand_messages{instance="flows"}', values: '1x20' }
+      - { series: 'jetsink_waiting_messages{instance="flows"}', values: '1x20' }
+      - { series: 'jetsink_messages_committed_total{instance="flows"}', values: '0+1x20' }
+      - { series: 'jetsink_not_ready{instance="quiet",reason="messages_waiting"}', values: '1x20' }
+      - { series: 'jetsink_consumer_pending_messages{instance="quiet"}', values: '0x20' }
+      - { series: 'jetsink_in_hand_messages{instance="quiet"}', values: '1x20' }
+      - { series: 'jetsink_waiting_messages{instance="quiet"}', values: '1x20' }
+      - { series: 'jetsink_messages_committed_total{instance="quiet"}', values: '3x20' }
+      - { series: 'jetsink_not_ready{instance="stalls",reason="messages_waiting"}', values: '1x20' }
+      - { series: 'jetsink_consumer_pending_messages{instance="stalls"}', values: '9x20' }
+      - { series: 'jetsink_in_hand_messages{instance="stalls"}', values: '1x20' }
+      - { series: 'jetsink_waiting_messages{instance="stalls"}', values: '1x20' }
+      - { series: 'jetsink_messages_committed_total{instance="stalls"}', values: '3x20' }
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: JetsinkNotReady
+        exp_alerts: [{ exp_labels: { instance: stalls, reason: messages_waiting, severity: page }, exp_annotations: { summary: "jetsink is not ready: messages_waiting.", remedy: "Run jetsink status. docs/guides/troubleshooting.md explains messages_waiting." } }]

@@ -36,12 +36,20 @@ groups:
           summary: "No daemon reads durable {{ $labels.durable }} of stream {{ $labels.stream }} any more."
           remedy: "Find out why its pod, target or file is gone. If that was intended, silence this alert for a day."
       # One outage has several reasons. Each line applies only if no earlier line does, so only the cause pages.
+      # Waiting messages page only if they hold up others; JetsinkMessagesWait covers the rest.
       - alert: JetsinkNotReady
         expr: |
           jetsink_not_ready{reason="disconnected"} == 1
           or ignoring (reason) jetsink_not_ready{reason=~"no_quorum|consumer_gone|permission_denied"} == 1
           or ignoring (reason) jetsink_not_ready{reason=~"consumer_unbound|sink_down"} == 1
-          or ignoring (reason) jetsink_not_ready{reason!~"starting|draining"} == 1
+          or ignoring (reason) jetsink_not_ready{reason!~"starting|draining|messages_waiting"} == 1
+          or ignoring (reason) (
+            jetsink_not_ready{reason="messages_waiting"} == 1
+            and ignoring (reason) (
+              jetsink_consumer_pending_messages + jetsink_in_hand_messages - jetsink_waiting_messages
+              > increase(jetsink_messages_committed_total[5m])
+            )
+          )
         for: 2m
         labels: { severity: page }
         annotations:
