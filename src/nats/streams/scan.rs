@@ -243,7 +243,9 @@ impl Scan<'_> {
         let stream = &self.scanner.stream;
         if stream.config.max_msgs_per_subject > 0 && self.filter.is_some() {
             let state = Box::pin(self.present_state()).await?;
-            self.may_lack_keys = state.last_seq > stream.state.last_seq;
+            let removed = |state: &StreamState| state.last_seq.saturating_sub(state.messages);
+            self.may_lack_keys =
+                state.last_seq > stream.state.last_seq && removed(&state) > removed(&stream.state);
         }
         Ok(None)
     }
@@ -298,13 +300,28 @@ impl Scan<'_> {
             // Only the state after the read shows a purge during the read. If the request fails, a
             // page reads these messages again.
             let state = Box::pin(self.present_state()).await.ok()?;
-            self.is_overtaken |= state.first_seq > gap;
+            self.note_front(state.first_seq, gap, &mut messages);
         }
         self.next = next;
         Some(Batch {
             messages,
             inexact_subjects: Vec::new(),
         })
+    }
+
+    /// Compares the first `gap` of a batch with the stream's first sequence after the read.
+    fn note_front(&mut self, front: u64, gap: u64, batch: &mut Vec<StreamMessage>) {
+        if front <= gap {
+            return;
+        }
+        let reaches_front = batch.last().is_some_and(|last| last.sequence >= front);
+        if self.first_read.is_none() && reaches_front {
+            // A stream at its limit always removes messages during the first read. The scan then
+            // begins at the new front, from where it certainly has no hole.
+            batch.retain(|message| message.sequence >= front);
+        } else {
+            self.is_overtaken = true;
+        }
     }
 
     /// The first sequence of a range that the next batch passes over, if the scan continues at `next`.
@@ -363,7 +380,7 @@ impl Scan<'_> {
             filter: self.filter.as_deref(),
             limit: self.page_messages,
         };
-        let (page, present) = match scanner.pages.read_verified(&request, &outages).await {
+        let (mut page, present) = match scanner.pages.read_verified(&request, &outages).await {
             Err(NatsError::Api(ApiError::StreamNotFound)) => return Err(self.replaced()),
             result => result?,
         };
@@ -377,8 +394,9 @@ impl Scan<'_> {
             }
         }
         let next = page.next.unwrap_or_else(|| self.end());
-        let gap = self.gap_in(&page.messages, next);
-        self.is_overtaken |= gap.is_some_and(|gap| state.first_seq > gap);
+        if let Some(gap) = self.gap_in(&page.messages, next) {
+            self.note_front(state.first_seq, gap, &mut page.messages);
+        }
         self.next = next;
         let count = wide(page.messages.len());
         let bytes = wide(page.messages.iter().map(StreamMessage::weight).sum());
