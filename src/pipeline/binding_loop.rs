@@ -195,6 +195,7 @@ impl BindingLoop<'_> {
             Arc::clone(self.metrics),
             self.health.clone(),
             self.binder.comparison(),
+            self.runner.unstored(),
         );
         // The stream's state and its losses concern the application of a watched durable.
         let reads_stream = !self.settings.consumer.watches();

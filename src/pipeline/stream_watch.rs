@@ -13,8 +13,9 @@ use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::delivery::Sink;
 use crate::diagnostics::Warning;
 use crate::jetstream::api::{ConsumerInfo, StreamInfo, StreamSnapshot};
-use crate::jetstream::watch::{Report, Watch, may_be_overtaken};
+use crate::jetstream::watch::{Report, Watch, needs_next_message};
 use crate::nats::{ApiError, BoundConsumer};
+use crate::runner::Unstored;
 use crate::telemetry::{Health, Metrics, StreamLimit};
 
 /// After a denial the next request waits this long. The operator can grant the permission
@@ -42,6 +43,7 @@ pub(super) struct StreamWatch {
     metrics: Arc<Metrics>,
     health: Health,
     comparison: Arc<Comparison>,
+    unstored: Unstored,
     watch: Watch,
     began: Instant,
 }
@@ -53,6 +55,7 @@ impl StreamWatch {
         metrics: Arc<Metrics>,
         health: Health,
         comparison: Arc<Comparison>,
+        unstored: Unstored,
     ) -> Self {
         Self {
             bound,
@@ -60,6 +63,7 @@ impl StreamWatch {
             metrics,
             health,
             comparison,
+            unstored,
             watch: Watch::default(),
             began: Instant::now(),
         }
@@ -68,7 +72,7 @@ impl StreamWatch {
     /// Reads the durable at the start, before anything is pulled: only then it is still where the
     /// last run left it.
     pub(super) async fn read_before_first_pull(&mut self, sink: &dyn Sink) {
-        let Ok(Ok(snapshot)) = timeout(FIRST_READ_TIMEOUT, self.read()).await else {
+        let Ok(Ok(snapshot)) = timeout(2 * FIRST_READ_TIMEOUT, self.read()).await else {
             return;
         };
         let passed = snapshot.durable.delivered.stream_seq + 1
@@ -91,19 +95,8 @@ impl StreamWatch {
                 u64::MAX
             })
         };
-        let is_overtaken =
-            may_be_overtaken(&snapshot) && self.may_have_old_backlog(&snapshot.stream).await;
-        let mut report = self.watch.take_first(snapshot, in_sink);
-        if is_overtaken {
-            self.watch.note_overtaken(&mut report);
-        }
+        let report = self.watch.take_first(snapshot, in_sink);
         self.show_changes(&report);
-    }
-
-    /// True also if the stream cannot be read.
-    async fn may_have_old_backlog(&self, stream: &StreamInfo) -> bool {
-        let response = timeout(FIRST_READ_TIMEOUT, self.bound.has_old_backlog(stream)).await;
-        !matches!(response, Ok(Ok(false)))
     }
 
     /// Runs until it is dropped.
@@ -175,7 +168,7 @@ impl StreamWatch {
     }
 
     async fn read(&self) -> Result<StreamSnapshot, ApiError> {
-        let snapshot = self
+        let mut snapshot = self
             .bound
             .look_after(
                 self.watch.last(),
@@ -183,6 +176,15 @@ impl StreamWatch {
                 self.began.elapsed(),
             )
             .await?;
+        snapshot.unstored = self.unstored.sequences();
+        if self.watch.last().is_none() && needs_next_message(&snapshot) {
+            let response = timeout(
+                FIRST_READ_TIMEOUT,
+                self.bound.next_message(&snapshot.durable),
+            )
+            .await;
+            snapshot.next_message = response.ok().and_then(Result::ok).flatten();
+        }
         self.show(&snapshot.stream, &snapshot.durable);
         Ok(snapshot)
     }

@@ -23,3 +23,15 @@ pub(super) struct Context {
     /// Notified when a task has freed permits, or has changed something that stops the pulls.
     pub(super) wake_loop: Notify,
 }
+
+/// Shows other tasks which messages the runner has in memory and has not stored.
+#[derive(Debug)]
+pub(crate) struct Unstored(pub(super) Arc<Context>);
+
+impl Unstored {
+    /// The stream sequences, in ascending order.
+    pub(crate) fn sequences(&self) -> Vec<u64> {
+        let messages = self.0.unacked.not_stored();
+        messages.iter().map(|message| message.sequence).collect()
+    }
+}

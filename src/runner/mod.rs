@@ -73,6 +73,7 @@ mod work;
 mod writer;
 
 pub use self::binding::{Binding, Durable};
+pub(crate) use self::context::Unstored;
 pub use self::event_loop::Runner;
 pub(crate) use self::limits::WAITING_ROOM;
 pub use self::outcome::{Ended, RunError};

@@ -54,6 +54,11 @@ pub struct StreamSnapshot {
     pub delivered_before: u64,
     /// Sequences that are deleted between the first and the last. They are read only when their number has grown.
     pub deleted: Vec<u64>,
+    /// The sequences that this daemon has in memory and has not stored, in ascending order.
+    pub unstored: Vec<u64>,
+    /// The sequence and the time of the durable's next new message. It is read only for the first
+    /// snapshot, and only if the stream has removed messages.
+    pub next_message: Option<(u64, i64)>,
     /// The stream sequence at which the durable went on after somebody reset it; 0 for no reset since the last look.
     pub reset_to: u64,
     /// What the account uses of its limits; `None` when that cannot be read.

@@ -120,6 +120,8 @@ pub struct StreamState {
     pub last_seq: u64,
     /// When the first message was stored.
     pub first_ts: String,
+    /// When the last message was stored.
+    pub last_ts: String,
     pub num_deleted: u64,
     pub consumer_count: usize,
     /// The sequences that are gone; only when the request asks for them.

@@ -69,7 +69,7 @@ impl Census {
 }
 
 /// False also if the subjects that the stream stores are not known.
-fn covers_stream(filters: &[String], stream: &StreamConfig) -> bool {
+pub(super) fn covers_stream(filters: &[String], stream: &StreamConfig) -> bool {
     if stream.mirror.is_some() || !stream.sources.is_empty() {
         return false;
     }

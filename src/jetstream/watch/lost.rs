@@ -4,14 +4,17 @@
 //! a message leaves `num_pending` a moment before it appears in `delivered`. So a difference that
 //! only counters show must survive the next snapshot.
 
+use super::interest::covers_stream;
 use super::{Notice, Report, StreamSnapshot};
 use crate::diagnostics::Warning;
-use crate::jetstream::api::{StreamInfo, limit};
+use crate::jetstream::api::{StreamInfo, limit, nanoseconds};
 use crate::jetstream::preflight::percent;
 use crate::message::envelope::bucket_of;
 
 /// How many sequences one log line names at most.
 const NAMED: usize = 10;
+/// How many sequences of other clients' messages in flight are examined.
+const MAX_EXAMINED: usize = 100_000;
 /// From this percentage of a limit on, the limit can be what removes messages.
 const AT_LIMIT: u64 = 90;
 
@@ -22,12 +25,67 @@ pub(super) struct Losses {
     /// Differences of the counters at the last snapshot, which lag can still explain.
     suspected_vanished: u64,
     suspected_removed: u64,
-    /// The last sequence of the stream when the durable last had no backlog. A quiet filter leaves
-    /// the position of the durable far behind this one.
+    /// The sequence up to which the durable is known to have had no backlog. A quiet filter leaves
+    /// the position of the durable far behind this sequence.
     caught_up_to: u64,
+    known_gaps: KnownGaps,
+}
+
+/// Missing sequences ahead of the durable that raise no alarm when it passes them: they may be
+/// older than the durable, or were reported already.
+#[derive(Debug, Default)]
+struct KnownGaps {
+    /// An upper bound of their number.
+    count: u64,
+    /// The sequence up to which they can lie.
+    up_to: u64,
+}
+
+impl KnownGaps {
+    fn at_start(look: &StreamSnapshot) -> Self {
+        let state = &look.stream.state;
+        let durable = &look.durable;
+        let next_stored_at = match look.next_message {
+            Some((_, stored_at)) => stored_at,
+            None if durable.num_pending == 0 => nanoseconds(&state.last_ts),
+            None => nanoseconds(&state.first_ts),
+        };
+        let has_delivered = durable.delivered.consumer_seq > 0;
+        let ahead = state.last_seq.saturating_sub(position(look));
+        let count = if has_delivered
+            && (!shows_gaps(look) || next_stored_at > nanoseconds(&durable.created))
+        {
+            0
+        } else if durable.config.deliver_policy == "last_per_subject" {
+            ahead
+        } else {
+            ahead.min(state.num_deleted)
+        };
+        Self {
+            count,
+            up_to: state.last_seq,
+        }
+    }
+
+    /// Returns how many of the sequences that were `passed` over are new losses.
+    fn deduct(&mut self, passed: u64, look: &StreamSnapshot) -> u64 {
+        let known = self.count.min(passed);
+        self.count = (self.count - known).min(self.up_to.saturating_sub(position(look)));
+        passed - known
+    }
 }
 
 impl Losses {
+    pub(super) fn starting_at(look: &StreamSnapshot) -> Self {
+        Self {
+            caught_up_to: look
+                .next_message
+                .map_or(0, |(sequence, _)| sequence.saturating_sub(1)),
+            known_gaps: KnownGaps::at_start(look),
+            ..Self::default()
+        }
+    }
+
     pub(super) fn compare(
         &mut self,
         before: &StreamSnapshot,
@@ -37,9 +95,9 @@ impl Losses {
         if before.durable.num_pending == 0 {
             self.caught_up_to = before.stream.state.last_seq;
         }
-        vanished(before, look, self, report);
         deleted_in_flight(before, look, report);
         removed_unread(before, look, self, report);
+        vanished(before, look, self, report);
     }
 }
 
@@ -78,8 +136,7 @@ fn skipped(before: &StreamSnapshot, look: &StreamSnapshot) -> u64 {
 /// overwritten, which is only logged.
 fn warn_of_removed(warning: Warning, text: String, look: &StreamSnapshot, report: &mut Report) {
     let config = &look.stream.config;
-    let keeps_last_values = config.max_msgs_per_subject == 1 || bucket_of(&config.name).is_some();
-    if keeps_last_values && !is_at_limit(&look.stream) {
+    if keeps_last_values(&look.stream) && !is_at_limit(&look.stream) {
         let text = format!(
             "stream {} has replaced values of keys with newer ones before jetsink stored them",
             config.name
@@ -88,6 +145,27 @@ fn warn_of_removed(warning: Warning, text: String, look: &StreamSnapshot, report
     } else {
         report.warn(warning, text, true);
     }
+}
+
+fn keeps_last_values(stream: &StreamInfo) -> bool {
+    stream.config.max_msgs_per_subject == 1 || bucket_of(&stream.config.name).is_some()
+}
+
+/// Whether each sequence that the durable passes over in the middle of the stream is a message that
+/// it should have delivered. A mirror has the gaps of its origin and of its filter.
+fn shows_gaps(look: &StreamSnapshot) -> bool {
+    let config = &look.stream.config;
+    is_handed_all(look)
+        && config.keeps_what_is_settled()
+        && config.mirror.is_none()
+        && !keeps_last_values(&look.stream)
+        && !look.durable.config.replays_at_its_pace()
+}
+
+/// The sequence up to which the durable has delivered, or the stream has removed, every message.
+fn position(look: &StreamSnapshot) -> u64 {
+    let removed = look.stream.state.first_seq.saturating_sub(1);
+    look.durable.delivered.stream_seq.max(removed)
 }
 
 /// Whether the size or the age of its messages makes the stream remove the oldest ones.
@@ -128,6 +206,14 @@ fn vanished(
     let difference = published.saturating_sub(delivered + look.durable.num_pending);
     let suspected = &mut losses.suspected_vanished;
     report.vanished = confirm(difference, skipped(before, look), suspected, before, look);
+    let filters = look.durable.config.filters();
+    if filters.is_empty() || covers_stream(&filters, &look.stream.config) {
+        // The durable wants every message, so a limit or a purge has removed these.
+        let removed = std::mem::take(&mut report.vanished);
+        if report.removed_unread == 0 {
+            report_removed(removed, before, look, report);
+        }
+    }
     if report.vanished > 0 {
         let text = format!(
             "interest stream {} discarded {} new messages (up to sequence {}): the filter of durable {} does not \
@@ -145,9 +231,8 @@ fn vanished(
     }
 }
 
-/// Messages that were deleted while they were delivered and not settled. A limits stream keeps settled messages, so every message
-/// that goes between the ack floor and the last delivery counts. jetsink cannot tell which of them were settled out of order, so
-/// these count too. Messages at the front of the stream count only if the durable did not move.
+/// Messages that the stream has removed although they were in flight at both snapshots. If this
+/// daemon has no message, another client has them, and only the ack floor shows what is settled.
 fn deleted_in_flight(before: &StreamSnapshot, look: &StreamSnapshot, report: &mut Report) {
     if look.stream.config.retention != "limits" || before.durable.num_ack_pending == 0 {
         return;
@@ -156,32 +241,28 @@ fn deleted_in_flight(before: &StreamSnapshot, look: &StreamSnapshot, report: &mu
         before.durable.ack_floor.stream_seq,
         before.durable.delivered.stream_seq,
     );
-    let was_in_flight = |sequence: &u64| *sequence > floor && *sequence <= delivered;
-    let is_new = |sequence: &u64| {
-        *sequence >= before.stream.state.first_seq && !before.deleted.contains(sequence)
-    };
-    let mut gone: Vec<u64> = if look.stream.state.num_deleted > before.stream.state.num_deleted {
-        look.deleted
-            .iter()
-            .copied()
-            .filter(|sequence| was_in_flight(sequence) && is_new(sequence))
+    let (old, new) = (&before.stream.state, &look.stream.state);
+    let from = old.first_seq.max(floor + 1);
+    let in_flight: Vec<u64> = if !look.unstored.is_empty() {
+        let unstored = look.unstored.iter().copied();
+        unstored
+            .filter(|sequence| (from..=delivered).contains(sequence))
             .collect()
+    } else if deliveries(before, look) == 0 && look.durable.ack_floor.stream_seq == floor {
+        (from..=delivered).take(MAX_EXAMINED).collect()
     } else {
-        Vec::new()
+        return;
     };
-    let first = look.stream.state.first_seq;
-    let stood_still = look.durable.delivered.consumer_seq == before.durable.delivered.consumer_seq;
-    if first > before.stream.state.first_seq && stood_still {
-        let from = before.stream.state.first_seq.max(floor + 1);
-        let to = first.saturating_sub(1).min(delivered);
-        let bound = u64::try_from(NAMED).unwrap_or(u64::MAX);
-        report.deleted_in_flight += (to + 1).saturating_sub(from).saturating_sub(bound);
-        gone.extend((from..=to).take(NAMED));
-    }
+    let is_listed =
+        |snapshot: &StreamSnapshot, sequence| snapshot.deleted.binary_search(&sequence).is_ok();
+    let is_gone = |sequence: &u64| {
+        *sequence < new.first_seq || (is_listed(look, *sequence) && !is_listed(before, *sequence))
+    };
+    let gone: Vec<u64> = in_flight.into_iter().filter(is_gone).collect();
     if gone.is_empty() {
         return;
     }
-    report.deleted_in_flight += u64::try_from(gone.len()).unwrap_or(u64::MAX);
+    report.deleted_in_flight = u64::try_from(gone.len()).unwrap_or(u64::MAX);
     let named: Vec<_> = gone.iter().take(NAMED).map(u64::to_string).collect();
     let text = format!(
         "{} messages of stream {} were deleted after their delivery, before they were settled (ack floor {floor}, delivered up \
@@ -229,15 +310,37 @@ fn removed_unread(
         before,
         look,
     );
-    let passed_over = if is_handed_all(look) { overtaken } else { 0 };
+    let passed_over = losses.known_gaps.deduct(passed_over(before, look), look);
+    if by_counters > passed_over && shows_gaps(look) {
+        losses.known_gaps.count += by_counters - passed_over;
+        losses.known_gaps.up_to = new.last_seq;
+    }
     report_removed(passed_over.max(by_counters), before, look, report);
-    if report.removed_unread == 0 && overtaken > 0 && was_backlog_overtaken(before, look) {
+    let is_uncounted = report.removed_unread == 0 && !is_handed_all(look);
+    if is_uncounted && overtaken > 0 && was_backlog_overtaken(before, look) {
         may_be_lost(
             before.durable.delivered.stream_seq.max(losses.caught_up_to),
             look,
             report,
         );
     }
+}
+
+/// How many sequences a durable without a filter will never deliver, by the positions.
+fn passed_over(before: &StreamSnapshot, look: &StreamSnapshot) -> u64 {
+    if !is_handed_all(look) {
+        return 0;
+    }
+    let at_front = overtaken(before, look, 0);
+    if !shows_gaps(look) {
+        return at_front;
+    }
+    let passed = position(look).saturating_sub(position(before));
+    let undelivered = passed.saturating_sub(deliveries(before, look));
+    // A durable can also be moved forward, so the stream must lack as many sequences.
+    let state = &look.stream.state;
+    let removed_at_front = state.first_seq.saturating_sub(position(before) + 1);
+    undelivered.min(removed_at_front + state.num_deleted)
 }
 
 /// Whether the stream has removed its oldest messages while the durable was working off a backlog.
@@ -259,18 +362,33 @@ fn is_behind_front(look: &StreamSnapshot) -> bool {
     durable.num_pending > 0 && look.stream.state.first_seq > durable.delivered.stream_seq + 1
 }
 
-/// Whether limits can have removed messages of a filtered durable while no daemon ran. A filter
-/// that was quiet for a long time looks the same, and only its next message tells them apart.
-pub(crate) fn may_be_overtaken(look: &StreamSnapshot) -> bool {
-    let can_be_limit = look.stream.config.keeps_what_is_settled() || is_at_limit(&look.stream);
-    look.durable.delivered.consumer_seq > 0
-        && !is_handed_all(look)
-        && is_behind_front(look)
-        && can_be_limit
+/// Whether the first snapshot needs [`StreamSnapshot::next_message`].
+pub(crate) fn needs_next_message(look: &StreamSnapshot) -> bool {
+    let state = &look.stream.state;
+    let is_useful = if is_handed_all(look) {
+        shows_gaps(look) && state.num_deleted > 0
+    } else {
+        state.first_seq > 1 && can_limits_move_front(look)
+    };
+    look.durable.num_pending > 0 && is_useful
+}
+
+/// In a stream that deletes settled messages, acknowledgements explain the front unless a limit is near.
+fn can_limits_move_front(look: &StreamSnapshot) -> bool {
+    look.stream.config.keeps_what_is_settled() || is_at_limit(&look.stream)
+}
+
+/// Whether the durable's backlog can reach into the older half of the stream. Otherwise its filter
+/// was probably quiet when the removed messages were published.
+fn may_have_old_backlog(look: &StreamSnapshot) -> bool {
+    let state = &look.stream.state;
+    let middle = state.first_seq.midpoint(state.last_seq);
+    look.next_message
+        .is_none_or(|(sequence, _)| sequence <= middle)
 }
 
 /// The server does not say which of the removed messages matched the filter of the durable.
-pub(super) fn may_be_lost(position: u64, look: &StreamSnapshot, report: &mut Report) {
+fn may_be_lost(position: u64, look: &StreamSnapshot, report: &mut Report) {
     let text = format!(
         "messages of stream {} may be lost: it removed sequences {} to {} while durable {} had a backlog, and jetsink cannot \
          know which of them matched the filter. If the sink lacks messages of that time, raise the limits of the stream",
@@ -286,9 +404,21 @@ pub(super) fn may_be_lost(position: u64, look: &StreamSnapshot, report: &mut Rep
 /// never delivered has no position.
 pub(super) fn removed_while_away(look: &StreamSnapshot, in_sink: u64, report: &mut Report) {
     let (first, delivered) = (look.stream.state.first_seq, &look.durable.delivered);
-    if delivered.consumer_seq > 0 && is_handed_all(look) {
+    if delivered.consumer_seq == 0 {
+        return;
+    }
+    let is_unfiltered = look.durable.config.filters().is_empty();
+    if is_handed_all(look) || (is_unfiltered && look.stream.config.removes_unsettled()) {
         let removed = first.saturating_sub(1).saturating_sub(delivered.stream_seq);
         report_removed(removed.saturating_sub(in_sink), look, look, report);
+    }
+    let is_uncounted = report.removed_unread == 0 && !is_handed_all(look);
+    if is_uncounted
+        && is_behind_front(look)
+        && can_limits_move_front(look)
+        && may_have_old_backlog(look)
+    {
+        may_be_lost(delivered.stream_seq, look, report);
     }
 }
 
@@ -316,15 +446,10 @@ fn report_removed(
 /// Redeliveries make the number too low.
 fn overtaken(before: &StreamSnapshot, look: &StreamSnapshot, caught_up_to: u64) -> u64 {
     let first = look.stream.state.first_seq;
-    let read_before = before
-        .durable
-        .delivered
-        .stream_seq
-        .max(before.stream.state.first_seq.saturating_sub(1));
     let read_before = if is_handed_all(look) {
-        read_before
+        position(before)
     } else {
-        read_before.max(caught_up_to)
+        position(before).max(caught_up_to)
     };
     let went = first.saturating_sub(1).saturating_sub(read_before);
     went.saturating_sub(deliveries(before, look))

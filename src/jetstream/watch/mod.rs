@@ -11,7 +11,7 @@ use std::time::Duration;
 
 pub(crate) use self::interest::Census;
 use self::lost::Losses;
-pub(crate) use self::lost::may_be_overtaken;
+pub(crate) use self::lost::needs_next_message;
 // Hidden, like the re-exports in `old_paths`; it is here because this file uses the name too.
 use crate::diagnostics::Warning;
 #[doc(hidden)]
@@ -120,13 +120,6 @@ impl Watch {
         report
     }
 
-    /// Adds the warning that the limits of the stream have overtaken the durable of the first look.
-    pub(crate) fn note_overtaken(&self, report: &mut Report) {
-        if let Some(look) = &self.before {
-            lost::may_be_lost(look.durable.delivered.stream_seq, look, report);
-        }
-    }
-
     /// The last look.
     pub(crate) const fn last(&self) -> Option<&StreamSnapshot> {
         self.before.as_ref()
@@ -148,11 +141,13 @@ impl Watch {
             .filter(|before| look.stream.is_same_as(before.stream.created_at()))
         {
             if changes::reset(before, &look, &mut self.reported.reset, &mut report) {
-                self.losses = Losses::default();
+                self.losses = Losses::starting_at(&look);
             } else {
                 self.losses.compare(before, &look, &mut report);
             }
             changes::compare(before, &look, &mut report);
+        } else {
+            self.losses = Losses::starting_at(&look);
         }
         changes::paused(&look, was_paused, &mut report);
         changes::limits(&look, &mut self.reported.fill, &mut report);

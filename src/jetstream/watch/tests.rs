@@ -11,6 +11,10 @@ fn look(retention: &str) -> StreamSnapshot {
     look.stream.config.discard = "new".into();
     look.durable.name = "w".into();
     look.stream.state.consumer_count = 1;
+    look.stream.config.subjects = vec!["*".into()];
+    if retention == "interest" {
+        look.durable.config.filter_subject = "a".into();
+    }
     look
 }
 
@@ -256,7 +260,7 @@ fn messages_removed_before_they_were_read_are_counted() {
         ) = (1000, 300);
     });
     assert_eq!(
-        report.removed_unread, 680,
+        report.removed_unread, 690,
         "redeliveries can hide some removed messages"
     );
     let report = second("limits", behind, |look| {
@@ -510,5 +514,59 @@ fn overwritten_keys_are_logged_and_expired_ones_are_a_loss() {
         };
         let report = second("limits", bucket, |look| look.stream.state.first_seq = 31);
         assert_eq!((warnings(&report), report.notices.len()), (expected, 1));
+    }
+}
+
+#[test]
+fn a_message_that_came_during_a_restart_is_no_overtaken_backlog() {
+    let (mut watch, mut now) = (Watch::default(), look("limits"));
+    now.durable.config.filter_subject = "a".into();
+    now.durable.delivered.stream_seq = 10;
+    now.durable.delivered.consumer_seq = 1;
+    now.durable.num_pending = 1;
+    (now.stream.state.first_seq, now.stream.state.last_seq) = (1000, 2000);
+    now.next_message = Some((1990, 0));
+    assert_eq!(warnings(&watch.take_first(now.clone(), 0)), []);
+    for (first, expected) in [(1990, vec![]), (1991, vec![Warning::RemovedUnread])] {
+        now.stream.state.first_seq = first;
+        assert_eq!(warnings(&watch.take(now.clone())), expected);
+    }
+}
+
+#[test]
+fn gaps_in_the_middle_are_a_loss_unless_they_can_be_older_than_the_durable() {
+    for (name, next_stored_at, lost) in [("S", i64::MAX, 80), ("S", 0, 0), ("KV_a", i64::MAX, 0)] {
+        let with_gaps = |look: &mut StreamSnapshot| {
+            look.stream.config.name = name.into();
+            (look.stream.state.first_seq, look.stream.state.last_seq) = (1, 100);
+            look.stream.state.num_deleted = 80;
+            look.durable.created = "2026-01-01T00:00:00Z".into();
+            look.durable.delivered.stream_seq = 10;
+            look.durable.delivered.consumer_seq = 10;
+            look.durable.num_pending = 10;
+            look.next_message = Some((91, next_stored_at));
+        };
+        let report = second("limits", with_gaps, |look| {
+            look.durable.delivered.stream_seq = 100;
+            look.durable.delivered.consumer_seq = 20;
+            look.durable.num_pending = 0;
+        });
+        assert_eq!(report.removed_unread, lost, "{name} {next_stored_at}");
+    }
+}
+
+#[test]
+fn only_messages_that_are_still_unstored_count_as_deleted_in_flight() {
+    for (unstored, deleted) in [(vec![], 0), (vec![20], 0), (vec![4, 20], 1)] {
+        let in_flight = |look: &mut StreamSnapshot| {
+            look.durable.num_ack_pending = 5;
+            look.durable.delivered.stream_seq = 5;
+        };
+        let report = second("limits", in_flight, |look| {
+            look.deleted = vec![2, 3, 4];
+            look.durable.ack_floor.stream_seq = 19;
+            look.unstored.clone_from(&unstored);
+        });
+        assert_eq!(report.deleted_in_flight, deleted, "{unstored:?}");
     }
 }

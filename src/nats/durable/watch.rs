@@ -77,6 +77,7 @@ impl BoundConsumer {
             let asked = json!({ "deleted_details": true });
             let details: StreamInfo = api.call(&format!("STREAM.INFO.{name}"), &asked).await?;
             deleted = details.state.deleted.unwrap_or_default();
+            deleted.sort_unstable();
         }
         // An account without limits can get some, but rarely does.
         let has_no_limit = |last: &StreamSnapshot| {
@@ -97,20 +98,34 @@ impl BoundConsumer {
             durable,
             delivered_before,
             deleted,
+            unstored: Vec::new(),
+            next_message: None,
             reset_to,
             account,
             at,
         })
     }
 
-    /// Whether a message for the durable lies in the older half of the stream. Then its filter was
-    /// not quiet when the messages before the front of the stream were published.
-    pub(crate) async fn has_old_backlog(&self, stream: &StreamInfo) -> Result<bool, ApiError> {
-        let state = &stream.state;
-        let older_half = state.first_seq..=state.first_seq.midpoint(state.last_seq);
+    /// The sequence and the time of the first message that the durable has not delivered yet.
+    pub(crate) async fn next_message(
+        &self,
+        durable: &ConsumerInfo,
+    ) -> Result<Option<(u64, i64)>, ApiError> {
         let reader = StreamReader::new(&self.connection, &self.names.stream);
-        let mut messages = Box::pin(reader.matching(self.info.config.filters(), older_half));
-        Ok(messages.next().await.transpose()?.is_some())
+        let mut filters = durable.config.filters();
+        if filters.is_empty() {
+            filters.push(">".to_owned());
+        }
+        let mut candidates = Vec::new();
+        for filter in filters {
+            let unread = durable.delivered.stream_seq + 1..=u64::MAX;
+            let first = Box::pin(reader.matching(vec![filter], unread))
+                .next()
+                .await
+                .transpose()?;
+            candidates.extend(first.map(|message| (message.sequence, message.stored_at.0)));
+        }
+        Ok(candidates.into_iter().min())
     }
 
     /// Reads the stream, and then the durable.

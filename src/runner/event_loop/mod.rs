@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use super::backfill::Backfill;
-use super::context::Context;
+use super::context::{Context, Unstored};
 use super::dead_letters::{DeadLetters, PublishQueue};
 use super::flow_control::{FlowControl, View};
 use super::freeze::Recovery;
@@ -90,6 +90,10 @@ impl Runner {
     /// Follows the changes of `delivery.dead_letter_sequences`.
     pub(crate) fn follow_dead_letter_sequences(&mut self, sequences: watch::Receiver<Vec<u64>>) {
         self.output.follow_dead_letter_sequences(sequences);
+    }
+
+    pub(crate) fn unstored(&self) -> Unstored {
+        Unstored(Arc::clone(&self.context))
     }
 
     /// On probation after crashes, pulls only when it is this pipeline's turn.

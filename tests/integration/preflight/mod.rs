@@ -9,6 +9,7 @@ mod dead_letters;
 mod defaults;
 pub(crate) mod granted;
 mod limits;
+mod losses;
 mod mistakes;
 mod odd_numbers;
 mod origin;
