@@ -322,7 +322,10 @@ fn route(params: &Params, default_way: RedriveRoute) -> Result<Route, InputError
     Ok(match way {
         RedriveRoute::Pipeline => Route::ThroughPipeline,
         RedriveRoute::Publish => Route::Publish {
-            options: PublishOptions::default(),
+            options: PublishOptions {
+                keep_message_id: params.get("keep-message-id").is_some(),
+                ..PublishOptions::default()
+            },
             wait: params.get("wait").map(|_| VERDICT_TIMEOUT),
         },
     })

@@ -29,7 +29,8 @@ pub(in crate::console) fn long(text: &str) -> String {
 }
 
 /// The flags that the form of a redrive has a control for, with its label.
-const CONTROLS: [(&str, &str); 4] = [
+const CONTROLS: [(&str, &str); 5] = [
+    ("--keep-message-id", "“Keep the message ids”"),
     ("--through-pipeline", "“Directly into the sink”"),
     ("--wait", "“Wait for the pipeline”"),
     ("--durable", "the filter “Durable” with"),

@@ -237,3 +237,37 @@ async fn commands_and_keys_that_need_a_sink_are_refused() {
     let permissions = jetsink(&settings, &["permissions"]).await.fine().text();
     assert!(!permissions.contains("MSG.NEXT.SRC.w"), "{permissions}");
 }
+
+#[tokio::test]
+async fn a_dead_letter_stays_until_its_durable_can_receive_the_copy() {
+    let plan = application("limits").durable("filter_subject", "src.a");
+    let rig = plan.clone().start().await;
+    let settings = initialized(&rig).await;
+    let daemon = Daemon::start(&settings, &[]);
+    fail_one(&rig).await;
+    letters(&rig, 1).await;
+    daemon.stop().await;
+    let redrive = ["dlq", "redrive", "--all", "--yes"];
+    rig.client.api("CONSUMER.DELETE.SRC.w", &Value::Null).await;
+    let ran = jetsink(&settings, &redrive).await;
+    assert!(
+        ran.code == Some(1) && ran.err.contains("does not exist"),
+        "{}",
+        ran.err
+    );
+
+    let filtered = plan.durable("filter_subject", "src.b");
+    rig.client.create_consumer("SRC", &filtered.durable).await;
+    assert_eq!(jetsink(&settings, &redrive).await.code, Some(1));
+    assert_eq!(rig.client.messages("DLQ").await.len(), 1);
+    assert!(rig.client.message("SRC", 3).await.is_none());
+
+    let ran = jetsink(&settings, &["dlq", "redrive", "--yes", "--to", "src.c"]).await;
+    assert!(
+        ran.code == Some(0) && ran.err.contains("excludes the subject"),
+        "{}",
+        ran.err
+    );
+    let copy = rig.client.message("SRC", 3).await.unwrap();
+    assert_eq!(copy.header("Jetsink-Original-Subject"), Some("src.a"));
+}

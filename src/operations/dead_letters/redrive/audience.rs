@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use roaring::RoaringTreemap;
 
+use super::recipients::is_of_application;
 use crate::base::clock::Timestamp;
 use crate::base::text::{counted, on_one_line};
 use crate::dead_letter::Summary;
@@ -20,6 +21,9 @@ const MAX_STREAMS: usize = 64;
 const MAX_NAMED_CONSUMERS: usize = 10;
 const RECOMMENDATION: &str = "--through-pipeline is recommended: it writes each message only into the sink of the pipeline that rejected it";
 
+const KEEP_ID_HINT: &str = "if those consumers recognize a repeat by its Nats-Msg-Id, use \
+    --keep-message-id once the stream's duplicate window has passed";
+
 const NEEDS_FILE: &str = ". It needs -c FILE; for a pipeline of jetsink run --to, the same line with init in place of run writes that file";
 
 /// The consumers of the streams that a redrive publishes to.
@@ -29,6 +33,8 @@ pub(super) struct Audience {
     /// By stream; `None` if its consumers cannot be listed.
     streams: BTreeMap<String, Option<Vec<Receiver>>>,
     has_recommended: bool,
+    /// Whether the operator has chosen `--keep-message-id`, or was told of it.
+    knows_of_kept_ids: bool,
     has_warned_of_repeats: bool,
 }
 
@@ -44,11 +50,12 @@ struct Receiver {
 }
 
 impl Audience {
-    pub(super) fn new(session: &Session) -> Self {
+    pub(super) fn new(session: &Session, keeps_ids: bool) -> Self {
         Self {
             reader: FactsReader::new(&session.connection, session.request_timeout),
             streams: BTreeMap::new(),
             has_recommended: false,
+            knows_of_kept_ids: keeps_ids,
             has_warned_of_repeats: false,
         }
     }
@@ -63,10 +70,7 @@ impl Audience {
         subject: &str,
     ) {
         // A watcher has no pipeline through which the message could go.
-        self.has_recommended |= session.pipelines.all().iter().any(|pipeline| {
-            let consumer = &pipeline.settings().consumer;
-            consumer.watches() && letter.consumer.as_ref() == Some(&consumer.durable)
-        });
+        self.has_recommended |= is_of_application(session, letter);
         if !self.streams.contains_key(stream) && self.streams.len() < MAX_STREAMS {
             let receivers = self.list(session, stream).await;
             self.streams.insert(stream.to_owned(), receivers);
@@ -111,6 +115,15 @@ impl Audience {
                 ),
             );
         }
+    }
+
+    /// Whether a durable can have missed copies of this redrive, since it was created later.
+    pub(super) fn is_newcomer(&self, stream: &str, durable: &ConsumerInfo) -> bool {
+        let receivers = self.streams.get(stream).and_then(Option::as_ref);
+        let is_same = |receiver: &Receiver| {
+            receiver.info.name == durable.name && receiver.info.created == durable.created
+        };
+        receivers.is_some_and(|receivers| !receivers.iter().any(is_same))
     }
 
     /// Names, once, the consumers that get copies of originals which they have not rejected.
@@ -172,6 +185,9 @@ impl Audience {
             }
         }
         session.reporter.say(&line);
+        if !std::mem::replace(&mut self.knows_of_kept_ids, true) {
+            session.reporter.say(KEEP_ID_HINT);
+        }
     }
 
     async fn list(&mut self, session: &Session, stream: &str) -> Option<Vec<Receiver>> {
@@ -203,11 +219,16 @@ impl Audience {
 pub(crate) async fn has_several_consumers(session: &Session) -> bool {
     let reader = FactsReader::new(&session.connection, session.request_timeout);
     let mut streams = BTreeSet::new();
-    for pipeline in session.pipelines.all() {
-        let consumer = &pipeline.settings().consumer;
-        if consumer.watches() {
-            return false;
-        }
+    let consumers = session
+        .pipelines
+        .all()
+        .iter()
+        .map(|pipeline| &pipeline.settings().consumer);
+    let consumers: Vec<_> = consumers.collect();
+    if consumers.iter().any(|consumer| consumer.watches()) {
+        return false;
+    }
+    for consumer in consumers {
         if !streams.insert(&consumer.stream) {
             return true;
         }
@@ -231,7 +252,8 @@ fn repeat_warning(durable: &str, pipeline: Option<&Pipeline>, count: u64, is_sen
         || format!("consumer {durable}"),
         |name| format!("pipeline {name}"),
     );
-    let verb = match (pipeline.is_some(), is_sent) {
+    let has_sink = pipeline.is_some_and(|pipeline| !pipeline.settings().consumer.watches());
+    let verb = match (has_sink, is_sent) {
         (true, false) => "would store",
         (true, true) => "stores",
         (false, false) => "would get",

@@ -96,6 +96,15 @@ impl Destinations {
             .is_some_and(|facts| matches!(facts.stream, FetchResult::Missing))
     }
 
+    /// Whether the stream keeps a message only for the consumers that exist.
+    pub(super) async fn has_interest_retention(&mut self, stream: &str) -> bool {
+        let found = self
+            .facts_of(stream)
+            .await
+            .and_then(|facts| facts.stream.found());
+        found.is_some_and(|found| found.config.retention == "interest")
+    }
+
     /// The stream that captures a subject.
     pub(super) async fn of(&mut self, subject: &str) -> Captured {
         let captures = |facts: &StreamFacts| {

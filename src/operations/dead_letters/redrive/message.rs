@@ -13,8 +13,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
 
+use super::copies::OriginalId;
 use crate::base::clock::Timestamp;
 use crate::base::subject::{LONGEST_SUBJECT, is_service};
+use crate::base::text::on_one_line;
 use crate::config::parse_duration;
 use crate::message::envelope::{
     Headers, ORIGIN_HEADERS, ORIGINAL_ID_HEADER, Origin, REDRIVE_COUNT_HEADER, REDRIVE_ID,
@@ -26,6 +28,8 @@ use crate::operations::message::Message;
 pub(crate) const DEFAULT_MAX_REDRIVES: u64 = 3;
 /// How often a message was redriven.
 pub(super) const COUNT: &str = REDRIVE_COUNT_HEADER;
+/// The subject of the original, in a copy that has another subject.
+const ORIGINAL_SUBJECT: &str = "Jetsink-Original-Subject";
 const RENAMED: &str = "Jetsink-Original-";
 pub(super) const MESSAGE_ID: &str = "Nats-Msg-Id";
 const SCHEDULE: &str = "Nats-Schedule";
@@ -124,7 +128,8 @@ pub(super) fn rebuild(
                     again (nats object put)"
             .into()));
     }
-    let subject = options.to.clone().unwrap_or(subject);
+    let original_subject = subject;
+    let subject = options.to.as_ref().unwrap_or(&original_subject).clone();
     // A replacement character stands for bytes that are not UTF-8, so the real subject is not known.
     let is_spoilt = |sign: char| {
         sign.is_whitespace() || sign.is_control() || sign == char::REPLACEMENT_CHARACTER
@@ -184,6 +189,10 @@ pub(super) fn rebuild(
         for (name, value) in origin.filter(|_| everything).iter().flat_map(Origin::lines) {
             headers.append(name, value);
         }
+        if everything && subject != original_subject && headers.get(ORIGINAL_SUBJECT).is_none() {
+            // A malformed subject can have characters that end a header.
+            headers.append(ORIGINAL_SUBJECT, on_one_line(&original_subject));
+        }
         if let Some(ttl) = &ttl {
             headers.append(TTL, ttl.clone());
         }
@@ -201,6 +210,30 @@ pub(super) fn rebuild(
     candidates.find(|message| message.wire_bytes() <= letter.max_payload).ok_or_else(|| {
         Kept("the headers that a redrive adds would take it above the server's max_payload; use --through-pipeline".into())
     })
+}
+
+/// Identifies a message without what redrives have added, so that an original and its earlier
+/// copies share one new copy.
+pub(super) fn original_id(
+    stored: Origin<'_>,
+    message: &Message,
+    options: &PublishOptions,
+) -> OriginalId {
+    let received = &message.headers;
+    let first = Origin::of(received).filter(|_| received.get(COUNT).is_some());
+    let mut headers = Headers::new();
+    for (name, value) in restored(received, false, false).iter() {
+        if name == ORIGINAL_ID_HEADER || !name.starts_with(RENAMED) {
+            headers.append(name, value.clone());
+        }
+    }
+    let content = Message {
+        subject: options.to.as_ref().unwrap_or(&message.subject).clone(),
+        headers,
+        payload: message.payload.clone(),
+        ..*message
+    };
+    OriginalId::of(first.unwrap_or(stored), &content)
 }
 
 /// The same for all dead letters of one original, so that the stream stores one copy. A copy with

@@ -16,6 +16,7 @@ mod message;
 mod pass;
 mod pipeline;
 mod publish;
+mod recipients;
 mod skips;
 mod verdicts;
 

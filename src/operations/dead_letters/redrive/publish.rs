@@ -1,14 +1,16 @@
 //! Redrives by publishing, in the order of the dead letters. Many messages are in flight at once. Then all confirmations are
 //! awaited, and the letters of the confirmed messages are deleted.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::audience::Audience;
 use super::copies::{Copies, KnownCopy, OriginalId};
 use super::destinations::{Addressed, Captured, Destinations, Unconfirmed};
 use super::forecast::Forecasts;
-use super::message::{COUNT, PublishOptions, Source, rebuild};
+use super::message::{COUNT, PublishOptions, Source, original_id, rebuild};
 use super::pass::{Pass, Redriven, Taken};
+use super::recipients::{Miss, Recipients, is_of_application};
 use super::skips::Skips;
 use super::verdicts::Verdicts;
 use super::{Destination, Prediction};
@@ -36,6 +38,7 @@ const MAX_REFUSALS_IN_A_ROW: u32 = 20;
 /// Errors of the server where the newest message of the subject is not the expected one.
 const WRONG_LAST: u64 = 10071;
 const WRONG_LAST_CONSTANT: u64 = 10164;
+const MAX_WARNINGS: usize = 20;
 const BODY_ONLY: &str = "; --without-headers sends the body only";
 
 /// Publishes messages.
@@ -46,6 +49,9 @@ pub(super) struct Publisher {
     originals: Originals,
     destinations: Destinations,
     audience: Audience,
+    recipients: Recipients,
+    /// The warnings about durables that miss their copies, so that each is given once.
+    misses: BTreeSet<String>,
     skips: Skips,
     /// `None` if the messages go elsewhere than to their pipelines.
     forecasts: Option<Forecasts>,
@@ -97,13 +103,15 @@ impl Publisher {
         };
         let subjects = session.state.subjects.iter();
         Ok(Self {
+            audience: Audience::new(session, options.keep_message_id),
             options,
             forbidden: subjects
                 .filter_map(|subject| SubjectPattern::parse(subject).ok())
                 .collect(),
             originals: Originals::new(&session.connection),
             destinations,
-            audience: Audience::new(session),
+            recipients: Recipients::new(session),
+            misses: BTreeSet::new(),
             skips,
             forecasts: (!goes_elsewhere).then(Forecasts::default),
             copies: Copies::default(),
@@ -127,6 +135,56 @@ impl Publisher {
             .await
         {
             self.audience.add(session, letter, &stream, subject).await;
+        }
+        if let Some(miss) = self.find_miss(session, letter).await {
+            self.warn_once(session, miss);
+        }
+    }
+
+    /// Why the durable of a letter would not get the copy. A pipeline's durable reads the copy
+    /// whenever it is created, except on an interest stream.
+    async fn find_miss(&mut self, session: &Session, letter: &Summary) -> Option<String> {
+        let stream = letter.stream.as_deref()?;
+        let durable = letter.consumer.as_deref()?;
+        if !is_of_application(session, letter)
+            && !self.destinations.has_interest_retention(stream).await
+        {
+            return None;
+        }
+        let subject = self.options.to.as_ref().unwrap_or(&letter.subject);
+        let miss = match self.recipients.find(stream, durable, subject).await {
+            Ok(info) if self.audience.is_newcomer(stream, info) => Miss::TooNew,
+            Ok(_) => return None,
+            Err(miss) => miss,
+        };
+        Some(on_one_line(&format!(
+            "durable {durable} of stream {stream} {miss}, so it can miss the copy"
+        )))
+    }
+
+    /// Keeps a letter whose durable would not get the copy, unless the operator has named the
+    /// destination.
+    async fn check_recipient(
+        &mut self,
+        session: &Session,
+        letter: &Summary,
+    ) -> Result<(), DlqError> {
+        let Some(miss) = self.find_miss(session, letter).await else {
+            return Ok(());
+        };
+        if self.options.to.is_some() || self.options.to_stream.is_some() {
+            self.warn_once(session, miss);
+            return Ok(());
+        }
+        Err(DlqError::kept(format!(
+            "{miss}; redrive again when the durable is ready, or send it anyway with --to-stream"
+        )))
+    }
+
+    fn warn_once(&mut self, session: &Session, miss: String) {
+        let warning = format!("warning: {miss}");
+        if self.misses.len() < MAX_WARNINGS && self.misses.insert(miss) {
+            session.reporter.say(&warning);
         }
     }
 
@@ -155,9 +213,10 @@ impl Publisher {
         let summary = &recovered.summary;
         self.skips
             .check(&pass.session.pipelines, summary, &original)?;
-        let original_id = origin(summary).map(|origin| OriginalId::of(origin, &original));
-        let message = self.message(pass, &letter, summary, original)?;
+        let original_id =
+            origin(summary).map(|origin| original_id(origin, &original, &self.options));
         let copy = self.copy_of(pass, original_id).await?;
+        let message = self.message(pass, &letter, summary, original, copy.is_some())?;
         let addressed = match &copy {
             Some(copy) => Addressed {
                 message,
@@ -180,6 +239,7 @@ impl Publisher {
                 .add(pass.session, summary, stream, subject)
                 .await;
         }
+        self.check_recipient(pass.session, summary).await?;
         let from_source_stream = carried(&recovered, self.options.without_headers).is_err();
         let mut destination = Destination {
             subject: Some(subject.clone()),
@@ -251,6 +311,7 @@ impl Publisher {
         letter: &Letter,
         summary: &Summary,
         original: Message,
+        has_copy: bool,
     ) -> Result<Message, DlqError> {
         let source = Source {
             stream: pass.session.pages.stream(),
@@ -260,7 +321,12 @@ impl Publisher {
             now: SystemClock.now(),
             max_payload: pass.session.connection.max_payload(),
         };
-        let message = rebuild(original, source, &self.options)?;
+        let mut options = self.options.clone();
+        if has_copy {
+            // Nothing is sent for this letter, so it cannot cause a loop.
+            options.max_redrives = u64::MAX;
+        }
+        let message = rebuild(original, source, &options)?;
         if self
             .forbidden
             .iter()
@@ -466,7 +532,7 @@ impl Publisher {
                 };
                 format!(
                     "an earlier redrive has sent it, and {doubt}; if the destination has the message, \
-                     discard the dead letter, otherwise use --through-pipeline"
+                     discard the dead letter, otherwise use --through-pipeline or redrive it after the window"
                 )
             }
             Ok(Some(_)) => "that is a different message; redrive again after the window".to_owned(),

@@ -1,0 +1,106 @@
+//! Checks that the durable of a dead letter can receive the copy, before the letter is deleted.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::base::reason::ReasonCode;
+use crate::dead_letter::Summary;
+use crate::jetstream::api::ConsumerInfo;
+use crate::jetstream::preflight::FetchResult;
+use crate::nats::FactsReader;
+use crate::operations::dead_letters::session::Session;
+
+/// An application can delete its durable during a redrive.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
+const MAX_CACHED: usize = 4096;
+
+/// Why a durable would not receive a copy.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Miss {
+    #[error("does not exist")]
+    Absent,
+    #[error("has a filter that excludes the subject")]
+    Filtered,
+    #[error("was created after this redrive began")]
+    TooNew,
+    #[error("cannot be read ({0})")]
+    Unseen(String),
+}
+
+/// The durables of the dead letters, as they were read last.
+#[derive(Debug)]
+pub(super) struct Recipients {
+    reader: FactsReader,
+    /// Each response with its time, by stream and durable.
+    cached: BTreeMap<(String, String), (Instant, FetchResult<ConsumerInfo>)>,
+}
+
+impl Recipients {
+    pub(super) fn new(session: &Session) -> Self {
+        Self {
+            reader: FactsReader::new(&session.connection, session.request_timeout),
+            cached: BTreeMap::new(),
+        }
+    }
+
+    /// The durable, if it delivers this subject.
+    pub(super) async fn find(
+        &mut self,
+        stream: &str,
+        durable: &str,
+        subject: &str,
+    ) -> Result<&ConsumerInfo, Miss> {
+        let key = (stream.to_owned(), durable.to_owned());
+        if self
+            .cached
+            .get(&key)
+            .is_none_or(|(read_at, _)| read_at.elapsed() >= REFRESH_INTERVAL)
+        {
+            if self.cached.len() >= MAX_CACHED {
+                self.cached.clear();
+            }
+            let response = self.read(stream, durable).await;
+            self.cached.insert(key.clone(), (Instant::now(), response));
+        }
+        let info = match self.cached.get(&key).map(|(_, response)| response) {
+            Some(FetchResult::Found(info)) => info,
+            Some(FetchResult::Unseen(why)) => return Err(Miss::Unseen(why.clone())),
+            Some(FetchResult::Missing | FetchResult::NotAsked) | None => return Err(Miss::Absent),
+        };
+        let in_partition = super::partition_of_durable(durable)
+            .is_some_and(|partition| info.config.delivers(&format!("{partition}.{subject}")));
+        if info.config.delivers(subject) || in_partition {
+            Ok(info)
+        } else {
+            Err(Miss::Filtered)
+        }
+    }
+
+    /// A user can have the permission for either request.
+    async fn read(&self, stream: &str, durable: &str) -> FetchResult<ConsumerInfo> {
+        let response = self.reader.consumer(stream, durable).await;
+        if matches!(response, FetchResult::Unseen(_))
+            && let FetchResult::Found(all) = self.reader.consumers(stream).await
+        {
+            let found = all.into_iter().find(|info| info.name == durable);
+            return found.map_or(FetchResult::Missing, FetchResult::Found);
+        }
+        response
+    }
+}
+
+/// Whether a watcher has made the letter. Without its configuration, the reason decides.
+pub(super) fn is_of_application(session: &Session, letter: &Summary) -> bool {
+    let reasons = [
+        ReasonCode::DeliveriesExhausted,
+        ReasonCode::TerminatedElsewhere,
+    ];
+    match session.pipelines.of_letter(letter) {
+        Ok((_, pipeline)) => pipeline.settings().consumer.watches(),
+        Err(_) => reasons
+            .iter()
+            .any(|reason| letter.reason.as_deref() == Some(reason.as_str())),
+    }
+}
