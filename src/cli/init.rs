@@ -7,17 +7,20 @@ use std::process::ExitCode;
 
 use clap::Args;
 
-use super::flags::{EXIT_USAGE, PipelineFlags, SurveyError, shell_word};
-use super::{DEFAULT_CONFIG, Done, fail, output};
+use super::flags::{EXIT_USAGE, PipelineFlags, Survey, SurveyError, shell_word};
+use super::{DEFAULT_CONFIG, Done, fail, init_watchers, output};
 use crate::base::error::chain;
+use crate::jetstream::preflight::{never_exhausts, unwatchable};
 
 #[derive(Debug, Args)]
 pub(super) struct Arguments {
-    /// The file to write, which must not exist; `-` for standard output
+    /// The file to write, which must not exist; `-` for standard output. With --watch '*': a folder,
+    /// by default `watchers`
     #[arg(short, long = "output", alias = "out", value_name = "FILE", default_value = DEFAULT_CONFIG)]
     out: PathBuf,
-    /// Instead of --to: make dead letters for this durable of an application
-    #[arg(long, value_name = "DURABLE", requires = "stream",
+    /// Instead of --to: make dead letters for this durable of an application; '*' for all durables of
+    /// --stream, or without it of the account
+    #[arg(long, value_name = "DURABLE",
           conflicts_with_all = ["to", "table", "subject", "durable", "since", "from_sequence", "stray"])]
     watch: Option<String>,
     #[command(flatten)]
@@ -25,15 +28,36 @@ pub(super) struct Arguments {
 }
 
 pub(super) fn run(arguments: &Arguments) -> Done {
-    let example = "name a stream and a destination: jetsink init --stream ORDERS --to archive";
+    let example = match (arguments.watch.as_deref(), arguments.out.to_str()) {
+        (Some("*"), Some("-")) => {
+            return Err(fail(
+                EXIT_USAGE,
+                "--watch '*' writes a folder; name it with --output",
+            ));
+        }
+        (Some("*"), Some(DEFAULT_CONFIG)) => {
+            return init_watchers::run(&arguments.flags, Path::new(init_watchers::DEFAULT_FOLDER));
+        }
+        (Some("*"), _) => return init_watchers::run(&arguments.flags, &arguments.out),
+        (Some(_), _) => {
+            "name the durable's stream with --stream, or use --watch '*' with its quotes"
+        }
+        (None, _) => "name a stream and a destination: jetsink init --stream ORDERS --to archive",
+    };
     let draft = match &arguments.watch {
         Some(durable) => arguments.flags.watcher(durable),
         None => arguments.flags.draft()?,
     };
     let mut draft = draft.ok_or_else(|| fail(EXIT_USAGE, example))?;
     let has_dead_letter_stream = match draft.survey()? {
-        // A watcher also needs the advisory stream.
-        Ok(survey) => survey.dead_letter_stream.is_some() && arguments.watch.is_none(),
+        Ok(survey) => match &arguments.watch {
+            // A watcher also needs the advisory stream.
+            Some(durable) => {
+                warn_of_obstacles(&survey, durable);
+                false
+            }
+            None => survey.dead_letter_stream.is_some(),
+        },
         // A file is often written before its server can be reached.
         Err(SurveyError::Server(error)) => {
             output::to_stderr(&format!(
@@ -54,8 +78,31 @@ pub(super) fn run(arguments: &Arguments) -> Done {
     create(&arguments.out, text.toml())?;
 
     let file = arguments.out.display().to_string();
-    let mut steps = format!("Wrote {file}, with durable {durable}.\n");
-    for variable in text.variables() {
+    let steps = next_steps(&file, text.variables(), has_dead_letter_stream);
+    output::to_stderr(&format!("Wrote {file}, with durable {durable}.\n{steps}"));
+    Ok(ExitCode::SUCCESS)
+}
+
+fn warn_of_obstacles(survey: &Survey, durable: &str) {
+    let stream = &survey.stream.name;
+    let warning = match &survey.durable {
+        Some(info) => unwatchable(info, None)
+            .or_else(|| never_exhausts(stream, info))
+            .map(|finding| finding.text()),
+        None => Some(format!(
+            "stream {stream} has no durable {durable}; the watcher waits for it. To check the name: nats consumer ls {}",
+            shell_word(stream)
+        )),
+    };
+    if let Some(warning) = warning {
+        output::to_stderr(&format!("Warning: {warning}\n"));
+    }
+}
+
+/// What to do with a new file or folder, which reads secrets from these `variables`.
+pub(super) fn next_steps(file: &str, variables: &[String], has_dead_letter_stream: bool) -> String {
+    let mut steps = String::new();
+    for variable in variables {
         steps.push_str(&format!(
             "The file has no secret: it reads one from the variable {variable}.\n"
         ));
@@ -63,13 +110,12 @@ pub(super) fn run(arguments: &Arguments) -> Done {
     steps.push_str("Next:\n");
     let commands = ["dlq init", "check --connect", "run"];
     for command in commands.iter().skip(has_dead_letter_stream.into()) {
-        steps.push_str(&format!("  jetsink {command} -c {}\n", shell_word(&file)));
+        steps.push_str(&format!("  jetsink {command} -c {}\n", shell_word(file)));
     }
-    output::to_stderr(&steps);
-    Ok(ExitCode::SUCCESS)
+    steps
 }
 
-fn create(path: &Path, text: &str) -> Result<(), ExitCode> {
+pub(super) fn create(path: &Path, text: &str) -> Result<(), ExitCode> {
     let name = path.display();
     let mut file = File::create_new(path).map_err(|error| {
         let text = if error.kind() == ErrorKind::AlreadyExists {

@@ -21,6 +21,7 @@ mod flags;
 mod folder;
 mod help;
 mod init;
+mod init_watchers;
 mod keygen;
 mod man_pages;
 mod message;

@@ -77,6 +77,7 @@ pub use streams::pages::{Page, StreamPages, StreamState};
 pub use streams::replay::replayed;
 pub(crate) use streams::scan::{Batch, Removed, Scan, StreamScanner};
 pub use streams::setup::{create_stream, stream_configuration};
+pub(crate) use streams::setup::{stream_names, update_stream};
 pub use streams::stored::{StreamMessage, StreamReader};
 
 #[doc(hidden)]

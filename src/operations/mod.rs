@@ -37,3 +37,4 @@ pub(crate) mod restore;
 pub(crate) mod sample;
 pub(crate) mod signing;
 pub(crate) mod trial;
+pub(crate) mod watchable;

@@ -1,5 +1,6 @@
 //! `jetsink dlq init`: creates the streams for dead letters and for advisories, or prints the commands that would.
 
+use std::collections::BTreeSet;
 use std::io::Write as _;
 use std::time::Duration;
 
@@ -53,10 +54,13 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
         max_bytes: arguments.max_bytes,
         duplicate_window: arguments.duplicate_window,
         without_advisories: arguments.without_advisories,
+        sharing: None,
     };
     let pipelines = arguments.target.load()?;
+    // Pipelines that share a stream report the same about it.
+    let mut reported = BTreeSet::new();
     if pipelines.is_absent() {
-        return init(arguments, &request, None).await;
+        return init(arguments, &request, None, &mut reported).await;
     }
     if pipelines.single().is_none() && arguments.print {
         return print_folder(&request, pipelines.all());
@@ -67,7 +71,13 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
         .iter()
         .filter(|pipeline| needs_streams(pipeline));
     for (pipeline, request) in request.for_each(wanted)? {
-        if let Err(failure) = init(arguments, &request, Some(pipeline.settings().clone())).await
+        if let Err(failure) = init(
+            arguments,
+            &request,
+            Some(pipeline.settings().clone()),
+            &mut reported,
+        )
+        .await
             && let Err(earlier) = std::mem::replace(&mut ended, Err(failure))
         {
             let _code_of_the_last_failure = earlier.report();
@@ -85,11 +95,12 @@ async fn init(
     arguments: &Arguments,
     request: &Request,
     settings: Option<Settings>,
+    reported: &mut BTreeSet<String>,
 ) -> Result<(), Failure> {
     if arguments.print {
         print(request, settings.as_ref())
     } else {
-        create(request, &arguments.target, settings).await
+        create(request, &arguments.target, settings, reported).await
     }
 }
 
@@ -119,6 +130,7 @@ async fn create(
     request: &Request,
     target: &Target,
     mut settings: Option<Settings>,
+    reported: &mut BTreeSet<String>,
 ) -> Result<(), Failure> {
     let (connection, request_timeout) = target.connect(settings.as_mut()).await?;
     let reader = FactsReader::new(&connection, request_timeout);
@@ -126,6 +138,7 @@ async fn create(
     connection.close(CLOSE_TIMEOUT).await;
     for event in report.events {
         match event {
+            Event::Ready(line) | Event::Warning(line) if !reported.insert(line.clone()) => {}
             Event::Ready(line) => writeln!(std::io::stdout(), "{line}")?,
             Event::Warning(line) => output::to_stderr(&format!("{line}\n")),
         }

@@ -7,8 +7,9 @@ use sha2::{Digest as _, Sha256};
 use super::PipelineFlags;
 use super::server::{Secrets, Server};
 use super::text::Text;
+use crate::base::text::shell_word;
 use crate::base::value::{InvalidValue, Url};
-use crate::cli::output::{quoted, to_stderr};
+use crate::cli::output::to_stderr;
 use crate::cli::{EXIT_CONFIG, fail};
 use crate::operations::arguments::WrittenTime;
 use crate::sinks::{Address, Destination};
@@ -123,15 +124,33 @@ impl Draft {
         text.section("dead_letter");
         text.comment("Rejected messages go here. `jetsink dlq init` creates their stream.");
         text.set("--dead-letter", "subject", self.dead_letter.as_str());
+        self.write_admin(&mut text);
+        // Last, so that keys which the user appends belong to the sink.
+        self.write_sink(&mut text, secrets);
+        text
+    }
+
+    /// What the files of `--watch '*'` extend.
+    pub(in crate::cli) fn for_shared_file(&self, dead_letter_stream: &str) -> Text {
+        let mut text = Text::default();
+        text.comment("What the watchers of this folder share.");
+        self.server.write(&mut text, Secrets::InVariables);
+        text.section("dead_letter");
+        text.comment("Each durable has its own subject below this one.");
+        text.set("--dead-letter", "subject", self.dead_letter.as_str());
+        text.set("--watch", "subject_tokens", vec!["stream", "consumer"]);
+        text.set("--watch", "stream", dead_letter_stream);
+        self.write_admin(&mut text);
+        text
+    }
+
+    fn write_admin(&self, text: &mut Text) {
         text.section("admin");
         text.comment("For `jetsink status`, the status page and metrics.");
         match &self.admin {
             Some(address) => text.set("--admin", "listen", address.as_str()),
             None => text.comment("listen = \"127.0.0.1:9464\""),
         }
-        // Last, so that keys which the user appends belong to the sink.
-        self.write_sink(&mut text, secrets);
-        text
     }
 
     fn write_consumer(&self, text: &mut Text) {
@@ -198,16 +217,6 @@ impl Draft {
             command.push_str("  # with NATS_URL set to the value of --server");
         }
         command + "\n"
-    }
-}
-
-/// Quotes a text only if a shell needs it.
-pub(in crate::cli) fn shell_word(text: &str) -> String {
-    let is_plain = |sign: char| sign.is_ascii_alphanumeric() || "-_./:,".contains(sign);
-    if !text.is_empty() && text.chars().all(is_plain) {
-        text.to_owned()
-    } else {
-        quoted(text)
     }
 }
 

@@ -19,11 +19,12 @@ use std::process::ExitCode;
 
 use clap::Args;
 
-pub(super) use self::draft::{Draft, shell_word};
+pub(super) use self::draft::Draft;
 pub(super) use self::survey::{Survey, SurveyError};
 use super::connection::ConnectionFlags;
 use super::fail;
 use crate::base::clock::Timestamp;
+pub(super) use crate::base::text::shell_word;
 use crate::base::value::Url;
 use crate::operations::arguments::WrittenTime;
 pub(super) use crate::operations::arguments::parse_time;
@@ -95,6 +96,16 @@ impl PipelineFlags {
     /// The pipeline that watches this durable. `None` without a stream.
     pub(super) fn watcher(&self, durable: &str) -> Option<Draft> {
         Some(Draft::watcher(self, self.stream.as_ref()?, durable))
+    }
+
+    /// What all watchers of `--watch '*'` have in common. The name of its stream gives the default
+    /// subject of the dead letters.
+    pub(super) fn any_watcher(&self) -> Draft {
+        Draft::watcher(self, "watched", "any")
+    }
+
+    pub(super) fn stream(&self) -> Option<&str> {
+        self.stream.as_deref()
     }
 
     /// Takes `--since` out, for a command in which it does not describe the pipeline.

@@ -27,7 +27,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 pub(in crate::cli) struct Survey {
     pub(in crate::cli) stream: StreamConfig,
     /// `None` if the durable does not exist yet.
-    pub(in crate::cli) durable: Option<ConsumerConfig>,
+    pub(in crate::cli) durable: Option<ConsumerInfo>,
     pub(in crate::cli) dead_letter_subject: String,
     /// The stream that captures that subject.
     pub(in crate::cli) dead_letter_stream: Option<String>,
@@ -82,7 +82,7 @@ impl SurveyError {
 
 impl Draft {
     /// The pipeline that `jetsink run` makes of the same flags.
-    pub(in crate::cli) fn settings(mut self) -> Result<crate::config::Settings, ExitCode> {
+    pub(in crate::cli) fn settings(mut self) -> Result<Settings, ExitCode> {
         let survey = self.survey()?.map_err(|error| error.report())?;
         let mut settings = self.for_run().load()?.settings;
         survey.await_missing_dead_letter_stream(&mut settings);
@@ -122,7 +122,7 @@ impl Draft {
             return Err(SurveyError::WorkQueue(consumer.stream.clone()));
         }
         if let (Some(durable), Some(start)) = (&survey.durable, self.start) {
-            if !has_start(durable, start) {
+            if !has_start(&durable.config, start) {
                 return Err(SurveyError::OtherStart(consumer.durable.clone()));
             }
             if let Some(sequence) = survey.before_start {
@@ -179,10 +179,7 @@ async fn first_unsettled_before(
 
 impl Survey {
     /// Lets a pipeline run without dead letters until their stream exists.
-    pub(in crate::cli) fn await_missing_dead_letter_stream(
-        &self,
-        settings: &mut crate::config::Settings,
-    ) {
+    pub(in crate::cli) fn await_missing_dead_letter_stream(&self, settings: &mut Settings) {
         if self.dead_letter_stream.is_none() {
             settings.awaited_dead_letter = settings.dead_letter.take().map(Box::new);
         }
@@ -219,7 +216,7 @@ impl Survey {
         let capturing = find_capturing_stream(connection, &subject).await?;
         Ok(Self {
             stream,
-            durable: facts.durable.found().map(|durable| durable.config.clone()),
+            durable: facts.durable.found().cloned(),
             dead_letter_subject: subject,
             dead_letter_stream: capturing.filter(|capturing| capturing != name),
             before_start,

@@ -62,6 +62,9 @@ pub struct ConsumerConfig {
     /// What the consumer is for.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub description: String,
+    /// Empty for an ephemeral consumer.
+    #[serde(skip_serializing)]
+    pub durable_name: String,
     pub deliver_subject: Option<String>,
     pub deliver_policy: String,
     pub replay_policy: String,

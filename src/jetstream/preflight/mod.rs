@@ -48,7 +48,7 @@ pub(crate) use position::{durable_ahead, is_ahead, new_destination};
 pub use retention::removed_schedule;
 pub(crate) use retention::{OVERLAP_REMEDY, overlap_on_work_queue};
 pub use target::{forgets, refuses};
-pub(crate) use watcher::unwatchable;
+pub(crate) use watcher::{never_exhausts, unwatchable};
 
 use crate::diagnostics;
 

@@ -2,10 +2,13 @@
 
 use super::facts::{Facts, FetchResult};
 use super::plan::Plan;
+use crate::base::text::shell_word;
 use crate::diagnostics::{Code, Finding};
 use crate::jetstream::api::{
     ADVISORIES_DESCRIPTION, ConsumerInfo, PIPELINE_DESCRIPTION, StreamInfo,
 };
+
+const USUAL_MAX_DELIVER: usize = 5;
 
 pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
     let Plan {
@@ -29,7 +32,7 @@ pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
         }
         (_, FetchResult::Found(info)) => {
             findings.extend(unwatchable(info, facts.advisory_durable.found()));
-            findings.extend(never_exhausts(info));
+            findings.extend(never_exhausts(stream, info));
         }
         (_, FetchResult::NotAsked) => {}
     }
@@ -98,13 +101,21 @@ fn unread_advisories(plan: &Plan, facts: &Facts) -> Option<Finding> {
     ))
 }
 
-fn never_exhausts(durable: &ConsumerInfo) -> Option<Finding> {
+/// The warning for a durable that retries for ever, with the command that gives it a limit.
+pub(crate) fn never_exhausts(stream: &str, durable: &ConsumerInfo) -> Option<Finding> {
     (durable.config.max_deliver <= 0).then(|| {
         let seen = format!(
             "durable {} has no max_deliver, so only terminated messages get a dead letter",
             durable.name
         );
-        Finding::warning(Code::WatchLimit, seen, "set max_deliver in the application")
+        // The server wants more deliveries than steps of the backoff.
+        let limit = USUAL_MAX_DELIVER.max(durable.config.backoff.len() + 1);
+        let remedy = format!(
+            "set it in the application, and run: nats consumer edit {} {} --max-deliver {limit}",
+            shell_word(stream),
+            shell_word(&durable.name)
+        );
+        Finding::warning(Code::WatchLimit, seen, remedy)
     })
 }
 

@@ -123,7 +123,7 @@ impl AdvisoryReader {
             quarantine: Arc::clone(&self.memory.quarantine),
             ..BindPlan::default()
         };
-        let bound = bind(&connection, &settings, plan).await?;
+        let mut bound = bind(&connection, &settings, plan).await?;
         let Some(stream) = &bound.stream else {
             return Ok(bound);
         };
@@ -134,13 +134,19 @@ impl AdvisoryReader {
             .filter_map(|own| SubjectPattern::parse(own).ok())
             .collect();
         let is_missing = |subject: &String| !captured.iter().any(|own| own.matches(subject));
-        match self.subjects().iter().find(|subject| is_missing(subject)) {
-            None => Ok(bound),
-            Some(subject) => Err(NatsError::Settings(format!(
-                "advisory stream {} does not capture {subject}",
+        let [exhausted, terminated] = self.subjects();
+        if is_missing(&exhausted) {
+            return Err(NatsError::Settings(format!(
+                "advisory stream {} does not capture {exhausted}",
                 bound.names.stream
-            ))),
+            )));
         }
+        if is_missing(&terminated) {
+            bound.warnings.push(format!(
+                "it does not capture {terminated}, so terminated messages get no dead letter"
+            ));
+        }
+        Ok(bound)
     }
 
     fn subjects(&self) -> [String; 2] {

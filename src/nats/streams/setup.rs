@@ -1,7 +1,8 @@
-//! Reads the configuration of a stream, and creates streams. An existing stream is never changed.
+//! Lists, creates and updates streams.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
+use crate::jetstream::api::StreamNames;
 use crate::nats::client::connect::Connection;
 use crate::nats::error::{ApiError, NatsError};
 
@@ -38,4 +39,32 @@ pub async fn create_stream(
         .call::<Value>(&format!("STREAM.CREATE.{stream}"), config)
         .await?;
     Ok(())
+}
+
+/// Replaces the configuration of a stream.
+pub(crate) async fn update_stream(
+    connection: &Connection,
+    stream: &str,
+    config: &Value,
+) -> Result<(), NatsError> {
+    let operation = format!("STREAM.UPDATE.{stream}");
+    connection.api.call::<Value>(&operation, config).await?;
+    Ok(())
+}
+
+/// The names of all streams of the account.
+pub(crate) async fn stream_names(connection: &Connection) -> Result<Vec<String>, NatsError> {
+    let mut names = Vec::new();
+    loop {
+        let request = json!({ "offset": names.len() });
+        let page: StreamNames = connection.api.call("STREAM.NAMES", &request).await?;
+        // Some servers repeat the last page for an offset at the end.
+        match page
+            .streams
+            .filter(|page| page.first().is_some_and(|first| !names.contains(first)))
+        {
+            Some(page) => names.extend(page),
+            None => return Ok(names),
+        }
+    }
 }

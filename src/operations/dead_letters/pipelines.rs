@@ -70,7 +70,7 @@ impl Pipeline {
         )
     }
 
-    pub(super) fn has_durable(&self, stream: &str, durable: &str) -> bool {
+    pub(crate) fn has_durable(&self, stream: &str, durable: &str) -> bool {
         let consumer = &self.settings().consumer;
         consumer.stream == stream && consumer.has_durable(durable)
     }

@@ -23,10 +23,9 @@ fn watching(rig: &Rig) -> Settings {
     settings
 }
 
-/// Creates the advisory stream. The rig's dead-letter stream differs from what `dlq init` would create.
+/// Creates the advisory stream, and accepts the rig's dead-letter stream.
 async fn initialized(rig: &Rig) -> Settings {
     let settings = watching(rig);
-    rig.client.api("STREAM.DELETE.DLQ", &Value::Null).await;
     jetsink(&settings, &["dlq", "init", "--stream", "DLQ"])
         .await
         .fine();

@@ -504,6 +504,8 @@ async fn only_new_letters_are_followed_on_request() {
 async fn a_stream_for_dead_letters_is_made_once_and_never_altered() {
     let rig = RigPlan::default()
         .dead_letters("duplicate_window", 120_000_000_000_u64)
+        .dead_letters("discard", "old")
+        .dead_letters("max_msgs", 100)
         .start()
         .await;
     let words = [
@@ -541,13 +543,7 @@ async fn a_stream_for_dead_letters_is_made_once_and_never_altered() {
         "{}",
         other.err
     );
-    assert!(
-        other
-            .err
-            .contains("allow_direct: it has false, and needs true"),
-        "{}",
-        other.err
-    );
+    assert!(other.err.contains("discard: "), "{}", other.err);
     let file = rig.folder().join("jetsink.toml");
     std::fs::write(&file, rig.settings().text()).unwrap();
     let printed = dlq(
@@ -586,9 +582,9 @@ async fn a_stream_for_dead_letters_needs_no_name() {
     );
     // `init` takes the stream that already captures the subject, whatever its name is.
     std::fs::write(&file, settings.set("dead_letter.subject", "dlq.src").text()).unwrap();
-    let ran = dlq(&rig.server, &words).await;
+    let ran = dlq(&rig.server, &words).await.fine();
     assert!(
-        ran.err.contains("stream DLQ exists and is left as it is"),
+        ran.text().contains("stream DLQ exists and is suitable"),
         "{ran:?}"
     );
 }

@@ -187,10 +187,7 @@ async fn the_printed_commands_make_the_stream_and_durable_of_advisories_that_ini
     let file = rig.folder().join("jetsink.toml");
     std::fs::write(&file, rig.settings().text()).unwrap();
     let words = ["init", "-c", file.to_str().unwrap()];
-    // The rig's dead-letter stream differs from the one that `init` creates, so `init` fails. It still creates the stream of
-    // advisories.
-    let made = dlq(&rig.server, &words).await;
-    assert_eq!(made.code, Some(1), "{}", made.err);
+    let made = dlq(&rig.server, &words).await.fine();
     assert!(
         made.text().contains("created stream advisories-SRC-w"),
         "{}",

@@ -1,4 +1,5 @@
-//! Creates the streams for dead letters and for advisories. An existing stream is never changed.
+//! Creates the streams for dead letters and for advisories. An existing stream is never changed,
+//! except that the watchers' shared advisory stream gets further subjects.
 
 mod creation;
 mod request;
@@ -9,7 +10,7 @@ use serde_json::Value;
 use self::creation::create;
 use self::request::Advisories;
 pub(crate) use self::request::Request;
-use self::streams::StreamPlan;
+use self::streams::{DEAD_LETTERS_NEED, SHARED_DESCRIPTION, StreamPlan};
 use super::DlqError;
 use crate::base::error::chain;
 use crate::config::Settings;
@@ -17,7 +18,7 @@ use crate::jetstream::api::AccountInfo;
 use crate::nats::ApiError;
 use crate::nats::{
     Connection, FactsReader, NatsError, PublisherSettings, advisory_durable,
-    create_advisory_durable_for, find_capturing_stream, stream_configuration,
+    create_advisory_durable_for, find_capturing_stream, stream_configuration, update_stream,
 };
 
 /// What was found and created.
@@ -66,12 +67,21 @@ impl Request {
             }
             Some(_) | None => None,
         };
-        let plan = self.dead_letters(settings, existing, replicas)?;
+        let mut plan = self.dead_letters(settings, existing, replicas)?;
+        if let (None, Some(sharing)) = (self.replicas, &self.sharing)
+            && stream_configuration(connection, &plan.name)
+                .await?
+                .is_none()
+        {
+            for source in &sharing.sources {
+                plan.replicas = plan.replicas.max(provision.replicas_of(source).await);
+            }
+        }
         let mut errors = Vec::new();
         errors.extend(provision.make(&plan, "is suitable", "--stream").await.err());
         // The advisory stream is useful even if the dead-letter stream was created by hand with
         // other settings.
-        if let Some(advisories) = self.advisories(settings, replicas) {
+        if let Some(advisories) = self.advisories(settings, plan.replicas) {
             errors.extend(provision.make_advisories(advisories).await.err());
         }
         Ok(Report {
@@ -155,7 +165,7 @@ impl Provision<'_> {
         1
     }
 
-    /// Creates the stream if it is missing, and never changes an existing stream. `fits` is the text about a suitable stream.
+    /// Creates the stream if it is missing. `fits` is the text about a suitable stream.
     /// `named_by` is the flag or the key that names another stream.
     async fn make(
         &mut self,
@@ -164,7 +174,7 @@ impl Provision<'_> {
         named_by: &str,
     ) -> Result<(), DlqError> {
         let name = &plan.name;
-        let Some(config) = stream_configuration(self.connection, name).await? else {
+        let Some(mut config) = stream_configuration(self.connection, name).await? else {
             let created = create(self.connection, plan, &self.account).await?;
             self.events.push(Event::Ready(format!(
                 "created stream {name} for {}",
@@ -186,10 +196,22 @@ impl Provision<'_> {
             return Ok(());
         };
         self.warn_of_short_window(plan, &config);
+        if config.get("description").and_then(Value::as_str) == Some(SHARED_DESCRIPTION)
+            && plan.needed != DEAD_LETTERS_NEED
+            && let Some(widened) = plan.widened_subjects(&config)
+            && let Some(subjects) = config.get_mut("subjects")
+        {
+            *subjects = widened.into();
+            update_stream(self.connection, name, &config).await?;
+        }
         let differences = plan.differences(&config);
         if differences.is_empty() {
             self.events
                 .push(Event::Ready(format!("stream {name} exists and {fits}")));
+            for advice in plan.improvements(&config) {
+                self.events
+                    .push(Event::Warning(format!("warning: {advice}")));
+            }
             return Ok(());
         }
         Err(DlqError::refused(format!(

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::streams::{DEAD_LETTERS_NEED, StreamPlan, command};
+use super::streams::{DEAD_LETTERS_NEED, SHARED_DESCRIPTION, SHARED_NAME, StreamPlan, command};
 use crate::base::subject::SubjectPattern;
 use crate::config::Settings;
 use crate::nats::{PublisherSettings, advisory_durable_for, advisory_subjects};
@@ -26,6 +26,18 @@ pub(crate) struct Request {
     pub(crate) max_bytes: Option<u64>,
     pub(crate) duplicate_window: Option<Duration>,
     pub(crate) without_advisories: bool,
+    /// What the pipeline shares with the others of its folder. `None` for a single file.
+    pub(crate) sharing: Option<Sharing>,
+}
+
+/// What the streams of one pipeline must offer to the other pipelines of a folder.
+#[derive(Clone, Debug)]
+pub(crate) struct Sharing {
+    /// The source streams whose dead letters go to the same stream.
+    pub(super) sources: BTreeSet<String>,
+    /// The subjects of all watchers' advisories, for printed commands. At a server, each watcher
+    /// adds its own.
+    advisory_subjects: Vec<String>,
 }
 
 /// The stream for the advisories of one pipeline.
@@ -58,20 +70,27 @@ impl Request {
             }
             planned.push((pipeline, plan));
         }
-        let request_for = |name: &str| {
+        let request_for = |pipeline: &Pipeline, name: &str| {
             let sharing = planned.iter().filter(|(_, plan)| plan.name == name);
+            let sources = sharing
+                .clone()
+                .map(|(other, _)| other.settings().consumer.stream.clone());
             let subjects: BTreeSet<_> = sharing.flat_map(|(_, plan)| &plan.subjects).collect();
             let subjects = subjects
                 .into_iter()
                 .filter_map(|subject| SubjectPattern::parse(subject).ok());
             Self {
                 subjects: subjects.collect(),
+                sharing: pipeline.name.as_ref().map(|_| Sharing {
+                    sources: sources.collect(),
+                    advisory_subjects: Vec::new(),
+                }),
                 ..self.clone()
             }
         };
         let requests = planned
             .iter()
-            .map(|(pipeline, plan)| (*pipeline, request_for(&plan.name)));
+            .map(|(pipeline, plan)| (*pipeline, request_for(pipeline, &plan.name)));
         Ok(requests.collect())
     }
 
@@ -82,12 +101,25 @@ impl Request {
     ) -> Result<String, DlqError> {
         let mut commands = String::new();
         let mut captured = BTreeSet::new();
-        for (pipeline, request) in self.for_each(pipelines)? {
+        let mut printed = BTreeSet::new();
+        let requests = self.for_each(pipelines)?;
+        let advisories = requests
+            .iter()
+            .filter_map(|(pipeline, request)| request.advisories(Some(pipeline.settings()), 1));
+        let shared = advisories.filter(|advisories| advisories.plan.name == SHARED_NAME);
+        let shared: Vec<_> = shared
+            .flat_map(|advisories| advisories.plan.subjects)
+            .collect();
+        for (pipeline, mut request) in requests {
+            if let Some(sharing) = &mut request.sharing {
+                sharing.advisory_subjects.clone_from(&shared);
+            }
             let subjects: Vec<_> = request.subjects.iter().map(ToString::to_string).collect();
             // The first command is that of the dead-letter stream.
             let skipped = usize::from(!captured.insert(subjects));
             let lines = request.commands(Some(pipeline.settings()))?;
-            commands.extend(lines.split_inclusive('\n').skip(skipped));
+            let lines = lines.split_inclusive('\n').skip(skipped);
+            commands.extend(lines.filter(|line| printed.insert((*line).to_owned())));
         }
         Ok(commands)
     }
@@ -123,15 +155,25 @@ impl Request {
         let subjects = durables
             .iter()
             .flat_map(|durable| advisory_subjects(source, durable));
+        let is_named = name.is_some();
+        let watches = settings.consumer.watches();
+        let mut plan = StreamPlan {
+            subjects: subjects.collect(),
+            ..StreamPlan::advisories(name, source, &settings.consumer.durable, replicas)
+        };
+        if let Some(sharing) = self.sharing.as_ref().filter(|_| watches && !is_named) {
+            plan.name = SHARED_NAME.into();
+            plan.description = SHARED_DESCRIPTION;
+            if !sharing.advisory_subjects.is_empty() {
+                plan.subjects.clone_from(&sharing.advisory_subjects);
+            }
+        }
         Some(Advisories {
             source,
-            is_named: name.is_some(),
-            watches: settings.consumer.watches(),
-            plan: StreamPlan {
-                subjects: subjects.collect(),
-                ..StreamPlan::advisories(name, source, &settings.consumer.durable, replicas)
-            },
             durables,
+            plan,
+            is_named,
+            watches,
         })
     }
 

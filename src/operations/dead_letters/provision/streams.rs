@@ -3,26 +3,33 @@
 
 use std::time::Duration;
 
+use serde::Deserialize as _;
 use serde_json::{Value, json};
 
 use crate::base::subject::SubjectPattern;
 use crate::base::text::quoted;
+use crate::jetstream::api::StreamConfig;
 use crate::nats::{advisory_stream, advisory_subjects};
 
 /// What a dead-letter stream must have to be suitable.
-pub(super) const DEAD_LETTERS_NEED: [&str; 11] = [
+pub(super) const DEAD_LETTERS_NEED: [&str; 9] = [
     "retention",
     "storage",
-    "discard",
     "no_ack",
     "sealed",
     "deny_delete",
-    "allow_direct",
     "allow_rollup_hdrs",
     "duplicate_window",
     "num_replicas",
     "max_age",
 ];
+
+/// The advisory stream that the watchers of a folder share.
+pub(super) const SHARED_NAME: &str = "advisories-watchers";
+/// Marks the only stream to which `dlq init` adds subjects.
+pub(super) const SHARED_DESCRIPTION: &str =
+    "Advisories for the watchers of jetsink; dlq init adds subjects";
+const TERMS_PREFIX: &str = "$JS.EVENT.ADVISORY.CONSUMER.MSG_TERMINATED.";
 
 /// A stream for dead letters, or for advisories.
 #[derive(Clone, Debug)]
@@ -136,22 +143,69 @@ impl StreamPlan {
                 found.push(format!("{field}: it has {has}, and needs {needs}"));
             }
         }
-        let filters = existing
-            .get("subjects")
-            .and_then(Value::as_array)
-            .into_iter()
-            .flatten();
-        let filters: Vec<_> = filters.filter_map(Value::as_str).collect();
-        let is_captured = |subject: &str| {
-            filters.iter().any(|filter| {
-                *filter == subject
-                    || SubjectPattern::parse(filter).is_ok_and(|pattern| pattern.matches(subject))
-            })
-        };
-        let lost = self.subjects.iter().filter(|subject| !is_captured(subject));
+        let config = parsed(existing);
+        if self.discard == "new" && config.evicts_when_full() {
+            found.push("discard: it has old, and needs new".into());
+        }
+        if self.discard == "new" && config.evicts_per_subject() {
+            found.push("max_msgs_per_subject: it has a limit, and needs none".into());
+        }
+        let lost = self
+            .uncaptured(&config)
+            .filter(|subject| !subject.starts_with(TERMS_PREFIX));
         found.extend(lost.map(|subject| format!("subjects: it does not capture {subject}")));
         found
     }
+
+    /// What would make a suitable stream better, each with its command.
+    pub(super) fn improvements(&self, existing: &Value) -> Vec<String> {
+        let config = parsed(existing);
+        let mut found = Vec::new();
+        let mut add = |drawback: &str, flag: &str| {
+            let name = &self.name;
+            found.push(format!(
+                "stream {name} {drawback}; to change that: nats stream edit {} {flag}",
+                quoted(name)
+            ));
+        };
+        if self.allow_direct && !config.allow_direct {
+            add("cannot be read over a leaf link", "--allow-direct");
+        }
+        if self.discard == "new" && config.discard != "new" {
+            add(
+                "would evict dead letters if it got a limit",
+                "--discard new",
+            );
+        }
+        if let Some(subjects) = self.widened_subjects(existing) {
+            add(
+                "does not capture terms, so terminated messages get no dead letter",
+                &format!("--subjects {}", quoted(&subjects.join(","))),
+            );
+        }
+        found
+    }
+
+    /// The subjects of the stream, with those that it lacks. `None` if it lacks none.
+    pub(super) fn widened_subjects(&self, existing: &Value) -> Option<Vec<String>> {
+        let config = parsed(existing);
+        let all = config.subjects.iter().chain(self.uncaptured(&config));
+        let all: Vec<_> = all.cloned().collect();
+        (all.len() > config.subjects.len()).then_some(all)
+    }
+
+    fn uncaptured(&self, config: &StreamConfig) -> impl Iterator<Item = &String> {
+        self.subjects.iter().filter(|subject| {
+            !config.subjects.iter().any(|filter| {
+                filter == *subject
+                    || SubjectPattern::parse(filter).is_ok_and(|pattern| pattern.matches(subject))
+            })
+        })
+    }
+}
+
+fn parsed(config: &Value) -> StreamConfig {
+    StreamConfig::deserialize(config).unwrap_or_default()
 }
 
 /// The `nats` command that creates a stream or a durable with this configuration. `what` is `stream` or `consumer`.
@@ -218,7 +272,7 @@ mod tests {
         let other = json!({
             "subjects": ["other.>"], "retention": "interest", "storage": "memory", "discard": "old", "no_ack": true,
             "sealed": true, "deny_delete": true, "num_replicas": 1, "max_age": 0, "duplicate_window": 1_000_000_000,
-            "allow_rollup_hdrs": true,
+            "allow_rollup_hdrs": true, "max_msgs": 10, "max_msgs_per_subject": 1,
         });
         let found = dead_letters().differences(&other);
         assert_eq!(found.len(), 12, "{found:#?}");
@@ -231,7 +285,19 @@ mod tests {
         );
         let other = json!({ "subjects": ["$JS.EVENT.ADVISORY.CONSUMER.MAX_DELIVERIES.>"], "retention": "workqueue",
             "sealed": true });
-        assert_eq!(advisories().differences(&other).len(), 3);
+        assert_eq!(advisories().differences(&other).len(), 2);
+        assert_eq!(advisories().improvements(&other).len(), 1);
+    }
+
+    #[test]
+    fn a_stream_that_cannot_evict_serves_with_advice() {
+        let mut config = dead_letters().config();
+        config["allow_direct"] = false.into();
+        config["discard"] = "old".into();
+        assert_eq!(dead_letters().differences(&config).len(), 1);
+        config["max_bytes"] = (-1).into();
+        assert_eq!(dead_letters().differences(&config), [""; 0]);
+        assert_eq!(dead_letters().improvements(&config).len(), 2);
     }
 
     #[test]

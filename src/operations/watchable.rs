@@ -1,0 +1,118 @@
+//! Finds the durables of applications, for `jetsink init --watch '*'`.
+
+use std::time::Duration;
+
+use crate::base::text::shell_word;
+use crate::diagnostics::Finding;
+use crate::jetstream::api::ConsumerInfo;
+use crate::jetstream::preflight::{FetchResult, never_exhausts, unwatchable};
+use crate::nats::{
+    Connection, FactsReader, NatsError, advisory_durable, advisory_subjects, find_capturing_stream,
+    stream_names,
+};
+
+/// How the names of streams begin whose consumers belong to the server or to client libraries.
+const SYSTEM_STREAMS: [(&str, &str); 3] = [
+    ("KV_", "it reads a key-value bucket"),
+    ("OBJ_", "it reads an object store"),
+    ("$MQTT_", "it belongs to the MQTT gateway"),
+];
+
+/// A consumer, and whether jetsink can watch it.
+pub(crate) struct Candidate {
+    pub(crate) stream: String,
+    pub(crate) durable: String,
+    pub(crate) suitability: Suitability,
+}
+
+pub(crate) enum Suitability {
+    /// It can be watched. The finding says which failures would get no dead letter.
+    Watchable(Option<Finding>),
+    /// It is left out, for this reason.
+    LeftOut(String),
+}
+
+/// The consumers of one stream, or of the account.
+pub(crate) async fn list(
+    connection: &Connection,
+    request_timeout: Duration,
+    stream: Option<&str>,
+    dead_letter_stream: &str,
+) -> Result<Vec<Candidate>, NatsError> {
+    let reader = FactsReader::new(connection, request_timeout);
+    let streams = match stream {
+        Some(stream) => vec![stream.to_owned()],
+        None => stream_names(connection).await?,
+    };
+    let mut candidates = Vec::new();
+    for stream in streams {
+        let consumers = match reader.consumers(&stream).await {
+            FetchResult::Found(consumers) => consumers,
+            FetchResult::Missing | FetchResult::NotAsked => {
+                return Err(NatsError::no_stream(&stream));
+            }
+            FetchResult::Unseen(why) => {
+                return Err(NatsError::Missing(format!(
+                    "the consumers of stream {stream} cannot be listed: {why}"
+                )));
+            }
+        };
+        for info in consumers {
+            let [subject, _] = advisory_subjects(&stream, &info.name);
+            let advisories = match find_capturing_stream(connection, &subject).await? {
+                Some(capturing) => {
+                    reader
+                        .consumer(&capturing, &advisory_durable(&stream, &info.name))
+                        .await
+                }
+                None => FetchResult::Missing,
+            };
+            let suitability =
+                match exclusion(&stream, &info, advisories.found(), dead_letter_stream) {
+                    Some(reason) => Suitability::LeftOut(reason),
+                    None => Suitability::Watchable(never_exhausts(&stream, &info)),
+                };
+            candidates.push(Candidate {
+                stream: stream.clone(),
+                durable: info.name,
+                suitability,
+            });
+        }
+    }
+    Ok(candidates)
+}
+
+/// Why a consumer gets no watcher. `advisories` is the durable that reads its advisories.
+fn exclusion(
+    stream: &str,
+    info: &ConsumerInfo,
+    advisories: Option<&ConsumerInfo>,
+    dead_letter_stream: &str,
+) -> Option<String> {
+    let config = &info.config;
+    let system = SYSTEM_STREAMS
+        .iter()
+        .find(|(prefix, _)| stream.starts_with(prefix));
+    let reason = if let Some((_, reason)) = system {
+        reason
+    } else if stream == dead_letter_stream {
+        "it reads the watchers' dead letters"
+    } else if config.filter_subject.starts_with("$JS.EVENT.ADVISORY.") {
+        "it reads advisories"
+    } else if config.durable_name.is_empty() {
+        "it is not durable"
+    } else if config.ack_policy != "explicit" {
+        return Some(format!(
+            "its ack policy is {}, which cannot be edited; move the application to a copy: \
+             nats consumer copy {} {} NEW_NAME --ack explicit",
+            config.ack_policy,
+            shell_word(stream),
+            shell_word(&info.name)
+        ));
+    } else if unwatchable(info, advisories).is_some() {
+        "it belongs to a pipeline of jetsink, which makes its own dead letters"
+    } else {
+        return None;
+    };
+    Some(reason.to_owned())
+}
