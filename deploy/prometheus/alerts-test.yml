@@ -346,3 +346,17 @@ tests:
       - eval_time: 15m
         alertname: JetsinkNotReady
         exp_alerts: [{ exp_labels: { instance: stalls, reason: messages_waiting, severity: page }, exp_annotations: { summary: "jetsink is not ready: messages_waiting.", remedy: "Run jetsink status. docs/guides/troubleshooting.md explains messages_waiting." } }]
+  - interval: 1m
+    input_series:
+      - { series: 'jetsink_dead_letter_depth{instance="a",pipeline="billing"}', values: '17x20' }
+      - { series: 'jetsink_dead_letter_depth{instance="a",pipeline="mail"}', values: '0x20' }
+      - { series: 'jetsink_pipeline_info{instance="a",pipeline="billing",stream="ORDERS",durable="billing"}', values: '1x20' }
+      - { series: 'jetsink_pipeline_info{instance="a",pipeline="mail",stream="ORDERS",durable="mail"}', values: '1x20' }
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: JetsinkConsumerHasDeadLetters
+        exp_alerts:
+          - exp_labels: { stream: ORDERS, durable: billing, severity: ticket }
+            exp_annotations:
+              summary: "Durable billing of stream ORDERS has dead letters."
+              remedy: "Run jetsink dlq stats --durable billing, fix the cause, then redrive or discard them."

@@ -56,7 +56,7 @@ groups:
           summary: "{{ with $labels.pipeline }}{{ . }}: {{ end }}{{ with $labels.partition }}partition {{ . }}: {{ end }}jetsink is not ready: {{ $labels.reason }}."
           remedy: "Run jetsink status. docs/guides/troubleshooting.md explains {{ $labels.reason }}."
       - alert: JetsinkLosesMessages
-        expr: 'jetsink_warning{warning=~"publishes_vanish|messages_lost|new_messages_skipped|removed_unread"} == 1'
+        expr: 'jetsink_warning{warning=~"publishes_vanish|messages_lost|new_messages_skipped|removed_unread|advisories_evicted"} == 1'
         labels: { severity: page }
         annotations:
           summary: "{{ with $labels.pipeline }}{{ . }}: {{ end }}{{ with $labels.partition }}partition {{ . }}: {{ end }}Messages are lost: {{ $labels.warning }}."
@@ -82,7 +82,7 @@ groups:
           summary: "{{ with $labels.pipeline }}{{ . }}: {{ end }}{{ with $labels.partition }}partition {{ . }}: {{ end }}Messages wait, and jetsink stores none."
           remedy: "Another client may have them: nats consumer report STREAM."
       - alert: JetsinkWarns
-        expr: 'jetsink_warning{warning!~"publishes_vanish|messages_lost|new_messages_skipped|removed_unread|falls_behind"} == 1'
+        expr: 'jetsink_warning{warning!~"publishes_vanish|messages_lost|new_messages_skipped|removed_unread|advisories_evicted|falls_behind"} == 1'
         for: 5m
         labels: { severity: ticket }
         annotations:
@@ -101,6 +101,16 @@ groups:
         annotations:
           summary: "{{ with $labels.pipeline }}{{ . }}: {{ end }}{{ with $labels.partition }}partition {{ . }}: {{ end }}A message has failed for ten minutes, and is neither stored nor a dead letter."
           remedy: "jetsink status names it. See docs/guides/troubleshooting.md, A message waits."
+      - alert: JetsinkConsumerHasDeadLetters
+        expr: |
+          max by (namespace, stream, durable) (
+            jetsink_dead_letter_depth * ignoring (stream, durable) group_left (stream, durable) jetsink_pipeline_info
+          ) > 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "Durable {{ $labels.durable }} of stream {{ $labels.stream }} has dead letters."
+          remedy: "Run jetsink dlq stats --durable {{ $labels.durable }}, fix the cause, then redrive or discard them."
       # Pipelines can share a dead-letter stream, so one alert stands for all of a namespace.
       - alert: JetsinkDeadLettersWait
         expr: max by (namespace) (jetsink_dead_letter_stream_messages) > 0

@@ -46,7 +46,9 @@ impl Sample {
             .value()
             .saturating_add(metrics.consumer_ack_pending.value());
         // The numbers of the server can be older than the messages in memory.
-        let waiting = waiting.max(metrics.in_hand_messages.value());
+        let waiting = waiting
+            .max(metrics.in_hand_messages.value())
+            .max(metrics.advisory_backlog.value());
         Self {
             at: Instant::now(),
             received: metrics.messages_received.value(),

@@ -11,6 +11,7 @@ use super::human;
 use super::partition_status::PartitionRole;
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::diagnostics::NotReady;
+use crate::diagnostics::watcher_remedy::for_watcher;
 use crate::telemetry::{ActiveCondition, Health, Metrics, Role, VERSION};
 
 /// What never changes while the daemon runs.
@@ -121,6 +122,9 @@ pub struct DeadLetters {
     /// Dead letters that this pipeline has published since the start. `None`: an older daemon.
     #[serde(default)]
     pub published: Option<u64>,
+    /// The stored dead letters of this durable. `None`: unknown, as for `in_stream`.
+    #[serde(default)]
+    pub depth: Option<u64>,
 }
 
 /// The stream, as the daemon last saw it.
@@ -184,9 +188,14 @@ impl Status {
             })
             .collect();
         let warnings = health.warnings().into_iter();
-        let warnings: Vec<_> = warnings
+        let mut warnings: Vec<_> = warnings
             .map(|(warning, why)| Reason::new(warning.as_str(), why, warning.remedy()))
             .collect();
+        for problem in reasons.iter_mut().chain(&mut warnings) {
+            if let Some(remedy) = for_watcher(&problem.reason).filter(|_| health.is_watcher()) {
+                problem.remedy = remedy.into();
+            }
+        }
         // The first one is often the cause of the others, and the start waits for them.
         reasons.sort_by_key(|one| (one.is_start(), one.since.clone()));
         let flow = Flow::between(since(&samples, RECENT), &now, metrics);
@@ -213,11 +222,18 @@ impl Status {
                     samples.first().map(|sample| &sample.rejected),
                     &now.rejected,
                 ),
-                waiting: whole(metrics.parked_messages.value()),
+                waiting: if health.is_watcher() {
+                    now.waiting
+                } else {
+                    whole(metrics.parked_messages.value())
+                },
                 since_start: now.rejected.clone(),
                 in_stream: letters_read
                     .is_some()
                     .then(|| whole(metrics.dead_letter_stream_messages.value())),
+                depth: letters_read
+                    .is_some()
+                    .then(|| whole(metrics.dead_letter_depth.value())),
                 read: letters_read,
                 published: Some(metrics.dead_letters_published.value()),
             },

@@ -31,11 +31,11 @@ pub(super) fn update_warnings(metrics: &Metrics, samples: &[Sample], health: &He
         (Warning::MessagesLost, lost(&now, samples)),
         (Warning::DeadLettersFill, dead_letters_fill(metrics)),
         (Warning::MessagesExhausted, exhausted(metrics)),
-        // A watcher sees only the failures, so it cannot know their share.
-        (
-            Warning::ManyRejected,
-            many_rejected(&now, samples).filter(|_| !health.is_watcher()),
-        ),
+        if health.is_watcher() {
+            (Warning::ApplicationFails, many_failed(&now, samples))
+        } else {
+            (Warning::ManyRejected, many_rejected(&now, samples))
+        },
         (Warning::FallsBehind, falls_behind(&now, samples)),
     ];
     for (warning, text) in found {
@@ -76,6 +76,17 @@ fn exhausted(metrics: &Metrics) -> Option<String> {
         "the work queue keeps {} that exceeded max_deliver",
         counted(count, "message")
     ))
+}
+
+/// A watcher sees only the failures, so it cannot know their share.
+fn many_failed(now: &Sample, samples: &[Sample]) -> Option<String> {
+    let failed = now.all_rejected() - since(samples, LATELY)?.all_rejected();
+    (failed >= FEW_REJECTED).then(|| {
+        format!(
+            "{} failed in the last ten minutes",
+            counted(failed, "message")
+        )
+    })
 }
 
 fn many_rejected(now: &Sample, samples: &[Sample]) -> Option<String> {

@@ -100,6 +100,9 @@ impl Status {
 
     /// `76/s`
     pub(crate) fn stored_rate(&self) -> String {
+        if self.watches {
+            return or_dash(None);
+        }
         human::rate(if self.has_counts() {
             self.rates.stored
         } else {
@@ -107,9 +110,9 @@ impl Status {
         })
     }
 
-    /// How many messages wait, or a dash if the daemon cannot know.
+    /// How many messages wait, or for a watcher how many failures. A dash if the daemon cannot know.
     pub(crate) fn waiting(&self) -> String {
-        or_dash(self.knows_waiting().then_some(self.flow.waiting))
+        or_dash((self.knows_waiting() || self.watches).then_some(self.flow.waiting))
     }
 
     /// How many messages this pipeline has rejected since the start.
@@ -122,9 +125,9 @@ impl Status {
         or_dash(self.dead_letters.in_stream)
     }
 
-    /// How many dead letters this pipeline has published since the start.
-    pub(crate) fn published_dead_letters(&self) -> String {
-        or_dash(self.dead_letters.published)
+    /// How many stored dead letters this durable has, or a dash if the daemon does not know.
+    pub(crate) fn depth(&self) -> String {
+        or_dash(self.dead_letters.depth)
     }
 
     /// `3,204 messages, 168 KiB`

@@ -16,6 +16,7 @@ mod finding;
 mod not_ready;
 pub(crate) mod sink_remedy;
 mod warning;
+pub(crate) mod watcher_remedy;
 
 pub use self::code::Code;
 pub(crate) use self::condition::{Lifetime, NEWS, Part, Row};

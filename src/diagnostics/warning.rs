@@ -200,6 +200,28 @@ conditions! {
             lifetime: UntilEnded,
             remedy: "Restart jetsink, or undo the change and send SIGHUP.",
         },
+        /// The advisory stream of a watcher was full or its advisories expired, before they were read.
+        AdvisoriesEvicted = "advisories_evicted" {
+            title: "Failures may have no dead letter",
+            part: DeadLetters,
+            lifetime: Event,
+            remedy: "Look for the failed messages in the application's log, and raise the limits \
+                of the advisory stream.",
+        },
+        /// A watched application has failed at least ten messages in the last ten minutes.
+        ApplicationFails = "application_fails" {
+            title: "The application fails messages",
+            part: Consumer,
+            lifetime: Polled,
+            remedy: "Run jetsink dlq stats, correct the application, then run jetsink dlq redrive.",
+        },
+        /// A watched durable retries a failed message for ever.
+        NoMaxDeliver = "no_max_deliver" {
+            title: "The durable has no max_deliver",
+            part: Consumer,
+            lifetime: Renewed,
+            remedy: "Run the command in the warning's text.",
+        },
     }
 }
 

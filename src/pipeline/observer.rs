@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use crate::diagnostics::NotReady;
+use crate::diagnostics::{NotReady, Warning};
 use crate::nats::Observer;
 use crate::telemetry::{Health, Metrics};
 
@@ -72,6 +72,10 @@ impl Observer for ConnectionObserver {
             Some(detail) => self.health.not_ready(reason, detail),
             None => self.health.clear(reason),
         }
+    }
+
+    fn warning(&self, warning: Warning, text: &str) {
+        self.health.raise(warning, "", text);
     }
 
     fn permission_violation(&self, text: &str) {

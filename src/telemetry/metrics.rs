@@ -90,6 +90,8 @@ metrics! {
     dead_letters_unproven: Counter = "jetsink_dead_letters_unproven_total",
     /// Messages in the dead-letter stream, including those of other pipelines that share it.
     dead_letter_stream_messages: Gauge = "jetsink_dead_letter_stream_messages",
+    /// Stored dead letters of this durable. Above 1,000 on a subject that several durables share, those of all count.
+    dead_letter_depth: Gauge = "jetsink_dead_letter_depth",
     /// When jetsink last read the state of the dead-letter stream, in seconds since 1970; 0 = not since the start.
     dead_letter_stream_read: Gauge = "jetsink_dead_letter_stream_read_timestamp_seconds",
     /// Attempts to publish a dead letter that were not confirmed.
@@ -102,6 +104,8 @@ metrics! {
     pinned: Gauge = "jetsink_pinned",
     /// 1 while the durable of the advisory stream is bound, else 0.
     advisory_stream_bound: Gauge = "jetsink_advisory_stream_bound",
+    /// Failures of a watched application that have no dead letter yet.
+    advisory_backlog: Gauge = "jetsink_advisory_backlog",
     /// Messages of a work-queue stream that exceeded max_deliver and are still stored. jetsink counts up to 1000.
     exhausted_messages: Gauge = "jetsink_exhausted_messages",
     /// Acknowledgements sent.

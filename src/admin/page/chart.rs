@@ -53,6 +53,13 @@ impl Chart {
         Self::new("Rejected", "messages per 10 s", &series.rejected, every, 1)
     }
 
+    pub(super) fn failed(series: &Series) -> Self {
+        Self {
+            title: "Failed",
+            ..Self::rejected(series)
+        }
+    }
+
     /// `every`: the seconds between two values. The axis shows the values divided by `divisor`.
     fn new(
         title: &'static str,

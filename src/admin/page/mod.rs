@@ -33,8 +33,8 @@ struct PipelinePage<'a> {
     /// How long the pipeline has been ready, or not ready.
     age: String,
     problems: Vec<Problem<'a>>,
-    stages: [Stage; 5],
-    charts: [Chart; 3],
+    stages: Vec<Stage>,
+    charts: Vec<Chart>,
     rejections: Vec<RejectionRow<'a>>,
     changes: Vec<ChangeRow<'a>>,
 }
@@ -132,11 +132,15 @@ pub(super) fn pipeline(status: &Status, name: Option<&str>) -> askama::Result<St
         age: status.age(&status.since),
         problems: problems.collect(),
         stages: stages::of(status),
-        charts: [
-            Chart::stored(history),
-            Chart::waiting(history),
-            Chart::rejected(history),
-        ],
+        charts: if status.watches {
+            vec![Chart::failed(history), Chart::waiting(history)]
+        } else {
+            vec![
+                Chart::stored(history),
+                Chart::waiting(history),
+                Chart::rejected(history),
+            ]
+        },
         rejections: rejections.collect(),
         changes: changes.take(MOST_CHANGES).collect(),
     }
@@ -195,7 +199,11 @@ impl<'a> PipelineRow<'a> {
             path: path_segment(name),
             status,
             tone: class(status.tone()),
-            chart: Chart::stored(&status.history),
+            chart: if status.watches {
+                Chart::failed(&status.history)
+            } else {
+                Chart::stored(&status.history)
+            },
         }
     }
 }

@@ -20,7 +20,7 @@ pub(super) struct Stage {
 }
 
 /// The stages in the order of the diagram.
-pub(super) fn of(status: &Status) -> [Stage; 5] {
+pub(super) fn of(status: &Status) -> Vec<Stage> {
     let (totals, rates) = (&status.totals, &status.rates);
     let problems = status.problems();
     let tone = |part| {
@@ -29,7 +29,28 @@ pub(super) fn of(status: &Status) -> [Stage; 5] {
         here.map_or("", |(tone, _)| class(*tone))
     };
     let read = |at: &Option<String>| at.as_ref().map(|at| format!("as of {}", status.ago(at)));
-    [
+    if status.watches {
+        return vec![
+            Stage {
+                title: "Application",
+                tone: tone(Part::Consumer),
+                figure: status.rejected_count(),
+                unit: "failed",
+                notes: present([if_any(
+                    status.dead_letters.waiting,
+                    "waiting for a dead letter",
+                )]),
+            },
+            Stage {
+                title: "Dead letters",
+                tone: tone(Part::DeadLetters),
+                figure: status.depth(),
+                unit: "stored for this durable",
+                notes: present([read(&status.dead_letters.read)]),
+            },
+        ];
+    }
+    vec![
         Stage {
             title: "Stream",
             tone: tone(Part::Stream),
@@ -85,6 +106,10 @@ pub(super) fn of(status: &Status) -> [Stage; 5] {
                     || "not configured, or not readable".to_owned(),
                     |read| format!("from all runs and pipelines that use it, {read}"),
                 )),
+                status
+                    .dead_letters
+                    .depth
+                    .map(|depth| format!("{} of this durable", count(depth))),
                 if_any(status.dead_letters.waiting, "waiting to be published"),
             ]),
         },

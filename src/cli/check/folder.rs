@@ -53,11 +53,15 @@ pub(super) fn check(arguments: &Arguments) -> Done {
 
 /// What a pipeline does, and its warnings.
 fn describe(settings: &Settings, faults: &Faults, connect: bool) -> Vec<String> {
+    let job = if settings.consumer.watches() {
+        "watching for failures".to_owned()
+    } else {
+        format!("writing {}", settings.sink.chosen().destination())
+    };
     let mut lines = vec![format!(
-        "durable {} of stream {}, writing {}; up to {} of messages in memory",
+        "durable {} of stream {}, {job}; up to {} of messages in memory",
         settings.consumer.durable,
         settings.consumer.stream,
-        settings.sink.chosen().destination(),
         in_mebibytes(of_messages(settings)),
     )];
     let warnings = warnings(settings, connect).into_iter();
@@ -74,8 +78,14 @@ fn summary(folder: &Folder, problems: &[String]) -> String {
         return format!("{problems}\nthe configuration is not valid: {count}");
     }
     let all = || folder.valid().map(|(_, file)| &file.loaded.settings);
+    let watchers = all().filter(|settings| settings.consumer.watches()).count();
+    let assumption = if watchers > 1 {
+        ", if one application at a time fails many large messages"
+    } else {
+        ""
+    };
     format!(
-        "plan for {} of memory\nconfiguration is valid: {}, with up to {} of messages in memory",
+        "plan for {} of memory{assumption}\nconfiguration is valid: {}, with up to {} of messages in memory",
         Peak::of(all()),
         counted(folder.pipelines.len(), "pipeline"),
         in_mebibytes(all().map(of_messages).fold(0, usize::saturating_add)),

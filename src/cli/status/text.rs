@@ -124,7 +124,7 @@ pub(super) fn row(name: &str, status: &Status) -> [String; 7] {
         status.stored_rate(),
         status.waiting(),
         status.rejected_count(),
-        status.published_dead_letters(),
+        status.depth(),
         status.summary(),
     ]
     .map(|cell| on_one_line(&cell))
@@ -167,6 +167,9 @@ pub(super) fn facts(status: &Status) -> Vec<(&'static str, String)> {
         || "unknown: their stream is not configured, or not readable".to_owned(),
         |number| format!("{} in the dead-letter stream", count(number)),
     );
+    if let Some(depth) = letters.depth {
+        dead_letters += &format!(", {} of this durable", count(depth));
+    }
     if let Some(read) = &letters.read {
         dead_letters += &format!(" (as of {})", status.ago(read));
     }
@@ -206,7 +209,10 @@ pub(super) fn facts(status: &Status) -> Vec<(&'static str, String)> {
             format!("{} since the start", count(totals.skipped)),
         ));
     }
-    facts.push(("rejected", rejected(status)));
+    facts.push((
+        if status.watches { "failed" } else { "rejected" },
+        rejected(status),
+    ));
     facts.push(("dead letters", dead_letters));
     if status.watches {
         // The stream and its backlog concern the application.

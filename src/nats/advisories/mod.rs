@@ -12,6 +12,7 @@
 //! `watcher` has the ports for a durable from which jetsink takes nothing else.
 
 pub(super) mod advisory;
+mod backlog;
 mod exhausted;
 mod given_up;
 pub(super) mod names;

@@ -184,7 +184,12 @@ impl AdvisoryReader {
         self.memory.said.lock().clear();
         self.count_bound(true);
         self.note_problem(None);
-        Ok(self.read_all(&advisories, source, budget).await)
+        // Only before the first pull is the durable still where the last run left it.
+        self.report_backlog(&advisories).await;
+        tokio::select! {
+            failure = self.read_all(&advisories, source, budget) => Ok(failure),
+            never = self.watch_backlog(&advisories) => match never {},
+        }
     }
 
     fn count_bound(&self, is_bound: bool) {

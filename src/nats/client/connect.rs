@@ -14,7 +14,7 @@ use tracing::{debug, info, warn};
 
 use crate::base::error::chain;
 use crate::base::secret::server_url;
-use crate::diagnostics::NotReady;
+use crate::diagnostics::{NotReady, Warning};
 use crate::jetstream::api::{ConsumerInfo, StreamInfo};
 use crate::nats::client::api::Api;
 use crate::nats::client::authentication::sign;
@@ -31,6 +31,9 @@ use crate::telemetry::Metrics;
 /// Learns what happens on the connection. The daemon shows it in metrics and readiness. The tools mostly ignore it, so each
 /// method does nothing by default.
 pub trait Observer: Send + Sync + std::fmt::Debug {
+    /// Raises or renews a warning.
+    fn warning(&self, _warning: Warning, _text: &str) {}
+
     /// Calls `write` with the metrics, if there are any.
     fn count(&self, _write: &dyn Fn(&Metrics)) {}
     /// The daemon is not ready for this reason, with a detail for the operator. `None`: the reason is gone.

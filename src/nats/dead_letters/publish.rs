@@ -125,7 +125,7 @@ impl NatsPublisher {
         self.looked_on.load(Ordering::Acquire) == self.bound.connection.connects()
     }
 
-    fn stream(&self) -> Arc<DeadLetterStream> {
+    pub(super) fn stream(&self) -> Arc<DeadLetterStream> {
         Arc::clone(&self.stream.read())
     }
 

@@ -26,6 +26,8 @@ pub(super) struct DeadLetterStream {
     pub(super) max_message_bytes: Option<usize>,
     /// Its limits in words; `None` where the server does not say them.
     pub(super) limits: Option<String>,
+    /// The number of its messages and its last sequence, if the server says them.
+    pub(super) contents: Option<(u64, u64)>,
     /// Warnings for the operator.
     pub(super) warnings: Vec<String>,
     /// Whether it accepts dead letters now.
@@ -153,6 +155,7 @@ impl NatsPublisher {
         Ok(DeadLetterStream {
             name: Some(name),
             domain: info.domain,
+            contents: Some((info.state.messages, info.state.last_seq)),
             max_message_bytes,
             limits: Some(limits_in_words(&info.config)),
             warnings,

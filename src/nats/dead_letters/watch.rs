@@ -4,11 +4,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::base::backoff::{Backoff, Rng};
 use crate::diagnostics::NotReady;
 use crate::nats::client::alarm::Alarm;
+use crate::nats::dead_letters::depth::Depth;
 use crate::nats::dead_letters::publish::NatsPublisher;
 use crate::nats::dead_letters::stream::Intake;
 
@@ -35,8 +36,11 @@ impl NatsPublisher {
         let mut failures = 0u32;
         let mut wait = EVERY;
         let mut name = None;
+        let mut depth = Depth::default();
+        let mut latest = (*self.stream()).clone();
         loop {
-            sleep(wait).await;
+            let count = timeout(wait, Box::pin(depth.update(&self, &latest)));
+            let (_continues_later, ()) = tokio::join!(count, sleep(wait));
             // Without a connection the daemon is not ready for another reason.
             if !self.bound.connection.is_connected() {
                 wait = EVERY;
@@ -50,6 +54,7 @@ impl NatsPublisher {
                 .await
             {
                 Some(Ok(stream)) => {
+                    latest.clone_from(&stream);
                     name = stream.name;
                     stream.intake
                 }

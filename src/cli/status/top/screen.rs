@@ -206,6 +206,10 @@ fn draw_charts(frame: &mut Frame<'_>, area: Rect, status: &Status) {
     };
     let as_rate = |value: u64| human::rate(value as f64 / every as f64);
     let [stored, waiting, rejected] = Layout::vertical([Constraint::Max(8); 3]).areas(area);
+    if status.watches {
+        draw(stored, "Failed", &history.rejected, &as_rate);
+        return draw(waiting, "Waiting", &history.waiting, &human::count);
+    }
     draw(stored, "Stored", &history.stored, &as_rate);
     draw(waiting, "Waiting", &history.waiting, &human::count);
     draw(rejected, "Rejected", &history.rejected, &as_rate);
