@@ -43,6 +43,8 @@ pub(super) struct Findings {
     pub(super) reasons: Counts,
     pub(super) causes: Counts,
     pub(super) subjects: Counts,
+    /// The names of the durables, without their streams.
+    pub(super) consumers: Counts,
     pub(super) durables: Durables,
     pub(super) timeline: Timeline,
     /// The newest dead letters.
@@ -58,6 +60,7 @@ impl Findings {
             reasons: Counts::within(COUNTS_BYTES),
             causes: Counts::within(COUNTS_BYTES),
             subjects: Counts::within(COUNTS_BYTES),
+            consumers: Counts::within(COUNTS_BYTES),
             durables: Durables::default(),
             timeline: Timeline::default(),
             rows: Vec::new(),
@@ -72,6 +75,8 @@ impl Findings {
         self.reasons.add(letter.reason());
         self.causes.add(&cause(summary));
         self.subjects.add(&summary.subject);
+        self.consumers
+            .add(summary.consumer.as_deref().unwrap_or("-"));
         self.durables.add(summary);
         let second = at.0.div_euclid(1_000_000_000);
         self.timeline.add(second, letter.reason(), &summary.subject);

@@ -98,6 +98,8 @@ pub(super) struct Preview {
     pub(super) kept_listed: Vec<(u64, String)>,
     /// Of a redrive: the messages that no known pipeline has checked.
     pub(super) unchecked: u64,
+    /// Of a redrive: the messages of applications, which have no checks.
+    pub(super) watched: u64,
     /// Of a redrive: the messages that their pipelines would reject again, and why.
     pub(super) rejected_again: u64,
     pub(super) causes: Counts,
@@ -116,6 +118,7 @@ impl Preview {
             kept: 0,
             kept_listed: Vec::new(),
             unchecked: 0,
+            watched: 0,
             rejected_again: 0,
             causes: Counts::within(CAUSES_BYTES),
             shared_copies: 0,
@@ -136,6 +139,7 @@ impl Preview {
                 self.rejected_again += 1;
                 self.causes.add(&cause_of_error(&rejection.detail));
             }
+            Some(Prediction::Watched) => self.watched += 1,
             Some(Prediction::Passes) | None => {}
         }
     }

@@ -267,13 +267,15 @@ fn error_position(rejection: &Rejection, settings: &RecordSettings) -> Option<St
 
 /// The reason without the words of the destination, or of a client that has terminated the message.
 fn error_without_quotes(rejection: &Rejection) -> String {
-    let detail = rejection.detail.as_str();
-    let is_from_advisory = matches!(
-        rejection.reason,
-        ReasonCode::TerminatedElsewhere | ReasonCode::MessageLost
-    );
-    let unquoted = detail.split_once(": ").filter(|_| is_from_advisory);
-    text::clean(unquoted.map_or(detail, |(ours, _)| ours), text::MAX_ERROR)
+    // No part of an advisory's detail is kept, since a client's reason can quote the body.
+    let unquoted = if rejection.reason == ReasonCode::TerminatedElsewhere {
+        "it was terminated by somebody else, or removed while it was delivered"
+    } else if rejection.reason == ReasonCode::MessageLost {
+        "the body is gone from the stream"
+    } else {
+        rejection.detail.as_str()
+    };
+    text::clean(unquoted, text::MAX_ERROR)
 }
 
 /// The dead letter as one JSON object.

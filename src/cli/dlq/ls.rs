@@ -57,7 +57,6 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     })
     .await?;
     terminal.flush()?;
-    // The table has no column for the durable.
     if layout != Layout::Json {
         durables.report(&session);
     }

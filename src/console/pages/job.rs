@@ -188,7 +188,7 @@ impl<'a> Ready<'a> {
             letters: letters(count),
             facts,
             kept: (preview.kept > 0).then(|| letters(preview.kept)),
-            checked: HumanCount(count - preview.unchecked),
+            checked: HumanCount(count - preview.unchecked - preview.watched),
             causes: causes.collect(),
             is_capped: count == MAX_LETTERS,
         }

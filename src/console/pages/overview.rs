@@ -84,14 +84,14 @@ struct Results {
     remarks: Vec<String>,
     error: Option<String>,
     chart: Option<Chart>,
-    groups: [Group; 3],
+    groups: [Group; 4],
     rows: Vec<Row>,
     position: String,
     newer: Option<String>,
     older: Option<String>,
 }
 
-/// The most frequent reasons, causes or subjects.
+/// The most frequent reasons, causes, subjects or durables.
 struct Group {
     title: &'static str,
     values: Vec<GroupValue>,
@@ -213,7 +213,7 @@ fn beyond_rows(findings: &Findings, view: &View) -> Option<String> {
     (findings.letters > findings.rows.len() as u64).then(|| view.link(&older, &[]))
 }
 
-fn chart_and_groups(findings: &Findings, view: &View) -> (Option<Chart>, [Group; 3]) {
+fn chart_and_groups(findings: &Findings, view: &View) -> (Option<Chart>, [Group; 4]) {
     let timeline = &findings.timeline;
     let uncharted = BTreeMap::new();
     let (by_reason, by_subject) = if view.by_subject {
@@ -226,6 +226,7 @@ fn chart_and_groups(findings: &Findings, view: &View) -> (Option<Chart>, [Group;
         ("Reasons", "reason", &findings.reasons, by_reason),
         ("Causes", "cause", &findings.causes, &uncharted),
         ("Subjects", "subject", &findings.subjects, by_subject),
+        ("Durables", "consumer", &findings.consumers, &uncharted),
     ]
     .map(|(title, field, counts, charted)| {
         let (values, others) = group_values(field, counts, view, |value| {

@@ -81,6 +81,7 @@ pub(in crate::console) struct Row {
     rejected_at: Timestamp,
     pub(super) reason: String,
     pub(super) subject: String,
+    pub(super) durable: String,
     pub(super) error: String,
 }
 
@@ -92,6 +93,7 @@ impl Row {
             rejected_at: letter.rejected_at(),
             reason: short(letter.reason()),
             subject: short(&summary.subject),
+            durable: short(summary.consumer.as_deref().unwrap_or_default()),
             error: short(summary.error.as_deref().unwrap_or_default()),
         }
     }
@@ -116,6 +118,9 @@ pub(in crate::console) struct PreviewText {
 
 impl PreviewText {
     pub(in crate::console) fn of(forecast: &Result<Outcome, Kept>, settings: &Settings) -> Self {
+        if settings.consumer.watches() {
+            return Self::predicted(&Prediction::Watched);
+        }
         let (state, verdict, detail) = match forecast {
             Ok(Outcome::Stored(_)) => {
                 let name = settings.sink.name();
@@ -150,6 +155,7 @@ impl PreviewText {
             Prediction::Unchecked => {
                 Self::unknown("The console has no usable configuration of its pipeline.")
             }
+Prediction::Watched => Self { state: "good", verdict: "Goes to the application", detail: "A watcher has no checks. A redrive gives the message to the application again.".to_owned() },
             Prediction::Passes => Self {
                 state: "good",
                 verdict: "Passes the checks",

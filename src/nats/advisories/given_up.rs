@@ -72,7 +72,7 @@ pub(super) fn lost(
         stage: Stage::Delivery,
         reason: ReasonCode::MessageLost,
         error_type: ErrorType::UndeliverableMessage,
-        detail: format!("the body is gone from the stream; {}", advisory.detail()),
+        detail: format!("{}; the body is gone from the stream", advisory.detail()),
         quote: None,
         position: None,
     };
@@ -89,7 +89,7 @@ impl Advisory {
             Kind::Terminated { reason } if reason.is_empty() => {
                 format!("it was terminated at {at}, or removed while it was delivered; no reason was given")
             }
-            Kind::Terminated { reason } => format!("it was terminated by somebody else at {at}: {reason}"),
+            Kind::Terminated { reason } => format!("{reason} (terminated by somebody else at {at})"),
             Kind::TerminatedByUs => format!("it was terminated at {at}"),
             Kind::Stuck => {
                 "it is still on the work queue, but the durable has delivered it and will not deliver it again"

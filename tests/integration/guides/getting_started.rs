@@ -61,10 +61,10 @@ const EXPECTED: [(&str, &str); 5] = [
 ];
 
 /// A reader waits between two commands until the first one has worked. `soon` instead runs a command again until it succeeds
-/// and prints what is expected, apart from times and spacing. `daemon` stops a command once it has archived a new order.
+/// and prints what is expected, apart from times, generated names and spacing. `daemon` stops a command once it has archived a new order.
 /// `cargo` gives the demo the binary under test, so that the demo builds nothing.
 const FUNCTIONS: &str = r#"set -m; trap 'kill $(jobs -p) 2>/dev/null' EXIT
-    plain() { sed -E 's/[0-9-]{10}T[0-9:.]+Z//g' <<<"$1" | tr -d ' \n'; }
+    plain() { sed -E 's/[0-9-]{10}T[0-9:.]+Z|file-[0-9a-f]{12}//g' <<<"$1" | tr -d ' \n'; }
     soon() {
         for _ in $(seq 200); do
             output=$(bash -c "$1" 2>&1) && [[ $(plain "$output") == *"$(plain "$2")"* ]] && return

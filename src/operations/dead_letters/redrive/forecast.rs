@@ -21,6 +21,8 @@ use crate::operations::preview::{Keys, Outcome, Previewer, SinkCheck, Stages};
 pub(crate) enum Prediction {
     /// The pipeline is not known, or its keys or schemas cannot be read.
     Unchecked,
+    /// An application gets the message, so there is nothing to check.
+    Watched,
     Passes,
     Rejected(Box<Rejection>),
 }
@@ -29,7 +31,7 @@ impl Prediction {
     pub(crate) fn rejection(&self) -> Option<&Rejection> {
         match self {
             Self::Rejected(rejection) => Some(rejection),
-            Self::Unchecked | Self::Passes => None,
+            Self::Unchecked | Self::Watched | Self::Passes => None,
         }
     }
 }
@@ -54,7 +56,7 @@ impl Forecasts {
         };
         let settings = pipeline.settings();
         if settings.consumer.watches() {
-            return Prediction::Unchecked;
+            return Prediction::Watched;
         }
         let consumer = &settings.consumer;
         let previewer = self.previewers.entry(index).or_insert_with(|| {

@@ -122,7 +122,7 @@ impl Pass<'_> {
         self.outcome.shared_copies += u64::from(destination.shares_copy);
         match destination.prediction {
             Prediction::Unchecked => self.outcome.unchecked += 1,
-            Prediction::Passes => {}
+            Prediction::Passes | Prediction::Watched => {}
             Prediction::Rejected(_) => self.outcome.predicted_rejections += 1,
         }
     }
