@@ -1,9 +1,12 @@
 //! `jetsink permissions`: prints the permissions that a configuration needs. It does not connect.
 
+use std::process::ExitCode;
+
 use clap::Args;
 
-use super::{ConfigFile, Done, one_of, output};
+use super::{ConfigFile, Done, EXIT_CONFIG, fail, folder, one_of, output};
 use crate::base::error::chain;
+use crate::config::Settings;
 use crate::jetstream::preflight::{For, block, needed, needed_for_audit};
 use crate::nats::apply_context;
 use crate::pipeline::plan;
@@ -42,25 +45,47 @@ impl TargetCommand {
     }
 }
 
+/// The settings of the file, or of each file of the folder.
+fn load(file: &ConfigFile) -> Result<Vec<Settings>, ExitCode> {
+    if !file.is_folder() {
+        return Ok(vec![file.load()?.settings]);
+    }
+    let folder = folder::load(&file.config)?;
+    let problems = folder::problems(&folder);
+    if !problems.is_empty() {
+        return Err(fail(EXIT_CONFIG, &problems.join("\n")));
+    }
+    Ok(folder
+        .valid()
+        .map(|(_, file)| file.loaded.settings.clone())
+        .collect())
+}
+
 pub(super) fn print(arguments: &Arguments) -> Done {
-    let mut settings = arguments.file.load()?.settings;
-    if let Some(context) = settings.context.clone()
-        && let Err(error) = apply_context(&context, &mut settings.connection)
-    {
-        // The context may set a prefix or a domain. If it is missing on this machine, the command goes on without it.
-        output::to_stderr(&format!(
-            "warning: without the context {context}: {}\n",
-            chain(&error)
-        ));
+    let mut files = load(&arguments.file)?;
+    for settings in &mut files {
+        if let Some(context) = settings.context.clone()
+            && let Err(error) = apply_context(&context, &mut settings.connection)
+        {
+            // The context may set a prefix or a domain. If it is missing on this machine, the command goes on without it.
+            output::to_stderr(&format!(
+                "warning: without the context {context}: {}\n",
+                chain(&error)
+            ));
+        }
     }
     let whom = arguments.whom;
-    let plans: Vec<_> = settings.pipelines().iter().map(plan).collect();
+    let plans: Vec<_> = files
+        .iter()
+        .flat_map(Settings::pipelines)
+        .map(|settings| plan(&settings))
+        .collect();
     let mut text = String::new();
     if whom != TargetCommand::Command(For::Consumer)
-        && settings
-            .dead_letter
-            .as_ref()
-            .is_some_and(|letters| letters.stream.is_none())
+        && files
+            .iter()
+            .flat_map(|settings| &settings.dead_letter)
+            .any(|letters| letters.stream.is_none())
     {
         text.push_str(
             "# dead_letter.stream is not set: its name is * below; set it, and the block gets smaller\n",

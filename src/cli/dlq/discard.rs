@@ -33,16 +33,23 @@ pub(in crate::cli) struct Arguments {
 }
 
 pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
+    if arguments.change.needs_one_stream() {
+        return Box::pin(run_on(arguments, arguments.target.clone())).await;
+    }
+    arguments
+        .target
+        .for_each_stream(|target| run_on(arguments, target))
+        .await
+}
+
+async fn run_on(arguments: &Arguments, target: Target) -> Result<(), Failure> {
     if !arguments.change.chosen.is_said() {
         return Err(Failure::refused(
             "which dead letters? Name their sequences, pass a filter such as --reason, or use --all",
         ));
     }
     let terminal = Terminal::shared();
-    let mut session = arguments
-        .target
-        .open_with_keys(&terminal, &arguments.keys)
-        .await?;
+    let mut session = target.open_with_keys(&terminal, &arguments.keys).await?;
     let request = Request {
         chosen: arguments.change.chosen.chosen()?,
         limit: arguments.change.limit(),

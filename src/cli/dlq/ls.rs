@@ -35,11 +35,15 @@ pub(in crate::cli) struct Arguments {
 }
 
 pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let terminal = Terminal::shared();
-    let mut session = arguments
+    arguments
         .target
-        .open_with_keys(&terminal, &arguments.keys)
-        .await?;
+        .for_each_stream(|target| run_on(arguments, target))
+        .await
+}
+
+async fn run_on(arguments: &Arguments, target: Target) -> Result<(), Failure> {
+    let terminal = Terminal::shared();
+    let mut session = target.open_with_keys(&terminal, &arguments.keys).await?;
     let selection = arguments.selection.selection();
     let layout = Layout::new(arguments.format);
     terminal.print(layout.head())?;

@@ -98,11 +98,18 @@ impl Arguments {
 }
 
 pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let terminal = Terminal::shared();
-    let mut session = arguments
+    if arguments.change.needs_one_stream() {
+        return Box::pin(run_on(arguments, arguments.target.clone())).await;
+    }
+    arguments
         .target
-        .open_with_keys(&terminal, &arguments.keys)
-        .await?;
+        .for_each_stream(|target| run_on(arguments, target))
+        .await
+}
+
+async fn run_on(arguments: &Arguments, target: Target) -> Result<(), Failure> {
+    let terminal = Terminal::shared();
+    let mut session = target.open_with_keys(&terminal, &arguments.keys).await?;
     let narrowed = session
         .pipelines
         .narrow(|settings| arguments.partition.narrow(settings));

@@ -138,6 +138,11 @@ pub(super) struct Change {
 }
 
 impl Change {
+    /// Whether sequences or a limit make sense only within one dead-letter stream.
+    pub(super) const fn needs_one_stream(&self) -> bool {
+        !self.chosen.sequences.is_empty() || self.limit.is_some()
+    }
+
     pub(super) fn limit(&self) -> u64 {
         self.limit.unwrap_or(u64::MAX)
     }

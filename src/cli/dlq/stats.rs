@@ -14,7 +14,9 @@ use crate::base::text::on_one_line;
 use crate::cli::decrypt::Keys;
 use crate::cli::output::Format;
 use crate::operations::dead_letters::frequent::{Count, Counts};
+use crate::operations::dead_letters::reader::Tally;
 use crate::operations::dead_letters::stats::Stats;
+use crate::operations::progress::Progress as _;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Arguments {
@@ -73,20 +75,20 @@ fn as_text(stats: &Stats, top: usize) -> String {
 }
 
 fn as_json(stats: &Stats, top: usize) -> Map<String, Value> {
-    let tally = &stats.tally;
+    let sum = |count: fn(&Tally) -> u64| json!(stats.tallies.iter().map(count).sum::<u64>());
     let facts = [
         ("letters", json!(stats.letters)),
         ("payload_bytes", json!(stats.body_bytes)),
         ("oldest", json!(stats.oldest.map(Timestamp::rfc3339))),
         ("newest", json!(stats.newest.map(Timestamp::rfc3339))),
-        ("messages", json!(tally.messages)),
-        ("no_dead_letters", json!(tally.strangers)),
-        ("newer_format", json!(tally.newer)),
+        ("messages", sum(|tally| tally.messages)),
+        ("no_dead_letters", sum(|tally| tally.strangers)),
+        ("newer_format", sum(|tally| tally.newer)),
         (
             "not_searched",
-            json!(tally.unsearched + tally.without_result),
+            sum(|tally| tally.unsearched + tally.without_result),
         ),
-        ("incomplete", json!(tally.incomplete())),
+        ("incomplete", sum(|tally| tally.incomplete())),
     ];
     let tables = tables(stats)
         .map(|(name, _, counts)| (name, counts.top(top).0.into_iter().map(json_of).collect()));
@@ -108,19 +110,22 @@ fn json_of((value, Count { at_least, at_most }): (&str, Count)) -> Value {
 
 pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
     let terminal = Terminal::shared();
-    let mut session = arguments
-        .target
-        .open_with_keys(&terminal, &arguments.keys)
-        .await?;
-    let stats = Stats::count(&mut session, &arguments.selection.selection()).await?;
-    refuse_source_stream(&session, &stats.tally)?;
+    let selection = arguments.selection.selection();
+    let mut stats = Stats::default();
+    let mut remarks = Vec::new();
+    for target in arguments.target.per_stream().await? {
+        let mut session = target.open_with_keys(&terminal, &arguments.keys).await?;
+        let tally = stats.count(&mut session, &selection).await?;
+        refuse_source_stream(&session, &tally)?;
+        remarks.extend(tally.remarks(session.pages.stream()));
+        close(session).await;
+    }
     terminal.print(&match arguments.format {
         Format::Text => as_text(&stats, arguments.top),
         Format::Json => json_line(as_json(&stats, arguments.top)),
     })?;
     terminal.flush()?;
-    session.say_all(&stats.tally.remarks(session.pages.stream()));
-    close(session).await;
+    remarks.iter().for_each(|remark| terminal.say(remark));
     Ok(())
 }
 

@@ -3,6 +3,7 @@
 use std::io;
 
 use clap::Args;
+use futures_util::future::try_join_all;
 
 use super::print::Layout;
 use super::selection::SelectionFlags;
@@ -38,11 +39,14 @@ pub(in crate::cli) struct Arguments {
 }
 
 pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
+    let targets = arguments.target.per_stream().await?;
+    let runs = targets.into_iter().map(|target| run_on(arguments, target));
+    try_join_all(runs).await.map(drop)
+}
+
+async fn run_on(arguments: &Arguments, target: Target) -> Result<(), Failure> {
     let terminal = Terminal::shared();
-    let mut session = arguments
-        .target
-        .open_with_keys(&terminal, &arguments.keys)
-        .await?;
+    let mut session = target.open_with_keys(&terminal, &arguments.keys).await?;
     let selection = arguments.selection.selection();
     let layout = Layout::new(arguments.format);
     terminal.print(layout.head())?;

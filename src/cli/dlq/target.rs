@@ -8,7 +8,7 @@ use std::time::Duration;
 use clap::{Arg, Args};
 use parking_lot::Mutex;
 
-use super::{Failure, Terminal};
+use super::{CLOSE_TIMEOUT, Failure, Terminal};
 use crate::cli::connection::{ConnectionFlags, ConnectionFlagsError};
 use crate::cli::decrypt::Keys;
 use crate::cli::{ConfigFile, DEFAULT_CONFIG, folder, output};
@@ -16,7 +16,7 @@ use crate::config::Settings;
 use crate::nats::{Connection, NatsError, Observer};
 use crate::operations::arguments::parse_literal_tokens;
 use crate::operations::dead_letters::pipelines::Pipelines;
-use crate::operations::dead_letters::session::{Session, find_stream};
+use crate::operations::dead_letters::session::{Session, find_stream, find_streams};
 
 const MAX_REPORTED_DENIALS: usize = 8;
 
@@ -50,6 +50,50 @@ fn without_wildcard(flag: Arg) -> Arg {
 }
 
 impl Target {
+    /// One target for each dead-letter stream of a folder.
+    pub(super) async fn per_stream(&self) -> Result<Vec<Self>, Failure> {
+        // `open` reports what is wrong with the folder.
+        let folder = self.config.as_ref().filter(|_| self.stream.is_none());
+        let pipelines = folder
+            .and_then(|folder| Pipelines::of_folder(folder).ok())
+            .unwrap_or_default();
+        let Some(mut settings) = pipelines.server()? else {
+            return Ok(vec![self.clone()]);
+        };
+        let (connection, _) = self.connect(Some(&mut settings)).await?;
+        let streams = find_streams(&connection, &pipelines).await?;
+        connection.close(CLOSE_TIMEOUT).await;
+        let with_stream = |stream| Self {
+            stream: Some(stream),
+            ..self.clone()
+        };
+        Ok(streams.into_iter().map(with_stream).collect())
+    }
+
+    /// Runs a command for each dead-letter stream. Dead letters that stay in one stream do not keep it
+    /// from the others.
+    pub(super) async fn for_each_stream<Done>(
+        &self,
+        command: impl Fn(Self) -> Done,
+    ) -> Result<(), Failure>
+    where
+        Done: Future<Output = Result<(), Failure>>,
+    {
+        let targets = self.per_stream().await?;
+        let is_one = targets.len() == 1;
+        let mut ended = Ok(());
+        for target in targets {
+            if let Some(stream) = target.stream.as_ref().filter(|_| !is_one) {
+                output::to_stderr(&format!("stream {stream}:\n"));
+            }
+            match Box::pin(command(target)).await {
+                Err(Failure::Partly) => ended = Err(Failure::Partly),
+                done => done?,
+            }
+        }
+        ended
+    }
+
     /// Connects, and reads the state of the stream.
     pub(super) async fn open(&self, terminal: &Arc<Terminal>) -> Result<Session, Failure> {
         let mut pipelines = self.load()?;

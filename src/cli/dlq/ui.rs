@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use futures_util::future::try_join_all;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -47,14 +48,21 @@ enum AddressError {
 }
 
 pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
+    // Each stream has its own console, which needs its own port.
+    if arguments.listen.port() != 0 {
+        return Box::pin(run_on(arguments, arguments.target.clone())).await;
+    }
+    let targets = arguments.target.per_stream().await?;
+    let runs = targets.into_iter().map(|target| run_on(arguments, target));
+    try_join_all(runs).await.map(drop)
+}
+
+async fn run_on(arguments: &Arguments, target: Target) -> Result<(), Failure> {
     if let Some(path) = &arguments.audit_file {
         open_audit_file(path)?;
     }
     let terminal = Terminal::shared();
-    let session = arguments
-        .target
-        .open_with_keys(&terminal, &arguments.keys)
-        .await?;
+    let session = target.open_with_keys(&terminal, &arguments.keys).await?;
     let options = Options {
         listen: arguments.listen,
         audit_file: arguments.audit_file.clone(),

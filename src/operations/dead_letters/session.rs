@@ -61,11 +61,11 @@ pub(crate) struct Session {
     pub(crate) stop: CancellationToken,
 }
 
-/// The one stream that captures the dead letters of the pipelines.
-pub(crate) async fn find_stream(
+/// The streams that capture the dead letters of the pipelines. There is at least one.
+pub(crate) async fn find_streams(
     connection: &Connection,
     pipelines: &Pipelines,
-) -> Result<String, DlqError> {
+) -> Result<Vec<String>, DlqError> {
     let mut streams = BTreeSet::new();
     let mut uncaptured = None;
     for pipeline in pipelines.all() {
@@ -81,13 +81,10 @@ pub(crate) async fn find_stream(
             uncaptured = Some(subject);
         }
     }
-    if streams.len() > 1 {
-        return Err(DlqError::refused(format!(
-            "the pipelines have several dead-letter streams: {}; choose one with --stream",
-            Vec::from_iter(streams).join(", ")
-        )));
+    if !streams.is_empty() {
+        return Ok(Vec::from_iter(streams));
     }
-    streams.pop_first().ok_or_else(|| match uncaptured {
+    Err(match uncaptured {
         Some(subject) => {
             let why =
                 format!("no stream captures {subject}; make one with jetsink dlq init -c FILE");
@@ -97,6 +94,20 @@ pub(crate) async fn find_stream(
             "the configuration has no [dead_letter] section: name the stream with --stream",
         ),
     })
+}
+
+/// The one stream that captures the dead letters of the pipelines.
+pub(crate) async fn find_stream(
+    connection: &Connection,
+    pipelines: &Pipelines,
+) -> Result<String, DlqError> {
+    match find_streams(connection, pipelines).await?.as_slice() {
+        [only] => Ok(only.clone()),
+        several => Err(DlqError::refused(format!(
+            "the pipelines have several dead-letter streams: {}; choose one with --stream",
+            several.join(", ")
+        ))),
+    }
 }
 
 impl Session {

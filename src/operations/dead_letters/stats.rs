@@ -22,22 +22,24 @@ pub(crate) struct Stats {
     /// By `stream > durable`.
     pub(crate) origins: Counts,
     pub(crate) subjects: Counts,
-    pub(crate) tally: Tally,
+    /// The tally of each dead-letter stream.
+    pub(crate) tallies: Vec<Tally>,
 }
 
 impl Stats {
+    /// Adds the dead letters of one stream. Returns the tally of that stream.
     pub(crate) async fn count(
+        &mut self,
         session: &mut Session,
         selection: &Selection,
-    ) -> Result<Self, DlqError> {
+    ) -> Result<Tally, DlqError> {
         let mut letters = Letters::selected(selection, session).await?;
         letters.report_as("counting", u64::MAX, session);
-        let mut stats = Self::default();
         while let Some((letter, _)) = letters.next(session).await? {
-            stats.add(&letter);
+            self.add(&letter);
         }
-        stats.tally = letters.tally();
-        Ok(stats)
+        self.tallies.push(letters.tally());
+        Ok(letters.tally())
     }
 
     fn add(&mut self, letter: &Letter) {

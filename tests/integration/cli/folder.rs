@@ -118,7 +118,7 @@ fn check_adds_up_the_memory_and_other_commands_ask_for_one_file() {
         "{out}"
     );
 
-    for command in ["show-config", "permissions", "consumer show"] {
+    for command in ["show-config", "consumer show"] {
         let (code, _, err) = jetsink(root.path(), &format!("{command} -c p"));
         assert_eq!(code, Some(78), "{command}: {err}");
         assert!(
