@@ -228,10 +228,10 @@ codes! {
     /// bug](docs/internals/architecture.md#versions-that-lose-or-keep-messages-wrongly) that affects this
     /// stream.
     ServerRetentionBug = "server_retention_bug", "warning";
-    /// jetsink cannot [watch](docs/guides/dead-letters.md#for-your-own-applications) the durable: its ack policy is not `explicit`,
+    /// jetsink cannot [watch](docs/guides/watcher.md) the durable: its ack policy is not `explicit`,
     /// or it belongs to a pipeline of jetsink.
     WatchRefused = "watch_refused", "refusal";
-    /// What the server makes impossible for a [watched durable](docs/guides/dead-letters.md#for-your-own-applications).
+    /// What the server makes impossible for a [watched durable](docs/guides/watcher.md).
     WatchLimit = "watch_limit", "warning or info";
     /// Rejected messages stay on the stream. To change that, set up [dead
     /// letters](docs/guides/dead-letters.md).

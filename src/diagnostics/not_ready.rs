@@ -155,7 +155,7 @@ conditions! {
             remedy: "Create the durable again, with a start time before the stream lost its \
                 messages.",
         },
-        /// A [watcher](docs/guides/dead-letters.md#for-your-own-applications) cannot read the advisories or the messages that they
+        /// A [watcher](docs/guides/watcher.md) cannot read the advisories or the messages that they
         /// name, so failures get no dead letter yet.
         AdvisoriesUnread = "advisories_unread" {
             title: "The advisories cannot be read",

@@ -32,7 +32,7 @@ pub struct ConsumerSettings {
     /// durable only on a first run, such as with a new directory.
     /// See docs/guides/consumers.md#when-the-daemon-starts.
     /// `watch` makes dead letters for the durable of an application, and needs no sink.
-    /// See docs/guides/dead-letters.md#for-your-own-applications. Example: `"create_if_missing"`.
+    /// See docs/guides/watcher.md. Example: `"create_if_missing"`.
     #[serde(skip_serializing_if = "BindMode::is_not_set")]
     pub mode: BindMode,
     /// Create or change the durable at startup so that it matches this section, instead of only

@@ -23,8 +23,8 @@ const LONG: Duration = Duration::from_secs(240);
 /// The only commands that are not run, each with the reason.
 const NOT_RUN: [(&str, &str); 9] = [
     (
-        "jetsink init --stream ORDERS --watch billing && jetsink dlq init && jetsink run",
-        "needs an application, as in cli/first_steps.rs",
+        "jetsink init --watch '*' && jetsink dlq init -c watchers && jetsink run -c watchers",
+        "needs an application, as in one_line/watchers.rs",
     ),
     ("cargo build", "builds jetsink"),
     (

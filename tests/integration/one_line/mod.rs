@@ -7,3 +7,4 @@ mod export;
 mod flags;
 mod restore;
 mod shell;
+mod watchers;
