@@ -39,7 +39,7 @@ use crate::disposition::Fault;
 use crate::sinks::kit::driver::Call;
 use crate::sinks::kit::table::locks::Locks;
 use crate::sinks::kit::table::{
-    Database, EpochQuery, Layout, Literals, Rows, Version, literal, qualified,
+    Database, EpochQuery, Layout, Literals, Rows, TestRow, Version, literal, qualified,
 };
 
 /// One connection, and the settings to open another one.
@@ -160,16 +160,19 @@ impl Database for Mysql {
         )
     }
 
-    fn accepts<'a>(&'a self, row: &'a Arc<Rows>) -> BoxFuture<'a, Option<bool>> {
+    fn test_row<'a>(&'a self, row: &'a Arc<Rows>) -> BoxFuture<'a, Option<TestRow>> {
         Box::pin(async move {
             let failed = SyncMutex::new(None);
             let leave_out = |_, fault| *failed.lock() = Some(fault);
             let written = self.write(row, 0..1, Ending::Rollback, &leave_out).await;
             let written = written.map_err(Failure::into_fault);
             match failed.into_inner().map_or(written, Err) {
-                Ok(inserted) => inserted.has_changed.then_some(true),
-                Err(Fault::Refused(refusal)) => (!error::is_conflict(&refusal)).then_some(false),
-                Err(fault) => fault.is_unclear().then_some(false),
+                Ok(inserted) => inserted.has_changed.then_some(TestRow::Accepted),
+                Err(Fault::Refused(refusal)) if error::is_conflict(&refusal) => {
+                    Some(TestRow::Duplicate)
+                }
+                Err(Fault::Refused(_)) => Some(TestRow::Refused),
+                Err(fault) => fault.is_unclear().then_some(TestRow::Refused),
             }
         })
     }

@@ -20,6 +20,8 @@ pub(super) enum Failure {
     TableChanged,
     /// The rows cannot go directly into the table, or a rehearsal proves nothing.
     Unsuited,
+    /// The row of a rehearsal conflicts with a stored one.
+    Duplicate,
     /// Another program behind the same pooler has used the name of the statement.
     NameTaken,
     /// The connection is lost.
@@ -42,7 +44,9 @@ impl Failure {
     pub(super) fn into_fault(self) -> Fault {
         match self {
             Self::Row(_, fault) | Self::Fault(fault) => fault,
-            Self::Unsuited => Fault::sink_down("PostgreSQL cannot store rows in this table"),
+            Self::Unsuited | Self::Duplicate => {
+                Fault::sink_down("PostgreSQL cannot store rows in this table")
+            }
             Self::NameTaken => Fault::throttled(
                 "another program behind the same pooler uses the names of jetsink's statements",
             ),
@@ -67,7 +71,7 @@ impl ErrorContext {
         match (code, code.get(..2).unwrap_or_default()) {
             // The row is there already or breaks another unique index, the table has row-level security, or it is a view.
             ("23505" | "0A000" | "42809", _) if way == InsertMethod::Direct => Failure::Unsuited,
-            ("23505" | "23P01", _) if way == InsertMethod::Rehearsal => Failure::Unsuited,
+            ("23505" | "23P01", _) if way == InsertMethod::Rehearsal => Failure::Duplicate,
             // "no partition of relation found for row" has no constraint.
             ("23514", _) if error.constraint().is_none() => self.no_partition(error),
             ("23503", _) => Failure::Fault(Fault::MissingReference { detail }),

@@ -34,7 +34,9 @@ use crate::delivery::BoxFuture;
 use crate::disposition::Fault;
 use crate::sinks::kit::driver::Call;
 use crate::sinks::kit::table::locks::Locks;
-use crate::sinks::kit::table::{Database, EpochQuery, Layout, Literals, Rows, Version, qualified};
+use crate::sinks::kit::table::{
+    Database, EpochQuery, Layout, Literals, Rows, TestRow, Version, qualified,
+};
 
 /// Another program behind the same pooler can have used this many names of statements.
 const MOST_NAMES: usize = 1000;
@@ -167,18 +169,17 @@ impl Database for Postgres {
         self.is_new
     }
 
-    fn accepts<'a>(&'a self, row: &'a Arc<Rows>) -> BoxFuture<'a, Option<bool>> {
+    fn test_row<'a>(&'a self, row: &'a Arc<Rows>) -> BoxFuture<'a, Option<TestRow>> {
         Box::pin(async move {
-            match self
-                .write(row, 0..1, InsertMethod::Rehearsal)
-                .await
-                .map_err(Failure::into_fault)
-            {
-                Ok(written) => Some(written.failed.is_empty()),
-                Err(fault) if fault.is_unclear() || matches!(fault, Fault::Refused(_)) => {
-                    Some(false)
+            match self.write(row, 0..1, InsertMethod::Rehearsal).await {
+                Ok(written) if written.failed.is_empty() => Some(TestRow::Accepted),
+                Ok(_) => Some(TestRow::Refused),
+                Err(Failure::Duplicate) => Some(TestRow::Duplicate),
+                Err(failure) => {
+                    let fault = failure.into_fault();
+                    let is_refused = fault.is_unclear() || matches!(fault, Fault::Refused(_));
+                    is_refused.then_some(TestRow::Refused)
                 }
-                Err(_) => None,
             }
         })
     }

@@ -181,6 +181,7 @@ impl Session {
                 None => Failure::Fault(fault),
             },
             failure @ (Failure::Unsuited
+            | Failure::Duplicate
             | Failure::TableChanged
             | Failure::NameTaken
             | Failure::Lost

@@ -15,8 +15,8 @@ use super::insert::{Insert, execute, sql_literal};
 use super::types::{flexible_type, strict_type};
 use crate::disposition::Fault;
 use crate::sinks::kit::table::{
-    EpochQuery, Layout, Literals, NormalForm, Rows, Table, TableColumn, TableSettings, Version,
-    quoted,
+    EpochQuery, Layout, Literals, NormalForm, Rows, Table, TableColumn, TableSettings, TestRow,
+    Version, quoted,
 };
 
 /// How long SQLite waits for another program that writes.
@@ -120,12 +120,12 @@ impl Connection {
         Ok(Stored::Except { failed, rivals })
     }
 
-    /// Whether the table would take the row. `None`: it conflicts with another row, or a trigger skips it.
-    pub(super) fn rehearse(&mut self, row: &Rows) -> Result<Option<bool>, Fault> {
+    /// Whether the table would take the row. `None`: a trigger skips it.
+    pub(super) fn rehearse(&mut self, row: &Rows) -> Result<Option<TestRow>, Fault> {
         self.insert.refresh(&self.inner, &self.settings)?;
         let mut values = Vec::new();
         if self.insert.converter.convert(row, 0, &mut values).is_err() {
-            return Ok(Some(false));
+            return Ok(Some(TestRow::Refused));
         }
         // SQLite checks deferred foreign keys only in a commit. After that check it calls this hook, which forces a rollback.
         self.inner.commit_hook(Some(|| true)).map_err(fault_of)?;
@@ -143,15 +143,15 @@ impl Connection {
         match rehearsed {
             Ok(()) => Ok(None),
             Err(error) if is_code(&error, ffi::SQLITE_CONSTRAINT_COMMITHOOK) => {
-                Ok((changed > 0).then_some(true))
+                Ok((changed > 0).then_some(TestRow::Accepted))
             }
-            Err(error) if is_conflict(&error) => Ok(None),
+            Err(error) if is_conflict(&error) => Ok(Some(TestRow::Duplicate)),
             Err(error) => {
                 let fault = fault_of(error);
                 if matches!(fault, Fault::SinkDown { .. } | Fault::Throttled { .. }) {
                     Err(fault)
                 } else {
-                    Ok(Some(false))
+                    Ok(Some(TestRow::Refused))
                 }
             }
         }

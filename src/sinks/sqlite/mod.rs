@@ -19,7 +19,7 @@ use self::connection::{Connection, Stored};
 use crate::delivery::BoxFuture;
 use crate::disposition::Fault;
 use crate::sinks::kit::driver::Call;
-use crate::sinks::kit::table::{Database, EpochQuery, Literals, Rows, Version, quoted};
+use crate::sinks::kit::table::{Database, EpochQuery, Literals, Rows, TestRow, Version, quoted};
 
 /// The database file. One thread uses it at a time.
 struct Sqlite {
@@ -100,7 +100,7 @@ impl Database for Sqlite {
         self.is_new
     }
 
-    fn accepts<'a>(&'a self, row: &'a Arc<Rows>) -> BoxFuture<'a, Option<bool>> {
+    fn test_row<'a>(&'a self, row: &'a Arc<Rows>) -> BoxFuture<'a, Option<TestRow>> {
         let row = Arc::clone(row);
         let rehearsed = self.run(move |connection| connection.rehearse(&row));
         Box::pin(async { rehearsed.await.ok().flatten() })

@@ -67,7 +67,7 @@ pub(in crate::sinks) use requirements::{Missing, nullable_warning};
 pub(in crate::sinks) use row_key::TimePrecision;
 pub(in crate::sinks) use rows::{Field, Rows};
 pub(in crate::sinks) use search::Search;
-pub(in crate::sinks) use sink::{Database, TableSink};
+pub(in crate::sinks) use sink::{Database, TableSink, TestRow};
 pub(in crate::sinks) use sql::{Dialect, Syntax, list, literal, qualified, quoted};
 pub(in crate::sinks) use sql_settings::SqlSettings;
 pub(in crate::sinks) use version::Version;

@@ -5,6 +5,7 @@ mod histories;
 mod lost_writes;
 mod missing_parents;
 mod schema_changes;
+mod test_row;
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -35,6 +35,17 @@ use crate::message::envelope::{Identity, SourceNames};
 use crate::message::record::{PayloadMode, Record};
 use crate::sinks::kit::driver::{self, Call};
 
+/// What became of a test row, which is a copy of a stored row.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::sinks) enum TestRow {
+    Accepted,
+    /// A unique index has its value already, as the table's own primary key must. The row has passed
+    /// the column types, `NOT NULL`, `CHECK` and the triggers before the insert, but it has not
+    /// reached the foreign keys and the later triggers.
+    Duplicate,
+    Refused,
+}
+
 /// A database with one table of the settings.
 pub(in crate::sinks) trait Database: Send + Sync {
     /// The name of the sink.
@@ -70,9 +81,9 @@ pub(in crate::sinks) trait Database: Send + Sync {
         sql
     }
 
-    /// Whether the database would store this row: inserts it with all triggers and constraints, and rolls back. `None`: it cannot
-    /// find out, or the row conflicts with another one, which proves nothing.
-    fn accepts<'a>(&'a self, _row: &'a Arc<Rows>) -> BoxFuture<'a, Option<bool>> {
+    /// Inserts this row with all triggers and constraints, and rolls back. `None`: the database
+    /// cannot do that now, or a trigger has skipped the row.
+    fn test_row<'a>(&'a self, _row: &'a Arc<Rows>) -> BoxFuture<'a, Option<TestRow>> {
         Box::pin(std::future::ready(None))
     }
 
@@ -228,6 +239,20 @@ impl<D: Database> TableSink<D> {
         Arc::clone(&self.stream.lock())
     }
 
+    /// The worst result of the tables' test rows. The caller does not know which table is in doubt.
+    async fn test_tables(&self) -> Option<TestRow> {
+        let mut worst = TestRow::Accepted;
+        for table in &self.tables {
+            let row = table.known_good.lock().clone()?;
+            match table.database.test_row(&row).await? {
+                TestRow::Accepted => {}
+                TestRow::Duplicate => worst = TestRow::Duplicate,
+                TestRow::Refused => return Some(TestRow::Refused),
+            }
+        }
+        Some(worst)
+    }
+
     /// The position of the table for this message.
     fn route(&self, record: &Record) -> Result<usize, Refusal> {
         let router = self.router.as_ref();
@@ -289,25 +314,22 @@ impl<D: Database> Sink for TableSink<D> {
     }
 
     fn still_accepts(&self) -> BoxFuture<'_, Option<bool>> {
-        // The question does not say which table is in doubt, so each must pass.
-        Box::pin(async move {
-            for table in &self.tables {
-                let row = table.known_good.lock().clone()?;
-                if !table.database.accepts(&row).await? {
-                    return Some(false);
-                }
-            }
-            Some(true)
-        })
+        Box::pin(async move { Some(self.test_tables().await? != TestRow::Refused) })
     }
 
     fn rehearse(&self) -> BoxFuture<'_, Option<bool>> {
-        // With a key the row would update the stored one, which says nothing about new rows.
-        if self.layout.key.is_empty() {
-            self.still_accepts()
-        } else {
-            Box::pin(std::future::ready(None))
-        }
+        Box::pin(async move {
+            // With a key the row would update the stored one, which says nothing about new rows.
+            if !self.layout.key.is_empty() {
+                return None;
+            }
+            match self.test_tables().await? {
+                TestRow::Accepted => Some(true),
+                // The failure in question can come from a step that the row has not reached.
+                TestRow::Duplicate => None,
+                TestRow::Refused => Some(false),
+            }
+        })
     }
 
     fn remembers(&self, message: Identity) -> BoxFuture<'_, Option<bool>> {
