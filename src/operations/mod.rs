@@ -16,6 +16,7 @@
 //! | `sample.rs` | reads messages of a durable without consuming them |
 //! | `trial/` | tries the rules and paths on such a sample, for `check --connect` |
 //! | `restore/` | orders the records of an archive, which `sinks/archive.rs` reads, and publishes them or writes them into a sink |
+//! | `pacer.rs` | keeps a redrive or a restore at its rate |
 //! | `discards.rs` | writes and parses the record of a discard |
 //! | `columns/`, `cases/` | propose the columns of a table; run the cases of `jetsink test` |
 //! | `config_import/` | translates a configuration of nats-sinks |
@@ -30,6 +31,7 @@ pub(crate) mod discards;
 pub(crate) mod export;
 pub(crate) mod finding;
 pub(crate) mod message;
+mod pacer;
 pub(crate) mod preview;
 pub(crate) mod progress;
 pub(crate) mod replay;

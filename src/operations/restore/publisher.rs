@@ -9,9 +9,10 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::timeout_at;
 
 use crate::nats::{Answer, NatsError, Refused, Requests, SendError, Stored, Ticket, WrongStream};
+use crate::operations::pacer::Pacer;
 use crate::sinks::{RestoreTarget, StreamCopy};
 
 /// As many as the nats sink has in flight (docs/internals/architecture.md#publishing).
@@ -19,8 +20,6 @@ pub(super) const MAX_IN_FLIGHT: usize = 500;
 /// Far below what a server queues for a stream before it drops messages.
 const MAX_BYTES_IN_FLIGHT: usize = 8 << 20;
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(30);
-/// A timer can be late by this much without lowering the rate.
-const RATE_SLACK: Duration = Duration::from_millis(20);
 
 /// Why publishing stops.
 #[derive(Debug, thiserror::Error)]
@@ -60,8 +59,7 @@ pub(super) struct Publisher<'a> {
     /// The last sequence of the target before the first publish.
     known_end: u64,
     max_in_flight: usize,
-    /// The time between two messages, and when the next one is due.
-    pace: Option<(Duration, Instant)>,
+    pacer: Pacer,
     /// Begins with the oldest message that is not confirmed, so a lost one soon stops the others.
     window: VecDeque<Sent>,
     bytes_in_flight: usize,
@@ -83,7 +81,7 @@ impl<'a> Publisher<'a> {
             target,
             known_end,
             max_in_flight,
-            pace: rate.map(|rate| (Duration::from_secs(1) / rate.max(1), Instant::now())),
+            pacer: Pacer::new(rate),
             window: VecDeque::new(),
             bytes_in_flight: 0,
             duplicates: 0,
@@ -134,20 +132,15 @@ impl<'a> Publisher<'a> {
     }
 
     async fn keep_pace(&mut self) -> Result<(), PublishError> {
-        let Some((interval, due)) = self.pace else {
-            return Ok(());
-        };
-        if due > Instant::now() {
-            // There is time to learn of a failure before more is sent.
-            while !self.window.is_empty()
-                && let Ok(confirmed) = timeout_at(due, self.confirm_next()).await
-            {
-                confirmed?;
-            }
-            sleep_until(due).await;
+        // There is time to learn of a failure before more is sent.
+        while !self.window.is_empty()
+            && let Some(due) = self.pacer.due()
+            && let Ok(confirmed) = timeout_at(due, self.confirm_next()).await
+        {
+            confirmed?;
         }
-        let earliest = Instant::now().checked_sub(RATE_SLACK).unwrap_or(due);
-        self.pace = Some((interval, due.max(earliest) + interval));
+        self.pacer.wait().await;
+        self.pacer.note_sent(1);
         Ok(())
     }
 

@@ -17,6 +17,7 @@ use crate::base::text::counted;
 use crate::config::Settings;
 use crate::delivery::{Rejected, StreamAge};
 use crate::nats::{Connection, replayed};
+use crate::operations::pacer::Pacer;
 use crate::operations::progress::{PhaseGuard, Progress};
 use crate::operations::replay::{OpenReplay, Purpose};
 use crate::runner::{Added, Replay};
@@ -42,6 +43,7 @@ pub(crate) struct PipelinePlan {
     /// What the sink is told about the stream, if the server no longer has it.
     age: Option<StreamAge>,
     catch_up: CatchUp,
+    rate: Option<u32>,
     is_transformed: bool,
     pub(crate) warnings: Vec<String>,
 }
@@ -67,6 +69,7 @@ impl PipelinePlan {
         progress: &dyn Progress,
     ) -> Result<Self, RestoreError> {
         let mut settings = one_pipeline(whole)?;
+        // The pacer spaces the batches. This spaces the requests within one.
         if let Some(rate) = request.rate {
             settings.delivery.rate_limit = Some(rate.into());
         }
@@ -144,6 +147,7 @@ impl PipelinePlan {
             gate,
             age,
             catch_up,
+            rate: request.rate,
             is_transformed,
             warnings,
         })
@@ -176,7 +180,8 @@ impl PipelinePlan {
             progress,
             total: self.summary().messages,
             written: Written::default(),
-            has_batch: false,
+            batched: 0,
+            pacer: Pacer::new(self.rate),
         };
         let written = match recognizes {
             Ok(()) => self.write(&mut run).await.map(|()| run.written),
@@ -199,7 +204,7 @@ impl PipelinePlan {
             self.gate
                 .announce(treatment(head.flags, self.is_transformed));
             match run.replay.add_missing(replayed(message)).await {
-                Added::Batched => run.has_batch = true,
+                Added::Batched => run.batched += 1,
                 Added::AlreadyStored(_) => run.written.stored += 1,
                 Added::Skipped => run.written.skipped += 1,
                 Added::Rejected(rejected) => run.reject(&rejected),
@@ -216,7 +221,9 @@ struct Run<'a> {
     progress: &'a dyn Progress,
     total: u64,
     written: Written,
-    has_batch: bool,
+    /// How many messages the next flush writes.
+    batched: u32,
+    pacer: Pacer,
 }
 
 impl Run<'_> {
@@ -225,9 +232,11 @@ impl Run<'_> {
     }
 
     async fn flush(&mut self) -> Result<(), RestoreError> {
-        if !std::mem::take(&mut self.has_batch) {
+        if self.batched == 0 {
             return Ok(());
         }
+        self.pacer.wait().await;
+        self.pacer.note_sent(std::mem::take(&mut self.batched));
         let flushed = self.replay.flush().await;
         self.written.stored += as_u64(flushed.stored.len());
         for rejected in &flushed.refused {

@@ -23,7 +23,7 @@ mod verdicts;
 use std::io;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep_until};
+use tokio::time::Instant;
 
 pub(crate) use self::audience::has_several_consumers;
 pub(crate) use self::forecast::{Prediction, forecast};
@@ -41,6 +41,7 @@ use super::session::Session;
 use super::{DlqError, Kept, separate_kept};
 use crate::delivery::Rejection;
 use crate::nats::Requests;
+use crate::operations::pacer::Pacer;
 
 /// How often jetsink awaits the confirmations, and deletes the dead letters of the confirmed messages.
 const CONFIRM_INTERVAL: Duration = Duration::from_secs(1);
@@ -274,23 +275,18 @@ impl Request {
         letters: &mut Letters,
         planned: &mut Planned<'_>,
     ) -> Result<(), DlqError> {
-        let pause = self
-            .rate
-            .map_or(Duration::ZERO, |rate| Duration::from_secs(1) / rate);
-        let mut next_at = Instant::now();
+        let mut pacer = Pacer::new(self.rate.filter(|_| !pass.is_dry_run));
         let mut confirmed_at = Instant::now();
         let mut sent = 0;
         while sent < self.limit {
             let Some((letter, message)) = letters.next(pass.session).await? else {
                 break;
             };
-            if !pass.is_dry_run {
-                sleep_until(next_at).await;
-            }
+            pacer.wait().await;
             let destination = separate_kept(sender.redrive(pass, (letter.clone(), message)).await)?;
             if destination.is_ok() {
                 sent += 1;
-                next_at = next_at.max(Instant::now()) + pause;
+                pacer.note_sent(1);
             }
             if pass.is_dry_run {
                 pass.count_planned(&letter, destination.as_ref().ok());

@@ -70,6 +70,17 @@ async fn no_record_is_transformed_twice_and_a_rejection_makes_no_dead_letter() {
     assert_eq!(rows(&shell)[2..], [(1, 3, 10), (2, 4, 20)]);
 }
 
+#[tokio::test]
+async fn the_rate_counts_messages_and_not_batches() {
+    let shell = Shell::new(ServerKind::New).await;
+    write_config(&shell, "table", TABLE);
+    write_archive(&shell, "a.ndjson", (1..=401).map(|sequence| record(sequence, 1, &stock(1, 1))));
+    let began = tokio::time::Instant::now();
+    shell.run(&format!("{REBUILD} --rate 200")).await.fine();
+    assert!(began.elapsed().as_secs() >= 2);
+    assert_eq!(rows(&shell).len(), 401);
+}
+
 /// Restores these ranges of a stream that is gone into a table with a key and these further
 /// columns. A stream that was created again is then refused with this text.
 async fn keeps_the_newest_message_of_each_key(columns: &str, ranges: [&str; 3], refusal: &str) {
