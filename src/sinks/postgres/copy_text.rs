@@ -15,13 +15,37 @@ const CHUNK_BYTES: usize = 16 << 10;
 /// Room for the text of a short array, so that one allocation is enough.
 const USUAL_LITERAL_BYTES: usize = 128;
 
+/// The length limit of a column. The server would end the whole `COPY` at a longer text.
+pub(super) struct LengthLimit {
+    pub(super) column: usize,
+    pub(super) characters: usize,
+    pub(super) refusal: Refusal,
+}
+
+impl LengthLimit {
+    fn check(&self, values: &[Value<'_>]) -> Result<(), Refusal> {
+        if let Some(Value::Text(text)) = values.get(self.column)
+            && text.len() > self.characters
+            && text.trim_end_matches(' ').chars().count() > self.characters
+        {
+            return Err(self.refusal.clone());
+        }
+        Ok(())
+    }
+}
+
 /// Converts rows while `COPY` asks for them, and leaves out each message with a row that does not
 /// fit the table.
 pub(super) struct Lines<'a> {
     rows: &'a Rows,
     converter: &'a Converter,
+    limits: &'a [LengthLimit],
+    /// Each line begins with the [`NUMBERS`](super::stage::NUMBERS).
+    pub(super) is_numbered: bool,
+    /// How many messages have lines so far.
+    pub(super) messages: usize,
     /// The positions of the messages that are still to convert.
-    pub(super) pending: Range<usize>,
+    pending: Range<usize>,
     /// The row of each line so far.
     pub(super) written: Vec<usize>,
     /// By the position of the message.
@@ -29,21 +53,28 @@ pub(super) struct Lines<'a> {
 }
 
 impl<'a> Lines<'a> {
-    pub(super) fn new(rows: &'a Rows, positions: Range<usize>, converter: &'a Converter) -> Self {
+    pub(super) fn new(
+        rows: &'a Rows,
+        positions: Range<usize>,
+        converter: &'a Converter,
+        limits: &'a [LengthLimit],
+    ) -> Self {
         Self {
             rows,
             converter,
+            limits,
+            is_numbered: false,
+            messages: 0,
             written: Vec::with_capacity(rows.of_messages(positions.clone()).len()),
             pending: positions,
             refused: Vec::new(),
         }
     }
 
-    /// The numbers of the lines that were written for the messages at these positions.
-    pub(super) fn of_messages(&self, positions: Range<usize>) -> Range<usize> {
-        let rows = self.rows.of_messages(positions);
-        let line_of = |row| self.written.partition_point(|written| *written < row);
-        line_of(rows.start)..line_of(rows.end)
+    fn convert(&self, row: usize, values: &mut Vec<Value<'a>>) -> Result<(), Refusal> {
+        self.converter.convert(self.rows, row, values)?;
+        let checked = self.limits.iter().try_for_each(|limit| limit.check(values));
+        checked.map_err(|refusal| self.rows.refusal_of(row, refusal))
     }
 
     /// The next lines; `None` after the last.
@@ -55,15 +86,20 @@ impl<'a> Lines<'a> {
         {
             let (bytes, lines) = (text.len(), self.written.len());
             for row in self.rows.of_message(position) {
-                if let Err(refusal) = self.converter.convert(self.rows, row, &mut values) {
+                if let Err(refusal) = self.convert(row, &mut values) {
                     self.refused.push((position, refusal));
                     text.truncate(bytes);
                     self.written.truncate(lines);
                     break;
                 }
+                if self.is_numbered {
+                    let numbers = format!("{}\t{}\t", self.messages, self.written.len());
+                    text.extend_from_slice(numbers.as_bytes());
+                }
                 write_line(&values, &mut text);
                 self.written.push(row);
             }
+            self.messages += usize::from(self.written.len() > lines);
         }
         (!text.is_empty()).then(|| text.into())
     }
@@ -129,7 +165,10 @@ pub(super) fn sql_literal(value: &Value<'_>) -> String {
     } else {
         write_literal(value, &mut text);
     }
-    let text = String::from_utf8_lossy(&text);
+    text_literal(&String::from_utf8_lossy(&text))
+}
+
+pub(super) fn text_literal(text: &str) -> String {
     format!("E'{}'", text.replace('\\', "\\\\").replace('\'', "''"))
 }
 

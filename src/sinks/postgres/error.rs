@@ -1,17 +1,20 @@
 //! What an error of the server means for the record and for the sink. The reaction follows from the SQLSTATE. Messages and details can quote
 //! values of a row, so jetsink shows none of them.
 
+use serde::Deserialize;
 use tokio_postgres::Error;
 use tokio_postgres::error::DbError;
 
 use super::PostgresSettings;
+use super::parts::PARTS;
 use super::session::InsertMethod;
+use super::stage::STAGE;
 use crate::base::reason::ReasonCode;
 use crate::disposition::{Fault, Refusal};
 use crate::sinks::kit::table::Layout;
 use crate::sinks::kit::url::UrlSettings as _;
 
-/// Why a transaction failed. It has stored nothing.
+/// Why a transaction failed. It has stored nothing, but earlier steps of a write in parts stay.
 #[derive(Debug)]
 pub(super) enum Failure {
     /// The row with this number cannot be stored.
@@ -20,6 +23,8 @@ pub(super) enum Failure {
     TableChanged,
     /// The rows cannot go directly into the table, or a rehearsal proves nothing.
     Unsuited,
+    /// The messages should be written again with this method, which leaves the bad ones out.
+    Needs(InsertMethod),
     /// The row of a rehearsal conflicts with a stored one.
     Duplicate,
     /// Another program behind the same pooler has used the name of the statement.
@@ -40,11 +45,31 @@ pub(super) struct ErrorContext {
     pub(super) is_partitioned_by_time: bool,
 }
 
+/// The error of a message that a statement has left out.
+#[derive(Deserialize)]
+pub(super) struct RowError {
+    pub(super) line: usize,
+    pub(super) code: String,
+    pub(super) column: Option<String>,
+    pub(super) constraint: Option<String>,
+}
+
+/// The parts of a server's error that quote no value.
+#[derive(Default)]
+struct Diagnosis<'a> {
+    code: &'a str,
+    /// The line of the row, from 0.
+    line: Option<usize>,
+    column: Option<&'a str>,
+    constraint: Option<&'a str>,
+    is_row_security: bool,
+}
+
 impl Failure {
     pub(super) fn into_fault(self) -> Fault {
         match self {
             Self::Row(_, fault) | Self::Fault(fault) => fault,
-            Self::Unsuited | Self::Duplicate => {
+            Self::Unsuited | Self::Needs(_) | Self::Duplicate => {
                 Fault::sink_down("PostgreSQL cannot store rows in this table")
             }
             Self::NameTaken => Fault::throttled(
@@ -62,8 +87,49 @@ impl ErrorContext {
         let Some(error) = error.as_db_error() else {
             return Failure::Lost;
         };
-        let code = error.code().code();
-        let of_row = |fault| match self.line(error) {
+        let diagnosis = Diagnosis {
+            code: error.code().code(),
+            line: self.line(error),
+            column: error.column().or_else(|| self.unreadable_column(error)),
+            constraint: error.constraint(),
+            is_row_security: is_row_security(error),
+        };
+        self.classify(&diagnosis, way)
+    }
+
+    /// The same for a message that was left out.
+    pub(super) fn failure_of_row(&self, error: &RowError) -> Failure {
+        let diagnosis = Diagnosis {
+            code: &error.code,
+            line: Some(error.line),
+            column: error.column.as_deref(),
+            constraint: error.constraint.as_deref(),
+            is_row_security: false,
+        };
+        self.classify(&diagnosis, InsertMethod::InParts)
+    }
+
+    /// The server's refusal of a text that is too long for this column.
+    pub(super) fn too_long(&self, column: &str) -> Refusal {
+        Refusal {
+            reason: ReasonCode::SinkRefused,
+            detail: self.in_words(&Diagnosis {
+                code: "22001",
+                column: Some(column),
+                ..Diagnosis::default()
+            }),
+        }
+    }
+
+    /// Whether `COPY` cannot read a value, so that no temporary table takes its row either.
+    pub(super) fn is_unreadable(&self, error: &Error) -> bool {
+        let error = error.as_db_error();
+        error.is_some_and(|error| self.unreadable_column(error).is_some())
+    }
+
+    fn classify(&self, error: &Diagnosis<'_>, way: InsertMethod) -> Failure {
+        let code = error.code;
+        let of_row = |fault| match error.line {
             Some(line) => Failure::Row(line, fault),
             None => Failure::Fault(fault),
         };
@@ -73,10 +139,10 @@ impl ErrorContext {
             ("23505" | "0A000" | "42809", _) if way == InsertMethod::Direct => Failure::Unsuited,
             ("23505" | "23P01", _) if way == InsertMethod::Rehearsal => Failure::Duplicate,
             // "no partition of relation found for row" has no constraint.
-            ("23514", _) if error.constraint().is_none() => self.no_partition(error),
+            ("23514", _) if error.constraint.is_none() => self.no_partition(error),
             ("23503", _) => Failure::Fault(Fault::MissingReference { detail }),
             // A policy can be wrong for all rows as well as for this one.
-            ("42501", _) if is_row_security(error) => Failure::Fault(Fault::transient(detail)),
+            ("42501", _) if error.is_row_security => Failure::Fault(Fault::transient(detail)),
             ("2200H" | "25006" | "3F000" | "42501" | "42703" | "42P01" | "42P10" | "53100", _)
             | (_, "58") => Failure::Fault(Fault::sink_down(detail)),
             ("44000" | "54000" | "P0001", _) | (_, "22" | "23") => {
@@ -96,12 +162,12 @@ impl ErrorContext {
 
     /// All new messages need the partition that belongs to their time. If a value of the message decides, one message with a wrong value must
     /// not stop the others.
-    fn no_partition(&self, error: &DbError) -> Failure {
+    fn no_partition(&self, error: &Diagnosis<'_>) -> Failure {
         let detail = format!(
             "table {} has no partition for the message (SQLSTATE 23514): create it",
             self.table
         );
-        match self.line(error) {
+        match error.line {
             Some(line) if !self.is_partitioned_by_time => {
                 let place = format!("partition of table {}", self.table);
                 Failure::Row(line, Fault::PlaceDown { place, detail })
@@ -125,30 +191,31 @@ impl ErrorContext {
 
     fn context<'a>(&self, error: &'a DbError) -> Option<&'a str> {
         let context = error.where_()?.strip_prefix("COPY ")?;
-        let context = context
-            .strip_prefix(&self.table)
-            .or_else(|| context.strip_prefix(super::stage::STAGE))?;
-        context.strip_prefix(", ")
+        let of_table = context.strip_prefix(&self.table);
+        of_table
+            .and_then(|rest| rest.strip_prefix(", "))
+            .or_else(|| {
+                let (name, rest) = context.split_once(", ")?;
+                (name.starts_with(STAGE) || name == PARTS).then_some(rest)
+            })
     }
 
-    /// The column that the error names. For a value of the wrong type only the context names it.
-    fn column<'a>(&'a self, error: &'a DbError) -> Option<&'a str> {
-        error.column().or_else(|| {
-            let (before, _) = self.context(error)?.split_once(": ")?;
-            let is_named = |name: &&str| {
-                before
-                    .strip_suffix(*name)
-                    .is_some_and(|rest| rest.ends_with(' '))
-            };
-            self.layout
-                .names()
-                .filter(is_named)
-                .max_by_key(|name| name.len())
-        })
+    /// The column of a value that has the wrong type. Only the context names it.
+    fn unreadable_column(&self, error: &DbError) -> Option<&str> {
+        let (before, _) = self.context(error)?.split_once(": ")?;
+        let is_named = |name: &&str| {
+            before
+                .strip_suffix(*name)
+                .is_some_and(|rest| rest.ends_with(' '))
+        };
+        self.layout
+            .names()
+            .filter(is_named)
+            .max_by_key(|name| name.len())
     }
 
-    fn in_words(&self, error: &DbError) -> String {
-        let code = error.code().code();
+    fn in_words(&self, error: &Diagnosis<'_>) -> String {
+        let code = error.code;
         let what = match code {
             "22001" => "a text is too long",
             "2200H" => "a sequence has reached its limit",
@@ -164,7 +231,7 @@ impl ErrorContext {
             "23514" => "a CHECK refuses the row",
             "25006" => "the server is read-only",
             "40001" | "40P01" => "the transaction conflicts with that of another session",
-            "42501" if is_row_security(error) => "row-level security refuses the row",
+            "42501" if error.is_row_security => "row-level security refuses the row",
             "42501" => "the user lacks a privilege",
             "42P01" => "the table does not exist",
             "53100" => "the disk of the server is full",
@@ -174,10 +241,7 @@ impl ErrorContext {
             _ => "the server refuses",
         };
         let mut text = format!("{what} (SQLSTATE {code}, table {}", self.table);
-        for (name, value) in [
-            ("column", self.column(error)),
-            ("constraint", error.constraint()),
-        ] {
+        for (name, value) in [("column", error.column), ("constraint", error.constraint)] {
             if let Some(value) = value {
                 text.push_str(&format!(", {name} {value}"));
             }

@@ -1,16 +1,19 @@
 //! The postgres sink: writes each message into a row of a table (docs/guides/databases.md#postgresql).
 //!
 //! `COPY` in text format stores a batch, and the server names the line of a row that it refuses. If a
-//! row may be there already, the batch goes through a temporary table instead (`session.rs`).
+//! row may be there already, the batch goes through a temporary table instead (`stage.rs`). A batch
+//! with several bad rows is screened there (`screen.rs`), or else inserted in parts (`parts.rs`).
 
 mod connect;
 mod copy_text;
 mod error;
 mod fill;
 mod options;
+mod parts;
 mod password;
 mod read_back;
 mod schema;
+mod screen;
 mod server;
 mod session;
 mod settings;
@@ -21,9 +24,11 @@ mod types;
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::Mutex;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::task::AbortOnDropHandle;
 use tracing::warn;
 
 pub use settings::PostgresSettings;
@@ -40,13 +45,16 @@ use crate::sinks::kit::table::{
 
 /// Another program behind the same pooler can have used this many names of statements.
 const MOST_NAMES: usize = 1000;
+const STAGE_LIFETIME: Duration = Duration::from_secs(3600);
+const DROP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One connection, and the settings to open another one.
 struct Postgres {
     settings: PostgresSettings,
     /// `None` while a write uses the session. If jetsink gives up the write, the session ends with it: its late responses would confuse the
     /// next write.
-    session: Mutex<Option<Session>>,
+    session: Arc<Mutex<Option<Session>>>,
+    _expiry: AbortOnDropHandle<()>,
     locks: Locks,
     is_new: bool,
 }
@@ -55,10 +63,13 @@ impl Postgres {
     /// Connects, and creates the table if jetsink knows its columns.
     async fn open(settings: PostgresSettings) -> Result<Self, Fault> {
         let session = Session::connect(&settings, true).await?;
+        let is_new = session.has_created_table;
+        let session = Arc::new(Mutex::new(Some(session)));
         let database = Self {
             settings,
-            is_new: session.has_created_table,
-            session: Mutex::new(Some(session)),
+            is_new,
+            _expiry: AbortOnDropHandle::new(tokio::spawn(expire_stage(Arc::clone(&session)))),
+            session,
             locks: Locks::default(),
         };
         database.probe().await?;
@@ -90,7 +101,7 @@ impl Postgres {
         }
     }
 
-    /// Stores some messages in one transaction.
+    /// Stores some messages.
     async fn write(
         &self,
         rows: &Rows,
@@ -119,15 +130,24 @@ impl Postgres {
                 }
                 Err(Failure::TableChanged) if !is_new => {}
                 Err(Failure::Unsuited) if way == InsertMethod::Direct => way = InsertMethod::Staged,
-                Err(Failure::Fault(Fault::MissingReference { .. }))
-                    if way != InsertMethod::InParts
-                        && InsertMethod::can_use_parts(rows, &positions) =>
-                {
-                    way = InsertMethod::InParts;
-                }
+                Err(Failure::Needs(next)) => way = next,
                 Err(Failure::NameTaken) if names_taken < MOST_NAMES => names_taken += 1,
                 written => return written,
             }
+        }
+    }
+}
+
+/// Drops the temporary table from time to time, also while no messages arrive. Autovacuum cannot
+/// freeze such a table, so an old one would bring the database near a wraparound of transaction ids.
+async fn expire_stage(slot: Arc<Mutex<Option<Session>>>) {
+    loop {
+        sleep(STAGE_LIFETIME).await;
+        let mut slot = slot.lock().await;
+        if let Some(mut session) = slot.take_if(|session| session.has_staged)
+            && let Ok(Ok(())) = timeout(DROP_TIMEOUT, session.drop_stage()).await
+        {
+            *slot = Some(session);
         }
     }
 }

@@ -43,6 +43,9 @@ pub(super) struct Schema {
     pub(super) table: Option<Table>,
     /// The result of [`version_query`].
     pub(super) version: String,
+    /// A column that jetsink writes has a type or a collation that is not built in.
+    pub(super) has_own_types: bool,
+    pub(super) may_use_plpgsql: bool,
     /// What the schema of the table lacks. Nothing else is known then.
     namespace: Option<Missing>,
     /// It is a view or a foreign table, which cannot have a unique index.
@@ -84,6 +87,8 @@ impl Schema {
                         column.default = Some(more);
                     }
                 }
+                "own type" => schema.has_own_types |= layout.names().any(|written| written == name),
+                "plpgsql" => schema.may_use_plpgsql = true,
                 "volatile" => schema.is_volatile = name == "off",
                 "column" | "needed" => {
                     let column = TableColumn {
@@ -303,6 +308,9 @@ const BASE_TYPE: &str = "WITH RECURSIVE step (type, modifier, brackets, depth) A
             WHERE typtype = 'd' OR typinput = 'array_in'::regproc)
          SELECT format_type(type, modifier) || brackets FROM step ORDER BY depth DESC LIMIT 1";
 
+/// The objects with lower numbers are built in.
+const FIRST_OWN_OID: u32 = 16384;
+
 /// The questions about the table. Each row of the result begins with what it is.
 fn catalog_query(name: &str, namespace: Option<&str>, layout: &Layout) -> String {
     let table = format!("to_regclass({})", literal(&qualified(name)));
@@ -327,6 +335,8 @@ fn catalog_query(name: &str, namespace: Option<&str>, layout: &Layout) -> String
             WHERE attrelid = {table} AND expression IS NOT NULL;
          SELECT 'nullable', attname, '' {columns} AND NOT attnotnull AND NOT EXISTS (SELECT FROM pg_index i
             WHERE indrelid = attrelid AND attnum = ANY (indkey) AND to_jsonb(i) ->> 'indnullsnotdistinct' = 'true');
+         SELECT 'own type', attname, '' {columns} AND greatest(atttypid, attcollation) >= {FIRST_OWN_OID};
+         SELECT 'plpgsql', '', '' FROM pg_language WHERE lanname = 'plpgsql' AND has_language_privilege(oid, 'USAGE');
          SELECT 'identity', attname, '' {columns} AND attidentity = 'a';
          SELECT 'counter', attname, '' {columns} AND (attidentity <> '' OR EXISTS (SELECT FROM pg_attrdef
                 WHERE adrelid = attrelid AND adnum = attnum AND pg_get_expr(adbin, adrelid) LIKE '%nextval(%'))

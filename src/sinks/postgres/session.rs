@@ -5,23 +5,25 @@ use std::pin::pin;
 
 use bytes::Bytes;
 use futures_util::SinkExt as _;
+use tokio_postgres::error::SqlState;
 use tokio_postgres::{Client, Error, SimpleQueryMessage};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::PostgresSettings;
 use super::connect::connect;
-use super::copy_text::{Lines, sql_literal};
-use super::error::{ErrorContext, Failure, cannot_use};
+use super::copy_text::{LengthLimit, Lines, sql_literal};
+use super::error::{ErrorContext, Failure, RowError, cannot_use};
+use super::parts::{DROP_PARTS, Frequency, PARTS, Parts, Step};
 use super::schema::{DIALECT, Schema, create, rows, version_query};
-use super::stage::{KEEP, STAGE, Stage, UNDO};
+use super::screen::screen;
+use super::stage::{NUMBERS, Stage, rivals};
+use super::types::max_length;
 use crate::disposition::Fault;
 use crate::sinks::kit::table::locks::LOCK_TIMEOUT;
-use crate::sinks::kit::table::{
-    Converter, EpochQuery, Layout, Literals, Rows, Search, Version, qualified,
-};
+use crate::sinks::kit::table::{Converter, EpochQuery, Layout, Literals, Rows, Version, qualified};
 
-/// How many messages the first part has when some of them lack their parents.
-const FIRST_PART: usize = 8;
+/// It is cheaper to split fewer messages around a bad one than to search them.
+const MIN_MESSAGES_TO_SEARCH: usize = 8;
 
 /// The settings of each transaction. If jetsink or its machine dies, the server must notice, since the transaction locks its rows for all others. A
 /// COMMIT must wait for the disk, also if the database says otherwise.
@@ -38,14 +40,23 @@ pub(super) enum InsertMethod {
     Staged,
     /// As `Staged`, with all deferred constraints checked, and then rolled back.
     Rehearsal,
-    /// As `Staged`, a few messages at a time, to leave out those whose parent rows are missing. The
-    /// server's error does not say which they are.
+    /// As `Staged`, without the messages that break a `NOT NULL` or a `CHECK`.
+    Screened,
+    /// As `Staged`, a few messages at a time, to leave out those that the server refuses or whose
+    /// parent rows are missing.
     InParts,
 }
 
-impl InsertMethod {
-    pub(super) fn can_use_parts(rows: &Rows, positions: &Range<usize>) -> bool {
-        positions.len() > 1 && rows.may_overtake()
+/// Why a transaction must be rolled back.
+enum Abort {
+    Server(Error),
+    /// A [`Failure::Row`] has the number of the line here.
+    Because(Failure),
+}
+
+impl From<Error> for Abort {
+    fn from(error: Error) -> Self {
+        Self::Server(error)
     }
 }
 
@@ -68,8 +79,13 @@ pub(super) struct Session {
     table: String,
     pub(super) has_created_table: bool,
     stage: Stage,
-    /// The last batch had rows without their parents, so the next one probably has too.
-    expects_orphans: bool,
+    /// The server's session may have the table of `stage`.
+    pub(super) has_staged: bool,
+    /// `None` if the user may not run PL/pgSQL. The batch is then split around its bad messages.
+    parts: Option<Parts>,
+    frequency: Frequency,
+    /// The method that has found several bad messages in the last batch. The next one probably has some too.
+    search: Option<InsertMethod>,
     /// Sets a transaction up, locks the table against changes, and asks for its version.
     set_up: String,
     /// Whether transactions wait for the locks of other sessions.
@@ -77,6 +93,7 @@ pub(super) struct Session {
     /// The version of the table for which `converter` and `stage` are made.
     version: String,
     converter: Converter,
+    limits: Vec<LengthLimit>,
 }
 
 impl Session {
@@ -116,33 +133,55 @@ impl Session {
         }
         let table = qualified(name);
         let found = schema.table.unwrap_or_default();
+        let judge = ErrorContext {
+            table: name.rsplit('.').next().unwrap_or(name).to_owned(),
+            is_partitioned_by_time: found
+                .partitioned_by
+                .iter()
+                .any(|column| layout.timestamp() == Some(column)),
+            layout,
+        };
+        let layout = &judge.layout;
+        let limit = |(column, name)| {
+            Some(LengthLimit {
+                column,
+                characters: max_length(found.type_of(name)?)?,
+                refusal: judge.too_long(name),
+            })
+        };
+        let limits = layout.names().enumerate().filter_map(limit).collect();
         Ok(Self {
             client,
             is_broken: false,
             _connection: connection,
             has_created_table,
-            stage: Stage::new(&table, &found, &layout),
-            expects_orphans: false,
+            stage: Stage::new(
+                &table,
+                &schema.version,
+                schema.has_own_types,
+                &found,
+                layout,
+            ),
+            has_staged: false,
+            parts: schema
+                .may_use_plpgsql
+                .then(|| Parts::new(&table, &found, layout)),
+            frequency: Frequency::default(),
+            search: None,
             waits_for_locks: true,
             set_up: format!(
                 "{SET_UP}; SELECT FROM ONLY {table} LIMIT 0; {}",
                 version_query(name)
             ),
             version: schema.version,
-            converter: Converter::new(&layout, &found, DIALECT.text),
-            judge: ErrorContext {
-                table: name.rsplit('.').next().unwrap_or(name).to_owned(),
-                is_partitioned_by_time: found
-                    .partitioned_by
-                    .iter()
-                    .any(|column| layout.timestamp() == Some(column)),
-                layout,
-            },
+            converter: Converter::new(layout, &found, DIALECT.text),
+            limits,
+            judge,
             table,
         })
     }
 
-    /// Stores some messages in one transaction.
+    /// Stores some messages.
     pub(super) async fn write(
         &mut self,
         rows: &Rows,
@@ -153,98 +192,163 @@ impl Session {
         let layout = &self.judge.layout;
         let needs_stage = !layout.key.is_empty()
             || rows.may_need_defaults(rows.of_messages(positions.clone()), layout);
-        let way = if self.expects_orphans && InsertMethod::can_use_parts(rows, &positions) {
-            InsertMethod::InParts
+        let messages = positions.len();
+        let is_worth_search = messages >= MIN_MESSAGES_TO_SEARCH;
+        let way = if let Some(search) = self.search.take_if(|_| is_worth_search) {
+            search
         } else if way == InsertMethod::Direct && needs_stage {
             InsertMethod::Staged
         } else {
             way
         };
-        let mut lines = Lines::new(rows, positions, &self.converter);
-        let error = match self.transaction(&mut lines, way).await {
-            Ok(written) => {
-                let mut written = written?;
-                if way == InsertMethod::InParts {
-                    self.expects_orphans = !written.failed.is_empty();
+        self.has_staged |= way != InsertMethod::Direct;
+        let mut lines = Lines::new(rows, positions, &self.converter, &self.limits);
+        lines.is_numbered = way != InsertMethod::Direct;
+        let abort = match self.transaction(rows, &mut lines, way).await {
+            Ok(mut written) => {
+                self.frequency.note(messages, written.failed.len());
+                if written.failed.len() > 1 {
+                    self.search = Some(way);
                 }
                 let refused = lines.refused.into_iter();
                 let refused = refused.map(|(position, why)| (position, Fault::Refused(why)));
                 written.failed.extend(refused);
                 return Ok(written);
             }
-            Err(error) => error,
+            Err(abort) => abort,
         };
-        self.is_broken = self.client.batch_execute("ROLLBACK").await.is_err();
-        Err(match self.judge.failure(&error, way) {
-            Failure::Row(line, fault) => match lines.written.get(line) {
-                Some(row) => Failure::Row(*row, rows.fault_of(*row, fault)),
-                None => Failure::Fault(fault),
-            },
-            failure @ (Failure::Unsuited
-            | Failure::Duplicate
-            | Failure::TableChanged
-            | Failure::NameTaken
-            | Failure::Lost
-            | Failure::Fault(_)) => failure,
+        let rollback = if way == InsertMethod::InParts {
+            &format!("ROLLBACK; {DROP_PARTS}")
+        } else {
+            "ROLLBACK"
+        };
+        self.is_broken = self.client.batch_execute(rollback).await.is_err();
+        let (failure, search) = match abort {
+            Abort::Server(error) => (
+                self.judge.failure(&error, way),
+                self.search_for(&error, way),
+            ),
+            Abort::Because(failure) => (failure, None),
+        };
+        if let (Failure::Row(_, fault) | Failure::Fault(fault), Some(search)) = (&failure, search)
+            && messages > 1
+            && can_leave_out(fault, rows)
+        {
+            self.frequency.note(1, 1);
+            let names_row = matches!(failure, Failure::Row(..));
+            if !names_row || (is_worth_search && self.frequency.is_high()) {
+                return Err(Failure::Needs(search));
+            }
+        }
+        let Failure::Row(line, fault) = failure else {
+            return Err(failure);
+        };
+        Err(match lines.written.get(line) {
+            Some(row) => Failure::Row(*row, rows.fault_of(*row, fault)),
+            None => Failure::Fault(fault),
         })
     }
 
-    /// The outer error is the server's, and leaves the transaction open.
+    /// The method that can find all messages with this error, after `tried` has failed with it.
+    fn search_for(&self, error: &Error, tried: InsertMethod) -> Option<InsertMethod> {
+        let can_screen =
+            [SqlState::NOT_NULL_VIOLATION, SqlState::CHECK_VIOLATION].contains(error.code()?);
+        match tried {
+            _ if self.judge.is_unreadable(error) => None,
+            InsertMethod::Direct | InsertMethod::Staged if can_screen => {
+                Some(InsertMethod::Screened)
+            }
+            InsertMethod::Direct | InsertMethod::Staged | InsertMethod::Screened => {
+                self.parts.as_ref().map(|_| InsertMethod::InParts)
+            }
+            InsertMethod::InParts | InsertMethod::Rehearsal => None,
+        }
+    }
+
     async fn transaction(
         &self,
+        rows: &Rows,
         lines: &mut Lines<'_>,
         way: InsertMethod,
-    ) -> Result<Result<Written, Failure>, Error> {
+    ) -> Result<Written, Abort> {
+        self.query(&self.begin()).await?;
+        let mut written = Written::default();
+        match (way, &self.parts) {
+            (InsertMethod::Direct, _) => self.copy(&self.table, lines).await?,
+            (InsertMethod::InParts, Some(parts)) => {
+                written.failed = self.insert_in_parts(parts, rows, lines).await?;
+                written.rivals = self.rivals(PARTS, 0).await?;
+                self.client.batch_execute(DROP_PARTS).await?;
+            }
+            (InsertMethod::Staged | InsertMethod::Screened | InsertMethod::InParts, _) => {
+                self.fill_stage(lines).await?;
+                if way == InsertMethod::Screened {
+                    let errors = screen(
+                        &self.client,
+                        &self.table,
+                        &self.stage.name,
+                        &self.judge.layout,
+                    )
+                    .await?;
+                    written.failed = self.left_out(&errors, rows, lines)?;
+                }
+                let changed = self.insert_staged().await?;
+                if changed < lines.written.len() {
+                    written.rivals = self.rivals(&self.stage.name, changed).await?;
+                }
+            }
+            (InsertMethod::Rehearsal, _) => {
+                self.fill_stage(lines).await?;
+                let inserted = self.insert_staged().await?;
+                // A trigger or a conflict has skipped the row, so it has not taken the whole way.
+                if lines.refused.is_empty() && inserted == 0 {
+                    return Err(Abort::Because(Failure::Unsuited));
+                }
+                self.client
+                    .batch_execute("SET CONSTRAINTS ALL IMMEDIATE; ROLLBACK")
+                    .await?;
+                return Ok(written);
+            }
+        }
+        self.client.batch_execute("COMMIT").await?;
+        Ok(written)
+    }
+
+    /// The statements that begin a transaction, for [`query`](Self::query).
+    fn begin(&self) -> String {
         // A timeout of 0 would mean no timeout.
         let milliseconds = if self.waits_for_locks {
             LOCK_TIMEOUT.as_millis()
         } else {
             1
         };
-        let begin = format!(
+        format!(
             "BEGIN; SET LOCAL lock_timeout = {milliseconds}; {}",
             self.set_up
-        );
-        let version = rows(&self.client, &begin).await?.pop();
-        if version.is_none_or(|[_, version]| version != self.version) {
-            self.client.batch_execute("ROLLBACK").await?;
-            return Ok(Err(Failure::TableChanged));
-        }
-        let mut written = Written::default();
-        match way {
-            InsertMethod::Direct => self.copy(&self.table, lines).await?,
-            InsertMethod::Staged => {
-                let changed = self.insert_staged(lines).await?;
-                if changed < lines.written.len() {
-                    written.rivals = self.rivals(changed).await?;
-                }
-            }
-            InsertMethod::InParts => {
-                written.failed = self.insert_in_parts(lines).await?;
-                written.rivals = self.rivals(0).await?;
-            }
-            InsertMethod::Rehearsal => {
-                let inserted = self.insert_staged(lines).await?;
-                self.client
-                    .batch_execute("SET CONSTRAINTS ALL IMMEDIATE; ROLLBACK")
-                    .await?;
-                // A trigger or a conflict has skipped the row, so it has not taken the whole way.
-                return Ok(if lines.refused.is_empty() && inserted == 0 {
-                    Err(Failure::Unsuited)
-                } else {
-                    Ok(written)
-                });
-            }
-        }
-        self.client.batch_execute("COMMIT").await?;
-        Ok(Ok(written))
+        )
     }
 
-    /// Inserts lines through the temporary table. Returns how many rows have changed.
-    async fn insert_staged(&self, lines: &mut Lines<'_>) -> Result<usize, Error> {
+    /// Runs statements, and checks the table's version if they ask for it. Returns the first value of
+    /// the last row.
+    async fn query(&self, sql: &str) -> Result<String, Abort> {
+        let mut last = String::new();
+        for [first, version] in rows(&self.client, sql).await? {
+            if first == "version" && version != self.version {
+                return Err(Abort::Because(Failure::TableChanged));
+            }
+            last = first;
+        }
+        Ok(last)
+    }
+
+    async fn fill_stage(&self, lines: &mut Lines<'_>) -> Result<(), Error> {
         self.client.batch_execute(&self.stage.create).await?;
-        self.copy(STAGE, lines).await?;
-        let responses = self.client.simple_query(&self.stage.insert_all()).await?;
+        self.copy(&self.stage.name, lines).await
+    }
+
+    /// Returns how many rows have changed.
+    async fn insert_staged(&self) -> Result<usize, Error> {
+        let responses = self.client.simple_query(&self.stage.insert).await?;
         let changed = responses.iter().find_map(|response| {
             if let SimpleQueryMessage::CommandComplete(rows) = response {
                 usize::try_from(*rows).ok()
@@ -255,35 +359,66 @@ impl Session {
         Ok(changed.unwrap_or_default())
     }
 
-    /// Inserts the messages whose parent rows exist. Returns the others, by their positions.
-    async fn insert_in_parts(&self, lines: &mut Lines<'_>) -> Result<Vec<(usize, Fault)>, Error> {
-        let create = self.stage.create_for_parts();
-        self.client.batch_execute(&create).await?;
-        let positions = lines.pending.clone();
-        self.copy(STAGE, lines).await?;
-        self.client.batch_execute(KEEP).await?;
-        let mut orphans = Vec::new();
-        let mut search = Search::new(positions, FIRST_PART);
-        while let Some(part) = search.part() {
-            let insert = self.stage.insert_part(lines.of_messages(part));
-            let Err(error) = self.client.batch_execute(&insert).await else {
-                search.note_stored();
-                continue;
-            };
-            let Failure::Fault(fault @ Fault::MissingReference { .. }) =
-                self.judge.failure(&error, InsertMethod::InParts)
-            else {
-                return Err(error);
-            };
-            self.client.batch_execute(UNDO).await?;
-            orphans.extend(search.note_failed().map(|position| (position, fault)));
+    /// Inserts the good messages, and commits all steps but the last. Returns the other messages, by
+    /// their positions.
+    async fn insert_in_parts(
+        &self,
+        parts: &Parts,
+        rows: &Rows,
+        lines: &mut Lines<'_>,
+    ) -> Result<Vec<(usize, Fault)>, Abort> {
+        self.client.batch_execute(&parts.create).await?;
+        self.copy(PARTS, lines).await?;
+        let mut frequency = self.frequency;
+        let mut failed = Vec::new();
+        let mut next = 0;
+        while next < lines.messages {
+            let mut sql = parts.step(next, frequency.part_size());
+            if next > 0 {
+                // Within one request, a pooler cannot give the session to another client.
+                sql = format!("COMMIT; {}; {sql}", self.begin());
+            }
+            let step = serde_json::from_str::<Step>(&self.query(&sql).await?).ok();
+            let step = step.filter(|step| step.next > next);
+            let step = step.ok_or(Abort::Because(Failure::Unsuited))?;
+            failed.extend(self.left_out(&step.errors, rows, lines)?);
+            frequency.note(step.next - next, step.errors.len());
+            next = step.next;
         }
-        Ok(orphans)
+        Ok(failed)
     }
 
-    /// The rows of the staged keys, unless each of them has changed.
-    async fn rivals(&self, changed: usize) -> Result<Vec<Version>, Error> {
-        let Some(query) = self.stage.rivals(changed) else {
+    /// The faults of the messages that a statement has left out, by their positions.
+    fn left_out(
+        &self,
+        errors: &[RowError],
+        rows: &Rows,
+        lines: &Lines<'_>,
+    ) -> Result<Vec<(usize, Fault)>, Abort> {
+        let of_message = |error: &RowError| match (
+            self.judge.failure_of_row(error),
+            lines.written.get(error.line),
+        ) {
+            (Failure::Row(_, fault) | Failure::Fault(fault), Some(&row))
+                if can_leave_out(&fault, rows) =>
+            {
+                Ok((rows.message_of(row), rows.fault_of(row, fault)))
+            }
+            (failure, _) => Err(Abort::Because(failure)),
+        };
+        errors.iter().map(of_message).collect()
+    }
+
+    /// Drops the temporary table. The next batch that needs it creates it again.
+    pub(super) async fn drop_stage(&mut self) -> Result<(), Error> {
+        self.has_staged = false;
+        let sql = format!("DROP TABLE IF EXISTS pg_temp.{}", self.stage.name);
+        self.client.batch_execute(&sql).await
+    }
+
+    /// The rows of the keys in a temporary table, unless each of them has changed.
+    async fn rivals(&self, source: &str, changed: usize) -> Result<Vec<Version>, Error> {
+        let Some(query) = rivals(&self.table, source, &self.judge.layout, changed) else {
             return Ok(Vec::new());
         };
         let rows = self.integers(&query).await?;
@@ -296,10 +431,11 @@ impl Session {
     }
 
     async fn copy(&self, table: &str, lines: &mut Lines<'_>) -> Result<(), Error> {
-        let sql = format!(
-            "COPY {table} ({}) FROM STDIN",
-            self.judge.layout.columns_in_sql()
-        );
+        let mut columns = self.judge.layout.columns_in_sql();
+        if lines.is_numbered {
+            columns = format!("{NUMBERS}, {columns}");
+        }
+        let sql = format!("COPY {table} ({columns}) FROM STDIN");
         let mut sink = pin!(self.client.copy_in::<_, Bytes>(&sql).await?);
         while let Some(chunk) = lines.next_chunk() {
             sink.send(chunk).await?;
@@ -356,4 +492,10 @@ impl Session {
         let count = counts.first().and_then(|[count]| count.parse().ok());
         count.ok_or(Failure::Lost)
     }
+}
+
+/// Whether the messages behind one with this fault may be stored.
+const fn can_leave_out(fault: &Fault, rows: &Rows) -> bool {
+    matches!(fault, Fault::Refused(_))
+        || (matches!(fault, Fault::MissingReference { .. }) && rows.may_overtake())
 }

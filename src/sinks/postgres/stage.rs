@@ -1,118 +1,147 @@
 //! The statements that take rows from the temporary table into the real one.
 
-use std::ops::Range;
+use sha2::{Digest as _, Sha256};
 
 use super::Postgres;
 use crate::sinks::kit::table::{Database as _, Layout, Table, list, quoted};
 
-/// The temporary table for rows that may be there already.
+/// The name of the staged rows within a statement, and the beginning of their table's name.
 pub(super) const STAGE: &str = "jetsink_rows";
-/// Its column with the number of each line, from 1.
-const LINE: &str = "jetsink_line";
+/// The first columns of a temporary table: the numbers of the message and of the line, each from 0
+/// and without gaps.
+pub(super) const NUMBERS: &str = "jetsink_message, jetsink_line";
 
-/// The SQL for one table.
+/// The temporary table for rows that may be there already, and its SQL.
+///
+/// The server's session keeps it, since a new table for each batch would fill the catalog, the WAL
+/// and `pg_stat_statements`. Each commit empties it.
 pub(super) struct Stage {
-    /// Creates the temporary table.
+    pub(super) name: String,
+    /// Each transaction runs this, since a pooler can give it another session.
     pub(super) create: String,
-    /// The statement that inserts rows, split at each place for a condition on the lines.
-    insert: Vec<String>,
-    /// The key, and the query for the versions of the staged keys. `None` without `key`.
-    versions: Option<(String, String)>,
+    pub(super) insert: String,
 }
 
 impl Stage {
-    /// `table` is quoted already.
-    pub(super) fn new(table: &str, found: &Table, layout: &Layout) -> Self {
-        let columns = layout.columns_in_sql();
-        let values = layout
-            .names()
-            .map(|name| found.value_or_default(layout, name, &quoted(name)));
-        let values = values.collect::<Vec<_>>().join(", ");
-        let on_conflict = layout.on_conflict(table, found.index_for(layout).unwrap_or_default());
-        let head_with = |more: &str| {
-            format!("INSERT INTO {table} ({columns}{more}) OVERRIDING SYSTEM VALUE SELECT")
-        };
-        let head = head_with("");
-        let create = format!(
-            "CREATE TEMP TABLE {STAGE} ON COMMIT DROP AS SELECT {columns} FROM {table} WITH NO DATA"
-        );
-        if layout.key.is_empty() {
-            return Self {
-                create,
-                insert: vec![format!("{head} {values} FROM {STAGE} WHERE"), on_conflict],
-                versions: None,
-            };
-        }
-        // The newest message of each key. All writers lock the rows in the same order.
-        let key = list(layout.unique());
-        let newest = layout
-            .precedence()
-            .into_iter()
-            .map(|own| format!("{} DESC", quoted(own)));
-        let newest = newest.collect::<Vec<_>>().join(", ");
-        let versions = format!(
-            "SELECT {} FROM {table} WHERE ({key}) IN (SELECT {key} FROM {STAGE})",
-            layout.version_in_sql(Postgres::microseconds)
-        );
-        let values = format!("DISTINCT ON ({key}) {values}");
-        let tail = format!("ORDER BY {key}, {newest} {on_conflict}");
-        let counters = found.counters_at_risk(layout);
-        let insert = if counters.is_empty() {
-            vec![format!("{head} {values} FROM {STAGE} WHERE"), tail]
-        } else {
-            // An insert takes the next number before it sees the conflict, so an existing key is
-            // offered with the number that it has. Both inserts share one snapshot, so each key is in
-            // exactly one of them.
-            let same_key = same_key(table, layout);
-            let head_with_numbers = head_with(&format!(", {}", list(counters.iter().copied())));
-            let number = |name: &&str| format!("(SELECT {} {same_key} LIMIT 1)", quoted(name));
-            let numbers = counters.iter().map(number).collect::<Vec<_>>().join(", ");
-            vec![
-                format!(
-                    "WITH jetsink_added AS ({head} {values} FROM {STAGE} WHERE NOT EXISTS (SELECT {same_key}) AND"
-                ),
-                format!(
-                    "{tail} RETURNING 1), jetsink_updated AS ({head_with_numbers} {values}, {numbers} \
-                     FROM {STAGE} WHERE EXISTS (SELECT {same_key}) AND"
-                ),
-                format!("{tail} RETURNING 1) TABLE jetsink_added UNION ALL TABLE jetsink_updated"),
-            ]
-        };
+    /// `table` is quoted already. `has_own_types`: a column has a type or collation that is not built
+    /// in. The table is then not kept, since it would make a migration's `DROP TYPE` fail.
+    pub(super) fn new(
+        table: &str,
+        version: &str,
+        has_own_types: bool,
+        found: &Table,
+        layout: &Layout,
+    ) -> Self {
+        let select = no_rows(table, layout);
+        // Behind a pooler, a session also serves other pipelines, and outlives a change of the table.
+        let digest = Sha256::digest(format!("{select} {version}"));
+        let digest = u64::from_be_bytes(digest.first_chunk().copied().unwrap_or_default());
+        let name = format!("{STAGE}_{digest:016x}");
+        let on_commit = if has_own_types { "DROP" } else { "DELETE ROWS" };
         Self {
-            create,
-            insert,
-            versions: Some((key, versions)),
+            create: format!(
+                "CREATE TEMP TABLE IF NOT EXISTS {name} ({NUMBERS}) ON COMMIT {on_commit} AS {select}"
+            ),
+            insert: insert(table, &name, found, layout).with_count(),
+            name,
+        }
+    }
+}
+
+/// The query that gives a temporary table its columns.
+pub(super) fn no_rows(table: &str, layout: &Layout) -> String {
+    format!(
+        "SELECT 0, 0, {} FROM {table} WITH NO DATA",
+        layout.columns_in_sql()
+    )
+}
+
+/// The statement that inserts staged rows.
+pub(super) enum Insert {
+    One(String),
+    /// Both inserts share one snapshot, so each key is in exactly one of them.
+    Two {
+        added: String,
+        updated: String,
+    },
+}
+
+impl Insert {
+    /// The server's count of rows is that of the changed ones.
+    fn with_count(self) -> String {
+        match self {
+            Self::One(insert) => insert,
+            Self::Two { added, updated } => format!(
+                "WITH jetsink_added AS ({added} RETURNING 1), jetsink_updated AS ({updated} RETURNING 1) \
+                 TABLE jetsink_added UNION ALL TABLE jetsink_updated"
+            ),
         }
     }
 
-    pub(super) fn insert_all(&self) -> String {
-        self.insert.join(" true ")
+    /// For PL/pgSQL, where it must return no rows.
+    pub(super) fn without_count(self) -> String {
+        match self {
+            Self::One(insert) => insert,
+            Self::Two { added, updated } => format!("WITH jetsink_updated AS ({updated}) {added}"),
+        }
     }
+}
 
-    /// Creates the temporary table for [`insert_part`](Self::insert_part). Each part must show its
-    /// own missing parents, so no constraint stays deferred.
-    pub(super) fn create_for_parts(&self) -> String {
-        format!(
-            "{}; ALTER TABLE {STAGE} ADD {LINE} serial PRIMARY KEY; \
-             SET CONSTRAINTS ALL IMMEDIATE; SAVEPOINT part",
-            self.create
-        )
+/// Inserts the rows of `source` into `table`. Both are SQL.
+pub(super) fn insert(table: &str, source: &str, found: &Table, layout: &Layout) -> Insert {
+    let columns = layout.columns_in_sql();
+    let values = layout
+        .names()
+        .map(|name| found.value_or_default(layout, name, &quoted(name)));
+    let values = values.collect::<Vec<_>>().join(", ");
+    let on_conflict = layout.on_conflict(table, found.index_for(layout).unwrap_or_default());
+    let head_with = |more: &str| {
+        format!("INSERT INTO {table} ({columns}{more}) OVERRIDING SYSTEM VALUE SELECT")
+    };
+    let head = head_with("");
+    let from = format!("FROM {source} AS {STAGE}");
+    if layout.key.is_empty() {
+        return Insert::One(format!("{head} {values} {from} {on_conflict}"));
     }
+    // The newest message of each key. All writers lock the rows in the same order.
+    let key = list(layout.unique());
+    let newest = layout
+        .precedence()
+        .into_iter()
+        .map(|own| format!("{} DESC", quoted(own)));
+    let newest = newest.collect::<Vec<_>>().join(", ");
+    let values = format!("DISTINCT ON ({key}) {values}");
+    let tail = format!("ORDER BY {key}, {newest} {on_conflict}");
+    let counters = found.counters_at_risk(layout);
+    if counters.is_empty() {
+        return Insert::One(format!("{head} {values} {from} {tail}"));
+    }
+    // An insert takes the next number before it sees the conflict, so an existing key is offered
+    // with the number that it has.
+    let same_key = same_key(table, layout);
+    let head_with_numbers = head_with(&format!(", {}", list(counters.iter().copied())));
+    let number = |name: &&str| format!("(SELECT {} {same_key} LIMIT 1)", quoted(name));
+    let numbers = counters.iter().map(number).collect::<Vec<_>>().join(", ");
+    Insert::Two {
+        added: format!("{head} {values} {from} WHERE NOT EXISTS (SELECT {same_key}) {tail}"),
+        updated: format!(
+            "{head_with_numbers} {values}, {numbers} {from} WHERE EXISTS (SELECT {same_key}) {tail}"
+        ),
+    }
+}
 
-    /// Inserts these lines, which count from 0, and moves the savepoint behind them.
-    pub(super) fn insert_part(&self, Range { start, end }: Range<usize>) -> String {
-        let condition = format!(" {LINE} > {start} AND {LINE} <= {end} ");
-        format!("{}; {KEEP}", self.insert.join(&condition))
+/// The query for the versions of the keys in `source`; `None` without `key`. It reads the table only
+/// if fewer rows have changed than there are keys.
+pub(super) fn rivals(table: &str, source: &str, layout: &Layout, changed: usize) -> Option<String> {
+    if layout.key.is_empty() {
+        return None;
     }
-
-    /// The query for the versions of the staged keys. It reads the table only if fewer rows have
-    /// changed than there are keys.
-    pub(super) fn rivals(&self, changed: usize) -> Option<String> {
-        let (key, versions) = self.versions.as_ref()?;
-        Some(format!(
-            "{versions} AND (SELECT count(*) FROM (SELECT DISTINCT {key} FROM {STAGE}) AS keys) > {changed}"
-        ))
-    }
+    let key = list(layout.unique());
+    Some(format!(
+        "SELECT {} FROM {table} WHERE ({key}) IN (SELECT {key} FROM {source}) \
+         AND (SELECT count(*) FROM (SELECT DISTINCT {key} FROM {source}) AS keys) > {changed}",
+        layout.version_in_sql(Postgres::microseconds)
+    ))
 }
 
 /// The end of a subquery for the row of the table that has the key of a staged row.
@@ -127,8 +156,3 @@ fn same_key(table: &str, layout: &Layout) -> String {
         conditions.join(" AND ")
     )
 }
-
-/// Keeps what was written since the savepoint.
-pub(super) const KEEP: &str = "RELEASE part; SAVEPOINT part";
-/// Undoes it.
-pub(super) const UNDO: &str = "ROLLBACK TO part";

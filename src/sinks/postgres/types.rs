@@ -43,6 +43,13 @@ pub(super) const fn bytes_in_row(data_type: &DataType) -> usize {
     }
 }
 
+/// How many characters a text of this type can have, apart from spaces at its end.
+pub(super) fn max_length(name: &str) -> Option<usize> {
+    let (name, size) = name.strip_suffix(')')?.split_once('(')?;
+    let is_text = matches!(name, "character varying" | "character");
+    size.parse().ok().filter(|_| is_text)
+}
+
 /// What a type holds. `name` is as `format_type` gives it.
 pub(super) fn column_type(name: &str) -> ColumnType {
     // Boxes are the one type whose arrays have another delimiter than the comma.

@@ -1,5 +1,7 @@
 //! The postgres sink at a real server.
 
+mod refusals;
+mod stage;
 pub(super) mod tls;
 
 use std::sync::Arc;
