@@ -74,10 +74,12 @@ pub use settings::{
 pub(crate) use streams::outage::Outages;
 pub(crate) use streams::pages::PageRequest;
 pub use streams::pages::{Page, StreamPages, StreamState};
+pub(crate) use streams::read_ahead::ReadAhead;
 pub use streams::replay::replayed;
 pub(crate) use streams::scan::{Batch, Removed, Scan, StreamScanner};
 pub use streams::setup::{create_stream, stream_configuration};
 pub(crate) use streams::setup::{stream_names, update_stream};
+pub(crate) use streams::stored::found;
 pub use streams::stored::{StreamMessage, StreamReader};
 
 #[doc(hidden)]

@@ -24,7 +24,7 @@ use crate::nats::settings::AdvisorySettings;
 use crate::nats::streams::stored::StreamReader;
 
 /// The most advisories of one pull.
-const MESSAGES: usize = 64;
+const MESSAGES: usize = 500;
 /// How long a pull stays open.
 pub(super) const EXPIRES: Duration = Duration::from_secs(5);
 /// After this time without an error the delays begin again with the shortest one.

@@ -11,13 +11,14 @@ use crate::base::clock::Timestamp;
 use crate::base::log_throttle::LogThrottle;
 use crate::delivery::{Budget, Received, Source, SourceError};
 use crate::jetstream::api::nanoseconds;
-use crate::nats::advisories::advisory::{Advisory, NoAdvisory};
+use crate::nats::advisories::advisory::{Advisory, Kind, NoAdvisory};
 use crate::nats::advisories::given_up::{given_up, lost};
 use crate::nats::advisories::reader::AdvisoryReader;
 use crate::nats::advisories::validation::{AdvisoryValidity, Facts, believe, believe_message};
 use crate::nats::durable::bind::BoundConsumer;
 use crate::nats::error::ApiError;
 use crate::nats::reply::{self, ACK, IN_PROGRESS, nak};
+use crate::nats::streams::read_ahead::ReadAhead;
 use crate::telemetry::AdvisoryOutcome;
 
 /// An advisory that could not be judged is delivered again after this time.
@@ -51,6 +52,7 @@ impl AdvisoryReader {
     ) -> String {
         let mut leases = interval(Duration::from_nanos(advisories.info.config.shortest_wait()) / 3);
         let log_throttle = LogThrottle::<10>::default();
+        let mut originals = ReadAhead::new(&self.bound.connection);
         loop {
             let mut waiting = match source.pull(budget).await {
                 Ok(received) => VecDeque::from(received),
@@ -60,13 +62,18 @@ impl AdvisoryReader {
                 }
                 Err(error) => return error.to_string(),
             };
+            originals.plan(waiting.iter().filter_map(|captured| {
+                let advisory = self.parse(captured).ok()?;
+                let place = (self.bound.names.stream.as_str(), advisory.stream_sequence);
+                (advisory.kind != Kind::TerminatedByUs).then_some(place)
+            }));
             // The state of the durable must be newer than the advisories, and still recent.
             let mut known = None;
             while let Some(captured) = waiting.pop_front() {
                 known.take_if(|(_, read_at): &mut (Facts, Instant)| {
                     read_at.elapsed() > FACTS_LIFETIME
                 });
-                let mut validating = Box::pin(self.validate(&captured, &mut known));
+                let mut validating = Box::pin(self.validate(&captured, &mut known, &mut originals));
                 let judged = loop {
                     tokio::select! {
                         biased;
@@ -111,13 +118,9 @@ impl AdvisoryReader {
         }
     }
 
-    async fn validate(
-        &self,
-        captured: &Received,
-        known: &mut Option<(Facts, Instant)>,
-    ) -> Validated {
+    fn parse(&self, captured: &Received) -> Result<Advisory, NoAdvisory> {
         let envelope = captured.envelope();
-        let read = match captured.verdict() {
+        match captured.verdict() {
             Some(_) => Err(NoAdvisory::Malformed("no client can receive it")),
             None => Advisory::read(
                 &envelope.subject,
@@ -125,8 +128,17 @@ impl AdvisoryReader {
                 envelope.stored_at,
                 &self.bound.names,
             ),
-        };
-        let advisory = match read {
+        }
+    }
+
+    async fn validate(
+        &self,
+        captured: &Received,
+        known: &mut Option<(Facts, Instant)>,
+        originals: &mut ReadAhead,
+    ) -> Validated {
+        let envelope = captured.envelope();
+        let advisory = match self.parse(captured) {
             Ok(advisory) => advisory,
             Err(NoAdvisory::Other) => return Validated::Done(AdvisoryOutcome::Ignored),
             Err(error) => return Validated::Forged(AdvisoryOutcome::Malformed, error.to_string()),
@@ -142,7 +154,7 @@ impl AdvisoryReader {
         let mut belief = believe(&advisory, &facts, settled.has(sequence));
         let mut found = None;
         if matches!(belief, AdvisoryValidity::Read { .. }) {
-            let stored = self.stored.get(sequence).await;
+            let stored = originals.get(&self.bound.names.stream, sequence).await;
             let failure = stored
                 .as_ref()
                 .err()

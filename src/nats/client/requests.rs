@@ -38,6 +38,18 @@ pub enum Answer {
     Deleted(Result<bool, Refused>),
 }
 
+impl Answer {
+    /// The stream and sequence of the message that already had the id of the published one.
+    pub(crate) fn duplicate_of(&self) -> Option<(&str, u64)> {
+        match self {
+            Self::Published(Ok(stored)) if stored.duplicate => {
+                Some((&stored.stream, stored.sequence))
+            }
+            Self::Published(_) | Self::Deleted(_) => None,
+        }
+    }
+}
+
 /// Where a published message is stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stored {

@@ -4,6 +4,7 @@ mod bulk;
 pub(super) mod leaf;
 pub(super) mod outage;
 pub(super) mod pages;
+pub(super) mod read_ahead;
 pub(super) mod replay;
 pub(super) mod scan;
 pub(super) mod setup;

@@ -183,14 +183,29 @@ impl StreamPages {
         wanted.advance_to(first);
         let sequences: Vec<u64> = wanted.by_ref().take(limit).collect();
         let rest = wanted.next();
+        let mut page = fill_page(self.each_of(sequences), up_to, limit).await?;
+        page.next = page.next.or(rest);
+        Ok(page)
+    }
+
+    /// The messages with these sequences, in this order, as far as they exist and fit into a page.
+    pub(crate) async fn get_many(
+        &self,
+        mut sequences: Vec<u64>,
+    ) -> Result<Vec<StreamMessage>, NatsError> {
+        sequences.truncate(PAGE_MESSAGES);
+        let page = fill_page(self.each_of(sequences), u64::MAX, PAGE_MESSAGES).await?;
+        Ok(page.messages)
+    }
+
+    fn each_of(&self, sequences: Vec<u64>) -> BoxStream<'_, Result<StreamMessage, ApiError>> {
         let reads = sequences
             .into_iter()
             .map(|sequence| self.reader.get(sequence));
-        let responses = stream::iter(reads.collect::<Vec<_>>()).buffered(at_once);
-        let messages = responses.filter_map(|response| ready(found(response).transpose()));
-        let mut page = fill_page(messages.boxed(), up_to, limit).await?;
-        page.next = page.next.or(rest);
-        Ok(page)
+        let responses = stream::iter(reads.collect::<Vec<_>>()).buffered(self.at_once);
+        responses
+            .filter_map(|response| ready(found(response).transpose()))
+            .boxed()
     }
 
     /// The message with this sequence; `None` if there is none.
@@ -294,7 +309,7 @@ async fn fill_page(
 }
 
 /// The number of reads at a time. Their responses are a third longer than the messages, for base64.
-fn at_once(largest: usize) -> usize {
+pub(super) fn at_once(largest: usize) -> usize {
     (UNDER_WAY_BYTES / largest.saturating_mul(4).div_ceil(3).max(1)).clamp(1, AT_ONCE)
 }
 

@@ -46,8 +46,8 @@ pub struct StreamMessage {
 /// Reads messages of one stream. Needs the permission to publish to `$JS.API.STREAM.MSG.GET.<stream>`.
 #[derive(Clone, Debug)]
 pub struct StreamReader {
-    connection: Arc<Connection>,
-    stream: Arc<str>,
+    pub(super) connection: Arc<Connection>,
+    pub(super) stream: Arc<str>,
 }
 
 /// Which message to read.
@@ -282,7 +282,7 @@ impl StreamReader {
 }
 
 /// `None` where the stream does not have the message.
-pub(in crate::nats) fn found(
+pub(crate) fn found(
     response: Result<StreamMessage, ApiError>,
 ) -> Result<Option<StreamMessage>, ApiError> {
     match response {

@@ -5,21 +5,27 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 
-use super::DlqError;
 use super::durables::Durables;
 use super::export::Line;
 use super::redrive::destinations::{Destinations, Unconfirmed};
 use super::session::Session;
+use super::{DlqError, Kept, separate_kept};
 use crate::base::clock::Timestamp;
 use crate::base::input::{InputError, Lines};
 use crate::base::json;
 use crate::base::subject::{SubjectPattern, is_service};
 use crate::dead_letter::{Form, ParseError, is_newer, summarise};
 use crate::message::envelope::{Headers, is_command};
-use crate::nats::{Answer, Requests, StreamMessage, WrongStream, find_capturing_stream};
+use crate::nats::{
+    Answer, NatsError, ReadAhead, Requests, StreamMessage, Ticket, WrongStream,
+    find_capturing_stream, found,
+};
 
 /// Bytes of a line. No server accepts a message above 64 MiB, which are 86 MiB in base64, and twice that in UTF-16.
 pub(crate) const MAX_LINE_BYTES: u64 = 192 << 20;
+/// The lines of a group are published together. It ends with the line that reaches one of these.
+const GROUP_LINES: usize = 256;
+const GROUP_BYTES: usize = 2 << 20;
 
 /// The lines to import.
 pub(crate) struct Request {
@@ -47,9 +53,22 @@ pub(crate) struct Report {
     pub(crate) ended: Result<(), DlqError>,
 }
 
+/// The message of a line.
+struct Entry {
+    /// The sequence and time that it had, if it was exported from a stream of this name.
+    exported_as: Option<(u64, Timestamp)>,
+    subject: String,
+    headers: Headers,
+    body: Bytes,
+}
+
+/// Lines by their numbers.
+type Group = Vec<(u64, Result<Entry, Kept>)>;
+
 struct Import<'a> {
     session: &'a mut Session,
     requests: Requests,
+    reads: ReadAhead,
     destinations: Destinations,
     outcome: Outcome,
 }
@@ -58,6 +77,7 @@ impl Request {
     pub(crate) async fn run(self, session: &mut Session) -> Result<Report, DlqError> {
         let mut import = Import {
             requests: Requests::open(&session.connection).await?,
+            reads: ReadAhead::new(&session.connection),
             destinations: Destinations::new(&session.connection, session.request_timeout),
             session,
             outcome: Outcome::default(),
@@ -102,8 +122,33 @@ impl Import<'_> {
     ) -> Result<(), DlqError> {
         let size = lines.size().map(|bytes| bytes >> 10);
         self.session.reporter.begin("importing (KiB)", size);
-        for number in 1u64.. {
-            let Some(text) = lines.next() else { break };
+        let mut number = 0;
+        loop {
+            let mut group = Group::new();
+            let has_more = self.read_group(source, &mut lines, to, &mut number, &mut group);
+            // The lines before an unreadable one are still imported.
+            self.import(group).await?;
+            if !has_more? {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Reads the lines after `number` until the group is full. Returns whether more can follow.
+    fn read_group(
+        &self,
+        source: &str,
+        lines: &mut Lines,
+        to: Option<&str>,
+        number: &mut u64,
+        group: &mut Group,
+    ) -> Result<bool, DlqError> {
+        let mut bytes = 0;
+        while group.len() < GROUP_LINES && bytes < GROUP_BYTES {
+            let Some(text) = lines.next() else {
+                return Ok(false);
+            };
+            *number += 1;
             let text = text.map_err(|error| unreadable(source, &error))?;
             self.session.reporter.advance(lines.bytes_read() >> 10);
             // Files that were joined keep their byte order marks.
@@ -111,63 +156,123 @@ impl Import<'_> {
             if text.trim().is_empty() {
                 continue;
             }
-            match self.line(text, number, to).await {
-                Err(DlqError::Kept(why)) => {
-                    self.outcome.refused += 1;
-                    self.session
-                        .reporter
-                        .note(&format!("line {number}: refused: {why}"));
-                }
-                ended => ended?,
-            }
+            bytes += text.len();
+            group.push((*number, separate_kept(self.entry(text, *number, to))?));
         }
-        Ok(())
+        Ok(true)
     }
 
-    async fn line(&mut self, text: &str, number: u64, to: Option<&str>) -> Result<(), DlqError> {
+    fn entry(&self, text: &str, number: u64, to: Option<&str>) -> Result<Entry, DlqError> {
         let line = parse(text, number)?;
         let (subject, headers, body) = message(&line, to).map_err(DlqError::kept)?;
         if is_newer(&headers, &body) {
             return Err(DlqError::kept(ParseError::Newer.to_string()));
         }
-        let is_there = self.is_exported_from_here(&line).await?
-            || self.publish(&subject, &headers, &body).await?;
-        self.outcome.imported += 1;
-        self.outcome.already_there += u64::from(is_there);
-        if let Some(summary) =
-            summarise(&headers, &body).filter(|summary| summary.form != Form::LaterPart)
-        {
-            self.outcome.durables.add(&summary);
-        }
-        Ok(())
+        let exported_as = Timestamp::from_rfc3339(&line.stored_at)
+            .filter(|_| line.stream == self.session.pages.stream())
+            .map(|stored_at| (line.sequence, stored_at));
+        Ok(Entry {
+            exported_as,
+            subject,
+            headers,
+            body,
+        })
     }
 
-    /// Publishes one message and awaits its confirmation. Returns whether the stream had it already.
-    async fn publish(
-        &mut self,
-        subject: &str,
-        headers: &Headers,
-        body: &Bytes,
-    ) -> Result<bool, DlqError> {
-        if !self.may_capture(subject).await {
+    /// Publishes the messages in their order, and then awaits all confirmations.
+    async fn import(&mut self, group: Group) -> Result<(), DlqError> {
+        let stream = self.session.pages.stream();
+        self.reads.plan(group.iter().filter_map(|(_, entry)| {
+            let (sequence, _) = entry.as_ref().ok()?.exported_as?;
+            Some((stream, sequence))
+        }));
+        let mut sent = Vec::new();
+        let mut ended = Ok(());
+        for (number, entry) in group {
+            let published = match entry {
+                Ok(entry) => self.publish(&entry).await.map(|ticket| (entry, ticket)),
+                Err(why) => Err(why.into()),
+            };
+            match separate_kept(published) {
+                Ok(published) => sent.push((number, published)),
+                Err(error) => {
+                    ended = Err(error);
+                    break;
+                }
+            }
+        }
+        let (mut responses, awaited) = self.session.responses(&mut self.requests).await;
+        self.reads
+            .plan(responses.values().filter_map(Answer::duplicate_of));
+        for (number, published) in sent {
+            let imported = match published {
+                Ok((entry, Some(ticket))) => {
+                    // The error of the wait says why a response is missing.
+                    let Some(response) = responses.remove(&ticket) else {
+                        continue;
+                    };
+                    let verified = separate_kept(self.verify(&entry, response).await)?;
+                    verified.map(|was_there| (entry, was_there))
+                }
+                Ok((entry, None)) => Ok((entry, true)),
+                Err(why) => Err(why),
+            };
+            match imported {
+                Ok((entry, was_there)) => self.count(&entry, was_there),
+                Err(why) => {
+                    self.outcome.refused += 1;
+                    self.session
+                        .reporter
+                        .note(&format!("line {number}: refused: {why}"));
+                }
+            }
+        }
+        awaited?;
+        ended
+    }
+
+    fn count(&mut self, entry: &Entry, was_there: bool) {
+        self.outcome.imported += 1;
+        self.outcome.already_there += u64::from(was_there);
+        let summary = summarise(&entry.headers, &entry.body);
+        if let Some(summary) = summary.filter(|summary| summary.form != Form::LaterPart) {
+            self.outcome.durables.add(&summary);
+        }
+    }
+
+    /// `None` if the stream still has the very message that was exported.
+    async fn publish(&mut self, entry: &Entry) -> Result<Option<Ticket>, DlqError> {
+        if let Some((sequence, stored_at)) = entry.exported_as
+            && let Some(stored) = self.read(sequence).await?
+            && stored.stored_at == stored_at
+        {
+            return Ok(None);
+        }
+        if !self.may_capture(&entry.subject).await {
             return Err(DlqError::kept(self.not_captured()));
         }
-        let ticket = self
+        let sent = self
             .requests
-            .publish(subject, headers, body.clone())
-            .await?;
-        let (mut responses, ended) = self.session.responses(&mut self.requests).await;
-        ended?;
-        let stored = match responses.remove(&ticket) {
-            Some(Answer::Published(stored)) => {
+            .publish(&entry.subject, &entry.headers, entry.body.clone());
+        Ok(Some(sent.await?))
+    }
+
+    /// Checks the confirmation of a message. Returns whether the stream had it already.
+    async fn verify(&mut self, entry: &Entry, response: Answer) -> Result<bool, DlqError> {
+        let stored = match response {
+            Answer::Published(stored) => {
                 stored.map_err(|refused| DlqError::kept(refused.to_string()))?
             }
-            Some(Answer::Deleted(_)) | None => {
+            Answer::Deleted(_) => {
                 return Err(DlqError::kept("the server did not respond"));
             }
         };
         let expected = Some(self.session.pages.stream());
-        let stored = match self.destinations.verify(expected, subject, stored).await {
+        let stored = match self
+            .destinations
+            .verify(expected, &entry.subject, stored)
+            .await
+        {
             Ok(stored) => stored,
             Err(Unconfirmed::Elsewhere(WrongStream::Name { found, .. })) => {
                 return Err(DlqError::kept(format!(
@@ -182,8 +287,8 @@ impl Import<'_> {
         }
         // The server knows the id from its duplicate window, but the message may have been deleted since.
         let (stream, sequence) = (stored.stream(), stored.sequence());
-        let why = match self.session.pages.get_from(stream, sequence).await? {
-            Some(found) if is_same(&found, headers, body) => return Ok(true),
+        let why = match self.read(sequence).await? {
+            Some(found) if is_same(&found, &entry.headers, &entry.body) => return Ok(true),
             // The stored message is another one. Any client can publish a message with this id.
             Some(_) => format!(
                 "another message, {sequence} of stream {stream}, has its id: import it again when the stream's duplicate window is over"
@@ -212,15 +317,9 @@ impl Import<'_> {
         )
     }
 
-    /// Whether the stream still has the very message that was exported.
-    async fn is_exported_from_here(&mut self, line: &Line) -> Result<bool, DlqError> {
-        if line.stream != self.session.pages.stream() {
-            return Ok(false);
-        }
-        let stored = self.session.pages.get(line.sequence).await?;
-        Ok(stored.is_some_and(|stored| {
-            Some(stored.stored_at) == Timestamp::from_rfc3339(&line.stored_at)
-        }))
+    async fn read(&mut self, sequence: u64) -> Result<Option<StreamMessage>, NatsError> {
+        let stream = self.session.pages.stream();
+        Ok(found(self.reads.get(stream, sequence).await)?)
     }
 }
 

@@ -3,13 +3,13 @@
 
 use std::sync::Arc;
 
-use super::reader::at;
+use super::reader::{Letters, at};
 use super::session::{Reporter, Session};
 use super::{DlqError, Kept};
 use crate::base::clock::{Clock as _, SystemClock};
 use crate::base::subject::{partition_of, without_partition};
 use crate::dead_letter::Recovered;
-use crate::nats::{ApiError, Connection, StreamReader};
+use crate::nats::{ApiError, Connection, ReadAhead};
 use crate::operations::message::Message;
 
 /// The complete original of a dead letter in a stream. `sequences` are those of one or more of its parts.
@@ -48,6 +48,11 @@ enum Absence {
 #[derive(Debug)]
 pub(crate) struct Originals {
     connection: Connection,
+    reads: ReadAhead,
+    /// A source stream was read since the last call of [`read_ahead`](Self::read_ahead).
+    has_read: bool,
+    /// The last stream that was found to have partitions.
+    partitioned: Option<String>,
     /// The last stream that could not be read, with the reason. It is not asked again for the next dead letter.
     unreadable: Option<(String, String)>,
 }
@@ -56,7 +61,21 @@ impl Originals {
     pub(crate) fn new(connection: &Connection) -> Self {
         Self {
             connection: connection.clone(),
+            reads: ReadAhead::new(connection),
+            has_read: false,
+            partitioned: None,
             unreadable: None,
+        }
+    }
+
+    /// If the last dead letter has needed its source stream, the next ones probably do too.
+    pub(super) fn read_ahead(&mut self, letters: &Letters) {
+        if std::mem::take(&mut self.has_read) && self.reads.is_finished() {
+            let unreadable = self.unreadable.as_ref().map(|(stream, _)| stream);
+            self.reads.plan(letters.upcoming().filter_map(|letter| {
+                let stream = letter.stream.filter(|stream| Some(stream) != unreadable)?;
+                Some((stream, letter.stream_sequence?))
+            }));
         }
     }
 
@@ -117,10 +136,8 @@ impl Originals {
         {
             return Err(Absence::Unproven(why.clone()));
         }
-        let mut found = match StreamReader::new(&self.connection, stream)
-            .get(sequence)
-            .await
-        {
+        self.has_read = true;
+        let mut found = match self.reads.get(stream, sequence).await {
             Ok(found) => found,
             Err(ApiError::MessageNotFound) => {
                 return Err(Absence::Gone(format!(
@@ -154,9 +171,13 @@ impl Originals {
     }
 
     /// Whether the stream puts a partition before its subjects, which dead letters then lack.
-    async fn has_partitions(&self, stream: &str) -> bool {
-        let found = self.connection.stream(stream).await;
-        found.is_ok_and(|found| found.config.partitions().is_some())
+    async fn has_partitions(&mut self, stream: &str) -> bool {
+        if self.partitioned.as_deref() != Some(stream) {
+            let found = self.connection.stream(stream).await;
+            let has_partitions = found.is_ok_and(|found| found.config.partitions().is_some());
+            self.partitioned = has_partitions.then(|| stream.to_owned());
+        }
+        self.partitioned.is_some()
     }
 }
 

@@ -10,6 +10,7 @@ mod newer_version;
 mod parts;
 mod redrive_from_source;
 mod redrive_refusals;
+mod round_trips;
 mod scale;
 mod shared_stream;
 mod since;

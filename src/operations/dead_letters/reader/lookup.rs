@@ -5,6 +5,7 @@ use std::iter::successors;
 use super::parts::MAX_PART_GAP;
 use super::{Letters, SEARCH_RADIUS};
 use crate::dead_letter::{ParseError, is_newer, part_number, summarise};
+use crate::nats::StreamMessage;
 use crate::operations::dead_letters::DlqError;
 use crate::operations::dead_letters::letter::{Found, Letter};
 use crate::operations::dead_letters::selection::Selection;
@@ -15,7 +16,17 @@ const SEARCH_PAGE_MESSAGES: usize = 16;
 
 /// The dead letter at a sequence. For a letter in several parts, `sequence` may be that of any part.
 pub(crate) async fn at(session: &mut Session, sequence: u64) -> Result<Found, DlqError> {
-    let Some(message) = session.pages.get(sequence).await? else {
+    let message = session.pages.get(sequence).await?;
+    complete(session, sequence, message).await
+}
+
+/// As [`at`], with what the stream has at that sequence.
+pub(super) async fn complete(
+    session: &mut Session,
+    sequence: u64,
+    message: Option<StreamMessage>,
+) -> Result<Found, DlqError> {
+    let Some(message) = message else {
         return Err(DlqError::refused(format!(
             "stream {} has no message {sequence}; if that is the sequence of the original, jetsink dlq ls --original-sequence \
              {sequence} finds its dead letter",

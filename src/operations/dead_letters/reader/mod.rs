@@ -9,6 +9,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 pub(crate) use self::lookup::at;
+use self::lookup::complete;
 pub(crate) use self::newest_first::newest_first;
 use self::parts::Assembler;
 pub(crate) use self::tally::{Tally, skipped_newer};
@@ -17,7 +18,8 @@ use super::previewed::Previewed;
 use super::selection::{Chosen, Match, Selection};
 use super::session::Session;
 use super::{DlqError, separate_kept};
-use crate::nats::{Outages, PageRequest, StreamMessage};
+use crate::dead_letter::{Summary, summarise};
+use crate::nats::{NatsError, Outages, PageRequest, StreamMessage};
 
 /// How many messages before and after a part jetsink searches first for the other parts. Each further search is this many times
 /// as wide.
@@ -173,10 +175,13 @@ impl Letters {
             self.assembler.tally.messages += 1;
             self.returned += 1;
             self.report(session);
-            // Boxed, since `at` calls this function again.
-            let found = Box::pin(at(session, sequence)).await?;
+            let message = self.read_named(session, sequence).await?;
+            // Boxed, since it calls this function again.
+            let found = Box::pin(complete(session, sequence, message)).await?;
             // The operator may have named several parts of one dead letter.
             self.named.retain(|other| !found.0.others.contains(other));
+            self.read
+                .retain(|other| !found.0.others.contains(&other.sequence));
             return Ok(Some(found));
         }
         self.is_midway = true;
@@ -210,12 +215,7 @@ impl Letters {
                 self.is_midway = false;
                 return Ok(None);
             };
-            if !self.selection.fits(&letter.summary, letter.stored_at)
-                || self
-                    .only
-                    .as_ref()
-                    .is_some_and(|only| !only.contains(&letter))
-            {
+            if !self.is_chosen(&letter) {
                 continue;
             }
             if self.selection.needs_original()
@@ -229,6 +229,41 @@ impl Letters {
             self.report(session);
             return Ok(Some((letter, message)));
         }
+    }
+
+    fn is_chosen(&self, letter: &Letter) -> bool {
+        self.selection.fits(&letter.summary, letter.stored_at)
+            && self.only.as_ref().is_none_or(|only| only.contains(letter))
+    }
+
+    /// The dead letters that are read already, and that [`next`](Self::next) will probably return.
+    pub(super) fn upcoming(&self) -> impl Iterator<Item = Summary> {
+        self.read.iter().filter_map(|message| {
+            let letter = Letter::new(message, summarise(&message.headers, &message.body)?);
+            self.is_chosen(&letter).then_some(letter.summary)
+        })
+    }
+
+    /// Reads a named message. If it is not read yet, a page of the following ones comes with it.
+    async fn read_named(
+        &mut self,
+        session: &Session,
+        sequence: u64,
+    ) -> Result<Option<StreamMessage>, NatsError> {
+        while let Some(message) = self.read.pop_front() {
+            if message.sequence == sequence {
+                return Ok(Some(message));
+            }
+        }
+        let following = self.named.iter().copied();
+        let sequences = std::iter::once(sequence).chain(following);
+        let sequences: Vec<_> = sequences.take(self.ahead).collect();
+        self.read = session.pages.get_many(sequences).await?.into();
+        let is_there = self
+            .read
+            .front()
+            .is_some_and(|first| first.sequence == sequence);
+        Ok(is_there.then(|| self.read.pop_front()).flatten())
     }
 
     async fn fits_original(

@@ -21,11 +21,16 @@ use crate::operations::replay::{OpenReplay, Purpose, ReplayError};
 use crate::runner::Added;
 use crate::stages::Gate;
 
+/// How many dead letters are deleted together if the sink has their messages already.
+const MAX_FOUND: usize = 256;
+
 pub(super) struct Lane {
     pipeline: Pipeline,
     mode: Mode,
     /// The dead letters whose messages are in the batch of the replay.
     batched: Vec<(Identity, Taken)>,
+    /// The dead letters whose messages the sink had already. They are not deleted yet.
+    found: Vec<Redriven>,
     /// The sink has failed, and the other pipelines of the folder go on without it.
     has_failed: bool,
 }
@@ -72,6 +77,7 @@ impl Lane {
             has_failed: false,
             mode,
             batched: Vec::new(),
+            found: Vec::new(),
         })
     }
 
@@ -83,12 +89,11 @@ impl Lane {
     pub(super) async fn redrive(
         &mut self,
         pass: &mut Pass<'_>,
-        originals: &mut Originals,
         (letter, stored): Found,
     ) -> Result<Destination, DlqError> {
         self.require_working()?;
         let recovered = letter.original(pass.session, stored).await?;
-        let envelope = envelope(originals, &recovered, self.pipeline.settings()).await?;
+        let envelope = envelope(&mut pass.originals, &recovered, self.pipeline.settings()).await?;
         let from_source_stream = carried(&recovered, false).is_err();
         let destination = Destination {
             subject: None,
@@ -126,8 +131,10 @@ impl Lane {
         match added {
             Added::Batched => self.batched.push((identity, taken)),
             Added::AlreadyStored(proof) => {
-                pass.delete(&[Redriven::found_in_sink(taken, &proof)])
-                    .await?
+                self.found.push(Redriven::found_in_sink(taken, &proof));
+                if self.found.len() >= MAX_FOUND {
+                    pass.delete(&std::mem::take(&mut self.found)).await?;
+                }
             }
             Added::Skipped => return Err(skips::kept()),
             Added::Rejected(rejected) => return Err(rejected_again(rejected.rejection())),
@@ -140,6 +147,7 @@ impl Lane {
         let Mode::Write(open) = &mut self.mode else {
             return Ok(());
         };
+        pass.delete(&std::mem::take(&mut self.found)).await?;
         if self.batched.is_empty() {
             return Ok(());
         }

@@ -1,7 +1,7 @@
 //! Sends originals again: to their subject, to another subject, or through the pipeline into its
 //! sink.
 //!
-//! One pass reads the dead letters in their order. For each, [`Originals`](super::original::Originals) finds the complete
+//! One pass reads the dead letters in their order. For each, [`Originals`] finds the complete
 //! message. Then `publish` sends it to a stream, or `pipeline` writes it into the sink. jetsink deletes a letter only when its
 //! message is confirmed. If the command is killed and run again, it publishes the originals of the remaining letters again with
 //! the same message ids, and the stream recognises the repeats. An id comes from the original, so the letters of
@@ -35,6 +35,7 @@ use self::publish::Publisher;
 pub(crate) use self::verdicts::Counts;
 use super::durables::Durables;
 use super::letter::{Found, Letter};
+use super::original::Originals;
 use super::reader::{Letters, Tally};
 use super::selection::Chosen;
 use super::session::Session;
@@ -221,6 +222,7 @@ impl Plan {
         };
         letters.report_as(phase, request.limit, session);
         let mut pass = Pass {
+            originals: Originals::new(&session.connection),
             session,
             requests,
             is_dry_run: request.is_dry_run,
@@ -284,6 +286,7 @@ impl Request {
             };
             pacer.wait().await;
             let destination = separate_kept(sender.redrive(pass, (letter.clone(), message)).await)?;
+            pass.originals.read_ahead(letters);
             if destination.is_ok() {
                 sent += 1;
                 pacer.note_sent(1);

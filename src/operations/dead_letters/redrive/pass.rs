@@ -11,6 +11,7 @@ use crate::operations::dead_letters::DlqError;
 use crate::operations::dead_letters::delete::{Deletion, delete};
 use crate::operations::dead_letters::durables::Durables;
 use crate::operations::dead_letters::letter::Letter;
+use crate::operations::dead_letters::original::Originals;
 use crate::operations::dead_letters::session::Session;
 
 /// Counts of what was done.
@@ -42,6 +43,7 @@ pub(crate) struct Outcome {
 /// What one pass over the dead letters works with.
 pub(super) struct Pass<'a> {
     pub(super) session: &'a mut Session,
+    pub(super) originals: Originals,
     pub(super) requests: Requests,
     pub(super) is_dry_run: bool,
     pub(super) outcome: Outcome,

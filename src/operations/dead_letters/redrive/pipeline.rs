@@ -15,12 +15,10 @@ use super::pass::Pass;
 use crate::base::error::chain;
 use crate::operations::dead_letters::DlqError;
 use crate::operations::dead_letters::letter::Found;
-use crate::operations::dead_letters::original::Originals;
 use crate::operations::dead_letters::session::Session;
 
 /// Sends the originals of dead letters into the sinks of their pipelines.
 pub(super) struct ThroughPipeline {
-    originals: Originals,
     /// By the index of the pipeline; `None` if it could not be opened. A sink of a folder opens with
     /// its first dead letter, so that a pipeline without dead letters need not be stopped.
     lanes: BTreeMap<usize, Option<Lane>>,
@@ -37,10 +35,7 @@ impl ThroughPipeline {
         if let Some(pipeline) = session.pipelines.single() {
             lanes.insert(0, Some(Lane::open(session, pipeline, is_dry_run).await?));
         }
-        Ok(Self {
-            originals: Originals::new(&session.connection),
-            lanes,
-        })
+        Ok(Self { lanes })
     }
 
     /// Whether a sink writes to standard output, so that the result must go to standard error.
@@ -70,7 +65,7 @@ impl ThroughPipeline {
             }
         };
         match lane {
-            Some(lane) => lane.redrive(pass, &mut self.originals, found).await,
+            Some(lane) => lane.redrive(pass, found).await,
             None => Err(DlqError::kept(format!("pipeline {name} cannot be opened"))),
         }
     }

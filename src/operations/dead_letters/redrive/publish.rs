@@ -19,10 +19,10 @@ use crate::base::subject::SubjectPattern;
 use crate::base::text::on_one_line;
 use crate::dead_letter::Summary;
 use crate::message::envelope::Origin;
-use crate::nats::{Answer, Confirmed, Refused, Requests, Stored, Ticket, WrongStream};
+use crate::nats::{Answer, Confirmed, ReadAhead, Refused, Requests, Stored, Ticket, WrongStream};
 use crate::operations::dead_letters::DlqError;
 use crate::operations::dead_letters::letter::{Found, Letter};
-use crate::operations::dead_letters::original::{Originals, carried};
+use crate::operations::dead_letters::original::carried;
 use crate::operations::dead_letters::session::Session;
 use crate::operations::message::Message;
 
@@ -46,7 +46,8 @@ pub(super) struct Publisher {
     options: PublishOptions,
     /// The subjects of the dead-letter stream. A message sent there would come back as a dead letter.
     forbidden: Vec<SubjectPattern>,
-    originals: Originals,
+    /// Reads the messages for which a stream has dropped a copy as a duplicate.
+    earlier_copies: ReadAhead,
     destinations: Destinations,
     audience: Audience,
     recipients: Recipients,
@@ -108,7 +109,7 @@ impl Publisher {
             forbidden: subjects
                 .filter_map(|subject| SubjectPattern::parse(subject).ok())
                 .collect(),
-            originals: Originals::new(&session.connection),
+            earlier_copies: ReadAhead::new(&session.connection),
             destinations,
             recipients: Recipients::new(session),
             misses: BTreeSet::new(),
@@ -200,7 +201,7 @@ impl Publisher {
         (letter, stored): Found,
     ) -> Result<Destination, DlqError> {
         let recovered = letter.original(pass.session, stored).await?;
-        let original = self
+        let original = pass
             .originals
             .whole(&recovered, self.options.without_headers)
             .await;
@@ -396,6 +397,8 @@ impl Publisher {
         let mut ended = ended.map_err(DlqError::from);
         let mut confirmed = std::mem::take(&mut self.sharing);
         self.bytes = 0;
+        self.earlier_copies
+            .plan(responses.values().filter_map(Answer::duplicate_of));
         for sent in std::mem::take(&mut self.sent) {
             let InFlight {
                 ticket,
@@ -511,13 +514,10 @@ impl Publisher {
             return Ok(stored);
         }
         // Anybody who can read the dead letter can guess the id of its message, and may have used the id for another message.
-        let why = match pass
-            .session
-            .pages
-            .get_from(stored.stream(), stored.sequence())
+        let why = match self.earlier_copies.get(stored.stream(), stored.sequence())
             .await
         {
-            Ok(Some(found))
+            Ok(found)
                 if found.body == message.payload
                     && found.headers.get(COUNT) == message.headers.get(COUNT) =>
             {
@@ -535,8 +535,8 @@ impl Publisher {
                      discard the dead letter, otherwise use --through-pipeline or redrive it after the window"
                 )
             }
-            Ok(Some(_)) => "that is a different message; redrive again after the window".to_owned(),
-            Ok(None) | Err(_) => {
+            Ok(_) => "that is a different message; redrive again after the window".to_owned(),
+            Err(_) => {
                 "that message cannot be read, so jetsink cannot tell whether it was an earlier copy; if the destination has the message, \
                  discard the dead letter, otherwise redrive it after the window".to_owned()
             }

@@ -1,0 +1,116 @@
+//! Reads single messages for a caller that needs them one by one, but knows which come next.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+
+use super::pages::at_once;
+use super::stored::{StreamMessage, StreamReader};
+use crate::nats::client::connect::Connection;
+use crate::nats::error::ApiError;
+
+/// The messages of one round trip take this much, if they are no larger than those of the last.
+/// Otherwise [`at_once`] bounds them.
+const WINDOW_BYTES: usize = 2 << 20;
+
+/// A stream and a sequence.
+type Place = (Arc<str>, u64);
+
+/// Reads the expected messages along with the one that is asked for. A wrong expectation only costs
+/// time.
+#[derive(Debug)]
+pub(crate) struct ReadAhead {
+    connection: Arc<Connection>,
+    expected: VecDeque<Place>,
+    responses: VecDeque<(Place, Result<StreamMessage, ApiError>)>,
+    /// How many messages the next round trip reads.
+    window: usize,
+}
+
+impl ReadAhead {
+    pub(crate) fn new(connection: &Connection) -> Self {
+        Self {
+            connection: Arc::new(connection.clone()),
+            expected: VecDeque::new(),
+            responses: VecDeque::new(),
+            window: 1,
+        }
+    }
+
+    /// Names the streams and sequences of the next calls of [`get`](Self::get), in their order. Their
+    /// responses will be newer than this call.
+    pub(crate) fn plan<S: Into<Arc<str>>>(&mut self, places: impl IntoIterator<Item = (S, u64)>) {
+        let places = places.into_iter();
+        self.expected = places
+            .map(|(stream, sequence)| (stream.into(), sequence))
+            .collect();
+        self.responses.clear();
+    }
+
+    /// Whether no further message is expected.
+    pub(crate) fn is_finished(&self) -> bool {
+        self.expected.is_empty() && self.responses.is_empty()
+    }
+
+    /// As [`StreamReader::get`]. The expected messages before this one are forgotten.
+    pub(crate) async fn get(
+        &mut self,
+        stream: &str,
+        sequence: u64,
+    ) -> Result<StreamMessage, ApiError> {
+        let wanted: Place = (stream.into(), sequence);
+        loop {
+            match self.responses.pop_front() {
+                Some((place, response)) if place == wanted => return response,
+                Some(_) => {}
+                None => self.read_from(&wanted).await,
+            }
+        }
+    }
+
+    async fn read_from(&mut self, first: &Place) {
+        while self
+            .expected
+            .pop_front()
+            .is_some_and(|place| place != *first)
+        {}
+        self.expected.push_front(first.clone());
+        let mut reads = Vec::new();
+        for (stream, sequence) in self.expected.drain(..self.window.min(self.expected.len())) {
+            let reader = StreamReader {
+                connection: Arc::clone(&self.connection),
+                stream,
+            };
+            reads.push(async move {
+                let response = reader.get(sequence).await;
+                ((reader.stream, sequence), response)
+            });
+        }
+        self.responses = join_all(reads).await.into();
+        let weights = self.responses.iter().map(|(_, response)| match response {
+            Ok(message) => message.weight(),
+            Err(ApiError::MessageNotFound) => 0,
+            // A server that fails gets one request at a time.
+            Err(_) => WINDOW_BYTES,
+        });
+        self.window = window(weights.max().unwrap_or(0), self.connection.max_payload());
+    }
+}
+
+fn window(largest_seen: usize, largest_possible: usize) -> usize {
+    (WINDOW_BYTES / largest_seen.max(1)).clamp(1, at_once(largest_possible))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn large_messages_are_read_few_at_a_time() {
+        assert_eq!(window(0, 1 << 20), 35);
+        assert_eq!(window(1 << 20, 1 << 20), 2);
+        assert_eq!(window(4 << 20, 8 << 20), 1);
+        assert_eq!(window(100, 64 << 20), 1);
+    }
+}
