@@ -151,7 +151,9 @@ impl AdvisoryReader {
             },
         };
         let (sequence, settled) = (advisory.stream_sequence, &self.bound.guard.settled);
-        let mut belief = believe(&advisory, &facts, settled.has(sequence));
+        // After a reset, an application can fail a message again that this watcher has settled.
+        let is_settled = settled.has(sequence);
+        let mut belief = believe(&advisory, &facts, is_settled && !self.watches);
         let mut found = None;
         if matches!(belief, AdvisoryValidity::Read { .. }) {
             let stored = originals.get(&self.bound.names.stream, sequence).await;
@@ -169,6 +171,13 @@ impl AdvisoryReader {
                     belief =
                         believe_message(&advisory, &facts, message.stored_at).unwrap_or(belief);
                     found = Some(message);
+                }
+                Err(ApiError::MessageNotFound) if is_settled => belief = AdvisoryValidity::Settled,
+                // The application's term has deleted the message, so no wait can bring it back.
+                Err(ApiError::MessageNotFound)
+                    if self.watches && matches!(advisory.kind, Kind::Terminated { .. }) =>
+                {
+                    belief = AdvisoryValidity::Lost
                 }
                 Err(ApiError::MessageNotFound) => match self.is_in_sink(&advisory, &facts).await {
                     Some(true) => belief = AdvisoryValidity::Settled,
