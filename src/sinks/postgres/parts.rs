@@ -63,11 +63,12 @@ impl Parts {
     }
 
     /// The statements whose last row is the [`Step`] as JSON. The numbers stand outside the block, so
-    /// that `pg_stat_statements` has only one entry for it.
+    /// that `pg_stat_statements` has only one entry for it. Deferred constraints fail before the
+    /// commit, while a pooler still lets jetsink drop the table.
     pub(super) fn step(&self, next: usize, part_size: usize) -> String {
         format!(
             "SELECT set_config('jetsink.next', '{next}', true), set_config('jetsink.part_size', '{part_size}', true); \
-             DO {}; SELECT current_setting('jetsink.step')",
+             DO {}; SET CONSTRAINTS ALL IMMEDIATE; SELECT current_setting('jetsink.step')",
             self.block
         )
     }

@@ -49,6 +49,7 @@ pub(super) enum InsertMethod {
 
 /// Why a transaction must be rolled back.
 enum Abort {
+    /// A search can perhaps find the messages that cause this error.
     Server(Error),
     /// A [`Failure::Row`] has the number of the line here.
     Because(Failure),
@@ -310,8 +311,14 @@ impl Session {
                 return Ok(written);
             }
         }
-        self.client.batch_execute("COMMIT").await?;
-        Ok(written)
+        match self.client.batch_execute("COMMIT").await {
+            Ok(()) => Ok(written),
+            Err(error) if error.code() == Some(&SqlState::FOREIGN_KEY_VIOLATION) => {
+                Err(Abort::Server(error))
+            }
+            // No search meets the other deferred constraints.
+            Err(error) => Err(Abort::Because(self.judge.failure(&error, way))),
+        }
     }
 
     /// The statements that begin a transaction, for [`query`](Self::query).
