@@ -160,7 +160,7 @@ impl<'a> Binder<'a> {
             }),
         };
         // The channel holds one message that the server gave up on.
-        let (to_loop, given_up) = mpsc::channel(1);
+        let (to_loop, given_up) = mpsc::channel(if watches { Watched::QUEUE } else { 1 });
         let (source, watch) = if watches {
             Watched::open(&bound, given_up).await?
         } else {

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::time::{Instant, interval, timeout};
+use tokio::time::{Instant, interval, timeout, timeout_at};
 use tracing::{debug, info, warn};
 
 use crate::base::clock::Timestamp;
@@ -29,6 +29,10 @@ const MUCH_LATER: Duration = Duration::from_secs(60);
 const FACTS_LIFETIME: Duration = Duration::from_millis(250);
 /// How long the sink has to say whether it has a message.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long jetsink waits for the rest of a pull that the server can fill.
+const REST_OF_PULL: Duration = Duration::from_millis(100);
+/// The queue to the loop has at most one message above this size.
+const LARGE_BYTES: usize = 32 << 10;
 
 /// What follows from an advisory.
 enum Validated {
@@ -54,7 +58,7 @@ impl AdvisoryReader {
         let log_throttle = LogThrottle::<10>::default();
         let mut originals = ReadAhead::new(&self.bound.connection);
         loop {
-            let mut waiting = match source.pull(budget).await {
+            let mut waiting = match pull_whole(&mut source, budget).await {
                 Ok(received) => VecDeque::from(received),
                 Err(SourceError::Again { detail }) => {
                     debug!(detail, "no advisories pulled");
@@ -272,14 +276,43 @@ impl AdvisoryReader {
         })
     }
 
-    /// Waits until the loop takes the message.
+    /// Waits until the queue to the loop has room for the message.
     async fn hand_over(&self, received: Received, outcome: AdvisoryOutcome) -> Validated {
+        if received.envelope().weight() > LARGE_BYTES {
+            drop(self.to_loop.reserve_many(self.to_loop.max_capacity()).await);
+        }
         match self.to_loop.send(received).await {
             Ok(()) => Validated::HandedOver(outcome),
             // The loop has ended.
             Err(_) => Validated::Later(LATER),
         }
     }
+}
+
+/// Pulls advisories, and also awaits those that are on their way. Each group costs round trips, and
+/// the source would take a rest that is read late for a slow link, and shrink its pulls.
+async fn pull_whole(
+    source: &mut impl Source,
+    budget: Budget,
+) -> Result<Vec<Received>, SourceError> {
+    let mut received = source.pull(budget).await?;
+    let deadline = Instant::now() + REST_OF_PULL;
+    let no_new_pull = Budget {
+        messages: 0,
+        bytes: 0,
+    };
+    while source.open_pulls() > 0
+        && received
+            .last()
+            .is_some_and(|last| last.envelope().pending > 0)
+    {
+        match timeout_at(deadline, source.pull(no_new_pull)).await {
+            Ok(Ok(more)) if !more.is_empty() => received.extend(more),
+            Ok(Ok(_) | Err(SourceError::Again { .. })) | Err(_) => break,
+            Ok(Err(error)) => return Err(error),
+        }
+    }
+    Ok(received)
 }
 
 /// The subject of all messages, if the durable filters one subject without wildcards.

@@ -30,6 +30,8 @@ struct GivenUpSource {
 impl Watched {
     /// The lease of a watcher's message is that of its advisory.
     pub(crate) const ACK_WAIT: Duration = crate::jetstream::api::ADVISORIES_ACK_WAIT;
+    /// How many messages can wait for the loop, so that their dead letters share a write to the socket.
+    pub(crate) const QUEUE: usize = 32;
 
     pub(crate) async fn open(
         bound: &BoundConsumer,
@@ -45,12 +47,28 @@ impl Watched {
     }
 }
 
+impl GivenUpSource {
+    /// This message and those behind it, until the budget is used up.
+    fn with_queued(&mut self, first: Received, budget: Budget) -> Vec<Received> {
+        let mut bytes = first.envelope().weight();
+        let mut received = vec![first];
+        while received.len() < budget.messages
+            && bytes < budget.bytes
+            && let Ok(next) = self.given_up.try_recv()
+        {
+            bytes += next.envelope().weight();
+            received.push(next);
+        }
+        received
+    }
+}
+
 impl Source for GivenUpSource {
     fn pull(&mut self, budget: Budget) -> BoxFuture<'_, Result<Vec<Received>, SourceError>> {
         let has_room = budget.messages > 0 && budget.bytes > 0;
         Box::pin(async move {
             tokio::select! {
-                Some(received) = self.given_up.recv(), if has_room => Ok(vec![received]),
+                Some(received) = self.given_up.recv(), if has_room => Ok(self.with_queued(received, budget)),
                 message = self.sentinel.next() => match message {
                     Some(_) => Ok(Vec::new()),
                     None => Err(SourceError::Disconnected { detail: "the subscription has ended".into() }),
