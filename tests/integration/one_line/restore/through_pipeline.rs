@@ -74,7 +74,11 @@ async fn no_record_is_transformed_twice_and_a_rejection_makes_no_dead_letter() {
 async fn the_rate_counts_messages_and_not_batches() {
     let shell = Shell::new(ServerKind::New).await;
     write_config(&shell, "table", TABLE);
-    write_archive(&shell, "a.ndjson", (1..=401).map(|sequence| record(sequence, 1, &stock(1, 1))));
+    write_archive(
+        &shell,
+        "a.ndjson",
+        (1..=401).map(|sequence| record(sequence, 1, &stock(1, 1))),
+    );
     let began = tokio::time::Instant::now();
     shell.run(&format!("{REBUILD} --rate 200")).await.fine();
     assert!(began.elapsed().as_secs() >= 2);
