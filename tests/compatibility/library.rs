@@ -50,15 +50,26 @@ impl<'a> Names<'a> {
     }
 
     fn add_members(&mut self, module: &Value, path: &str) {
+        for (name, member) in self.members(module) {
+            self.add(member, &format!("{path}::{name}"));
+        }
+    }
+
+    /// The items of a module with their names. An explicit name shadows that of a glob import.
+    fn members(&self, module: &Value) -> Vec<(&'a str, &'a Value)> {
+        let mut explicit = Vec::new();
+        let mut globbed = Vec::new();
         for member in self.items(&module["inner"]["module"]["items"]) {
             match member["inner"].get("use") {
                 Some(export) if export["is_glob"] == true => {
-                    self.add_members(self.item(&export["id"]), path)
+                    globbed.extend(self.members(self.item(&export["id"])));
                 }
-                Some(export) => self.add(self.item(&export["id"]), &joined(path, export)),
-                None => self.add(member, &joined(path, member)),
+                Some(export) => explicit.push((name(export), self.item(&export["id"]))),
+                None => explicit.push((name(member), member)),
             }
         }
+        globbed.retain(|(name, _)| explicit.iter().all(|(other, _)| other != name));
+        [explicit, globbed].concat()
     }
 
     fn add(&mut self, item: &Value, path: &str) {

@@ -465,10 +465,6 @@ fn paths() {
     let _ = jetsink::record::FieldPath::write;
     let _ = jetsink::record::FieldPath::write_record;
     let _ = jetsink::record::PathError::remedy;
-    let _ = jetsink::record::Record::envelope;
-    let _ = jetsink::record::Record::is_transformed;
-    let _ = jetsink::record::Record::json;
-    let _ = jetsink::record::Record::new;
     let _ = jetsink::record::Template::at;
     let _ = jetsink::record::Template::example;
     let _ = jetsink::record::Template::is_empty;
