@@ -20,8 +20,17 @@ fn every_command_and_option_is_accepted() {
             .chain(["--help"]);
         let kind = Cli::try_parse_from(words).unwrap_err().kind();
         let is_wrong_value = matches!(kind, ErrorKind::ValueValidation | ErrorKind::InvalidValue);
-        kind == ErrorKind::DisplayHelp || (is_wrong_value && line.ends_with("=?"))
+        kind == ErrorKind::DisplayHelp
+            || (is_wrong_value && line.ends_with("=?"))
+            || program_accepts(line)
     });
+}
+
+/// The program adds shorthands, such as `--json` and `-y`, that `Cli` alone does not have.
+fn program_accepts(line: &str) -> bool {
+    let mut program = std::process::Command::new(env!("CARGO_BIN_EXE_jetsink"));
+    program.args(line.split(' ')).arg("--help");
+    program.output().unwrap().status.success()
 }
 
 /// The version alone does not tell releases apart. A debug build names no commit, so that a commit
@@ -62,14 +71,23 @@ pub(crate) async fn record(release: &Release, program: &Program) {
     let mut facts = Facts::new();
     let mut commands = vec![String::new()];
     while let Some(command) = commands.pop() {
-        let help = program.run(&format!("{command} -h")).await.fine().text();
-        for entry in entries(&help, "Commands:") {
+        // The short help lists the values of an option, and only the long help has all options.
+        let short = program.run(&format!("{command} -h")).await.fine().text();
+        let long = program
+            .run(&format!("{command} --help"))
+            .await
+            .fine()
+            .text();
+        // The top-level help groups its commands under several headings.
+        let heading = if command.is_empty() { "" } else { "Commands:" };
+        for entry in entries(&long, heading) {
             let name = entry.split(' ').next().unwrap();
-            if name != "help" {
+            if name != "help" && !name.starts_with('-') {
                 commands.push(format!("{command} {name}").trim().to_owned());
             }
         }
-        for option in entries(&help, "").iter().flat_map(|entry| spellings(entry)) {
+        let options = entries(&(short + &long), "");
+        for option in options.iter().flat_map(|entry| spellings(entry)) {
             facts.insert(format!("{command} {option}"));
         }
         facts.insert(command);
@@ -110,7 +128,7 @@ fn spellings(entry: &str) -> Vec<String> {
     let values: Vec<_> = match listed {
         Some(listed) => listed
             .split(", ")
-            .map(|value| format!("={value}"))
+            .map(|value| format!("={}", value.trim()))
             .collect(),
         None if synopsis.contains("[=<") => vec![String::new(), "=?".into()],
         None if synopsis.contains('<') => vec!["=?".into()],
