@@ -5,6 +5,7 @@
 mod admit;
 mod handover;
 mod round;
+mod running;
 mod status;
 mod waits;
 
@@ -20,6 +21,7 @@ pub(super) use self::admit::Checker;
 use self::handover::Handover;
 pub(super) use self::round::Rounds;
 use self::round::{Purpose, RoundOutcome};
+use self::running::{RunningRounds, Task};
 use super::context::Context;
 use super::outcome::RunError;
 use super::queues::{Queues, Ready};
@@ -45,18 +47,9 @@ pub(super) struct Output {
     tasks: JoinSet<Finished>,
     /// A graceful stop does not wait for these.
     probes: JoinSet<Finished>,
-    /// Rounds that are running.
-    running: usize,
-    /// Those of them that retry waiting records.
-    retrying: usize,
-    /// Requests that are still in flight after their rounds.
-    late_requests: usize,
+    running: RunningRounds,
     /// When the next trial of a failing destination is due.
     next_destination_trial: Option<Instant>,
-    /// The running round has messages out of their turn, and newer ones wait for its end.
-    is_round_exclusive: bool,
-    /// Tasks that give messages back.
-    giving_back: usize,
     context: Arc<Context>,
     rounds: Arc<Rounds>,
 }
@@ -123,12 +116,8 @@ impl Output {
             phase: Phase::Running,
             tasks: JoinSet::new(),
             probes: JoinSet::new(),
-            running: 0,
-            retrying: 0,
-            late_requests: 0,
+            running: RunningRounds::default(),
             next_destination_trial: None,
-            is_round_exclusive: false,
-            giving_back: 0,
             context: Arc::clone(context),
             rounds: Arc::new(rounds),
         }
@@ -183,16 +172,18 @@ impl Output {
         if let Some(key_order) = &self.queues.key_order
             && key_order.is_interrupted()
         {
-            if self.is_writing() || self.status().is_giving_back {
+            if self.running.is_writing() || self.status().is_giving_back {
                 return;
             }
             key_order.resume();
         }
         self.queues.release_followers(now);
-        // New messages keep half of the rounds, since the waiting ones can be slow to fail.
-        let half = self.context.settings.max_in_flight_batches.div_ceil(2);
-        let for_retries = half.saturating_sub(self.retrying);
-        let mut for_retries = for_retries.min(self.free_rounds(limits));
+        let max_rounds = if limits.is_breaker_open {
+            1
+        } else {
+            self.context.settings.max_in_flight_batches
+        };
+        let mut for_retries = self.running.free_for_retries(max_rounds);
         if for_retries > 0
             && let Some(work) = self.take_destination_trials(now)
         {
@@ -210,18 +201,20 @@ impl Output {
         } else {
             usize::MAX
         };
-        while self.free_rounds(limits) > 0 && !self.scheduler.health().is_trials_only {
+        while self.running.free(max_rounds) > 0 && !self.scheduler.health().is_trials_only {
             let linger = self.linger(limits);
             let Some(batch) = self.queues.lanes.next_batch(now, linger, most_records) else {
                 break;
             };
             self.start(batch, Purpose::Store, limits);
         }
-        if !self.is_writing()
+        if !self.running.is_writing()
             && self.queues.lanes.is_empty()
             && let Some(suspect) = self.queues.suspects.pop_front()
         {
-            self.is_round_exclusive = self.queues.keeps_suspects_in_order;
+            if self.queues.keeps_suspects_in_order {
+                self.running.make_exclusive();
+            }
             self.start(
                 Ready::out_of_turn(vec![Work::New(suspect)]),
                 Purpose::Store,
@@ -231,27 +224,21 @@ impl Output {
         // Such a trial takes messages from the lanes, and must not overtake their earlier batches.
         let is_exclusive =
             self.queues.key_order.is_some() && self.scheduler.health().is_trials_only;
-        let may_start = self.free_rounds(limits) > 0 && !(is_exclusive && self.is_writing());
+        let may_start =
+            self.running.free(max_rounds) > 0 && !(is_exclusive && self.running.is_writing());
         if let Some(work) = self.scheduler.take_trial(&mut self.queues, may_start, now) {
-            self.is_round_exclusive |= is_exclusive;
+            if is_exclusive {
+                self.running.make_exclusive();
+            }
             self.start(Ready::out_of_turn(work), Purpose::Trial, limits);
         }
-    }
-
-    fn free_rounds(&self, limits: RoundLimits) -> usize {
-        let most = if limits.is_breaker_open || self.is_round_exclusive {
-            1
-        } else {
-            self.context.settings.max_in_flight_batches
-        };
-        most.saturating_sub(self.running)
     }
 
     /// How long a batch that is not full waits for more messages. `None`: no more can come.
     fn linger(&self, limits: RoundLimits) -> Option<Duration> {
         let in_flight = self.context.unacked.permits_in_use();
-        let may_come =
-            self.phase == Phase::Running && (self.is_writing() || in_flight < limits.intake_cap);
+        let may_come = self.phase == Phase::Running
+            && (self.running.is_writing() || in_flight < limits.intake_cap);
         may_come.then_some(self.context.settings.linger)
     }
 
@@ -267,8 +254,7 @@ impl Output {
             None if self.linger(limits).is_none() => BatchEnd::Recovery,
             None => BatchEnd::Linger,
         });
-        self.running += 1;
-        self.retrying += usize::from(purpose == Purpose::Retry);
+        self.running.begin(Task::Round(purpose));
         let rounds = Arc::clone(&self.rounds);
         self.tasks
             .spawn(async move { Finished::Round(rounds.run(batch, purpose).await) });
@@ -318,20 +304,18 @@ impl Output {
         };
         match finished.map_err(|error| RunError::task_failed(&error))? {
             Finished::Round(outcome) => {
-                self.running = self.running.saturating_sub(1);
-                self.is_round_exclusive = false;
-                self.retrying -= usize::from(outcome.purpose == Purpose::Retry);
+                self.running.end(Task::Round(outcome.purpose));
                 self.accept(outcome);
                 return Ok(OutputEvent::RoundEnded);
             }
             Finished::LateRequest(outcome) => {
-                self.late_requests -= 1;
+                self.running.end(Task::LateRequest);
                 self.accept(outcome);
             }
             Finished::Undecided(work) => self.queues.put_back(work),
             Finished::Settled => {}
             Finished::Kept(work) => {
-                self.giving_back -= 1;
+                self.running.end(Task::GiveBack);
                 self.queues.put_back(work);
             }
             Finished::HoldProbe(result) => {
@@ -353,7 +337,7 @@ impl Output {
     fn accept(&mut self, mut outcome: RoundOutcome) {
         let now = Instant::now();
         for (request, history) in outcome.in_flight.drain(..) {
-            self.late_requests += 1;
+            self.running.begin(Task::LateRequest);
             let rounds = Arc::clone(&self.rounds);
             self.tasks
                 .spawn(async move { Finished::LateRequest(rounds.finish(request, history).await) });
@@ -403,7 +387,9 @@ impl Output {
 
     /// Whether a record in memory has perhaps failed at the sink, and can fail again.
     fn may_fail_again(&self) -> bool {
-        self.is_writing() || self.late_requests > 0 || self.queues.has_failed_record()
+        self.running.is_writing()
+            || self.running.late_requests() > 0
+            || self.queues.has_failed_record()
     }
 
     // Holds and probes
@@ -569,15 +555,10 @@ impl Output {
                 "jetsink stops and returns unstored messages to the server; no alarm follows if the stream removes them before the next start"
             );
         }
-        self.giving_back += 1;
+        self.running.begin(Task::GiveBack);
         let settler = Arc::clone(&self.rounds.settler);
         self.tasks
             .spawn(async move { Finished::Kept(settler.give_back(work, redelivery).await) });
-    }
-
-    /// Whether a round is running.
-    const fn is_writing(&self) -> bool {
-        self.running > 0
     }
 }
 

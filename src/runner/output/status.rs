@@ -55,9 +55,9 @@ impl Output {
         Status {
             hold: self.hold.reason(),
             is_trials_only: self.scheduler.health().is_trials_only,
-            is_writing: self.is_writing(),
-            is_giving_back: self.giving_back > 0,
-            has_batches: self.is_writing() || !self.queues.lanes.is_empty(),
+            is_writing: self.running.is_writing(),
+            is_giving_back: self.running.is_giving_back(),
+            has_batches: self.running.is_writing() || !self.queues.lanes.is_empty(),
             has_suspects: !self.queues.suspects.is_empty(),
             is_idle: self.tasks.is_empty() && self.queues.is_empty(),
         }
@@ -76,7 +76,7 @@ impl Output {
             return 0;
         }
         match self.scheduler.wanted_for_trial(&self.queues) {
-            Some(_) if self.is_writing() => 0,
+            Some(_) if self.running.is_writing() => 0,
             Some(wanted) => wanted,
             None => usize::MAX,
         }
@@ -85,16 +85,18 @@ impl Output {
     /// Whether the output is slow because of the destination, and not stuck: a long write makes
     /// progress, or the next try is not due yet.
     pub(in crate::runner) fn waits_for_destination(&self) -> bool {
-        if self.is_writing() {
+        if self.running.is_writing() {
             self.rounds.writer.is_progressing()
         } else {
-            self.late_requests > 0 || self.queues.has_failed() || self.queues.lanes.is_blocked()
+            self.running.late_requests() > 0
+                || self.queues.has_failed()
+                || self.queues.lanes.is_blocked()
         }
     }
 
     /// How many waiting records have been in a round before.
     pub(in crate::runner) fn tried(&self) -> usize {
-        self.queues.tried().count() + self.late_requests
+        self.queues.tried().count() + self.running.late_requests()
     }
 
     /// The subject whose lane holds more than its share of `permits`, if one does.

@@ -26,7 +26,7 @@ impl Output {
         let is_rest_of_backfill = may_give_up
             && limits.is_end_of_backfill
             && !self.status().has_batches
-            && self.late_requests == 0;
+            && self.running.late_requests() == 0;
         let still_waits = self.rounds.refusals.still_waits(now);
         let (given_up, convicted) = self.with_waiting_room(now, |room| {
             room.retry_refused(still_waits);
@@ -131,7 +131,7 @@ impl Output {
         let waiting = waiting + self.queues.followers.len();
         let free = self.context.unacked.free();
         let in_memory = self.context.unacked.usage().batches.messages;
-        let others = in_memory.saturating_sub(waiting + self.late_requests);
+        let others = in_memory.saturating_sub(waiting + self.running.late_requests());
         (free.messages == 0 || free.bytes < self.context.settings.batch_bytes)
             && (others <= in_memory / FULL_UP_TO || self.queues.lanes.is_blocked())
     }
@@ -164,7 +164,7 @@ impl Output {
 
     /// Whether the waiting records can only be decided if another message comes.
     pub(in crate::runner) fn wanted_witnesses(&self) -> Witnesses {
-        if self.is_writing() {
+        if self.running.is_writing() {
             return Witnesses::None;
         }
         let attribution = &self.rounds.attribution;
