@@ -18,6 +18,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use reqwest::header::AUTHORIZATION;
 use reqwest::{Client, Method, Response, StatusCode};
+use tokio::time::Instant;
 
 pub use error::Meaning;
 pub use settings::{Batching, HttpSettings};
@@ -33,9 +34,15 @@ use crate::sinks::kit::driver::{self, Call, Grouping, Writer};
 use crate::sinks::kit::oauth::Tokens;
 use crate::sinks::kit::web;
 
+/// A probe follows each request that gets 401 or 403. A new client for each probe would read all CA
+/// certificates again and drop the connections of the other messages.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
+
 struct HttpSink {
     settings: Arc<HttpSettings>,
     client: Mutex<Client>,
+    /// When a probe next replaces the client.
+    reload_due: Mutex<Instant>,
     tokens: Option<Arc<Tokens>>,
 }
 
@@ -50,6 +57,7 @@ impl HttpSink {
     fn new(settings: &HttpSettings) -> Result<Self, Fault> {
         let sink = Self {
             client: Mutex::new(client(settings)?),
+            reload_due: Mutex::new(Instant::now()),
             tokens: Tokens::new("http", &settings.oauth2).map(Arc::new),
             settings: Arc::new(settings.clone()),
         };
@@ -187,8 +195,16 @@ impl Sink for HttpSink {
     fn probe(&self) -> BoxFuture<'_, Result<(), Fault>> {
         Box::pin(async move {
             // New certificates need no restart.
-            *self.client.lock() = client(&self.settings)?;
-            self.knock(Method::HEAD).await.map(drop)
+            let now = Instant::now();
+            if *self.reload_due.lock() <= now {
+                *self.client.lock() = client(&self.settings)?;
+                *self.reload_due.lock() = now + RELOAD_INTERVAL;
+            }
+            let response = self.knock(Method::HEAD).await;
+            if response.is_err() {
+                *self.reload_due.lock() = now;
+            }
+            response.map(drop)
         })
     }
 
