@@ -72,12 +72,8 @@ impl Archive {
     }
 
     fn of_directory(directory: Directory, source: &SourceNames) -> Result<Self, ReadBackError> {
-        if directory.record == RecordContent::Payload {
-            return Err(ReadBackError::Refused(
-                "with record = \"payload\" the files have neither subjects nor headers, so their \
-                 messages cannot be restored"
-                    .into(),
-            ));
+        if directory.record != RecordContent::Full {
+            return Err(only_payloads(directory.record));
         }
         let archive = LocalArchive::of_pipeline(directory, source)?;
         Ok(Self(Location::Local(Box::new(archive))))
@@ -85,6 +81,9 @@ impl Archive {
 
     #[cfg(feature = "object_store")]
     fn of_bucket(settings: &ObjectStoreSettings) -> Result<Self, ReadBackError> {
+        if settings.record != RecordContent::Full {
+            return Err(only_payloads(settings.record));
+        }
         let bucket = BucketArchive::open(settings)?;
         Ok(Self(Location::Bucket(Box::new(bucket))))
     }
@@ -105,6 +104,14 @@ impl Archive {
             Location::Bucket(bucket) => bucket.read(scope, visitor).await,
         }
     }
+}
+
+fn only_payloads(record: RecordContent) -> ReadBackError {
+    ReadBackError::Refused(format!(
+        "with record = \"{}\" the files have neither subjects nor headers, so their messages cannot \
+         be restored",
+        record.as_str()
+    ))
 }
 
 fn no_archive(sink: &str) -> ReadBackError {

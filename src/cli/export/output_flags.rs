@@ -13,7 +13,6 @@ use crate::cli::{fail, one_of};
 use crate::message::record::{PayloadMode, RecordContent};
 use crate::operations::export::{Column, Compression, ExportError, Format, Layout, Target};
 
-const RECORDS: &[RecordContent] = &[RecordContent::Full, RecordContent::Payload];
 const PAYLOAD_MODES: &[PayloadMode] = &[
     PayloadMode::JsonOrEnvelope,
     PayloadMode::JsonOnly,
@@ -23,7 +22,7 @@ const PAYLOAD_MODES: &[PayloadMode] = &[
 
 #[derive(Debug, Args)]
 pub(super) struct OutputFlags {
-    /// The file to write: *.ndjson or *.csv, optionally with .gz or .zst, or *.parquet; by default
+    /// The file to write: *.ndjson, *.csv or *.txt, optionally with .gz or .zst, or *.parquet; by default
     /// standard output
     #[arg(short, long, value_name = "FILE", visible_alias = "to", alias = "out")]
     output: Option<PathBuf>,
@@ -37,8 +36,8 @@ pub(super) struct OutputFlags {
     /// can be repeated
     #[arg(long, value_name = "COLUMN", value_parser = Column::parse)]
     column: Vec<Column>,
-    /// For NDJSON: the full record (the default), or only the payload
-    #[arg(long, value_parser = one_of(RECORDS, record_name))]
+    /// The full record (the default), only the payload as JSON, or its raw bytes as in --format text
+    #[arg(long, value_parser = one_of(RecordContent::ALL, RecordContent::as_str))]
     record: Option<RecordContent>,
     /// For NDJSON: how a line holds the payload; text_envelope keeps every body exactly
     #[arg(long, value_name = "MODE", value_parser = one_of(PAYLOAD_MODES, payload_mode_name))]
@@ -52,7 +51,7 @@ enum UsageError {
     #[error("an export goes to one local file; for a bucket or a database, use jetsink run --to")]
     NotAFile,
     #[error(
-        "the file name has no known extension; end it with .ndjson, .csv or .parquet, or add \
+        "the file name has no known extension; end it with .ndjson, .csv, .txt or .parquet, or add \
          --format"
     )]
     UnknownFormat,
@@ -106,7 +105,9 @@ impl OutputFlags {
         let compression = self.path().map_or(Compression::None, Compression::of_file);
         let has_record_flags = self.record.is_some() || self.payload_mode.is_some();
         match format {
-            Format::Ndjson if !self.column.is_empty() => return Err(UsageError::ColumnsInNdjson),
+            Format::Ndjson | Format::Text if !self.column.is_empty() => {
+                return Err(UsageError::ColumnsInNdjson);
+            }
             Format::Csv | Format::Parquet if has_record_flags => {
                 return Err(UsageError::RecordsInTable);
             }
@@ -116,7 +117,7 @@ impl OutputFlags {
             Format::Parquet if self.path().is_none() && io::stdout().is_terminal() => {
                 return Err(UsageError::ParquetToTerminal);
             }
-            Format::Ndjson | Format::Csv | Format::Parquet => {}
+            Format::Ndjson | Format::Csv | Format::Parquet | Format::Text => {}
         }
         for (index, column) in self.column.iter().enumerate() {
             let mut earlier = self.column.iter().take(index);
@@ -127,7 +128,11 @@ impl OutputFlags {
         Ok(Layout {
             format,
             compression,
-            record: self.record.unwrap_or_default(),
+            record: self.record.unwrap_or(if format == Format::Text {
+                RecordContent::Raw
+            } else {
+                RecordContent::Full
+            }),
             payload_mode: self.payload_mode.unwrap_or_default(),
             columns: self.column.clone(),
         })
@@ -144,7 +149,11 @@ impl OutputFlags {
         }
         // A pipe or a device needs no extension, and a folder has an error of its own.
         let is_special = || path.metadata().is_ok_and(|existing| !existing.is_file());
-        match (self.format, Format::of_file(path)) {
+        let of_record = (self.record == Some(RecordContent::Raw)).then_some(Format::Text);
+        match (self.format.or(of_record), Format::of_file(path)) {
+            // Raw payloads can be rows of CSV or lines of JSON, and any format can be in a `.txt` file.
+            (Some(format @ Format::Text), Some(Format::Csv | Format::Ndjson))
+            | (Some(format), Some(Format::Text)) => Ok(format),
             (Some(flag), Some(of_name)) if flag != of_name => Err(UsageError::OtherFormat),
             (Some(format), _) | (None, Some(format)) => Ok(format),
             (None, None) if is_special() => Ok(Format::Ndjson),
@@ -156,13 +165,6 @@ impl OutputFlags {
 /// Without the standard library's buffer, which would search each write for line breaks.
 fn standard_output() -> io::Result<File> {
     Ok(File::from(io::stdout().as_fd().try_clone_to_owned()?))
-}
-
-const fn record_name(record: RecordContent) -> &'static str {
-    match record {
-        RecordContent::Full => "full",
-        RecordContent::Payload => "payload",
-    }
 }
 
 const fn payload_mode_name(mode: PayloadMode) -> &'static str {

@@ -20,6 +20,8 @@ pub struct Content {
     pub(crate) unknown_fields: usize,
     /// The new body is known to be strict JSON, so that it need not be parsed again.
     pub(crate) is_json: bool,
+    /// The new body is the value of a rule's `payload` expression.
+    pub(crate) is_computed: bool,
     /// The new body is an encrypted envelope.
     pub(crate) is_encrypted: bool,
     /// No transform had a part in the change.

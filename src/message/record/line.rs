@@ -40,7 +40,7 @@ impl RecordEncoder {
         }
     }
 
-    /// Appends one line, its newline included.
+    /// Appends one line, its newline included. A raw payload keeps its own line breaks.
     ///
     /// # Errors
     /// The payload is not allowed in a record. The buffer is unchanged.
@@ -49,7 +49,15 @@ impl RecordEncoder {
         record: &Record,
         out: &mut Vec<u8>,
     ) -> Result<(), Refusal> {
-        self.write(record, &record.json_body(), record.is_transformed(), out)
+        if self.content != RecordContent::Raw {
+            return self.write(record, &record.json_body(), record.is_transformed(), out);
+        }
+        let start = out.len();
+        self.payload.write_raw(record, out)?;
+        if out.len() == start || !out.ends_with(b"\n") {
+            out.push(b'\n');
+        }
+        Ok(())
     }
 
     /// As [`write_record`](Self::write_record), for an envelope. Its body is parsed anew.
@@ -81,7 +89,7 @@ impl RecordEncoder {
         let start = out.len();
         let written = match self.content {
             RecordContent::Full => self.write_full(envelope, body, is_transformed, out),
-            RecordContent::Payload => self.write_payload(envelope, body, out),
+            RecordContent::Payload | RecordContent::Raw => self.write_payload(envelope, body, out),
         };
         if written.is_err() {
             out.truncate(start);
@@ -103,6 +111,7 @@ impl RecordEncoder {
         match self.content {
             RecordContent::Full => self.write_record(record, out),
             RecordContent::Payload => self.payload.write_alone(record, out),
+            RecordContent::Raw => self.payload.write_raw(record, out),
         }
     }
 

@@ -11,6 +11,7 @@ mod event_time;
 mod field_path;
 mod line;
 pub(crate) mod payload;
+mod raw;
 mod template;
 pub(crate) mod time_text;
 pub(crate) mod unavailable;
@@ -30,6 +31,9 @@ pub(crate) use field_path::{
     Absent, PathValue, Step as PathStep, TextType, child_path, follow, step as parse_step,
 };
 pub(crate) use line::{BYTES_PER_RECORD, RecordEncoder};
+#[cfg(feature = "http")]
+pub(crate) use raw::PLAIN_TEXT;
+pub(crate) use raw::{BrokerRecord, MEDIA_TYPES};
 pub(crate) use value_type::ValueType;
 
 use self::body::ParseCache;
@@ -46,6 +50,8 @@ pub struct Record {
     cache: ParseCache,
     is_transformed: bool,
     is_encrypted: bool,
+    /// Whether the body is the value of a rule's `payload` expression.
+    is_computed: bool,
     change: Option<Box<Change>>,
 }
 
@@ -58,6 +64,7 @@ impl Record {
             cache: ParseCache::default(),
             is_transformed: false,
             is_encrypted: false,
+            is_computed: false,
             change: None,
         }
     }
@@ -108,6 +115,7 @@ impl Record {
         content.swap(&mut self.envelope);
         self.is_transformed |= !content.is_untransformed;
         self.is_encrypted |= content.is_encrypted;
+        self.is_computed |= content.is_computed;
         if content.change.is_some() {
             self.change = content.change.take();
         }

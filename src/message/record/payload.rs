@@ -23,6 +23,21 @@ pub enum RecordContent {
     Full,
     /// The payload.
     Payload,
+    /// The bytes of the payload without an envelope, and the string of a transform without quotes.
+    Raw,
+}
+
+impl RecordContent {
+    pub(crate) const ALL: &'static [Self] = &[Self::Full, Self::Payload, Self::Raw];
+
+    /// The name in the configuration, and in the lock file of a directory.
+    pub(crate) const fn as_str(self) -> &'static str {
+        match self {
+            Self::Full => "full",
+            Self::Payload => "payload",
+            Self::Raw => "raw",
+        }
+    }
 }
 
 /// How a record contains the payload.
@@ -115,6 +130,21 @@ impl PayloadWriter {
             PayloadMode::TextEnvelope | PayloadMode::BytesEnvelope => {
                 self.write(record, &body, out)?
             }
+        }
+        Ok(())
+    }
+
+    /// Appends the payload without an envelope, whatever the mode.
+    ///
+    /// # Errors
+    /// As [`PayloadWriter::write`].
+    pub(super) fn write_raw(&self, record: &Record, out: &mut Vec<u8>) -> Result<(), Refusal> {
+        if self.mode == PayloadMode::JsonOnly {
+            require_json(record)?;
+        }
+        match record.computed_text() {
+            Some(text) => out.extend_from_slice(text.as_bytes()),
+            None => out.extend_from_slice(&record.payload),
         }
         Ok(())
     }

@@ -45,7 +45,7 @@ impl Encoder {
     ) -> Result<Self, ExportError> {
         let mut buffer = Vec::new();
         let format = match layout.format {
-            Format::Ndjson => {
+            Format::Ndjson | Format::Text => {
                 LineFormat::Ndjson(RecordEncoder::new(layout.record, layout.payload_mode))
             }
             Format::Csv => {

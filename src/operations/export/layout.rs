@@ -24,6 +24,8 @@ pub(crate) enum Format {
     Ndjson,
     Csv,
     Parquet,
+    /// Raw payloads as lines.
+    Text,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,13 +52,14 @@ pub(crate) enum ColumnError {
 }
 
 impl Format {
-    pub(crate) const ALL: &'static [Self] = &[Self::Ndjson, Self::Csv, Self::Parquet];
+    pub(crate) const ALL: &'static [Self] = &[Self::Ndjson, Self::Csv, Self::Parquet, Self::Text];
 
     pub(crate) const fn as_str(self) -> &'static str {
         match self {
             Self::Ndjson => "ndjson",
             Self::Csv => "csv",
             Self::Parquet => "parquet",
+            Self::Text => "text",
         }
     }
 
@@ -70,6 +73,7 @@ impl Format {
         };
         match extension.as_str() {
             "ndjson" | "jsonl" | "json" => Some(Self::Ndjson),
+            "txt" | "log" => Some(Self::Text),
             "csv" => Some(Self::Csv),
             "parquet" => Some(Self::Parquet),
             _ => None,

@@ -88,7 +88,7 @@ async fn inspect(
     }
     let of_stream = match settings.record {
         RecordContent::Full => json!({ "match": { "stream": stream } }),
-        RecordContent::Payload => json!({ "match_all": {} }),
+        RecordContent::Payload | RecordContent::Raw => json!({ "match_all": {} }),
     };
     let can_roll_over = newest.name != pattern && settings.id.is_none();
     match lookup::count_matches(&cluster, &pattern, of_stream).await {

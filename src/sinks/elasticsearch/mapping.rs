@@ -128,7 +128,7 @@ impl Mapping {
             }
         };
         match content {
-            RecordContent::Payload => at_root,
+            RecordContent::Payload | RecordContent::Raw => at_root,
             RecordContent::Full => within("payload") || within("headers"),
         }
     }

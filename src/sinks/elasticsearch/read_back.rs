@@ -157,7 +157,7 @@ impl IndexReader {
                 lookup::with_sequences(&scope.sequences),
                 { "bool": { "must_not": { "exists": { "field": "stream_sequence" } } } },
             ] } }),
-            RecordContent::Payload => json!({ "match_all": {} }),
+            RecordContent::Payload | RecordContent::Raw => json!({ "match_all": {} }),
         };
         json!({ "size": PAGE_SIZE, "sort": ["_doc"], "_source": source, "query": query })
     }

@@ -425,6 +425,12 @@ impl SinkSettings for ElasticsearchSettings {
             "would refuse every document",
             "write a number such as 200, or remove it",
         );
+        checks.require(
+            self.record != RecordContent::Raw,
+            &["record"],
+            "cannot be \"raw\", because a document is a JSON object",
+            "write \"full\" or \"payload\"",
+        );
         if self.record == RecordContent::Payload {
             checks.needs_bodies("record", "record = \"full\"");
         }

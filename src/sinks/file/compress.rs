@@ -33,8 +33,8 @@ pub(super) struct Closed {
 pub(super) fn compressed_name(stem: &str, compression: Compression) -> Option<String> {
     match compression {
         Compression::None => None,
-        Compression::Gzip => Some(format!("{stem}.ndjson.gz")),
-        Compression::Zstd => Some(format!("{stem}.ndjson.zst")),
+        Compression::Gzip => Some(format!("{}.gz", final_name(stem))),
+        Compression::Zstd => Some(format!("{}.zst", final_name(stem))),
     }
 }
 

@@ -48,9 +48,9 @@ impl SegmentReader {
         settings: &FileSettings,
         source: &SourceNames,
     ) -> Result<Self, ReadBackError> {
-        if settings.record == RecordContent::Payload {
+        if settings.record != RecordContent::Full {
             return Err(ReadBackError::Refused(
-                "with sink.file.record = \"payload\" a line does not identify its message, so \
+                "with sink.file.record = \"payload\" or \"raw\" a line does not identify its message, so \
                  these files cannot be audited; to audit future messages, set record = \"full\" \
                  and use a new directory"
                     .into(),

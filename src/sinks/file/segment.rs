@@ -18,14 +18,28 @@ use crate::message::envelope::Identity;
 use crate::message::record::RecordContent;
 use crate::sinks::kit::disk::{FileFailure, Folder, Job, Part};
 
+/// The end of a stem with raw payloads. The index has the stem as its name, so it also tells the
+/// extension of its segment.
+pub(super) const TEXT_EXTENSION: &str = ".txt";
+
 /// The name of a segment that can still grow.
 pub(super) fn open_name(stem: &str) -> String {
-    format!("{stem}.ndjson.open")
+    format!("{}.open", final_name(stem))
 }
 
 /// The name of a closed segment.
 pub(super) fn final_name(stem: &str) -> String {
-    format!("{stem}.ndjson")
+    if stem.ends_with(TEXT_EXTENSION) {
+        stem.to_owned()
+    } else {
+        format!("{stem}.ndjson")
+    }
+}
+
+/// The stem of a closed segment's name. `None` for any other name.
+pub(super) fn stem_of(final_name: &str) -> Option<&str> {
+    let of_text = final_name.ends_with(TEXT_EXTENSION).then_some(final_name);
+    final_name.strip_suffix(".ndjson").or(of_text)
 }
 
 /// Gives an open segment its final name. If an operator's copy has that name, it is replaced when the segment contains all of

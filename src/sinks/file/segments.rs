@@ -20,7 +20,7 @@ use super::indexed::Ends;
 use super::recovery::{Found, OpenSegment, Repair};
 use super::removed::restore;
 use super::rotation::Unnamed;
-use super::segment::{Segment, SegmentFiles, final_name, open_name};
+use super::segment::{Segment, SegmentFiles, TEXT_EXTENSION, final_name, open_name};
 use super::settings::{Compression, FileSettings};
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::delivery::{SinkNotice, SinkNotices};
@@ -416,7 +416,10 @@ impl SegmentStore {
     fn free_stem(&mut self, folder: &Folder, first: Identity) -> Result<String, FileFailure> {
         let mut attempt = 0;
         loop {
-            let stem = stem(&self.stream, first, attempt);
+            let mut stem = stem(&self.stream, first, attempt);
+            if self.settings.record == RecordContent::Raw {
+                stem.push_str(TEXT_EXTENSION);
+            }
             let taken = self.state.holds(&index_name(&stem))?
                 || folder.holds(&open_name(&stem))?
                 || folder.holds(&final_name(&stem))?

@@ -36,8 +36,8 @@ pub struct FileSettings {
     /// Kept for older configurations. Instead of `one_file_per_message`, set `sink.type = "files"`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub layout: Option<Layout>,
-    /// What is written for a message: the `full` record with subject, headers and payload, or only
-    /// the `payload`. See docs/reference/formats.md#records.
+    /// What is written for a message: the `full` record with subject, headers and payload, only the
+    /// `payload`, or its `raw` bytes, as for lines of text. See docs/reference/formats.md#records.
     pub record: RecordContent,
     /// How a full record holds the payload. See docs/reference/formats.md#payloads.
     pub payload_mode: PayloadMode,
@@ -112,7 +112,7 @@ impl SinkSettings for FileSettings {
         if self.rotate_bytes.0 < SMALLEST_SEGMENT {
             checks.refuse("rotate_bytes", "is too small", "write \"64 KiB\" or more");
         }
-        if self.record == RecordContent::Payload {
+        if self.record != RecordContent::Full {
             checks.needs_bodies("record", "record = \"full\"");
         }
     }

@@ -19,14 +19,17 @@ fn read(address: &Address<'_>) -> Result<Destination, InvalidValue> {
 /// For the name of a folder that looks like the name of a file. A slash at its end says that the
 /// user means a folder.
 fn file_name_warning(text: &str) -> Option<String> {
+    if text == "stdout" {
+        return Some("stdout is a folder here. For standard output, write --to -".into());
+    }
     let name = text.rsplit('/').next()?;
     let (_, extension) = name.rsplit_once('.')?;
     let remedy = match extension.to_lowercase().as_str() {
-        "csv" | "parquet" | "ndjson" | "jsonl" | "json" | "gz" | "zst" => {
+        "csv" | "parquet" | "ndjson" | "jsonl" | "json" | "txt" | "log" | "gz" | "zst" => {
             "For one file of that kind, use jetsink export --to FILE"
         }
         "db" | "sqlite" | "sqlite3" => "For a SQLite database, write --to sqlite:FILE",
-        "txt" | "log" | "tsv" | "xlsx" | "avro" | "duckdb" | "zip" => {
+        "tsv" | "xlsx" | "avro" | "duckdb" | "zip" => {
             "For one file of NDJSON, CSV or Parquet, use jetsink export --to FILE"
         }
         _ => return None,

@@ -129,7 +129,9 @@ impl DedupIndex {
         let file = folder.open_to_read(name)?;
         let failure = |cause| FileFailure::new("read", &folder.path().join(name), cause);
         match self.record {
-            RecordContent::Payload => Ok(file.metadata().map_err(failure)?.len() > 0),
+            RecordContent::Payload | RecordContent::Raw => {
+                Ok(file.metadata().map_err(failure)?.len() > 0)
+            }
             RecordContent::Full => {
                 match serde_json::from_reader::<_, IgnoredAny>(BufReader::new(file)) {
                     Err(error) if error.is_io() => Err(failure(std::io::Error::from(error))),
@@ -143,7 +145,7 @@ impl DedupIndex {
 fn file_name(stream_part: &str, identity: Identity, record: RecordContent) -> String {
     let ending = match record {
         RecordContent::Full => "json",
-        RecordContent::Payload => "payload",
+        RecordContent::Payload | RecordContent::Raw => "payload",
     };
     message_file(stream_part, identity, ending)
 }

@@ -69,7 +69,7 @@ impl FilesReader {
 
     /// A payload can be any bytes, so only a full record shows that it was truncated.
     fn is_complete(&self, path: &Path) -> io::Result<bool> {
-        if self.record == RecordContent::Payload {
+        if self.record != RecordContent::Full {
             return Ok(true);
         }
         match serde_json::from_reader::<_, IgnoredAny>(BufReader::new(File::open(path)?)) {

@@ -27,8 +27,8 @@ pub struct FilesSettings {
     /// Required. Example: `"/var/lib/jetsink/orders"`.
     #[serde(skip_serializing_if = "is_not_set")]
     pub directory: PathBuf,
-    /// What is written for a message: the `full` record with subject, headers and payload, or only
-    /// the `payload`. See docs/reference/formats.md#records.
+    /// What is written for a message: the `full` record with subject, headers and payload, only the
+    /// `payload`, or its `raw` bytes, as for lines of text. See docs/reference/formats.md#records.
     pub record: RecordContent,
     /// How a full record holds the payload. See docs/reference/formats.md#payloads.
     pub payload_mode: PayloadMode,
@@ -57,7 +57,7 @@ impl SinkSettings for FilesSettings {
             "write the directory that the files go to",
         );
         self.partition.check(checks);
-        if self.record == RecordContent::Payload {
+        if self.record != RecordContent::Full {
             checks.needs_bodies("record", "record = \"full\"");
         }
     }

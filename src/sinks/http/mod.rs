@@ -124,7 +124,7 @@ impl Writer for Sender<'_> {
     fn grouping(&self) -> Grouping {
         match self.sink.settings.batch {
             Batching::None => Grouping::Message,
-            Batching::Ndjson | Batching::JsonArray => Grouping::Batch,
+            Batching::Ndjson | Batching::Lines | Batching::JsonArray => Grouping::Batch,
         }
     }
 

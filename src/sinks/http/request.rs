@@ -20,9 +20,13 @@ use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::base::reason::ReasonCode;
 use crate::disposition::{Destination, Fault, Refusal};
 use crate::message::envelope::{Envelope, TRACEPARENT, TraceParent};
-use crate::message::record::{Record, RecordContent, RecordEncoder, Template};
+use crate::message::record::{
+    BrokerRecord, PLAIN_TEXT, Record, RecordContent, RecordEncoder, Template,
+};
 
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
+const TEXT: HeaderValue = HeaderValue::from_static(PLAIN_TEXT);
+const BYTES: HeaderValue = HeaderValue::from_static("application/octet-stream");
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 /// A larger body is compressed on another thread, so that it does not delay other tasks.
 const LARGE: usize = 32 << 10;
@@ -68,6 +72,8 @@ impl Draft {
         if self.head.is_none() {
             let content_type = if settings.batch == Batching::JsonArray {
                 JSON
+            } else if settings.record == RecordContent::Raw {
+                TEXT
             } else {
                 HeaderValue::from_static("application/x-ndjson")
             };
@@ -91,10 +97,11 @@ impl Draft {
     ) -> Result<Destination, Refusal> {
         let address = url.of(record)?;
         self.encoder.write_alone(record, &mut self.body)?;
-        let content_type = if settings.record == RecordContent::Full {
-            JSON
-        } else {
-            content_type(&self.body, record)
+        let content_type = match settings.record {
+            RecordContent::Full => JSON,
+            RecordContent::Payload if is_json(&self.body, record) => JSON,
+            RecordContent::Payload => stated_type(record).unwrap_or(BYTES),
+            RecordContent::Raw => raw_type(record),
         };
         let mut headers = HeaderMap::from_iter([(CONTENT_TYPE, content_type)]);
         if let Some(trace) = TraceParent::of(&record.headers)
@@ -179,17 +186,29 @@ impl Request {
     }
 }
 
-/// A body that is JSON is always called so, since that is what most endpoints insist on.
-fn content_type(body: &[u8], record: &Record) -> HeaderValue {
+/// A payload that is JSON is always called so, since that is what most endpoints insist on.
+fn is_json(body: &[u8], record: &Record) -> bool {
     // More than strict JSON counts here, so only a positive result of the record's parse decides.
     let is_strict = record.json_body().validity() == Some(true);
-    if is_strict || serde_json::from_slice::<IgnoredAny>(body).is_ok() {
+    is_strict || serde_json::from_slice::<IgnoredAny>(body).is_ok()
+}
+
+fn stated_type(message: &Envelope) -> Option<HeaderValue> {
+    let stated = message.headers.all_ignoring_case("Content-Type").next()?;
+    HeaderValue::from_bytes(stated).ok()
+}
+
+/// The content type of a raw payload. A bare number or string counts as text.
+fn raw_type(record: &Record) -> HeaderValue {
+    if record
+        .json()
+        .is_some_and(|json| json.starts_with(['{', '[']))
+    {
         return JSON;
     }
-    let stated = record.headers.all_ignoring_case("Content-Type").next();
-    stated
-        .and_then(|stated| HeaderValue::from_bytes(stated).ok())
-        .unwrap_or(HeaderValue::from_static("application/octet-stream"))
+    let message = BrokerRecord::Raw.message(record);
+    let is_text = std::str::from_utf8(&message.payload).is_ok();
+    stated_type(&message).unwrap_or(if is_text { TEXT } else { BYTES })
 }
 
 /// Adds the headers of the settings. A header whose value the message lacks is left out.

@@ -36,11 +36,11 @@ pub struct HttpSettings {
     pub(super) url_source: UrlSource,
     /// The request method.
     pub method: Method,
-    /// What one request contains: one message (`none`), or a batch as lines of JSON (`ndjson`) or
-    /// as a `json_array`.
+    /// What one request contains: one message (`none`), or a batch as `lines` (also called
+    /// `ndjson`) or as a `json_array`.
     pub batch: Batching,
-    /// What is written for a message: the `full` record with subject, headers and payload, or only
-    /// the `payload`. See docs/reference/formats.md#records.
+    /// What is written for a message: the `full` record with subject, headers and payload, only the
+    /// `payload`, or its `raw` bytes, as for lines of text. See docs/reference/formats.md#records.
     pub record: RecordContent,
     /// How a full record holds the payload. See docs/reference/formats.md#payloads.
     pub payload_mode: PayloadMode,
@@ -110,6 +110,8 @@ pub enum Batching {
     Ndjson,
     /// The messages of a batch in one JSON array.
     JsonArray,
+    /// The messages of a batch as lines. The same as `ndjson`, and the fitting name for raw payloads.
+    Lines,
 }
 
 /// How the body of a request is compressed.
@@ -213,7 +215,13 @@ impl SinkSettings for HttpSettings {
             "has a key that is not an HTTP status code",
             "write it like { 409 = \"stored\" }",
         );
-        if self.record == RecordContent::Payload {
+        checks.require(
+            self.record != RecordContent::Raw || self.batch != Batching::JsonArray,
+            &["record", "batch"],
+            "raw payloads do not form a JSON array",
+            "set sink.http.batch = \"lines\"",
+        );
+        if self.record != RecordContent::Full {
             checks.needs_bodies("record", "sink.http.record = \"full\"");
         }
     }
@@ -226,7 +234,7 @@ impl SinkSettings for HttpSettings {
                 order: Some(Order::Any),
                 ..BatchDefaults::default()
             },
-            Batching::Ndjson | Batching::JsonArray => BatchDefaults::default(),
+            Batching::Ndjson | Batching::Lines | Batching::JsonArray => BatchDefaults::default(),
         }
     }
 

@@ -17,7 +17,7 @@ use crate::base::reason::ReasonCode;
 use crate::disposition::{Fault, Refusal};
 use crate::message::envelope::Envelope;
 use crate::message::record::time_text::TimeText;
-use crate::message::record::{Record, Template};
+use crate::message::record::{BrokerRecord, Record, Template};
 use crate::sinks::kit::forwarding::{Forwarding, MESSAGE_ID, SEQUENCE, STREAM, TIMESTAMP};
 
 const SUBJECT: &str = "Jetsink-Subject";
@@ -45,6 +45,7 @@ pub(super) struct Encoder {
     forwarding: Forwarding,
     timestamp: RecordTimestamp,
     tombstones: bool,
+    pub(super) content: BrokerRecord,
 }
 
 /// Buffers that the records of a request share.
@@ -65,6 +66,7 @@ impl Encoder {
                 .keeping(&settings.keep_headers),
             timestamp: settings.timestamp,
             tombstones: settings.tombstones,
+            content: settings.record,
         }
     }
 

@@ -169,7 +169,8 @@ impl<'a> Request<'a> {
             let route = self.route(*position)?;
             let limits = *self.limits.get(&route.topic)?;
             let message = self.message(*position)?;
-            let fault = self.shared.encoder.beyond(limits, message, route, now)?;
+            let message = self.shared.encoder.content.message(message);
+            let fault = self.shared.encoder.beyond(limits, &message, route, now)?;
             Some((*position, fault))
         };
         self.pending.iter().filter_map(fault_of).collect()
@@ -228,7 +229,8 @@ impl<'a> Request<'a> {
             ticket.report(Err(Code::InvalidArgument));
             return false;
         };
-        producer.send(self.shared.encoder.record(message, route, ticket, scratch))
+        let message = self.shared.encoder.content.message(message);
+        producer.send(self.shared.encoder.record(&message, route, ticket, scratch))
     }
 
     /// Queues the records of these positions.

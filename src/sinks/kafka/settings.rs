@@ -16,7 +16,7 @@ use crate::base::value::{ByteSize, Checks, Password, SecretText};
 use crate::delivery::{BoxFuture, Sink};
 use crate::disposition::{PartialOutages, Refusal};
 use crate::message::envelope::{Envelope, SourceNames};
-use crate::message::record::{FieldPath, Record, Template};
+use crate::message::record::{BrokerRecord, FieldPath, Record, Template};
 use crate::sinks::kit::oauth::OAuth2Settings;
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, Shorthand, SinkSettings};
@@ -51,6 +51,8 @@ pub struct KafkaSettings {
     /// The timestamp of a record: when jetsink sent it, or when the stream stored the message.
     /// Kafka's retention counts from this time.
     pub(super) timestamp: RecordTimestamp,
+    /// With `raw`, the string that a transform computes is published without quotes.
+    pub(super) record: BrokerRecord,
     /// Forward headers, except credentials and commands to nats-server.
     pub(super) forward_headers: bool,
     /// Additional headers not to forward.
@@ -132,6 +134,7 @@ impl Default for KafkaSettings {
             optional_key: false,
             tombstones: false,
             timestamp: RecordTimestamp::Sent,
+            record: BrokerRecord::default(),
             forward_headers: true,
             omit_headers: Vec::new(),
             keep_headers: Vec::new(),

@@ -38,11 +38,12 @@ use crate::base::reason::ReasonCode;
 use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
 use crate::disposition::{Destination, Fault, Refusal};
 use crate::message::envelope::SourceNames;
-use crate::message::record::Record;
+use crate::message::record::{BrokerRecord, Record};
 use crate::sinks::kit::driver::{self, Call, Grouping, Writer};
 
 struct MqttSink {
     topics: Topics,
+    record: BrokerRecord,
     session: Arc<Mutex<Session>>,
     facts: watch::Receiver<BrokerFacts>,
     keep_alive: AbortOnDropHandle<()>,
@@ -65,6 +66,7 @@ impl MqttSink {
         )));
         Ok(Self {
             topics,
+            record: settings.record,
             session,
             facts,
             keep_alive,
@@ -141,7 +143,11 @@ impl Writer for MqttSink {
         Box::pin(async move {
             let session = &mut *self.session.lock().await;
             let copies = session.copies.besides(call.messages(), &session.suspects);
-            Publishing::new(session, call, topics, &copies).run().await
+            let records = call.messages().iter();
+            let messages: Vec<_> = records.map(|record| self.record.message(record)).collect();
+            Publishing::new(session, call, &messages, topics, &copies)
+                .run()
+                .await
         })
     }
 }

@@ -2,6 +2,7 @@
 //! one at a time. One that ends the connection alone is set aside as a [suspect](super::suspects), and tried again between the
 //! other messages, which serve as its witnesses.
 
+use std::borrow::Cow;
 use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 
@@ -56,13 +57,14 @@ impl<'a> Publishing<'a> {
     pub(super) fn new(
         session: &'a mut Session,
         call: &'a Call<'a>,
+        messages: &'a [Cow<'a, Envelope>],
         topics: &'a [String],
         copies: &'a [Arc<SuspectCopy>],
     ) -> Self {
         let topics = topics.get(call.positions()).unwrap_or_default();
         let of_call = topics
             .iter()
-            .zip(call.messages())
+            .zip(messages)
             .map(|(topic, envelope)| Message { topic, envelope });
         let of_copies = copies.iter().map(|copy| Message {
             topic: &copy.topic,

@@ -18,7 +18,7 @@ use crate::delivery::{BoxFuture, Sink};
 use crate::diagnostics::{Code, Finding};
 use crate::disposition::{PartialOutages, Refusal};
 use crate::message::envelope::{Envelope, SourceNames};
-use crate::message::record::{Record, Template};
+use crate::message::record::{BrokerRecord, Record, Template};
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
 use crate::sinks::{
@@ -54,6 +54,8 @@ pub struct MqttSettings {
     /// Example: `"1h"`.
     #[schemars(with = "ConfigDuration")]
     pub expiry: Option<ConfigDuration>,
+    /// With `raw`, the string that a transform computes is published without quotes.
+    pub(super) record: BrokerRecord,
     /// Forward headers as user properties, except credentials and commands to nats-server. MQTT 5
     /// only.
     pub forward_headers: bool,
@@ -115,6 +117,7 @@ impl Default for MqttSettings {
             retain: false,
             delete_retained: false,
             expiry: None,
+            record: BrokerRecord::default(),
             forward_headers: true,
             omit_headers: Vec::new(),
             keep_headers: Vec::new(),

@@ -11,7 +11,7 @@ use crate::disposition::Refusal;
 use crate::message::envelope::{
     COPY_ID, Envelope, Headers, ORIGIN_HEADERS, ORIGINAL_ID_HEADER, Origin, is_command,
 };
-use crate::message::record::{Record, Template};
+use crate::message::record::{BrokerRecord, Record, Template};
 
 /// How many nats sinks the message has passed.
 const COPIES: &str = "Jetsink-Copies";
@@ -39,7 +39,7 @@ impl<'a> Copies<'a> {
 
     /// # Errors
     /// No stream could ever store the copy, or the message goes round.
-    pub(super) fn copy(self, record: &Record) -> Result<Copy, Refusal> {
+    pub(super) fn copy(self, record: &Record, content: BrokerRecord) -> Result<Copy, Refusal> {
         let subject = self.subject_of(record).map_err(refusal)?;
         let copies = copies(record);
         if copies >= MOST_COPIES {
@@ -49,10 +49,11 @@ impl<'a> Copies<'a> {
                 self.stream, record.source.stream
             )));
         }
+        let message = content.message(record);
         Ok(Copy {
             subject,
-            headers: headers(record, copies + 1, Origin::of(&record.headers)),
-            body: record.payload.clone(),
+            headers: headers(&message, copies + 1, Origin::of(&record.headers)),
+            body: message.payload.clone(),
         })
     }
 
@@ -165,7 +166,7 @@ mod tests {
     fn copy(template: &str, envelope: &Envelope) -> Result<Copy, String> {
         let template = Template::parse(template).unwrap();
         Copies::new(&template, "ARCHIVE")
-            .copy(&Record::new(envelope.clone()))
+            .copy(&Record::new(envelope.clone()), BrokerRecord::Payload)
             .map_err(|refusal| refusal.detail)
     }
 

@@ -24,7 +24,7 @@ use self::copy::{Copies, Copy, refusal};
 use self::target::Target;
 use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
 use crate::disposition::{Destination, Fault, Refusal};
-use crate::message::record::{Record, Template};
+use crate::message::record::{BrokerRecord, Record, Template};
 use crate::nats::{
     Answer, ApiError, Connection, LastTrouble, NatsError, Refused, Requests, SendError, Stored,
     Ticket,
@@ -49,6 +49,7 @@ pub struct NatsSink {
     connection: Connection,
     trouble: Arc<LastTrouble>,
     subject: Template,
+    record: BrokerRecord,
     /// Matches every subject of the copies.
     pattern: String,
     stream: String,
@@ -62,6 +63,7 @@ impl NatsSink {
             connection,
             trouble,
             subject: settings.subject.clone(),
+            record: settings.record,
             pattern: settings.pattern(),
             stream: settings.stream.clone(),
             target: Mutex::default(),
@@ -241,7 +243,7 @@ impl Writer for Publisher<'_> {
     }
 
     fn encode(&self, copies: &mut Self::Request, record: &Record) -> Result<Destination, Refusal> {
-        copies.push(Copies::new(&self.0.subject, &self.0.stream).copy(record)?);
+        copies.push(Copies::new(&self.0.subject, &self.0.stream).copy(record, self.0.record)?);
         Ok(Destination::default())
     }
 

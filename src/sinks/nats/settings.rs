@@ -17,7 +17,7 @@ use crate::delivery::{BoxFuture, Sink};
 use crate::diagnostics::{Code, Finding};
 use crate::disposition::Refusal;
 use crate::message::envelope::{Envelope, SourceNames};
-use crate::message::record::{Record, Template};
+use crate::message::record::{BrokerRecord, Record, Template};
 use crate::nats::{
     Connection, ConnectionSettings, JetStreamApi, LastTrouble, NatsError, SignIn, TlsSettings,
     apply_context, apply_urls,
@@ -35,6 +35,8 @@ pub struct NatsSettings {
     #[serde(skip_serializing_if = "String::is_empty")]
     #[schemars(with = "Name")]
     pub stream: String,
+    /// With `raw`, the string that a transform computes is published without quotes.
+    pub(super) record: BrokerRecord,
     /// The servers to publish to, if not those of `nats.servers`, such as `tls://hub.example:4222`.
     #[schemars(with = "Vec<Server>")]
     pub servers: Vec<String>,
@@ -217,7 +219,7 @@ impl SinkSettings for NatsSettings {
 
     fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {
         Copies::new(&self.subject, &self.stream)
-            .copy(&Record::new(envelope.clone()))
+            .copy(&Record::new(envelope.clone()), self.record)
             .err()
     }
 

@@ -17,6 +17,7 @@ use tracing::warn;
 
 use super::error::{fault, is_archived};
 use super::name::{Name, StreamTag};
+use super::text_index;
 use crate::base::clock::Timestamp;
 use crate::disposition::Fault;
 use crate::message::envelope::Identity;
@@ -276,13 +277,18 @@ async fn download(store: &dyn ObjectStore, object: &Path) -> Result<Vec<Entry>, 
             fault(&error)
         }
     };
-    let bytes = store
-        .get(object)
-        .await
-        .map_err(failed)?
-        .bytes()
-        .await
-        .map_err(failed)?;
+    let index = text_index::of_object(object);
+    let response = match store.get(index.as_ref().unwrap_or(object)).await {
+        Err(Error::NotFound { .. }) if index.is_some() => {
+            warn!(%object, "the index of a text object is missing, so jetsink may store its messages twice");
+            return Ok(Vec::new());
+        }
+        response => response.map_err(failed)?,
+    };
+    let bytes = response.bytes().await.map_err(failed)?;
+    if index.is_some() {
+        return text_index::decode(&bytes).map_err(|_| unreadable("its index is damaged"));
+    }
     let format = object.filename().and_then(FileFormat::of_batch).ok_or_else(|| {
     Fault::sink_down(format!(
         "object {object} has an unknown format: it was made by a newer jetsink, or renamed; \

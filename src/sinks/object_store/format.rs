@@ -44,7 +44,7 @@ impl Format {
 
 /// What all objects of a sink share.
 pub(super) enum Encoding {
-    Lines(Format, PayloadMode),
+    Lines(Format, RecordContent, PayloadMode),
     Parquet(Arc<ObjectEncoder>),
 }
 
@@ -53,7 +53,7 @@ impl Encoding {
         match settings.format {
             Format::Parquet => Self::Parquet(Arc::new(ObjectEncoder::new(settings))),
             format @ (Format::Ndjson | Format::NdjsonGzip | Format::NdjsonZstd) => {
-                Self::Lines(format, settings.payload_mode)
+                Self::Lines(format, settings.record, settings.payload_mode)
             }
         }
     }
@@ -62,13 +62,13 @@ impl Encoding {
     pub(super) fn object<'a>(&self, messages: impl Iterator<Item = &'a Record>) -> Object {
         match self {
             Self::Parquet(encoder) => Object::Columns(Box::new(Columns::new(encoder))),
-            Self::Lines(format, payload_mode) => {
+            Self::Lines(format, record, payload_mode) => {
                 let bytes = messages
                     .map(|message| message.weight() + BYTES_PER_RECORD)
                     .sum();
                 Object::Lines {
                     lines: Vec::with_capacity(bytes),
-                    encoder: Box::new(RecordEncoder::new(RecordContent::Full, *payload_mode)),
+                    encoder: Box::new(RecordEncoder::new(*record, *payload_mode)),
                     format: *format,
                 }
             }

@@ -18,6 +18,7 @@ mod store;
 mod stored_types;
 #[cfg(test)]
 mod tests;
+mod text_index;
 mod trial;
 mod value_column;
 pub(super) mod whole_records;

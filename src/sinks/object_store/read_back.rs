@@ -12,7 +12,7 @@ use super::name::Name;
 use super::store::Store;
 use crate::delivery::BoxFuture;
 use crate::message::envelope::Identity;
-use crate::sinks::kit::format::FileFormat;
+use crate::sinks::kit::format::{FileFormat, TEXT_IS_NOT_READ, is_text};
 use crate::sinks::{ReadBack, ReadBackError, ReadScope, RecordVisitor};
 
 /// The size of the objects in flight, in MiB. A larger object is read alone.
@@ -74,6 +74,12 @@ impl BucketReader {
         let (first, last) = scope.sequences.clone().into_inner();
         let content = match (Name::parse(file_name), FileFormat::of_batch(file_name)) {
             (Some(name), _) if !name.overlaps(first, last) => Content::default(),
+            (Some(_), None) if is_text(file_name) => {
+                let object = &object.location;
+                return Err(ReadBackError::Refused(format!(
+                    "object {object} {TEXT_IS_NOT_READ}, so its messages cannot be audited"
+                )));
+            }
             (Some(_), None) => Content::unread("was not read: its extension is unknown"),
             (None, None) => Content::default(),
             (None, Some(_)) if object.size > LARGEST_FOREIGN_BYTES => {

@@ -24,7 +24,7 @@ use crate::delivery::{BoxFuture, Order, Sink};
 use crate::disposition::{Fault, PartialOutages, Refusal};
 use crate::jetstream::preflight::DestinationHistory;
 use crate::message::envelope::{Envelope, SourceNames};
-use crate::message::record::{PayloadMode, Record};
+use crate::message::record::{PayloadMode, Record, RecordContent};
 use crate::sinks::kit::bucket::{AccessKey, AccessKeyId, SecretAccessKey};
 use crate::sinks::kit::parquet::BUILTIN_COLUMNS;
 use crate::sinks::kit::tls::TlsFiles;
@@ -68,6 +68,9 @@ pub struct ObjectStoreSettings {
     pub(super) url_source: UrlSource,
     /// The format of the objects, which is also their extension.
     pub format: Format,
+    /// What is written for a message: the `full` record, or the `raw` bytes of the payload as a
+    /// line. Objects of raw payloads have `txt` instead of `ndjson` in their extension.
+    pub(in crate::sinks) record: RecordContent,
     /// How objects are spread over folders: `none`, `subject`, `day`, or a template such as
     /// `{tokens[1]}/{timestamp:%Y-%m-%d}`.
     pub partition: Partition,
@@ -127,6 +130,7 @@ impl Default for ObjectStoreSettings {
             url: Url::default(),
             url_source: UrlSource::default(),
             format: Format::default(),
+            record: RecordContent::Full,
             partition: Partition::parse(HOURS).unwrap_or_default(),
             endpoint: None,
             region: None,
@@ -159,6 +163,26 @@ impl ObjectStoreSettings {
             });
         }
         Ok(folder)
+    }
+
+    fn check_record(&self, checks: &mut Checks<'_>) {
+        match self.record {
+            RecordContent::Full => {}
+            RecordContent::Payload => checks.refuse(
+                "record",
+                "cannot be \"payload\" in a bucket",
+                "write \"raw\" to store only the payloads",
+            ),
+            RecordContent::Raw => {
+                checks.require(
+                    self.format != Format::Parquet,
+                    &["record", "format"],
+                    "Parquet has columns, and no raw lines",
+                    "remove one of these keys",
+                );
+                checks.needs_bodies("record", "sink.object_store.record = \"full\"");
+            }
+        }
     }
 
     /// Tools for tables take a folder such as `subject=…` for a column, which then collides with the one in the objects.
@@ -304,6 +328,7 @@ impl SinkSettings for ObjectStoreSettings {
             "applies only to Parquet objects",
             "set format = \"parquet\"",
         );
+        self.check_record(checks);
         self.partition.check(checks);
         self.warn_of_hidden_columns(checks);
     }
@@ -409,6 +434,13 @@ impl SinkSettings for ObjectStoreSettings {
     }
 
     fn read_back(&self, source: &SourceNames) -> Result<Box<dyn ReadBack>, ReadBackError> {
+        if self.record == RecordContent::Raw {
+            return Err(ReadBackError::Refused(
+                "with sink.object_store.record = \"raw\" a line does not identify its message, so \
+                 these objects cannot be audited"
+                    .into(),
+            ));
+        }
         let store = self
             .with_current_url()
             .and_then(|settings| Store::open(&settings));

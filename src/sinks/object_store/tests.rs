@@ -121,6 +121,25 @@ async fn another_daemon_finds_what_is_there_whatever_its_batches_are() {
 }
 
 #[tokio::test]
+async fn another_daemon_finds_the_messages_of_a_text_object_in_its_index() {
+    let store = Arc::new(InMemory::new());
+    let settings = "record = \"raw\"\nformat = \"ndjson\"";
+    for batch in [messages([1, 3]), messages(1..=4)] {
+        assert_eq!(write_now(&bucket(&store, settings), batch).await, []);
+    }
+    let mut text = Vec::new();
+    let mut listed = store.list(None);
+    while let Some(object) = listed.next().await {
+        let path = object.unwrap().location;
+        if path.extension() == Some("txt") {
+            text.extend(store.get(&path).await.unwrap().bytes().await.unwrap());
+        }
+    }
+    let lines = [1, 3, 2, 4].map(|sequence| [&*message(sequence).payload, b"\n"].concat());
+    assert_eq!(text, lines.concat());
+}
+
+#[tokio::test]
 async fn stored_messages_are_counted_in_every_kind_of_folder() {
     let always = || Timestamp(0)..=Timestamp(i64::MAX);
     for settings in [

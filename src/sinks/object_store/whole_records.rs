@@ -14,7 +14,9 @@ use super::name::Name;
 use super::store::Store;
 use crate::base::clock::Timestamp;
 use crate::sinks::ReadBackError;
-use crate::sinks::kit::format::{ArchiveScope, ArchiveVisitor, Data, FileFormat, refuse_iceberg};
+use crate::sinks::kit::format::{
+    ArchiveScope, ArchiveVisitor, Data, FileFormat, TEXT_IS_NOT_READ, is_text, refuse_iceberg,
+};
 
 /// A larger object is downloaded into a temporary file.
 const MAX_BYTES_IN_MEMORY: u64 = 4 << 20;
@@ -112,6 +114,7 @@ async fn download(client: &dyn ObjectStore, object: &ObjectMeta) -> Result<Conte
     refuse_iceberg(file_name)?;
     let Some(format) = FileFormat::of(file_name) else {
         return Ok(match Name::parse(file_name) {
+            Some(_) if is_text(file_name) => Content::Unread(TEXT_IS_NOT_READ),
             Some(_) => Content::Unread("was not read: its extension is unknown"),
             None => Content::Foreign,
         });

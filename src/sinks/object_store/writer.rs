@@ -13,10 +13,11 @@ use super::dedup::{Content, Wanted};
 use super::format::{Encoding, Object};
 use super::name::Name;
 use super::settings::ObjectStoreSettings;
+use super::text_index;
 use crate::delivery::{BoxFuture, WriteBatch};
 use crate::disposition::{Destination, Fault, Refusal};
 use crate::message::envelope::Identity;
-use crate::message::record::Record;
+use crate::message::record::{Record, RecordContent};
 use crate::sinks::kit::driver::{Call, Grouping, Writer};
 
 /// Uploads at the same time, over all batches.
@@ -78,9 +79,17 @@ impl<'a> BatchWriter<'a> {
             .unwrap_or_else(|error| Err(error.to_string()));
         let bytes = bytes.map_err(|error| cannot_encode(&error))?;
         let store = &self.bucket.store;
-        let path = store
-            .folder(&upload.folder)
-            .join(format!("{name}.{}", self.settings.format.extension()));
+        let folder = store.folder(&upload.folder);
+        let mut file_name = format!("{name}.{}", self.settings.format.extension());
+        if self.settings.record == RecordContent::Raw {
+            file_name = file_name.replace(".ndjson", ".txt");
+            let index =
+                text_index::encode(&messages).map_err(|error| cannot_encode(&error.to_string()))?;
+            store
+                .put(&text_index::path(folder.clone(), name), index.into())
+                .await?;
+        }
+        let path = folder.join(file_name);
         #[cfg(feature = "testing")]
         crate::base::failpoint::hit("object_store.before_upload");
         store.put(&path, bytes.into()).await?;

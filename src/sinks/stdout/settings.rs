@@ -17,8 +17,8 @@ use crate::sinks::{OpenError, Shorthand, SinkSettings};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct StdoutSettings {
-    /// What is written for a message: the `full` record with subject, headers and payload, or only
-    /// the `payload`. See docs/reference/formats.md#records.
+    /// What is written for a message: the `full` record with subject, headers and payload, only the
+    /// `payload`, or its `raw` bytes, as for lines of text. See docs/reference/formats.md#records.
     pub record: RecordContent,
     /// How a full record holds the payload. See docs/reference/formats.md#payloads.
     pub payload_mode: PayloadMode,
@@ -26,7 +26,7 @@ pub struct StdoutSettings {
 
 impl SinkSettings for StdoutSettings {
     fn check_values(&mut self, checks: &mut Checks<'_>) {
-        if self.record == RecordContent::Payload {
+        if self.record != RecordContent::Full {
             checks.needs_bodies("record", "record = \"full\"");
         }
     }

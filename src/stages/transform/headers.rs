@@ -10,6 +10,7 @@ use crate::base::json;
 use crate::base::value::Checks;
 use crate::message::envelope::Headers;
 use crate::message::expression::Expression;
+use crate::message::record::MEDIA_TYPES;
 
 /// A rule must not remove or forge it, since it marks the deletes of a key-value bucket.
 pub(super) const KV_OPERATION: &str = "KV-Operation";
@@ -24,8 +25,6 @@ const OF_THE_BYTES: [&str; 5] = [
     "Repr-Digest",
     "Digest",
 ];
-/// The second is that of CloudEvents.
-const MEDIA_TYPES: [&str; 2] = ["Content-Type", "ce-datacontenttype"];
 
 /// One entry of `set_headers`.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -11,7 +11,7 @@ use crate::sinks::file::index::Header;
 use crate::sinks::file::lines::{Lines, whole_lines_end};
 use crate::sinks::file::recovery::Repair;
 use crate::sinks::file::recovery::orphans::put_file_aside;
-use crate::sinks::file::segment::give_final_name;
+use crate::sinks::file::segment::{give_final_name, stem_of};
 use crate::sinks::kit::disk::{FileFailure, Folder};
 
 /// The indexes of a directory.
@@ -49,10 +49,7 @@ impl Repair<'_> {
         forget: bool,
     ) -> Result<(), FileFailure> {
         for name in folder.finished_files()? {
-            let stem = match (
-                name.strip_suffix(".ndjson.open"),
-                name.strip_suffix(".ndjson"),
-            ) {
+            let stem = match (name.strip_suffix(".open").and_then(stem_of), stem_of(&name)) {
                 (Some(stem), _) => stem,
                 // Only if the index is damaged. A closed segment without any index is old, and jetsink has forgotten its
                 // messages.

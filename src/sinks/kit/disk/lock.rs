@@ -16,7 +16,6 @@ use super::folder::Folder;
 use super::name::STATE_FOLDER;
 use super::{Directory, Layout};
 use crate::message::envelope::SourceNames;
-use crate::message::record::RecordContent;
 use crate::sinks::OpenError;
 
 const NAME: &str = "lock";
@@ -43,10 +42,6 @@ pub(in crate::sinks) struct Owner {
 
 impl Owner {
     pub(in crate::sinks) fn new(source: &SourceNames, directory: &Directory) -> Self {
-        let record = match directory.record {
-            RecordContent::Full => "full",
-            RecordContent::Payload => "payload",
-        };
         let layout = match directory.layout {
             Layout::Segments => "segments",
             Layout::OneFilePerMessage => "one_file_per_message",
@@ -54,15 +49,20 @@ impl Owner {
         Self {
             stream: source.stream.clone(),
             consumer: source.consumer.clone(),
-            record: record.into(),
+            record: directory.record.as_str().into(),
             layout: layout.into(),
         }
     }
 
     fn refuses(&self, own: &Self, base: &Folder) -> OpenError {
+        let hint = if self.record == own.record || self.record == "full" {
+            ""
+        } else {
+            ". Its files have only payloads, and no records for an audit or a restore"
+        };
         let (directory, owner, own) = (base.path().display(), self.describe(), own.describe());
         let text = format!(
-            "{directory} belongs to {owner}; this pipeline is {own}; give this sink a directory of its own"
+            "{directory} belongs to {owner}; this pipeline is {own}; give this sink a directory of its own{hint}"
         );
         OpenError::Refused(text.into())
     }

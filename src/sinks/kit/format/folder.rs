@@ -5,7 +5,9 @@ use std::io::{self};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::{ArchiveVisitor, Data, Encoding, FileFormat, refuse_iceberg};
+use super::{
+    ArchiveVisitor, Data, Encoding, FileFormat, TEXT_IS_NOT_READ, is_text, refuse_iceberg,
+};
 use crate::message::envelope::SourceNames;
 use crate::sinks::ReadBackError;
 use crate::sinks::kit::disk::Directory;
@@ -93,6 +95,13 @@ fn read_folder(folder: &Path, visitor: &mut dyn ArchiveVisitor) -> Result<(), Re
             .any(|(extension, _)| name.ends_with(extension));
         match FileFormat::of(name) {
             Some(format) if !is_segment => read_listed(&folder.join(name), format, visitor),
+            None if is_text(name) => {
+                visitor.skipped(format!(
+                    "{} {TEXT_IS_NOT_READ}",
+                    folder.join(name).display()
+                ));
+                Ok(())
+            }
             None if !name.contains(".ndjson.") => {
                 visitor.skipped(format!(
                     "{} is not read: its name is not that of records",

@@ -174,6 +174,16 @@ fn unreadable(error: &dyn std::error::Error) -> String {
     format!("cannot be read: {error}")
 }
 
+/// Why a file that jetsink has written with `record = "raw"` is not read, as the end of a sentence.
+pub(in crate::sinks) const TEXT_IS_NOT_READ: &str =
+    "is not read: text files have no sequences, subjects or headers";
+
+/// Whether a name is that of a text file, compressed or not.
+pub(in crate::sinks) fn is_text(file_name: &str) -> bool {
+    let (stem, _) = Encoding::split(file_name);
+    stem.trim_end_matches(".open").ends_with(".txt")
+}
+
 /// Refuses the metadata of an Iceberg table. Its data files include those that were replaced or
 /// never committed.
 pub(in crate::sinks) fn refuse_iceberg(file_name: &str) -> Result<(), ReadBackError> {

@@ -118,6 +118,7 @@ impl Rule {
             return Ok(Effect::Unchanged);
         }
         Ok(Effect::Changed(Box::new(Content {
+            is_computed: payload.is_some() && self.settings.payload.is_some(),
             headers,
             payload,
             unknown_fields,
