@@ -14,6 +14,7 @@
 //! | `input` | bounded reads of the files that a user names |
 //! | `pipeline_name` | the pipeline for which a thread works, for log lines |
 //! | `closed_set`, `text` | enums with stable names; plurals, UUIDs and similar names |
+//! | `tls` | verifies the certificate of a server |
 //! | `terminal` | colour and wrapped lines |
 //! | `failpoint` | crash points, in test builds only |
 
@@ -34,4 +35,5 @@ pub mod subject;
 pub(crate) mod terminal;
 pub(crate) mod text;
 pub(crate) mod time;
+pub(crate) mod tls;
 pub mod value;

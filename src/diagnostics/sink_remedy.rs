@@ -2,10 +2,11 @@
 //! affects advice, never what happens to a message.
 
 use super::NotReady;
+use crate::base::tls::VERSION_1_REMEDY;
 
 /// Words of the operating system or of a server, in lower case, and the remedy for a sink that
 /// reports them. The first match applies.
-const SINK_CAUSES: [(&[&str], &str); 8] = [
+const SINK_CAUSES: [(&[&str], &str); 11] = [
     (
         &["no space left", "disk quota exceeded", "disk is full"],
         "Free some space on the disk that the sink writes to, or enlarge the disk.",
@@ -25,6 +26,15 @@ const SINK_CAUSES: [(&[&str], &str); 8] = [
     (
         &["no route to host", "network is unreachable"],
         "Check the address in [sink], and the network and firewalls on the way to that server.",
+    ),
+    (&["unsupportedcertversion"], VERSION_1_REMEDY),
+    (
+        &["ca:false"],
+        "Give the server a certificate that is not marked as a CA.",
+    ),
+    (
+        &["causedasendentity"],
+        "The server's certificate is self-signed. Set the sink's ca_file to that certificate, which must have the host name in subjectAltName.",
     ),
     (
         &["invalid peer certificate"],

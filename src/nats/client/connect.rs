@@ -22,7 +22,7 @@ use crate::nats::client::connect_error::{Rounds, authentication_key, explained, 
 use crate::nats::client::denied::Denied;
 use crate::nats::client::link::Link;
 use crate::nats::client::reconnect::ReconnectDelay;
-use crate::nats::client::tls_files;
+use crate::nats::client::{self_signed, tls_files};
 use crate::nats::error::{ApiError, NatsError};
 use crate::nats::settings::ConnectionSettings;
 use crate::nats::streams::leaf::LeafReads;
@@ -133,7 +133,10 @@ impl Connection {
             rounds: Arc::new(Rounds::new(settings.clone(), Arc::clone(&observer))),
             last_word: Mutex::default(),
         };
-        let options = options(settings, events);
+        let mut options = options(settings, events);
+        if let Some(config) = self_signed::client_config(&settings.tls, &addresses) {
+            options = options.tls_client_config(config);
+        }
         let client = Box::pin(options.connect(addresses))
             .await
             .map_err(|error| {

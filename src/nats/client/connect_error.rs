@@ -9,7 +9,9 @@ use tracing::warn;
 
 use crate::base::clock::{Clock as _, SystemClock};
 use crate::base::secret::{SecretSource, server_url};
+use crate::base::tls::VERSION_1_REMEDY;
 use crate::diagnostics::NotReady;
+use crate::diagnostics::sink_remedy::as_clause;
 use crate::nats::client::authentication;
 use crate::nats::client::connect::Observer;
 use crate::nats::settings::{ConnectionSettings, JetStreamApi, SignIn};
@@ -62,6 +64,11 @@ fn remedy(text: &str, settings: &ConnectionSettings) -> Option<String> {
             ));
         }
         "no CA of this machine's store has signed the server's certificate; set nats.tls.ca_file to the server's CA"
+    } else if says(&["unsupportedcertversion"]) {
+        return Some(as_clause(VERSION_1_REMEDY));
+    } else if says(&["causedasendentity"]) {
+        "the server's certificate is self-signed; set nats.tls.ca_file to that certificate, which must \
+         have the server's name in subjectAltName"
     } else if says(&["certificate expired"]) {
         "the server's certificate has expired; renew it"
     } else if says(&["is not valid for"]) {

@@ -11,5 +11,6 @@ pub(super) mod link;
 mod placeholder;
 mod reconnect;
 pub(super) mod requests;
+mod self_signed;
 pub(super) mod settings;
 mod tls_files;

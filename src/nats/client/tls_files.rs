@@ -11,6 +11,7 @@ use zeroize::Zeroizing;
 
 use crate::base::input::{CERTIFICATES, Input, InputError};
 use crate::base::secret::SecretSource;
+use crate::base::tls::client_certificate_fault;
 use crate::nats::error::NatsError;
 use crate::nats::settings::TlsSettings;
 
@@ -23,19 +24,29 @@ pub(super) fn check(tls: &TlsSettings) -> Result<(), NatsError> {
         certificates("nats.tls.ca_file", file)?;
     }
     if let Some((certificate, key)) = &tls.client_certificate {
-        let own = certificates("nats.tls.certificate_file", certificate)?;
-        let bytes = read("nats.tls.key_file", key)?;
-        let key_is = |fault: &str| wrong("nats.tls.key_file", key, fault);
-        let secret = PrivateKeyDer::from_pem_slice(&bytes)
-            .map_err(|_| key_is("holds no private key (PEM, without a password)"))?;
-        CertifiedKey::from_der(own, secret, &aws_lc_rs::default_provider()).map_err(|_| {
-            key_is("is not the key of the certificate in nats.tls.certificate_file")
-        })?;
+        identity(certificate, key)?;
     }
     Ok(())
 }
 
-fn certificates(name: &str, file: &Path) -> Result<Vec<CertificateDer<'static>>, NatsError> {
+pub(super) fn identity(certificate: &Path, key: &Path) -> Result<CertifiedKey, NatsError> {
+    let chain = certificates("nats.tls.certificate_file", certificate)?;
+    let bytes = read("nats.tls.key_file", key)?;
+    let key_is = |fault: &str| wrong("nats.tls.key_file", key, fault);
+    let secret = PrivateKeyDer::from_pem_slice(&bytes)
+        .map_err(|_| key_is("holds no private key (PEM, without a password)"))?;
+    CertifiedKey::from_der(chain, secret, &aws_lc_rs::default_provider()).map_err(|error| {
+        match client_certificate_fault(&error) {
+            Some(fault) => wrong("nats.tls.certificate_file", certificate, &fault),
+            None => key_is("is not the key of the certificate in nats.tls.certificate_file"),
+        }
+    })
+}
+
+pub(super) fn certificates(
+    name: &str,
+    file: &Path,
+) -> Result<Vec<CertificateDer<'static>>, NatsError> {
     let bytes = read(name, file)?;
     let found = CertificateDer::pem_slice_iter(&bytes).collect::<Result<Vec<_>, _>>();
     found

@@ -2,28 +2,23 @@
 
 #![cfg_attr(
     not(feature = "postgres"),
-    allow(
-        dead_code,
-        reason = "only PostgreSQL accepts less than the host's own certificate"
-    )
+    allow(dead_code, reason = "the sinks use different checks of the files")
 )]
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use rustls::client::WebPkiServerVerifier;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, aws_lc_rs, verify_tls12_signature, verify_tls13_signature};
+use rustls::ClientConfig;
+use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
-};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::base::input::{CERTIFICATES, Input};
 use crate::base::secret::SecretSource;
+pub(in crate::sinks) use crate::base::tls::VerifyMode;
+use crate::base::tls::{Verifier, client_certificate_fault};
 use crate::base::value::{Checks, FilePath};
 
 /// The files for TLS. Put this into the settings of a sink with `#[serde(flatten)]`.
@@ -40,17 +35,6 @@ pub struct TlsFiles {
     /// The private key (PEM) of the client certificate. Example: `"/etc/jetsink/client-key.pem"`.
     #[schemars(with = "FilePath")]
     pub key_file: Option<PathBuf>,
-}
-
-/// What the certificate of the server must prove.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::sinks) enum VerifyMode {
-    /// Its host name and its CA.
-    Host,
-    /// Its CA.
-    Authority,
-    /// Nothing. The connection is encrypted, and the server can be anyone.
-    Nothing,
 }
 
 impl TlsFiles {
@@ -124,24 +108,18 @@ impl TlsFiles {
             let found = found.ok().filter(|found| !found.is_empty());
             found.ok_or_else(|| wrong(key, file, "holds no certificate (PEM)"))
         };
-        let mut roots = RootCertStore::empty();
         let trusted = match &self.ca_file {
             Some(file) => certificates("ca_file", file)?,
+            None if proof == VerifyMode::Nothing => Vec::new(),
             None => rustls_native_certs::load_native_certs().certs,
         };
-        let (_trusted, _unreadable) = roots.add_parsable_certificates(trusted.iter().cloned());
         let provider = Arc::new(aws_lc_rs::default_provider());
-        let client = ClientConfig::builder_with_provider(Arc::clone(&provider))
+        let client = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .map_err(|error| error.to_string())?;
-        let client = if proof == VerifyMode::Host {
-            client.with_root_certificates(roots)
-        } else {
-            let verifier = Lenient::new(proof, roots, trusted, provider)?;
-            client
-                .dangerous()
-                .with_custom_certificate_verifier(Arc::new(verifier))
-        };
+        let client = client
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(Verifier::new(proof, trusted)));
         let (Some(certificate), Some(key)) = (&self.certificate_file, &self.key_file) else {
             return Ok(client.with_no_client_auth());
         };
@@ -156,7 +134,11 @@ impl TlsFiles {
                 "holds no private key (PEM, without a password)",
             )
         })?;
-        client.with_client_auth_cert(own, secret).map_err(|_| {
+        client.with_client_auth_cert(own, secret).map_err(|error| {
+            if let Some(fault) = client_certificate_fault(&error) {
+                return wrong("certificate_file", certificate, &fault);
+            }
+
             wrong(
                 "key_file",
                 key,
@@ -170,96 +152,5 @@ impl TlsFiles {
 impl std::fmt::Debug for TlsFiles {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         formatter.debug_struct("TlsFiles").finish_non_exhaustive()
-    }
-}
-
-/// Accepts certificates that prove less than the name of the host.
-#[derive(Debug)]
-struct Lenient {
-    /// `None`: every certificate is accepted.
-    authorities: Option<Arc<WebPkiServerVerifier>>,
-    /// The certificates of the authorities.
-    trusted: Vec<CertificateDer<'static>>,
-    provider: Arc<CryptoProvider>,
-}
-
-impl Lenient {
-    fn new(
-        proof: VerifyMode,
-        roots: RootCertStore,
-        trusted: Vec<CertificateDer<'static>>,
-        provider: Arc<CryptoProvider>,
-    ) -> Result<Self, String> {
-        let authorities = (proof != VerifyMode::Nothing).then(|| {
-            WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider))
-                .build()
-        });
-        Ok(Self {
-            authorities: authorities.transpose().map_err(|error| error.to_string())?,
-            trusted,
-            provider,
-        })
-    }
-}
-
-impl ServerCertVerifier for Lenient {
-    fn verify_server_cert(
-        &self,
-        certificate: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        host: &ServerName<'_>,
-        ocsp: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        let Some(authorities) = &self.authorities else {
-            return Ok(ServerCertVerified::assertion());
-        };
-        match authorities.verify_server_cert(certificate, intermediates, host, ocsp, now) {
-            Err(Error::InvalidCertificate(
-                CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
-            )) => Ok(ServerCertVerified::assertion()),
-            // `openssl req -x509` marks a self-signed certificate as a CA. libpq accepts such a server if its certificate is itself
-            // trusted, and webpki does not. An expired one has another error.
-            Err(Error::InvalidCertificate(CertificateError::Other(_)))
-                if self.trusted.contains(certificate) =>
-            {
-                Ok(ServerCertVerified::assertion())
-            }
-            other => other,
-        }
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(
-            message,
-            certificate,
-            signature,
-            &self.provider.signature_verification_algorithms,
-        )
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(
-            message,
-            certificate,
-            signature,
-            &self.provider.signature_verification_algorithms,
-        )
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.provider
-            .signature_verification_algorithms
-            .supported_schemes()
     }
 }

@@ -274,6 +274,15 @@ pub(super) fn why_unusable(settings: &MysqlSettings, error: &Error) -> String {
             | DriverError::CleartextPluginDisabled
             | DriverError::MysqlOldPasswordDisabled,
         ) => UNSUPPORTED_AUTHENTICATION.into(),
+        Error::Io(IoError::Io(cause)) if cause.to_string().contains("UnsupportedCertVersion") => {
+            format!("the server's certificate has version 1: {cause}")
+        }
+        // The library takes no verifier of jetsink's, which would accept a trusted certificate.
+        Error::Io(IoError::Io(cause)) if cause.to_string().contains("CaUsedAsEndEntity") => {
+            "the server's certificate is marked as a CA; issue it again with openssl req -x509 \
+             -addext basicConstraints=critical,CA:FALSE, and set sink.mysql.ca_file to it"
+                .into()
+        }
         Error::Io(IoError::Io(cause)) if cause.to_string().contains("certificate") => format!(
             "{cause}; set sink.mysql.ca_file, or write ssl-mode=REQUIRED in the URL to accept any \
              certificate"

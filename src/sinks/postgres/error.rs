@@ -289,6 +289,12 @@ pub(super) fn why_unusable(settings: &PostgresSettings, error: &Error) -> String
             Some(cause) if cause.contains("does not support TLS") => {
                 "the server has no TLS; on a private network write sslmode=disable in the URL, which also overrides PGSSLMODE".into()
             }
+            Some(cause) if cause.contains("UnknownIssuer") => {
+                format!("{cause}; write sslrootcert=FILE with the server's CA in the URL, or sslmode=require to accept any certificate")
+            }
+            Some(cause) if cause.contains("UnsupportedCertVersion") => {
+                format!("the server's certificate has version 1: {cause}")
+            }
             Some(cause) => cause,
             None => error.to_string(),
         },
