@@ -12,7 +12,7 @@ use tokio_postgres::{Client, Config};
 use tokio_postgres_rustls::MakeRustlsConnect;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::error::why_unusable;
+use super::error::why_not_connected;
 use super::server::{Endpoint, Server};
 use super::ssl_mode::Variables;
 use super::{PostgresSettings, password};
@@ -71,7 +71,7 @@ pub(super) async fn connect(
                         );
                     return Ok((client, AbortOnDropHandle::new(connection)));
                 }
-                Ok(Err(error)) => causes.push(why_unusable(settings, &error)),
+                Ok(Err(error)) => causes.push(why_not_connected(settings, &attempt, &error)),
                 Err(_) => causes.push(format!(
                     "no response within {connect_timeout:?} (connect_timeout)"
                 )),

@@ -2,6 +2,7 @@
 //! values of a row, so jetsink shows none of them.
 
 use serde::Deserialize;
+use tokio_postgres::Config;
 use tokio_postgres::Error;
 use tokio_postgres::error::DbError;
 
@@ -10,6 +11,7 @@ use super::parts::PARTS;
 use super::session::InsertMethod;
 use super::stage::STAGE;
 use crate::base::reason::ReasonCode;
+use crate::base::secret::REDACTED;
 use crate::disposition::{Fault, Refusal};
 use crate::sinks::kit::table::Layout;
 use crate::sinks::kit::url::UrlSettings as _;
@@ -264,8 +266,32 @@ pub(super) fn cannot_use(settings: &PostgresSettings, error: &Error) -> Fault {
     ))
 }
 
-/// The cause in such a fault.
-pub(super) fn why_unusable(settings: &PostgresSettings, error: &Error) -> String {
+/// Why a connection attempt has failed. Poolers give one code to all their errors, so this includes
+/// the server's text. No row has been sent yet, so the text cannot quote one.
+pub(super) fn why_not_connected(
+    settings: &PostgresSettings,
+    attempt: &Config,
+    error: &Error,
+) -> String {
+    const MAX_CHARS: usize = 300;
+    let cause = why_unusable(settings, error);
+    let Some(error) = error.as_db_error() else {
+        return cause;
+    };
+    let mut text = error.message().to_owned();
+    if let Some(password) = attempt.get_password().filter(|bytes| !bytes.is_empty()) {
+        text = text.replace(&*String::from_utf8_lossy(password), REDACTED);
+    }
+    let text: String = text
+        .replace(char::is_control, " ")
+        .chars()
+        .take(MAX_CHARS)
+        .collect();
+    format!("{cause}; the server says: {text}")
+}
+
+/// The cause of an error, without the server's text.
+fn why_unusable(settings: &PostgresSettings, error: &Error) -> String {
     match error.as_db_error() {
         Some(error) => {
             let what = match error.code().code() {
