@@ -25,8 +25,8 @@ pub(super) struct Screen {
 }
 
 impl Screen {
-    /// The problems with their remedies; without problems, what was checked. `settings` is `None`
-    /// for a file that is not valid.
+    /// The problems with their remedies, and the counts of the sample. Without problems, also what
+    /// was checked. `settings` is `None` for a file that is not valid.
     pub(super) fn report(self, settings: Option<&Settings>, findings: &[Finding]) -> String {
         let deserves_line = |finding: &&Finding| {
             finding.level > Level::Info || WORTH_A_LOOK.contains(&finding.code)
@@ -34,9 +34,25 @@ impl Screen {
         let mut shown: Vec<_> = findings.iter().filter(deserves_line).collect();
         shown.sort_by_key(|finding| std::cmp::Reverse(finding.level));
         let mut text: String = shown.iter().map(|finding| self.problem(finding)).collect();
-        let has_passed = shown
+        let has_passed = shown.iter().all(|finding| {
+            finding.level == Level::Info
+                && ![Code::SinkDown, Code::SampleMismatch].contains(&finding.code)
+        });
+        for finding in findings
             .iter()
-            .all(|finding| finding.level == Level::Info && finding.code != Code::SinkDown);
+            .filter(|finding| finding.code == Code::Sample)
+        {
+            text.push_str(&self.paragraph(
+                if has_passed {
+                    Tone::Good
+                } else {
+                    Tone::Warning
+                },
+                "·",
+                &finding.seen,
+            ));
+        }
+
         if let Some(settings) = settings.filter(|_| has_passed) {
             for part in parts(settings) {
                 text.push_str(&self.paragraph(Tone::Good, "✓", &part));
@@ -99,12 +115,13 @@ mod tests {
         };
         let findings = [
             Finding::info(Code::StreamState, "7 messages"),
+            Finding::info(Code::Sample, "7 kept"),
             Finding::info(Code::SampleMismatch, "no email"),
             Finding::refusal(Code::StreamMissing, "there is no stream A", "create it"),
         ];
         assert_eq!(
             screen.report(None, &findings),
-            "✗ there is no stream A\n  (stream_missing)\n  → create it\n? no email (sample_mismatch)\n"
+            "✗ there is no stream A\n  (stream_missing)\n  → create it\n? no email (sample_mismatch)\n· 7 kept\n"
         );
     }
 }

@@ -31,7 +31,7 @@ const SAMPLE_MESSAGES: u64 = 500;
 /// With a slow link or large messages, the sample has what was read within this time.
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Samples the messages that match `filters`. Gives nothing if there is no rule or path to try.
+/// Samples the messages that match `filters`.
 pub(crate) async fn run(
     connection: &Connection,
     settings: &Settings,
@@ -39,7 +39,7 @@ pub(crate) async fn run(
     tables: RowCheck,
 ) -> Vec<Finding> {
     // The caller reports keys and schemas that cannot be read.
-    let Some(mut trial) = Trial::open(settings).ok().filter(Trial::has_work) else {
+    let Ok(mut trial) = Trial::open(settings) else {
         return Vec::new();
     };
     trial.tables = tables;
@@ -63,6 +63,9 @@ pub(crate) async fn run(
         Err(_) => format!("no message was read within {SAMPLE_TIMEOUT:?}"),
     };
     if trial.all.messages() == 0 {
+        if !trial.has_work() {
+            return Vec::new();
+        }
         let seen = format!("the rules and paths were not tried on any message: {why_none}");
         return vec![Finding::info(Code::SampleMissing, seen)];
     }
@@ -162,13 +165,9 @@ impl Trial {
         let mut counts = vec![format!("{sampled}: {}", self.all)];
         let mut doubts = Vec::new();
         for (reason, (count, detail)) in &self.rejections {
-            let text =
-                format!("{count} of {sampled} would be rejected as {reason}, such as: {detail}");
-            if *count == self.all.messages() {
-                doubts.push(text);
-            } else {
-                counts.push(text);
-            }
+            doubts.push(format!(
+                "{count} of {sampled} would be rejected as {reason}, such as: {detail}"
+            ));
         }
         for (rule, outcomes) in &self.rules {
             let rule = format!("{}: subject {}", rule.key(), rule.subject);
