@@ -61,7 +61,8 @@ impl AccountInfo {
             ),
             (
                 "max_consumers",
-                limit(limits.max_consumers),
+                // The server applies this limit to each stream, and not to their sum.
+                None,
                 self.consumers,
                 "no consumer can be created",
             ),
