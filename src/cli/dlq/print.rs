@@ -34,10 +34,10 @@ impl Layout {
     pub(super) const fn head(self) -> &'static str {
         match self {
             Self::Wide => {
-                "     SEQ  REJECTED (UTC)       STAGE         REASON                    BYTES  ORIGINAL              DURABLE         SUBJECT\n"
+                "     SEQ  REJECTED (UTC)        STAGE         REASON                     BYTES  ORIGINAL              DURABLE         SUBJECT\n"
             }
             Self::Narrow => {
-                "     SEQ  REJECTED (UTC)       REASON                  DURABLE     SUBJECT\n"
+                "     SEQ  REJECTED (UTC)        REASON                  DURABLE     SUBJECT\n"
             }
             Self::Json => "",
         }

@@ -215,7 +215,7 @@ impl Provision<'_> {
             return Ok(());
         }
         Err(DlqError::refused(format!(
-            "stream {name} exists and is left as it is; it differs:\n  {}\nchange it, or name another stream with {named_by}",
+            "stream {name} exists and is left as it is; it differs:\n  {}\n{named_by} names the stream to create, and not the source: name another stream, or change this one",
             differences.join("\n  ")
         )))
     }
