@@ -11,7 +11,7 @@
 //! | [`error`] | an error and its causes as one line |
 //! | `time` | reads the times that publishers write |
 //! | `backoff`, `log_throttle` | the delays between retries; log lines that would repeat |
-//! | `input` | bounded reads of the files that a user names |
+//! | `input`, `variable` | bounded reads of the files that a user names; environment variables |
 //! | `pipeline_name` | the pipeline for which a thread works, for log lines |
 //! | `closed_set`, `text` | enums with stable names; plurals, UUIDs and similar names |
 //! | `tls` | verifies the certificate of a server |
@@ -37,3 +37,4 @@ pub(crate) mod text;
 pub(crate) mod time;
 pub(crate) mod tls;
 pub mod value;
+pub(crate) mod variable;

@@ -7,7 +7,7 @@ use opentelemetry::trace::{
     SpanContext, SpanId, SpanKind, Status, TraceFlags, TraceId, TraceState,
 };
 use opentelemetry::{InstrumentationScope, Key, KeyValue};
-use opentelemetry_otlp::{SpanExporter, WithHttpConfig as _};
+use opentelemetry_otlp::{SpanExporter, WithExportConfig as _, WithHttpConfig as _};
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::trace::{SpanData, SpanEvents, SpanExporter as _, SpanLinks};
 use tokio::sync::mpsc;
@@ -17,31 +17,32 @@ use tracing::{info, warn};
 
 use crate::base::backoff::Rng;
 use crate::base::clock::Timestamp;
+use crate::base::variable;
 use crate::sinks::plain_client;
 use crate::telemetry::{Counter, EndedSpan, Metrics, SpanEnd, Spans};
 
-/// One of them switches traces on.
-const ENDPOINTS: [&str; 2] = [
-    "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT",
-    "OTEL_EXPORTER_OTLP_ENDPOINT",
-];
 /// The most spans in one request.
 const BATCH: usize = 512;
 /// How long a request waits for further spans.
 const LINGER: Duration = Duration::from_secs(1);
-/// A request that takes longer has failed.
-const DEADLINE: Duration = Duration::from_secs(10);
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Starts the task that sends spans. It ends when all clones of [`Spans`] are dropped. `None` if no
 /// collector is named, or if jetsink cannot use it: then only traces are missing, so jetsink warns
 /// and works without them.
 pub(super) fn start(metrics: &Metrics) -> Option<(Spans, JoinHandle<()>)> {
-    let is_set = |name: &&str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
-    let variable = ENDPOINTS.into_iter().find(|name| is_set(name))?;
+    let is = |name, expected| {
+        variable::read(name).is_some_and(|value| value.eq_ignore_ascii_case(expected))
+    };
+    if is("OTEL_SDK_DISABLED", "true") || is("OTEL_TRACES_EXPORTER", "none") {
+        return None;
+    }
+    let (variable, endpoint) = endpoint()?;
     let exporter = plain_client().and_then(|client| {
         let exporter = SpanExporter::builder()
             .with_http()
             .with_http_client(client)
+            .with_endpoint(endpoint)
             .build();
         // The error can contain the value, and a URL can contain a password.
         exporter.map_err(|_| {
@@ -71,6 +72,37 @@ pub(super) fn start(metrics: &Metrics) -> Option<(Spans, JoinHandle<()>)> {
     ))
 }
 
+/// The variable that switches traces on, and the URL that it gives.
+fn endpoint() -> Option<(&'static str, String)> {
+    let (for_traces, for_all) = (
+        "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT",
+        "OTEL_EXPORTER_OTLP_ENDPOINT",
+    );
+    if let Some(url) = variable::read(for_traces) {
+        return Some((for_traces, url));
+    }
+    let base = variable::read(for_all)?;
+    Some((for_all, format!("{}/v1/traces", base.trim_end_matches('/'))))
+}
+
+/// The library applies these variables only to an HTTP client of its own.
+fn request_timeout() -> Duration {
+    for name in [
+        "OTEL_EXPORTER_OTLP_TRACES_TIMEOUT",
+        "OTEL_EXPORTER_OTLP_TIMEOUT",
+    ] {
+        match variable::read(name).map(|value| value.parse()) {
+            Some(Ok(milliseconds @ 1..)) => return Duration::from_millis(milliseconds),
+            Some(_) => warn!(
+                variable = name,
+                "jetsink ignores a timeout that is not a positive number of milliseconds"
+            ),
+            None => {}
+        }
+    }
+    DEFAULT_TIMEOUT
+}
+
 /// The attributes of this process, from the standard variables. Without a variable for
 /// `service.name` it is `jetsink`.
 fn resource() -> Resource {
@@ -91,6 +123,7 @@ async fn send(exporter: SpanExporter, mut ended: mpsc::Receiver<EndedSpan>, left
         .build();
     let mut rng = Rng::random();
     let mut batch = Vec::new();
+    let request_timeout = request_timeout();
     let mut has_failed = false;
     while ended.recv_many(&mut batch, BATCH).await > 0 {
         if batch.len() < BATCH && !ended.is_closed() {
@@ -106,9 +139,9 @@ async fn send(exporter: SpanExporter, mut ended: mpsc::Receiver<EndedSpan>, left
             .map(|span| span_data(span, &scope, rng.next_u64()))
             .collect();
         let count = spans.len();
-        let sent = match timeout(DEADLINE, exporter.export(spans)).await {
+        let sent = match timeout(request_timeout, exporter.export(spans)).await {
             Ok(sent) => sent.map_err(|error| error.to_string()),
-            Err(_) => Err(format!("no response within {DEADLINE:?}")),
+            Err(_) => Err(format!("no response within {request_timeout:?}")),
         };
         if let Err(error) = &sent {
             left_out.add(count);

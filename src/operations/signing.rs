@@ -79,7 +79,7 @@ pub(crate) fn sign_message(
             return Err(SignError::SignedAlready(name.clone()));
         }
     }
-    let key = SigningKey::parse(rule.algorithm, &with.source.read()?)?;
+    let key = SigningKey::parse(rule.algorithm, &with.source.read_verbatim()?)?;
     let envelope = message.envelope(SourceNames::shared("", ""));
     let metadata = read_metadata(gate, &envelope).map_err(|rejection| SignError::Metadata {
         reason: rejection.reason,

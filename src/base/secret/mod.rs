@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use serde::Deserialize;
 
 use crate::base::input::{Input, InputError, expand_home};
+use crate::base::variable::without_final_line_break;
 
 mod kind;
 pub(crate) mod server_url;
@@ -55,7 +56,7 @@ impl fmt::Display for Secret {
 pub enum SecretSource {
     /// A file in UTF-8 or UTF-16. A byte order mark, and line breaks and blank lines at its end, are ignored.
     File(PathBuf),
-    /// An environment variable.
+    /// An environment variable. One line break at its end is ignored.
     Environment(String),
     /// A credential that systemd passed to the service, by name (`LoadCredential=`).
     Credential(String),
@@ -99,6 +100,16 @@ impl SecretSource {
     /// # Errors
     /// See [`SecretError`].
     pub fn read(&self) -> Result<Secret, SecretError> {
+        let mut secret = self.read_verbatim()?;
+        if matches!(self, Self::Environment(_)) {
+            secret.0.truncate(without_final_line_break(&secret.0).len());
+        }
+        Ok(secret)
+    }
+
+    /// Keeps the final line break of a variable, for a secret that works with it, such as the key of
+    /// stored hashes.
+    pub(crate) fn read_verbatim(&self) -> Result<Secret, SecretError> {
         match self {
             Self::File(path) => self.read_file(path),
             Self::Environment(name) => {
@@ -187,7 +198,7 @@ impl fmt::Debug for SecretSource {
 }
 
 fn credential(name: &str) -> Option<PathBuf> {
-    std::env::var_os("CREDENTIALS_DIRECTORY").map(|directory| Path::new(&directory).join(name))
+    super::variable::read("CREDENTIALS_DIRECTORY").map(|directory| Path::new(&directory).join(name))
 }
 
 /// Whether a path begins with `~/`, or with a folder in lower case as `/run/secrets/token` does. A key in base64 can begin with a

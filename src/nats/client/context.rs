@@ -13,6 +13,7 @@ use crate::base::json;
 use crate::base::secret::server_url::{self, ServerError};
 use crate::base::secret::{Secret, SecretSource, kind_of};
 use crate::base::subject::SubjectPattern;
+use crate::base::variable;
 use crate::nats::error::NatsError;
 use crate::nats::settings::{ConnectionSettings, JetStreamApi, SignIn, TlsSettings};
 
@@ -76,11 +77,7 @@ pub(crate) fn selected_context() -> Option<String> {
 }
 
 fn directory() -> Option<PathBuf> {
-    let set = |variable| {
-        std::env::var_os(variable)
-            .filter(|value| !value.is_empty())
-            .map(PathBuf::from)
-    };
+    let set = |name| variable::read(name).map(PathBuf::from);
     let base = set("XDG_CONFIG_HOME").or_else(|| set("HOME").map(|home| home.join(".config")))?;
     Some(base.join("nats").join("context"))
 }

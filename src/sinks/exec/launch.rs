@@ -39,7 +39,7 @@ impl Environment {
             let Some(source) = value.source() else {
                 continue;
             };
-            let secret = source.read().map_err(|cause| StartError::Secret {
+            let secret = source.read_verbatim().map_err(|cause| StartError::Secret {
                 variable: name.clone(),
                 cause,
             })?;

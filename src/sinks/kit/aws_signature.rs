@@ -4,7 +4,7 @@ use std::error::Error as StdError;
 use std::sync::Arc;
 use std::time::Duration;
 
-use object_store::aws::{AmazonS3Builder, AwsAuthorizer, AwsCredential, AwsCredentialProvider};
+use object_store::aws::{AwsAuthorizer, AwsCredential, AwsCredentialProvider};
 use object_store::client::{
     ClientOptions, HttpClient, HttpConnector, HttpRequest, HttpRequestBody,
 };
@@ -18,6 +18,7 @@ use super::tls::TlsFiles;
 use super::web;
 use crate::base::value::Url;
 use crate::disposition::Fault;
+use crate::sinks::kit::cloud_variables;
 
 /// How long a credential service may take to respond.
 const CREDENTIALS_TIMEOUT: Duration = Duration::from_secs(15);
@@ -169,7 +170,8 @@ fn credentials_of_environment(
     let connector = CredentialConnector {
         proxy: proxy.cloned(),
     };
-    let store = AmazonS3Builder::from_env()
+    let store = cloud_variables::aws(&["REGION", "ENDPOINT_URL"])
+        .map_err(|error| no_credentials(&error))?
         .with_bucket_name("unused")
         .with_region(region)
         .with_s3_express(false)

@@ -22,6 +22,8 @@ pub use driver::simulated::{Endpoint, Gateway, SimulatedHttp};
 pub(super) mod aws_signature;
 #[cfg(feature = "object_store")]
 pub(super) mod bucket;
+#[cfg(any(feature = "elasticsearch", feature = "object_store"))]
+pub(super) mod cloud_variables;
 pub(super) mod disk;
 pub(super) mod driver;
 pub(super) mod format;

@@ -13,6 +13,7 @@ use super::error::{UNSUPPORTED_AUTHENTICATION, why_unusable};
 use super::server::Server;
 use super::{MysqlSettings, tls};
 use crate::base::error::chain;
+use crate::base::variable::without_final_line_break;
 use crate::disposition::Fault;
 use crate::sinks::kit::table::literal;
 use crate::sinks::kit::url::UrlSettings as _;
@@ -60,7 +61,7 @@ impl Connection {
             Server::parse(url.expose(), &settings.tls).map_err(|wrong| down(wrong.what))?;
         let options = options(settings, server).map_err(down)?;
         let connect = async {
-            let mut client = Conn::new(options).await?;
+            let mut client = log_in(options).await?;
             let facts = query(&mut client, SET_UP).await?.pop();
             if let Some(zone) = &settings.time_zone {
                 query(&mut client, &format!("SET time_zone = {}", literal(zone))).await?;
@@ -93,11 +94,25 @@ impl Connection {
     }
 }
 
+/// The images of MySQL and MariaDB keep a final line break in the password that they get from a
+/// variable. So the password is tried as it is, and then without that line break.
+async fn log_in(options: OptsBuilder) -> Result<Conn, Error> {
+    const ACCESS_DENIED: u16 = 1045;
+    let verbatim = mysql_async::Opts::from(options.clone());
+    let trimmed = verbatim.pass().map(without_final_line_break);
+    match Conn::new(verbatim.clone()).await {
+        Err(Error::Server(error)) if error.code == ACCESS_DENIED && trimmed != verbatim.pass() => {
+            Conn::new(options.pass(trimmed)).await
+        }
+        result => result,
+    }
+}
+
 fn options(settings: &MysqlSettings, server: Server) -> Result<OptsBuilder, String> {
     let password = match settings.password.source() {
         Some(source) => Some(
             source
-                .read()
+                .read_verbatim()
                 .map_err(|error| chain(&error))?
                 .expose()
                 .to_owned(),

@@ -3,14 +3,15 @@
 use std::sync::Arc;
 
 use object_store::ObjectStore;
-use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
-use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
-use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
+use object_store::aws::AmazonS3ConfigKey;
+use object_store::azure::AzureConfigKey;
+use object_store::gcp::GoogleConfigKey;
 use object_store::path::Path;
 
 use super::settings::ObjectStoreSettings;
 use crate::base::value::Url;
 use crate::sinks::kit::bucket::{Checksums, Connector, S3Options};
+use crate::sinks::kit::cloud_variables;
 
 /// The provider that the scheme of a URL names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,16 +41,16 @@ impl Provider {
         match (self, &settings.endpoint) {
             (Self::S3, Some(endpoint)) => Some(endpoint.expose().to_owned()),
             (Self::S3, None) => {
-                let store = AmazonS3Builder::from_env();
+                let store = cloud_variables::aws(&[]).ok()?;
                 let keys = [AmazonS3ConfigKey::S3Endpoint, AmazonS3ConfigKey::Endpoint];
                 keys.iter().find_map(|key| store.get_config_value(key))
             }
-            (Self::Google, _) => {
-                GoogleCloudStorageBuilder::from_env().get_config_value(&GoogleConfigKey::BaseUrl)
-            }
-            (Self::Azure, _) => {
-                MicrosoftAzureBuilder::from_env().get_config_value(&AzureConfigKey::Endpoint)
-            }
+            (Self::Google, _) => cloud_variables::google()
+                .ok()?
+                .get_config_value(&GoogleConfigKey::BaseUrl),
+            (Self::Azure, _) => cloud_variables::azure()
+                .ok()?
+                .get_config_value(&AzureConfigKey::Endpoint),
         }
     }
 }
@@ -78,8 +79,14 @@ pub(super) fn open(
             };
             connector.open_s3(options, bucket)
         }
-        Provider::Google => connector.open_google(GoogleCloudStorageBuilder::from_env(), bucket),
-        Provider::Azure => connector.open_azure(MicrosoftAzureBuilder::from_env(), bucket),
+        Provider::Google => connector.open_google(
+            cloud_variables::google().map_err(|error| error.to_string())?,
+            bucket,
+        ),
+        Provider::Azure => connector.open_azure(
+            cloud_variables::azure().map_err(|error| error.to_string())?,
+            bucket,
+        ),
     };
     Ok((store.map_err(|error| error.to_string())?, folder))
 }

@@ -1,7 +1,6 @@
 //! Settings of the object_store sink.
 
 use std::collections::BTreeMap;
-use std::env;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,6 +19,7 @@ use super::trial::{Access, is_new};
 use super::value_column::Column;
 use crate::base::reason::ReasonCode;
 use crate::base::value::{ByteSize, Checks, ConfigDuration, Url};
+use crate::base::variable;
 use crate::delivery::{BoxFuture, Order, Sink};
 use crate::disposition::{Fault, PartialOutages, Refusal};
 use crate::jetstream::preflight::DestinationHistory;
@@ -211,8 +211,8 @@ impl ObjectStoreSettings {
                  presents no client certificate; set both files",
             );
         }
-        let forbids_http =
-            env::var("AWS_ALLOW_HTTP").is_ok_and(|value| value.eq_ignore_ascii_case("false"));
+        let forbids_http = variable::read("AWS_ALLOW_HTTP")
+            .is_some_and(|value| value.eq_ignore_ascii_case("false"));
         let is_plain = provider
             .endpoint(self)
             .is_some_and(|endpoint| endpoint.starts_with("http://"));
@@ -225,7 +225,7 @@ impl ObjectStoreSettings {
         }
         if provider == Provider::S3
             && self.tls.ca_file.is_none()
-            && env::var_os("AWS_CA_BUNDLE").is_some()
+            && variable::read("AWS_CA_BUNDLE").is_some()
         {
             checks.warn(
                 "jetsink does not read the variable AWS_CA_BUNDLE; set sink.object_store.ca_file",

@@ -90,7 +90,7 @@ async fn attempts(
 ) -> Result<Vec<Config>, String> {
     let mut config = common.clone();
     config.port(endpoint.port);
-    if config.get_password().is_none()
+    if config.get_password().is_none_or(<[u8]>::is_empty)
         && let Some(password) = password::of_environment(common, endpoint)
     {
         config.password(password.as_bytes());

@@ -8,14 +8,18 @@ use zeroize::Zeroizing;
 
 use super::server::Endpoint;
 use crate::base::input::Input;
+use crate::base::variable;
 
 /// A file that cannot be read gives no password: the server may need none, and otherwise its refusal says so.
 pub(super) fn of_environment(config: &Config, endpoint: &Endpoint) -> Option<Zeroizing<String>> {
-    let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
-    if let Some(password) = variable("PGPASSWORD") {
+    if let Some(password) = variable::read("PGPASSWORD") {
         return Some(password.into());
     }
-    let path = PathBuf::from(variable("PGPASSFILE").as_deref().unwrap_or("~/.pgpass"));
+    let path = PathBuf::from(
+        variable::read("PGPASSFILE")
+            .as_deref()
+            .unwrap_or("~/.pgpass"),
+    );
     let file = Input::File(&crate::base::input::expand_home(&path))
         .secret()
         .ok()?;

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use tokio_postgres::Config;
 use tokio_postgres::config::{ChannelBinding, Host, SslNegotiation};
 
+use crate::base::variable;
 use crate::sinks::kit::tls::{TlsFiles, VerifyMode};
 
 const MODE_VARIABLE: &str = "PGSSLMODE";
@@ -51,10 +52,10 @@ pub(super) struct Variables {
 impl Variables {
     pub(super) fn of_process() -> Self {
         let mut variables = Self::default();
-        for (name, value) in std::env::vars_os().filter(|(_, value)| !value.is_empty()) {
+        for (name, _) in std::env::vars_os().filter(|(_, value)| !value.is_empty()) {
             let name = name.to_string_lossy();
             if name == MODE_VARIABLE {
-                variables.mode = Some(value.to_string_lossy().into_owned());
+                variables.mode = variable::read(MODE_VARIABLE);
             } else if name.starts_with("PGSSL")
                 || ["PGREQUIRESSL", "PGCHANNELBINDING"].contains(&&*name)
             {

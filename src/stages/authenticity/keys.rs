@@ -161,7 +161,7 @@ impl KeyRing {
 
 impl Key {
     fn read(algorithm: Algorithm, settings: &KeySettings) -> Result<Self, KeyFault> {
-        let secret = settings.source.read()?;
+        let secret = settings.source.read_verbatim()?;
         let verifier = Verifier::new(algorithm, &secret).map_err(|source| KeyFault::NoKey {
             place: settings.source.place(),
             source,

@@ -28,7 +28,7 @@ pub(super) struct HashKey(Hmac<Sha256>);
 impl HashKey {
     /// The key is the text of the secret, not decoded, so that other tools get the same hashes.
     pub(super) fn read(source: &SecretSource) -> Result<Self, HashKeyError> {
-        let secret = source.read()?;
+        let secret = source.read_verbatim()?;
         let key = secret.expose().as_bytes();
         let keyed = Hmac::new_from_slice(key).ok();
         keyed

@@ -431,7 +431,7 @@ impl TransformSettings {
     /// white space, since the hashes that are stored already depend on it.
     pub(crate) fn hash_key_warning(&self) -> Option<String> {
         let source = self.needed_key()?;
-        let key = source.read().ok()?;
+        let key = source.read_verbatim().ok()?;
         (key.expose().trim() != key.expose()).then(|| {
             format!(
                 "the hash key in {} begins or ends with white space or a line break, which counts as a part of the key: the \

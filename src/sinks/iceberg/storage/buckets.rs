@@ -21,6 +21,7 @@ use crate::base::value::Url;
 use crate::sinks::kit::bucket::{
     Checksums, Connector, S3Encryption, S3Options, demands_checksum, fault, has_status, is_denied,
 };
+use crate::sinks::kit::cloud_variables::{self, InvalidVariable};
 use crate::sinks::kit::tls::TlsFiles;
 
 /// Opens clients as they are needed, and replaces them when their credentials change.
@@ -169,14 +170,23 @@ impl Buckets {
         };
         let encryption = Policy::of(&state.grant, location).encryption;
         let encryption = encryption.map_err(|error| StorageError::down(error.to_string()))?;
+        let invalid = |error: InvalidVariable| StorageError::down(error.to_string());
         let client = match bucket {
             Bucket::S3(name) => {
                 connector.open_s3(self.s3(granted, state.checksums, encryption)?, name)
             }
-            Bucket::Google(name) => connector.open_google(google(granted), name),
-            Bucket::Azure { container, host } => {
-                connector.open_azure(azure(granted, host.as_deref()), container)
-            }
+            Bucket::Google(name) => connector.open_google(
+                google(cloud_variables::google().map_err(invalid)?, granted),
+                name,
+            ),
+            Bucket::Azure { container, host } => connector.open_azure(
+                azure(
+                    cloud_variables::azure().map_err(invalid)?,
+                    granted,
+                    host.as_deref(),
+                ),
+                container,
+            ),
         };
         let client = client.map_err(|error| StorageError::down(error.to_string()))?;
         state.clients.insert(key, Arc::clone(&client));
@@ -237,8 +247,7 @@ fn vended_key(granted: Granted<'_>) -> Option<AwsCredential> {
     })
 }
 
-fn google(granted: Granted<'_>) -> GoogleCloudStorageBuilder {
-    let builder = GoogleCloudStorageBuilder::from_env();
+fn google(builder: GoogleCloudStorageBuilder, granted: Granted<'_>) -> GoogleCloudStorageBuilder {
     let Some(bearer) = granted.credential("gcs.oauth2.token") else {
         return builder;
     };
@@ -246,8 +255,11 @@ fn google(granted: Granted<'_>) -> GoogleCloudStorageBuilder {
     builder.with_credentials(Arc::new(provider))
 }
 
-fn azure(granted: Granted<'_>, host: Option<&str>) -> MicrosoftAzureBuilder {
-    let builder = MicrosoftAzureBuilder::from_env();
+fn azure(
+    builder: MicrosoftAzureBuilder,
+    granted: Granted<'_>,
+    host: Option<&str>,
+) -> MicrosoftAzureBuilder {
     let Some(host) = host else {
         return builder;
     };

@@ -1,6 +1,5 @@
 //! Builds the client of one bucket.
 
-use std::env;
 use std::error::Error as _;
 use std::sync::Arc;
 
@@ -11,6 +10,8 @@ use object_store::{ObjectStore, RetryConfig, StaticCredentialProvider};
 
 use super::transport::Connector;
 use crate::base::secret::Secret;
+use crate::base::variable;
+use crate::sinks::kit::cloud_variables::{self, InvalidVariable};
 
 /// Which checksum an upload to S3 has.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -73,13 +74,28 @@ pub(in crate::sinks) struct ClientError {
     variables: &'static str,
 }
 
+impl From<InvalidVariable> for ClientError {
+    fn from(error: InvalidVariable) -> Self {
+        Self {
+            cause: error.to_string(),
+            variables: "its value",
+        }
+    }
+}
+
 impl Connector {
     pub(in crate::sinks) fn open_s3(
         self,
         options: S3Options<'_>,
         bucket: &str,
     ) -> Result<Arc<dyn ObjectStore>, ClientError> {
-        let mut builder = AmazonS3Builder::from_env();
+        let mut overridden = Vec::new();
+        overridden.extend(options.endpoint.map(|_| "ENDPOINT"));
+        overridden.extend(options.region.map(|_| "REGION"));
+        if options.key.is_some() {
+            overridden.extend(["ACCESS_KEY", "TOKEN"]);
+        }
+        let mut builder = cloud_variables::aws(&overridden)?;
         if let Some(endpoint) = options.endpoint {
             // Of the two keys for an endpoint, this one has precedence.
             builder = builder.with_config(AmazonS3ConfigKey::S3Endpoint, endpoint);
@@ -168,12 +184,12 @@ fn shared(
 /// The key for S3 that the settings name, with the session token of the environment if that token
 /// belongs to the key.
 pub(super) fn configured_key(id: &str, secret: &Secret) -> AwsCredential {
-    let is_token_for_key = is_token_for(id, env::var("AWS_ACCESS_KEY_ID").ok().as_deref());
-    let token = AmazonS3Builder::from_env().get_config_value(&AmazonS3ConfigKey::Token);
+    let is_token_for_key = is_token_for(id, variable::read("AWS_ACCESS_KEY_ID").as_deref());
+    let token = variable::read("AWS_SESSION_TOKEN").or_else(|| variable::read("AWS_TOKEN"));
     AwsCredential {
         key_id: id.to_owned(),
         secret_key: secret.expose().to_owned(),
-        token: token.filter(|_| is_token_for_key),
+        token: token.filter(|token| is_token_for_key && !token.contains(char::is_control)),
     }
 }
 

@@ -1,0 +1,119 @@
+//! Gives the variables of cloud providers to their clients. The library's own reader takes an empty
+//! value for a setting, and panics later on a value that does not fit into a URL or a header.
+
+use std::str::FromStr;
+
+use object_store::aws::AmazonS3Builder;
+#[cfg(feature = "object_store")]
+use object_store::{azure::MicrosoftAzureBuilder, gcp::GoogleCloudStorageBuilder};
+
+use crate::base::variable;
+
+/// Parts of the names of variables that hold a URL.
+const URLS: [&str; 4] = ["ENDPOINT", "BASE_URL", "AUTHORITY_HOST", "FULL_URI"];
+
+/// A variable whose value cannot work. The error does not quote the value.
+#[derive(Debug, thiserror::Error)]
+#[error("the environment variable {name} {fault}")]
+pub(in crate::sinks) struct InvalidVariable {
+    name: String,
+    fault: &'static str,
+}
+
+/// `overridden`: parts of the names of variables that a setting replaces, whose mistakes do no harm.
+pub(in crate::sinks) fn aws(overridden: &[&str]) -> Result<AmazonS3Builder, InvalidVariable> {
+    let mut builder = AmazonS3Builder::new();
+    for (key, value) in settings(&["AWS_"], overridden)? {
+        builder = builder.with_config(key, value);
+    }
+    Ok(builder)
+}
+
+#[cfg(feature = "object_store")]
+pub(in crate::sinks) fn google() -> Result<GoogleCloudStorageBuilder, InvalidVariable> {
+    let mut builder = GoogleCloudStorageBuilder::new();
+    if let Some(path) = variable::read("SERVICE_ACCOUNT") {
+        builder = builder.with_service_account_path(path);
+    }
+    for (key, value) in settings(&["GOOGLE_"], &[])? {
+        builder = builder.with_config(key, value);
+    }
+    Ok(builder)
+}
+
+#[cfg(feature = "object_store")]
+pub(in crate::sinks) fn azure() -> Result<MicrosoftAzureBuilder, InvalidVariable> {
+    let mut builder = MicrosoftAzureBuilder::new();
+    for (key, value) in settings(&["AZURE_", "IDENTITY_ENDPOINT"], &[])? {
+        builder = builder.with_config(key, value);
+    }
+    Ok(builder)
+}
+
+/// The variables that the library knows, in the order of their prefixes.
+fn settings<Key: FromStr>(
+    prefixes: &[&str],
+    overridden: &[&str],
+) -> Result<Vec<(Key, String)>, InvalidVariable> {
+    let mut settings = Vec::new();
+    for prefix in prefixes {
+        let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+        for name in names.filter(|name| name.starts_with(prefix)) {
+            let key = name.to_ascii_lowercase().parse().ok();
+            let Some((key, value)) = key.zip(variable::read(&name)) else {
+                continue;
+            };
+            match fault(&name, &value) {
+                None => settings.push((key, value)),
+                Some(_) if overridden.iter().any(|part| name.contains(part)) => {}
+                Some(fault) => return Err(InvalidVariable { name, fault }),
+            }
+        }
+    }
+    Ok(settings)
+}
+
+fn fault(name: &str, value: &str) -> Option<&'static str> {
+    if value.contains(char::REPLACEMENT_CHARACTER) {
+        return Some("is not UTF-8 text");
+    }
+    let is_json = name == "GOOGLE_SERVICE_ACCOUNT_KEY";
+    if !is_json && value.contains(char::is_control) {
+        return Some("contains a line break or another control character");
+    }
+    let is_switch = name.contains("_USE_");
+    if !is_switch && URLS.iter().any(|part| name.contains(part)) && !is_web_url(value) {
+        return Some("is not an http:// or https:// URL");
+    }
+    let is_in_host = name.ends_with("_REGION") || name.ends_with("_ACCOUNT_NAME");
+    let fits_host = |sign: char| sign.is_ascii_alphanumeric() || "-_.".contains(sign);
+    (is_in_host && !value.chars().all(fits_host))
+        .then_some("contains a space, a quote or another character that its value cannot have")
+}
+
+fn is_web_url(text: &str) -> bool {
+    let uri = text.parse::<axum::http::Uri>();
+    url::Url::parse(text).is_ok()
+        && uri.is_ok_and(|uri| matches!(uri.scheme_str(), Some("http" | "https")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_values_that_cannot_work_are_refused() {
+        for (name, value, is_valid) in [
+            ("AWS_ENDPOINT_URL", "http://127.0.0.1:9000", true),
+            ("AWS_ENDPOINT_URL", "minio:9000", false),
+            ("AWS_ENDPOINT_URL_S3", "http://minio:9000 ", false),
+            ("AWS_REGION", "eu-central-1", true),
+            ("AWS_REGION", "\"eu-central-1\"", false),
+            ("AWS_SESSION_TOKEN", "one\ntwo", false),
+            ("AZURE_USE_FABRIC_ENDPOINT", "true", true),
+            ("GOOGLE_SERVICE_ACCOUNT_KEY", "{\n}", true),
+        ] {
+            assert_eq!(fault(name, value).is_none(), is_valid, "{name}={value}");
+        }
+    }
+}
