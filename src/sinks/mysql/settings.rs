@@ -15,6 +15,7 @@ use super::requirements::Inspection;
 use super::server::Server;
 use super::time_zone;
 use crate::base::value::{Checks, Password, Url};
+use crate::base::variable;
 use crate::disposition::Fault;
 use crate::jetstream::preflight::DestinationHistory;
 use crate::message::envelope::SourceNames;
@@ -117,6 +118,14 @@ impl UrlSettings for MysqlSettings {
             Ok(server) => {
                 let remedy = "remove ssl-mode from the URL";
                 self.tls.check_scheme(server.tls.is_some(), remedy, checks);
+                let has_port = url::Url::parse(url.expose()).is_ok_and(|url| url.port().is_some());
+                let port = variable::read("MYSQL_TCP_PORT")
+                    .filter(|_| !has_port && server.socket.is_none());
+                if port.is_some_and(|port| port != server.port.to_string()) {
+                    checks.warn(
+                        "the mysql sink does not read MYSQL_TCP_PORT; write the port in the URL",
+                    );
+                }
             }
             Err(wrong) => checks.refuse("url", wrong.what, wrong.remedy),
         }

@@ -233,6 +233,22 @@ impl ObjectStoreSettings {
         }
     }
 
+    fn warn_of_other_destination(&self, bucket: &str, checks: &mut Checks<'_>) {
+        let has_key = self.access_key().has_id() || variable::read("AWS_ACCESS_KEY_ID").is_some();
+        if !has_key && variable::read("AWS_PROFILE").is_some() {
+            checks.warn(
+                "jetsink does not read the variable AWS_PROFILE; set the variables that `aws configure \
+                 export-credentials --format env` prints",
+            );
+        }
+        let endpoint = Provider::S3
+            .endpoint(self)
+            .and_then(|endpoint| url::Url::parse(&endpoint).ok());
+        if endpoint.is_some_and(|endpoint| endpoint.path().trim_matches('/') == bucket) {
+            checks.warn("the endpoint ends with the bucket's name, which jetsink adds itself; remove it there");
+        }
+    }
+
     /// The objects of partitions have overlapping sequences, so in one folder each write would
     /// download those of the other partitions to look for its messages.
     fn replace_partition(&mut self, checks: &mut Checks<'_>) {
@@ -289,7 +305,7 @@ impl UrlSettings for ObjectStoreSettings {
     }
 
     fn check_url(&self, url: &Url, checks: &mut Checks<'_>) {
-        let Some((provider, ..)) = Provider::parse(url.expose()) else {
+        let Some((provider, bucket, _)) = Provider::parse(url.expose()) else {
             return checks.refuse(
                 "url",
                 "names no bucket",
@@ -309,6 +325,9 @@ impl UrlSettings for ObjectStoreSettings {
             checks.refuse(key, "applies only to s3:// URLs", remedy);
         }
         self.warn_of_unused_tls_settings(provider, checks);
+        if provider == Provider::S3 {
+            self.warn_of_other_destination(bucket, checks);
+        }
     }
 }
 

@@ -8,6 +8,7 @@ mod connect;
 mod copy_text;
 mod error;
 mod fill;
+mod ignored_variables;
 mod options;
 mod parts;
 mod password;

@@ -6,9 +6,11 @@ use std::time::Duration;
 use tokio_postgres::Config;
 use tokio_postgres::config::{Host, SslMode, TargetSessionAttrs};
 
+use super::ignored_variables;
 use super::options::Options;
 use super::ssl_mode::{self, Variables};
 use crate::base::value::{InvalidValue, PostgresUrl, Url};
+use crate::base::variable;
 use crate::sinks::kit::tls::{TlsFiles, VerifyMode};
 
 const EXAMPLE: &str = "write it like \"postgres://user@host:5432/database\"";
@@ -65,8 +67,19 @@ impl Server {
         } = Options::parse(url.query, files)?;
         let with_hosts =
             client_config(url, &[&*endpoints, &*for_library].concat()).ok_or_else(invalid)?;
+        let has_port = url
+            .hosts
+            .rsplit(']')
+            .next()
+            .is_some_and(|host| host.contains(':'))
+            || endpoints.iter().any(|option| option.starts_with("port="));
         let endpoints = Endpoint::all(&with_hosts)?;
-        let (tls, warnings) = ssl_mode::choose(mode, &with_hosts, &files, variables);
+        let (tls, mut warnings) = ssl_mode::choose(mode, &with_hosts, &files, variables);
+        warnings.extend(ignored_variables::warnings(
+            &with_hosts,
+            has_port,
+            variable::read,
+        ));
 
         let mut config =
             client_config(PostgresUrl { hosts: "", ..url }, &for_library).ok_or_else(invalid)?;
