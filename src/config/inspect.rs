@@ -13,7 +13,7 @@ use super::problem::printable;
 use super::written::{Findings, Places, Written, place_of};
 use super::{nearest, spelling, suspicious};
 use crate::base::secret::kind_of;
-use crate::base::value::{Form, InvalidValue, size};
+use crate::base::value::{Form, InvalidValue};
 use crate::message::expression::{Expression, RowExpression};
 use crate::message::record::{FieldPath, Template};
 use crate::sinks::SinkTable;
@@ -263,16 +263,6 @@ fn leaf(value: &Value, kind: &Kind) -> Result<(), InvalidValue> {
             Err(InvalidValue::new(
                 "takes a duration as text, found a number",
                 format!("the unit is missing: write \"{number}s\" if seconds are meant"),
-            ))
-        }
-        (Kind::Text(Form::Size), Value::Number(number)) => {
-            let meant = number
-                .as_u64()
-                .map_or_else(|| format!("{number} B"), size::format);
-            let remedy = format!("the unit is missing: write \"{meant}\" if bytes are meant");
-            Err(InvalidValue::new(
-                "takes a size as text, found a number",
-                remedy,
             ))
         }
         (Kind::List(member), Value::Object(_)) if matches!(**member, Kind::Table(_)) => {

@@ -1,7 +1,7 @@
 //! The settings of all components, and the sections in which they are written.
 
 use schemars::JsonSchema;
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
 
 use super::partitions::Partitioned;
 use crate::base::value::Defaulted;
@@ -109,6 +109,8 @@ pub(super) struct Sections {
     pub(super) message_authenticity: AuthenticityTable,
     /// Size limits. A message that exceeds a limit is rejected. The limit for a total, such as
     /// `max_labels_bytes`, must be at least the limit for one part, such as `max_label_bytes`.
+    #[serde(deserialize_with = "SizeSection::limits")]
+    #[schemars(with = "SizeSection")]
     pub(super) size_policy: SizeLimits,
     /// Rules that a message must meet before it reaches the sink. See docs/guides/policy.md.
     pub(super) pre_sink_policy: PolicyTable,
@@ -134,4 +136,48 @@ pub(super) struct DeadLetterSection {
     pub(super) letters: PublisherSettings,
     #[serde(flatten)]
     pub(super) rejections: RejectionSettings,
+}
+
+/// `[size_policy]`, with the switch that the other checks have too.
+#[derive(Deserialize, JsonSchema)]
+#[serde(default)]
+struct SizeSection {
+    /// `false` lifts all limits except `max_mission_metadata_bytes` and `max_batch_messages`.
+    enabled: bool,
+    #[serde(flatten)]
+    limits: SizeLimits,
+}
+
+impl Default for SizeSection {
+    fn default() -> Self {
+        Self {
+            enabled: true,
+            limits: SizeLimits::default(),
+        }
+    }
+}
+
+impl SizeSection {
+    fn limits<'de, D: Deserializer<'de>>(deserializer: D) -> Result<SizeLimits, D::Error> {
+        // Servers take at most 64 MiB, and JSON makes a byte six times as long at worst.
+        const MESSAGE: usize = 64 << 20;
+        const RECORD: usize = 1 << 30;
+        let Self { enabled, limits } = Self::deserialize(deserializer)?;
+        if enabled {
+            return Ok(limits);
+        }
+        Ok(SizeLimits {
+            max_payload_bytes: MESSAGE,
+            max_header_count: MESSAGE,
+            max_header_name_bytes: MESSAGE,
+            max_header_value_bytes: MESSAGE,
+            max_headers_bytes: MESSAGE,
+            max_label_count: MESSAGE,
+            max_label_bytes: MESSAGE,
+            max_labels_bytes: MESSAGE,
+            max_standard_metadata_bytes: RECORD,
+            max_normalized_record_bytes: RECORD,
+            ..limits
+        })
+    }
 }

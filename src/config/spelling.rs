@@ -10,12 +10,17 @@ use super::keys::{Kind, join};
 use crate::base::clock::Timestamp;
 use crate::base::input::expand_home;
 use crate::base::secret::server_url;
+use crate::base::value::size;
 use crate::base::value::{Form, address};
 
 /// Rewrites one value, but not the values in it. Returns a warning if that needed an assumption.
 pub(super) fn normalize(value: &mut Value, kind: &Kind) -> Option<String> {
     let (usual, warning) = match (kind, &*value) {
         (Kind::Text(Form::Time), Value::String(text)) => time(text)?,
+        (Kind::Text(Form::Size), _) => (size::format(scalar(value)?.parse().ok()?).into(), None),
+        (Kind::Text(Form::Duration | Form::DurationOrNever), _) if scalar(value)? == "0" => {
+            ("0s".into(), None)
+        }
         (Kind::Text(Form::Address), Value::String(text)) => {
             (address::parse(text)?.to_string().into(), None)
         }
@@ -92,6 +97,13 @@ fn time(text: &str) -> Option<(Value, Option<String>)> {
 }
 
 fn list(value: &Value, member: &Kind) -> Option<Value> {
+    // A template of a deployment tool can put a whole list into quotes.
+    let quoted: Option<Vec<String>> = value
+        .as_str()
+        .and_then(|text| serde_json::from_str(text).ok());
+    if let Some(members) = quoted {
+        return Some(members.into());
+    }
     match (member, value) {
         (Kind::Table(_), _) => None,
         (Kind::Text(Form::Server), Value::String(text)) => Some(servers(text).into()),

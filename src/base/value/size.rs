@@ -68,7 +68,8 @@ impl ByteSize {
 pub struct SizeError;
 
 /// Reads a size such as `8 MiB` or `1.5 GiB`, rounded down to whole bytes. Spaces can stand before the unit. `mib` and the `Mi` of
-/// Kubernetes are the same as `MiB`. `M` alone is refused: programs disagree about it.
+/// Kubernetes are the same as `MiB`. `M` alone is refused: programs disagree about it. A number alone
+/// means bytes.
 ///
 /// # Errors
 /// The text is not a size, or the size does not fit into 64 bits.
@@ -76,7 +77,11 @@ pub fn parse(text: &str) -> Result<u64, SizeError> {
     let text = text.trim();
     let end = text.find(|character: char| !character.is_ascii_digit() && character != '.');
     let (number, unit) = text.split_at(end.unwrap_or(text.len()));
-    let unit = unit.trim_start();
+    let unit = if unit.is_empty() {
+        "B"
+    } else {
+        unit.trim_start()
+    };
     let is_unit = |name: &str| {
         let short = name.strip_suffix('B').filter(|short| short.ends_with('i'));
         name.eq_ignore_ascii_case(unit)
@@ -152,8 +157,6 @@ mod tests {
     fn invalid_size_is_refused() {
         for text in [
             "",
-            "8",
-            "8 ",
             "1.5 B",
             "1.2.3 MiB",
             "1,5 MiB",

@@ -338,9 +338,9 @@ fn a_policy_that_makes_no_sense_is_refused() {
             "0 to 2",
         ),
         (
-            &rule("max_payload_bytes = 5"),
+            &rule("max_payload_bytes = -5"),
             "pre_sink_policy.rules[0].max_payload_bytes",
-            "unit is missing",
+            "takes a size",
         ),
         (
             &rule("max_payload_bytes = \"17 MiB\""),

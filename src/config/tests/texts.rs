@@ -82,7 +82,7 @@ expires = 5
 batch_size = 3
 
 [delivery]
-batch_bytes = 1024
+batch_bytes = 1.5
 order = "strem"
 linger = "5"
 strict = "maybe"
@@ -107,8 +107,7 @@ typ = "file"
         "c.toml:7: consumer.expires: takes a duration as text, found a number; the unit is missing: write \"5s\" if \
          seconds are meant",
         "c.toml:8: consumer.batch_size: unknown key; did you mean delivery.batch_size?",
-        "c.toml:11: delivery.batch_bytes: takes a size as text, found a number; the unit is missing: write \"1 KiB\" if \
-         bytes are meant",
+        "c.toml:11: delivery.batch_bytes: takes a size, found a number; write it as text such as \"8 MiB\"",
         "c.toml:12: delivery.order: is not one of \"stream\", \"subject\", \"any\"; did you mean \"stream\"?",
         "c.toml:13: delivery.linger: \"5\": it needs a number and a unit (d, h, m, s, ms, us, ns); write it as \"30s\", \"500ms\" or \
          \"1h30m\"",
