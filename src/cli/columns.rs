@@ -15,8 +15,8 @@ use super::{
     report,
 };
 use crate::base::error::chain;
+use crate::config::Settings;
 use crate::config::draft::Draft;
-use crate::config::{Environment, Settings};
 use crate::operations::columns::Proposer;
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -46,7 +46,7 @@ pub(super) fn run(arguments: &Arguments) -> Done {
     if arguments.file.is_folder() {
         return Err(folder::refuse(path));
     }
-    let environment = Environment::of_process();
+    let environment = arguments.file.environment(Vec::new());
     let draft = Draft::load(path, &environment).map_err(|error| {
         report(&error);
         ExitCode::from(EXIT_CONFIG)

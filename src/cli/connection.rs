@@ -1,12 +1,14 @@
-//! The flags with which a command connects without a configuration file.
+//! The flags and variables with which a command connects without a configuration file.
 
 use std::path::PathBuf;
-use std::time::Duration;
 
 use clap::Args;
 
+use super::output;
 use crate::base::secret::SecretSource;
 use crate::base::value::Url;
+use crate::base::variable;
+use crate::config::{self, ConfigError, Environment};
 use crate::nats::{
     ConnectionSettings, JetStreamApi, NatsError, SignIn, TlsSettings, apply_context, apply_urls,
     selected_context,
@@ -14,13 +16,13 @@ use crate::nats::{
 
 pub(super) const PASSWORD_VARIABLE: &str = "NATS_PASSWORD";
 pub(super) const TOKEN_VARIABLE: &str = "NATS_TOKEN";
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-const PING_INTERVAL: Duration = Duration::from_secs(10);
+pub(super) const SERVERS_VARIABLE: &str = "JETSINK_NATS__SERVERS";
+const CONTEXT_VARIABLE: &str = "JETSINK_NATS__CONTEXT";
 
 #[derive(Clone, Debug, Default, PartialEq, Args)]
 pub(super) struct ConnectionFlags {
     /// NATS servers, separated by commas; by default NATS_URL, together with NATS_CREDS, NATS_NKEY,
-    /// NATS_USER or NATS_TOKEN
+    /// NATS_USER, NATS_TOKEN, NATS_CA, NATS_CERT and NATS_KEY
     #[arg(long, value_name = "URL")]
     pub(super) server: Option<Url>,
     /// A context of the nats command; by default the one that NATS_CONTEXT names, or else the
@@ -40,8 +42,17 @@ pub(super) struct ConnectionFlags {
     #[arg(long, value_name = "FILE", requires = "user")]
     pub(super) password_file: Option<PathBuf>,
     /// CA certificates (PEM) to trust instead of the system's
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, visible_alias = "tlsca", value_name = "FILE")]
     pub(super) tls_ca: Option<PathBuf>,
+    /// Client certificate (PEM)
+    #[arg(long, visible_alias = "tlscert", value_name = "FILE")]
+    pub(super) tls_cert: Option<PathBuf>,
+    /// Private key (PEM) of the client certificate
+    #[arg(long, visible_alias = "tlskey", value_name = "FILE")]
+    pub(super) tls_key: Option<PathBuf>,
+    /// Start with the TLS handshake, for a server with handshake_first
+    #[arg(long, visible_alias = "tlsfirst")]
+    pub(super) tls_first: bool,
     /// Prefix of reply subjects, for users who may not subscribe to _INBOX
     #[arg(long, value_name = "PREFIX")]
     pub(super) inbox_prefix: Option<String>,
@@ -57,6 +68,8 @@ pub(super) struct ConnectionFlags {
 pub(super) enum Choice {
     Urls(&'static str, Vec<String>),
     Context(&'static str, String),
+    /// `JETSINK_NATS__SERVERS` or `JETSINK_NATS__CONTEXT`.
+    Variables,
 }
 
 /// Why the flags give no connection.
@@ -64,6 +77,10 @@ pub(super) enum Choice {
 pub(super) enum ConnectionFlagsError {
     #[error("--user needs a password: by --password-file, or in {PASSWORD_VARIABLE}")]
     NoPassword,
+    #[error("a client certificate needs both --tls-cert and --tls-key")]
+    HalfCertificate,
+    #[error(transparent)]
+    Variables(#[from] ConfigError),
     #[error(transparent)]
     Nats(#[from] NatsError),
 }
@@ -74,17 +91,58 @@ impl Choice {
         let urls = list.split(',').map(|url| url.trim().to_owned());
         Self::Urls(origin, urls.collect())
     }
+
+    /// Whether the `JETSINK_NATS__…` variables name another server.
+    pub(super) fn differs_from_variables(&self) -> bool {
+        let is_same = match self {
+            Self::Urls(_, urls) => variable::read(SERVERS_VARIABLE)
+                .is_some_and(|list| list.split(',').map(str::trim).eq(urls)),
+            Self::Context(_, name) => variable::read(CONTEXT_VARIABLE).as_ref() == Some(name),
+            Self::Variables => true,
+        };
+        variables_name_server() && !is_same
+    }
+
+    /// The `JETSINK_NATS__…` variables that apply to this server. Warns of the others.
+    fn variables(&self) -> Environment {
+        let gets_credentials = variables_name_server() || matches!(self, Self::Urls("NATS_URL", _));
+        let is_other_server = self.differs_from_variables();
+        let mut ignored = Vec::new();
+        let mut environment = Environment::of_process();
+        environment.retain_keys(|key| {
+            let Some(name) = key.strip_prefix("nats.") else {
+                return false;
+            };
+            let applies = !is_other_server && (gets_credentials || !is_credential(name));
+            if !applies {
+                ignored.push(config::variable_of(key));
+            }
+            applies
+        });
+        if let Self::Urls(origin, _) | Self::Context(origin, _) = self
+            && !ignored.is_empty()
+        {
+            output::to_stderr(&format!(
+                "warning: {origin} chooses the server, so jetsink ignores {}\n",
+                ignored.join(", ")
+            ));
+        }
+        environment
+    }
 }
 
 impl ConnectionFlags {
     /// The ids of all flags, for a command in which another flag excludes them.
-    pub(super) const IDS: [&str; 8] = [
+    pub(super) const IDS: [&str; 11] = [
         "server",
         "context",
         "creds",
         "nkey",
         "user",
         "tls_ca",
+        "tls_cert",
+        "tls_key",
+        "tls_first",
         "inbox_prefix",
         "domain",
     ];
@@ -96,10 +154,12 @@ impl ConnectionFlags {
             Some(Choice::urls("--server", list.expose()))
         } else if let Some(name) = &self.context {
             Some(Choice::Context("--context", name.clone()))
-        } else if let Some(list) = variable("NATS_URL") {
+        } else if let Some(list) = variable::read("NATS_URL") {
             Some(Choice::urls("NATS_URL", &list))
-        } else if let Some(name) = variable("NATS_CONTEXT") {
+        } else if let Some(name) = variable::read("NATS_CONTEXT") {
             Some(Choice::Context("NATS_CONTEXT", name))
+        } else if variables_name_server() {
+            Some(Choice::Variables)
         } else {
             selected_context().map(|name| Choice::Context("the selected context", name))
         }
@@ -119,46 +179,61 @@ impl ConnectionFlags {
         if has_credentials {
             return flags;
         }
-        if let Some(file) = variable("NATS_CREDS") {
+        if let Some(file) = variable::read("NATS_CREDS") {
             flags.creds = Some(file.into());
-        } else if let Some(file) = variable("NATS_NKEY") {
+        } else if let Some(file) = variable::read("NATS_NKEY") {
             flags.nkey = Some(file.into());
-        } else if let Some((user, _)) = variable("NATS_USER").zip(variable(PASSWORD_VARIABLE)) {
+        } else if let Some((user, _)) =
+            variable::read("NATS_USER").zip(variable::read(PASSWORD_VARIABLE))
+        {
             flags.user = Some(user);
         } else {
-            flags.reads_token_variable = variable(TOKEN_VARIABLE).is_some();
+            flags.reads_token_variable = variable::read(TOKEN_VARIABLE).is_some();
         }
         flags
     }
 
-    /// The settings of a connection with this name.
-    pub(super) fn settings(&self, name: &str) -> Result<ConnectionSettings, ConnectionFlagsError> {
-        let mut settings = ConnectionSettings {
-            servers: Vec::new(),
-            name: name.into(),
-            sign_in: SignIn::Anonymous,
-            context: None,
-            tls: TlsSettings {
-                ca_file: self.tls_ca.clone(),
-                ..TlsSettings::default()
-            },
-            inbox_prefix: self.inbox_prefix.clone(),
-            api: self
-                .domain
-                .clone()
-                .map(JetStreamApi::Domain)
-                .unwrap_or_default(),
-            connect_timeout: REQUEST_TIMEOUT,
-            request_timeout: REQUEST_TIMEOUT,
-            ping_interval: PING_INTERVAL,
-        };
-        match self.servers() {
-            Some(Choice::Context(_, name)) => apply_context(&name, &mut settings)?,
-            Some(Choice::Urls(_, urls)) => apply_urls(&urls.join(","), &mut settings)?,
-            None => apply_urls("", &mut settings)?,
+    /// Adds the certificates in the variables of the `nats` command, which belong to `NATS_URL` too.
+    pub(super) fn add_certificate_variables(&mut self) {
+        if !matches!(self.servers(), Some(Choice::Urls("NATS_URL", _))) {
+            return;
         }
+        let file = |flag: &Option<PathBuf>, name| {
+            flag.clone()
+                .or_else(|| variable::read(name).map(PathBuf::from))
+        };
+        self.tls_ca = file(&self.tls_ca, "NATS_CA");
+        // The `nats` command also ignores half of a pair.
+        if let Some((certificate, key)) =
+            file(&self.tls_cert, "NATS_CERT").zip(file(&self.tls_key, "NATS_KEY"))
+        {
+            (self.tls_cert, self.tls_key) = (Some(certificate), Some(key));
+        }
+    }
+
+    /// The settings of a connection with this name: those of the variables, and the flags on top.
+    pub(super) fn settings(&self, name: &str) -> Result<ConnectionSettings, ConnectionFlagsError> {
+        let choice = self
+            .servers()
+            .unwrap_or_else(|| Choice::urls("the default", ""));
+        let mut settings = config::connection(&choice.variables())?;
+        settings.name = name.into();
+        match (choice, settings.context.clone()) {
+            (Choice::Context(_, name), _) | (Choice::Variables, Some(name)) => {
+                apply_context(&name, &mut settings)?
+            }
+            (Choice::Urls(_, urls), _) => apply_urls(&urls.join(","), &mut settings)?,
+            (Choice::Variables, None) => {}
+        }
+        let mut flags = self.with_variables();
+        flags.add_certificate_variables();
+        flags.apply_tls(&mut settings.tls)?;
         super::warn_of_optional_tls(&settings);
-        let flags = self.with_variables();
+        settings.inbox_prefix = flags.inbox_prefix.clone().or(settings.inbox_prefix);
+        settings.api = flags
+            .domain
+            .clone()
+            .map_or(settings.api, JetStreamApi::Domain);
         if let Some(file) = &flags.creds {
             settings.sign_in = SignIn::Credentials(SecretSource::File(file.clone()));
         } else if let Some(file) = &flags.nkey {
@@ -172,14 +247,36 @@ impl ConnectionFlags {
         Ok(settings)
     }
 
+    fn apply_tls(&self, tls: &mut TlsSettings) -> Result<(), ConnectionFlagsError> {
+        tls.first |= self.tls_first;
+        if self.tls_ca.is_some() {
+            tls.ca_file.clone_from(&self.tls_ca);
+        }
+        match (self.tls_cert.clone(), self.tls_key.clone()) {
+            (Some(certificate), Some(key)) => tls.client_certificate = Some((certificate, key)),
+            (None, None) => {}
+            (Some(_), None) | (None, Some(_)) => return Err(ConnectionFlagsError::HalfCertificate),
+        }
+        Ok(())
+    }
+
     fn password(&self) -> Option<SecretSource> {
         if let Some(file) = &self.password_file {
             return Some(SecretSource::File(file.clone()));
         }
-        variable(PASSWORD_VARIABLE).map(|_| SecretSource::Environment(PASSWORD_VARIABLE.into()))
+        variable::read(PASSWORD_VARIABLE)
+            .map(|_| SecretSource::Environment(PASSWORD_VARIABLE.into()))
     }
 }
 
-fn variable(name: &str) -> Option<String> {
-    std::env::var(name).ok().filter(|value| !value.is_empty())
+fn variables_name_server() -> bool {
+    variable::read(SERVERS_VARIABLE).is_some() || variable::read(CONTEXT_VARIABLE).is_some()
+}
+
+/// Whether a key of `[nats]` identifies the client.
+fn is_credential(key: &str) -> bool {
+    let is_secret = ["_file", "_env", "_credential"]
+        .iter()
+        .any(|ending| key.ends_with(ending));
+    key == "user" || (is_secret && key != "tls.ca_file")
 }

@@ -7,7 +7,10 @@ use std::process::ExitCode;
 
 use clap::Args;
 
-use super::flags::{EXIT_USAGE, PipelineFlags, Survey, SurveyError, shell_word};
+use super::flags::{
+    EXIT_USAGE, FormatFlag, PipelineFlags, Secrets, Survey, SurveyError, Text, shell_word,
+    variables_alone,
+};
 use super::{DEFAULT_CONFIG, Done, fail, init_watchers, output};
 use crate::base::error::chain;
 use crate::jetstream::preflight::{never_exhausts, unwatchable};
@@ -25,6 +28,8 @@ pub(super) struct Arguments {
     watch: Option<String>,
     #[command(flatten)]
     flags: PipelineFlags,
+    #[command(flatten)]
+    format: FormatFlag,
 }
 
 pub(super) fn run(arguments: &Arguments) -> Done {
@@ -45,10 +50,16 @@ pub(super) fn run(arguments: &Arguments) -> Done {
         (None, _) => "name a stream and a destination: jetsink init --stream ORDERS --to archive",
     };
     let draft = match &arguments.watch {
-        Some(durable) => arguments.flags.watcher(durable),
-        None => arguments.flags.draft()?,
+        Some(durable) => arguments.flags.watcher(durable)?,
+        None => arguments.format.add_to(&arguments.flags).draft()?,
     };
-    let mut draft = draft.ok_or_else(|| fail(EXIT_USAGE, example))?;
+    let Some(mut draft) = draft else {
+        let text = variables_alone(arguments.flags.assignments()?, Secrets::InVariables)
+            .filter(|_| arguments.watch.is_none())
+            .ok_or_else(|| fail(EXIT_USAGE, example))?;
+        return write(&arguments.out, &text.with_overrides(), false);
+    };
+    draft.may_lack_columns = true;
     let has_dead_letter_stream = match draft.survey()? {
         Ok(survey) => match &arguments.watch {
             // A watcher also needs the advisory stream.
@@ -70,15 +81,25 @@ pub(super) fn run(arguments: &Arguments) -> Done {
         Err(refusal) => return Err(refusal.report()),
     };
     draft.warn_of_destination();
-    let text = draft.for_file();
-    let durable = text.load()?.settings.consumer.durable;
-    if arguments.out.as_os_str() == "-" {
-        return Ok(output::to_stdout(text.toml()));
-    }
-    create(&arguments.out, text.toml())?;
+    write(&arguments.out, &draft.for_file(), has_dead_letter_stream)
+}
 
-    let file = arguments.out.display().to_string();
-    let steps = next_steps(&file, text.variables(), has_dead_letter_stream);
+fn write(out: &Path, text: &Text, has_dead_letter_stream: bool) -> Done {
+    let durable = text.load()?.settings.consumer.durable;
+    if out.as_os_str() == "-" {
+        return Ok(output::to_stdout(&text.toml()));
+    }
+    create(out, &text.toml())?;
+
+    let file = out.display().to_string();
+    let mut steps = next_steps(&file, text.variables(), has_dead_letter_stream);
+    if text.lacks_columns() {
+        let file = shell_word(&file);
+        steps.insert_str(
+            0,
+            &format!("First add the columns:\n  jetsink columns -c {file} >> {file}\n"),
+        );
+    }
     output::to_stderr(&format!("Wrote {file}, with durable {durable}.\n{steps}"));
     Ok(ExitCode::SUCCESS)
 }

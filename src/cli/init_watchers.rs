@@ -30,7 +30,7 @@ Warning: a work queue or an interest stream can delete a terminated message befo
 ";
 
 pub(super) fn run(flags: &PipelineFlags, folder: &Path) -> Done {
-    let draft = flags.any_watcher();
+    let draft = flags.any_watcher()?;
     let existing = Pipelines::of_folder(folder).unwrap_or_default();
     let for_file = draft.for_file().load()?.settings;
     let mut watchers = existing.all().iter().map(|pipeline| pipeline.settings());
@@ -76,7 +76,7 @@ pub(super) fn run(flags: &PipelineFlags, folder: &Path) -> Done {
             continue;
         }
         if !folder.join(SHARED_FILE).exists() {
-            create(&folder.join(SHARED_FILE), shared.toml())?;
+            create(&folder.join(SHARED_FILE), &shared.toml())?;
         }
         create(&folder.join(name), &file_text(stream, durable))?;
         written += 1;

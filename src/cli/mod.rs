@@ -50,9 +50,11 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::error::ErrorKind;
 use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
+use self::flags::{Secrets, variables_alone};
 use crate::base::error::chain;
+use crate::base::secret::Secret;
 use crate::base::text::counted;
-use crate::config::{self, ConfigError, Environment, Loaded, Settings};
+use crate::config::{self, Assignment, ConfigError, Environment, Loaded, Settings};
 use crate::nats::{Connection, NatsError, Observer, apply_context};
 use crate::telemetry::VERSION;
 
@@ -229,12 +231,36 @@ impl ConfigFile {
         config::folder::is_folder(&self.config)
     }
 
+    /// Whether a command without `-c` has a configuration: the default file, or the variables.
+    fn has_default() -> bool {
+        Path::new(DEFAULT_CONFIG).exists() || variables_alone(Vec::new(), Secrets::Inline).is_some()
+    }
+
+    /// The environment of this process with these flags. It can stand in for a missing default file.
+    fn environment(&self, flags: Vec<Assignment>) -> Environment {
+        let mut environment = Environment::of_process();
+        let is_missing = self
+            .config
+            .symlink_metadata()
+            .is_err_and(|error| error.kind() == std::io::ErrorKind::NotFound);
+        if is_missing && self.config.as_os_str() == DEFAULT_CONFIG {
+            let text = variables_alone(flags.clone(), Secrets::Inline);
+            environment.without_file = text.map(|text| Secret::new(text.toml()));
+        }
+        environment.flags = flags;
+        environment
+    }
+
     /// Loads the configuration with the environment of this process. Reports all problems on standard error.
     fn load(&self) -> Result<Loaded, ExitCode> {
+        self.load_with(Vec::new())
+    }
+
+    fn load_with(&self, flags: Vec<Assignment>) -> Result<Loaded, ExitCode> {
         if self.is_folder() {
             return Err(folder::refuse(&self.config));
         }
-        config::load(&self.config, &Environment::of_process()).map_err(|error| {
+        config::load(&self.config, &self.environment(flags)).map_err(|error| {
             report(&error);
             ExitCode::from(EXIT_CONFIG)
         })
@@ -315,7 +341,7 @@ fn report(error: &ConfigError) {
         ));
     }
     if matches!(error, ConfigError::Unreadable { path, .. } if path.as_os_str() == DEFAULT_CONFIG) {
-        text.push_str(", or name another file with -c FILE");
+        text.push_str(", or name another file with -c FILE. Variables alone are a configuration if JETSINK_CONSUMER__STREAM is set");
     }
     output::error(&text);
 }

@@ -3,8 +3,7 @@
 use std::path::Path;
 
 use super::extends::Layers;
-use super::{ConfigError, Environment, Loaded, Problem, check_except, document};
-use crate::base::input::Input;
+use super::{ConfigError, Environment, Loaded, Problem, check_except};
 use crate::base::secret::Secret;
 
 /// The keys of a sink that refer to its columns.
@@ -21,12 +20,11 @@ pub(crate) struct Draft<'a> {
 impl<'a> Draft<'a> {
     /// As [`load`](super::load).
     pub(crate) fn load(path: &'a Path, environment: &'a Environment) -> Result<Self, ConfigError> {
-        let input = Input::argument(path);
-        let text = document::read(input)?;
+        let (text, name) = super::read_text(path, environment)?;
         Ok(Self {
-            loaded: parse(&text, input.name(), environment)?,
+            loaded: parse(&text, name, environment)?,
             text: Secret::new(text),
-            name: input.name(),
+            name,
             environment,
         })
     }
@@ -39,7 +37,12 @@ impl<'a> Draft<'a> {
     }
 }
 
-fn parse(text: &str, name: &Path, environment: &Environment) -> Result<Loaded, ConfigError> {
+/// As [`parse`](super::parse), but keys can refer to missing columns.
+pub(crate) fn parse(
+    text: &str,
+    name: &Path,
+    environment: &Environment,
+) -> Result<Loaded, ConfigError> {
     check_except(Layers::parse(text, name), name, environment, needs_columns)
 }
 

@@ -6,6 +6,7 @@ use std::fmt;
 
 use serde_json::{Map, Value, json};
 
+use super::Assignment;
 use super::defaults::Fitted;
 use super::keys::{self, Kind, Table};
 use super::problem::Place;
@@ -19,8 +20,10 @@ use crate::dead_letter::Redaction;
 #[derive(Clone, Debug, PartialEq)]
 pub struct Effective {
     entries: Vec<Entry>,
-    /// The text of a configuration that came from a pipe, for a reload.
+    /// The text of a configuration that came from a pipe or has no file, for a reload.
     pub(super) piped_text: Option<Secret>,
+    /// The settings of flags, for a reload.
+    pub(super) flags: Vec<Assignment>,
 }
 
 /// One key.
@@ -110,15 +113,22 @@ impl Effective {
                     ),
                 },
             };
+            let mut value = value.map(|value| redacted(value, &key.kind));
+            if let Some(Value::Object(headers)) =
+                value.as_mut().filter(|_| keys::is_header_map(&path))
+            {
+                redact_headers(headers, &path, written);
+            }
             Entry {
-                value: value.map(|value| redacted(value, &key.kind)),
                 path,
+                value,
                 origin,
             }
         });
         Self {
             entries: entries.collect(),
             piped_text: None,
+            flags: Vec::new(),
         }
     }
 
@@ -256,7 +266,7 @@ fn toml_text(value: &Value, origin: &Origin) -> Option<String> {
 }
 
 /// A value in the form that jetsink shows. The tables of a list get their defaults.
-fn redacted(value: &Value, kind: &Kind) -> Value {
+pub(super) fn redacted(value: &Value, kind: &Kind) -> Value {
     match (kind.of_value(value), value) {
         (Kind::List(member), Value::Array(values)) => {
             values.iter().map(|value| redacted(value, member)).collect()
@@ -285,6 +295,21 @@ fn redacted(value: &Value, kind: &Kind) -> Value {
         }
         (Kind::Text(form), Value::String(text)) => shown(text, *form).into(),
         _ => value.clone(),
+    }
+}
+
+/// A header can carry a key whatever its name: if a variable or a flag sets it, or if it has a
+/// long word.
+fn redact_headers(headers: &mut Map<String, Value>, path: &str, written: &Written) {
+    const KEY_LENGTH: usize = 16;
+    for (name, value) in headers {
+        let place = written.places.get(&keys::join(path, name));
+        let is_given = matches!(place, Some(Place::Environment(_) | Place::Flag(_)));
+        let text = value.as_str().unwrap_or_default();
+        let mut words = text.split(|sign: char| !sign.is_ascii_alphanumeric());
+        if is_given || words.any(|word| word.len() >= KEY_LENGTH) {
+            *value = REDACTED.into();
+        }
     }
 }
 

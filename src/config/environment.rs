@@ -1,18 +1,20 @@
-//! The environment: `JETSINK_DELIVERY__BATCH_SIZE=100` overrides `delivery.batch_size`.
+//! The environment: `JETSINK_DELIVERY__BATCH_SIZE=100` overrides `delivery.batch_size`, and a flag
+//! such as `--set` overrides the variable.
 //!
-//! The kind of the key says how the text is read, so a durable named `123` stays a text. Only variables with a double
-//! underscore are settings: container platforms set `JETSINK_PORT` and the like for a service of that name.
+//! Only variables with a double underscore are settings: container platforms set `JETSINK_PORT` and
+//! the like for a service of that name.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 
-use serde_json::Value;
-
-use super::keys::{self, Kind, Table};
+use super::assignment::{Assignment, Target};
+use super::keys::{self, Table};
 use super::nearest;
 use super::problem::{Place, printable};
 use super::written::{Findings, Written};
+use crate::base::secret::Secret;
 use crate::base::value::InvalidValue;
+use crate::base::variable::without_final_line_break;
 
 const PREFIX: &str = "JETSINK_";
 const INSTANCE: &str = "JETSINK_INSTANCE";
@@ -22,6 +24,10 @@ const INSTANCE: &str = "JETSINK_INSTANCE";
 pub struct Environment {
     variables: BTreeMap<OsString, OsString>,
     host_name: Option<String>,
+    /// The settings that flags give, in their order.
+    pub(crate) flags: Vec<Assignment>,
+    /// The text that stands in for the file, if the variables are the configuration.
+    pub(crate) without_file: Option<Secret>,
 }
 
 impl std::fmt::Debug for Environment {
@@ -42,6 +48,7 @@ impl Environment {
         Self {
             variables: std::env::vars_os().collect(),
             host_name: host_name.ok(),
+            ..Self::default()
         }
     }
 
@@ -52,90 +59,141 @@ impl Environment {
             .map(|(name, value)| (name.into(), value.into()));
         Self {
             variables: variables.collect(),
-            host_name: None,
+            ..Self::default()
         }
     }
 
     /// What `{instance}` stands for: `JETSINK_INSTANCE`, else the host name.
     pub(super) fn instance(&self) -> Option<String> {
-        self.variables.get(&OsString::from(INSTANCE)).map_or_else(
-            || self.host_name.clone(),
-            |value| value.to_str().map(str::to_owned),
-        )
+        match self.variables.get(&OsString::from(INSTANCE)) {
+            Some(value) if !value.is_empty() => {
+                Some(without_final_line_break(value.to_str()?).to_owned())
+            }
+            Some(_) | None => self.host_name.clone(),
+        }
     }
 
-    /// Sets the values of the variables. They replace values of the file.
-    pub(super) fn apply(&self, written: &mut Written, table: &Table, findings: &mut Findings) {
+    /// Drops the variables of all other keys.
+    pub(crate) fn retain_keys(&mut self, mut is_kept: impl FnMut(&str) -> bool) {
+        self.variables.retain(|name, value| {
+            let rest = name.to_str().and_then(|name| name.strip_prefix(PREFIX));
+            !value.is_empty() && rest.is_some_and(|rest| is_kept(&key_of(rest)))
+        });
+    }
+
+    pub(super) fn has_variables(&self) -> bool {
+        !self.variables.is_empty()
+    }
+
+    /// The settings of the variables, and then those of the flags.
+    pub(super) fn assignments(&self, table: &Table, findings: &mut Findings) -> Vec<Assignment> {
+        let mut assignments: Vec<Assignment> = Vec::new();
         for (name, value) in &self.variables {
             let Some(name) = name.to_str() else { continue };
             let Some(rest) = name.strip_prefix(PREFIX) else {
                 continue;
             };
-            let place = Place::Environment(printable(name));
-            let path = rest.to_ascii_lowercase().replace("__", ".");
             if !rest.contains("__") {
-                warn_of_single_underscores(name, &path, table, findings);
+                warn_of_single_underscores(name, &key_of(rest), table, findings);
                 continue;
             }
-            let read = match (find(table, &path), value.to_str()) {
-                (None, _) => Err(InvalidValue::new(
-                    "unknown key",
-                    nearest::remedy(&path, table, written.sink(table)),
-                )),
-                (Some(_), None) => Err(InvalidValue::new("is not UTF-8 text", "set text")),
-                (Some(_), Some(_))
-                    if matches!(written.places.get(&path), Some(Place::Environment(_))) =>
-                {
-                    Err(InvalidValue::new(
-                        "is set by two variables",
-                        "unset one of them",
-                    ))
+            let place = Place::Environment(printable(name));
+            let entry = entry_of(rest, table);
+            if entry.is_some() && value.is_empty() {
+                continue;
+            }
+            let path = entry.unwrap_or_else(|| key_of(rest));
+            let invalid = match value.to_str() {
+                None => InvalidValue::new("is not UTF-8 text", "set text"),
+                Some(_) if assignments.iter().any(|earlier| earlier.path == path) => {
+                    InvalidValue::new("is set by two variables", "unset one of them")
                 }
-                (Some(kind), Some(text)) => value_of(text, kind),
+                Some(text) => {
+                    let text = Secret::new(without_final_line_break(text).to_owned());
+                    assignments.push(Assignment { place, path, text });
+                    continue;
+                }
             };
-            match read {
-                Ok(value) => written.replace(path, value, place),
-                Err(wrong) => findings.refuse(place, &printable(&path), wrong),
+            findings.refuse(place, &printable(&path), invalid);
+        }
+        assignments.extend(self.flags.iter().cloned());
+        assignments
+    }
+
+    /// Sets the values of the variables and flags. They replace values of the file.
+    pub(super) fn apply(&self, written: &mut Written, table: &Table, findings: &mut Findings) {
+        for assignment in self.assignments(table, findings) {
+            if let Err(invalid) = assign(&assignment, written, table, findings) {
+                findings.refuse(assignment.place, &printable(&assignment.path), invalid);
             }
         }
     }
 }
 
-/// Turns the text of a variable into a value. `inspect` reads numbers and booleans from texts, and reports values
-/// that do not fit the key.
-fn value_of(text: &str, kind: &Kind) -> Result<Value, InvalidValue> {
-    match kind {
-        Kind::Text(_) | Kind::Choice(_) | Kind::Boolean | Kind::Integer(_) | Kind::Number(_) => {
-            Ok(text.into())
-        }
-        Kind::List(member) if matches!(**member, Kind::Text(_) | Kind::Choice(_)) => {
-            let members = text.split(',').map(|member| Value::from(member.trim()));
-            Ok(if text.trim().is_empty() {
-                Value::Array(Vec::new())
-            } else {
-                members.collect()
-            })
-        }
-        Kind::List(_)
-        | Kind::Table(_)
-        | Kind::Map(_)
-        | Kind::ShortOrLong { .. }
-        | Kind::Anything => Err(InvalidValue::new(
-            "cannot be set by a variable",
-            "set it in the file, or set one of its keys",
-        )),
+fn assign(
+    assignment: &Assignment,
+    written: &mut Written,
+    table: &Table,
+    findings: &mut Findings,
+) -> Result<(), InvalidValue> {
+    let Assignment { place, path, text } = assignment;
+    if path.contains('[') {
+        return Err(InvalidValue::new(
+            "names one member of a list",
+            "set the whole list, as in transform.rules='[{ keep = \"…\" }]'",
+        ));
     }
+    let target = Target::find(table, path).ok_or_else(|| {
+        InvalidValue::new(
+            "unknown key",
+            nearest::remedy(path, table, written.sink(table)),
+        )
+    })?;
+    let Some(parsed) = assignment.parse(target.kind)? else {
+        return Ok(());
+    };
+    if parsed
+        .value
+        .as_array()
+        .is_some_and(|list| *list == [text.expose()])
+        && text.expose().contains(';')
+    {
+        findings.warnings.push(format!(
+            "{place}: {path} has only one member; separate members with commas, not semicolons"
+        ));
+    }
+    written.replace(path.clone(), parsed.value, place.clone());
+    if target.entry.is_some() {
+        written
+            .places
+            .entry(target.key.to_owned())
+            .or_insert_with(|| place.clone());
+        written.append_path(path.clone(), place);
+    }
+    for inner in parsed.inner_paths {
+        written.append_path(format!("{path}{inner}"), place);
+    }
+    Ok(())
 }
 
-fn find<'table>(table: &'table Table, path: &str) -> Option<&'table Kind> {
-    let (name, rest) = path
-        .split_once('.')
-        .map_or((path, None), |(name, rest)| (name, Some(rest)));
-    match (&table.get(name)?.kind, rest) {
-        (kind, None) => Some(kind),
-        (Kind::Table(inner), Some(rest)) => find(inner, rest),
-        (_, Some(_)) => None,
-    }
+/// The key of a variable, whose name is given without the prefix.
+fn key_of(name: &str) -> String {
+    name.to_ascii_lowercase().replace("__", ".")
+}
+
+/// The path of a variable that sets one entry of a map. The name of a variable has neither hyphens
+/// nor dots, so an underscore stands for the separator that is usual in that map.
+fn entry_of(name: &str, table: &Table) -> Option<String> {
+    let path = key_of(name);
+    let Target { key, entry, .. } = Target::find(table, &path)?;
+    let entry = entry?;
+    let entry = match key.rsplit('.').next()? {
+        "headers" => entry.replace('_', "-"),
+        "properties" => entry.replace('_', "."),
+        "environment" | "secret_environment" => name.rsplit("__").next()?.to_owned(),
+        _ => entry.to_owned(),
+    };
+    Some(keys::join(key, &entry))
 }
 
 fn warn_of_single_underscores(name: &str, path: &str, table: &Table, findings: &mut Findings) {
@@ -151,6 +209,11 @@ fn warn_of_single_underscores(name: &str, path: &str, table: &Table, findings: &
 }
 
 /// The variable that sets a key.
-pub(super) fn variable_of(path: &str) -> String {
-    format!("{PREFIX}{}", path.replace('.', "__").to_ascii_uppercase())
+pub(crate) fn variable_of(path: &str) -> String {
+    format!(
+        "{PREFIX}{}",
+        path.replace('.', "__")
+            .replace('-', "_")
+            .to_ascii_uppercase()
+    )
 }

@@ -8,6 +8,7 @@ use std::path::Path;
 
 use serde_json::{Map, Value};
 
+use super::Place;
 use super::keys::{self, Key, Kind, Table, join};
 use super::problem::printable;
 use super::written::{Findings, Places, Written, place_of};
@@ -163,12 +164,26 @@ impl Inspection<'_> {
                 true
             }
             (kind, value) => {
-                let checked = no_secret(value, kind)
+                let checked = if self.is_given_header(path) {
+                    Ok(())
+                } else {
+                    no_secret(value, kind)
+                };
+                let checked = checked
                     .and_then(|()| sink_is_built(path, value))
                     .and_then(|()| leaf(value, kind));
                 checked.map_err(|wrong| self.refuse(path, wrong)).is_ok()
             }
         }
+    }
+
+    /// Whether a variable or a flag sets this header of a sink, whose value can then be a token.
+    fn is_given_header(&self, path: &str) -> bool {
+        let is_in_file = matches!(place_of(self.places, self.file, path), Place::File { .. });
+        !is_in_file
+            && path
+                .rsplit_once('.')
+                .is_some_and(|(map, _)| keys::is_header_map(map))
     }
 
     /// The name of a table is a template if `tables` stands beside it.
@@ -219,7 +234,7 @@ fn no_secret(value: &Value, kind: &Kind) -> Result<(), InvalidValue> {
     })
 }
 
-fn leaf(value: &Value, kind: &Kind) -> Result<(), InvalidValue> {
+pub(super) fn leaf(value: &Value, kind: &Kind) -> Result<(), InvalidValue> {
     match (kind, value) {
         (Kind::Anything, _) | (Kind::Boolean, Value::Bool(_)) => Ok(()),
         (_, Value::Null) => Err(InvalidValue::new(

@@ -99,6 +99,11 @@ pub(super) fn default_sink(root: &Table) -> &str {
         .unwrap_or_default()
 }
 
+/// Whether a key holds the headers of a sink's requests. Any of their values can be a secret.
+pub(super) fn is_header_map(path: &str) -> bool {
+    path.starts_with("sink.") && path.ends_with(".headers")
+}
+
 /// The path of a key within the table at `parent`.
 pub(super) fn join(parent: &str, name: &str) -> String {
     if parent.is_empty() {

@@ -1,7 +1,7 @@
 //! Configuration: loads the file and the environment, finds mistakes, and gives the settings. No effects but reading the file.
 //!
 //! 1. `document` reads the file, `extends` the files that it extends, and `environment` the
-//!    variables: values with their places.
+//!    variables and flags, each an `assignment`: values with their places.
 //! 2. `inspect` rewrites each value in its usual `spelling` and warns of `suspicious` ones. It reports every unknown key and wrong
 //!    value, and removes it.
 //! 3. figment adds the defaults of the sink for keys that are not written, and serde reads the sections. `defaults` changes
@@ -14,6 +14,7 @@
 //! `show-config` are made from that. `folder` loads a folder of such files, and `partitions` makes the
 //! settings of each partition.
 
+mod assignment;
 mod defaults;
 mod document;
 pub(crate) mod draft;
@@ -26,6 +27,7 @@ mod inspect;
 mod keys;
 mod mirrors;
 mod nearest;
+mod overrides;
 mod partitions;
 mod problem;
 mod settings;
@@ -44,9 +46,12 @@ use figment::Figment;
 use figment::providers::Serialized;
 use serde_json::{Value, json};
 
+pub(crate) use assignment::Assignment;
 pub use effective::{Effective, Entry, Origin};
 pub use environment::Environment;
+pub(crate) use environment::variable_of;
 pub use nearest::choice as nearest;
+pub(crate) use overrides::Override;
 pub use partitions::Partitioned;
 pub use problem::{ConfigError, Place, Problem};
 pub use settings::Settings;
@@ -54,12 +59,16 @@ pub(crate) use written::insert;
 
 use crate::base::input::Input;
 use crate::base::secret::Secret;
+use crate::nats::ConnectionSettings;
 use extends::{Chain, Layers};
 use settings::Sections;
 use written::{Findings, Written};
 
 pub use crate::base::value::duration::parse as parse_duration;
 pub use crate::base::value::size::parse as parse_size;
+
+/// Stands for the name of a file in the problems of a configuration that has none.
+const VARIABLES: &str = "the JETSINK_ variables";
 
 /// A configuration that is valid.
 #[derive(Clone, Debug)]
@@ -76,11 +85,36 @@ pub struct Loaded {
 /// [`ConfigError::Invalid`] contains everything that is wrong. The other errors say why jetsink
 /// cannot read the file.
 pub fn load(path: &Path, environment: &Environment) -> Result<Loaded, ConfigError> {
-    let input = Input::argument(path);
-    let text = document::read(input)?;
-    let mut loaded = parse(&text, input.name(), environment)?;
-    loaded.effective.piped_text = (!input.is_regular_file()).then(|| Secret::new(text));
+    let (text, name) = read_text(path, environment)?;
+    let mut loaded = parse(&text, name, environment)?;
+    loaded.effective.piped_text =
+        (!Input::argument(path).is_regular_file()).then(|| Secret::new(text));
+    loaded.effective.flags.clone_from(&environment.flags);
     Ok(loaded)
+}
+
+/// The text of the configuration, and its name in errors.
+fn read_text<'a>(
+    path: &'a Path,
+    environment: &Environment,
+) -> Result<(String, &'a Path), ConfigError> {
+    if let Some(text) = &environment.without_file {
+        return Ok((text.expose().to_owned(), Path::new(VARIABLES)));
+    }
+    let input = Input::argument(path);
+    Ok((document::read(input)?, input.name()))
+}
+
+/// The `[nats]` section alone, for a command that needs no pipeline. Its servers can be missing.
+pub(crate) fn connection(environment: &Environment) -> Result<ConnectionSettings, ConfigError> {
+    if !environment.has_variables() {
+        return Ok(ConnectionSettings::default());
+    }
+    let name = Path::new(VARIABLES);
+    // Without a file, only a missing key is reported at a file.
+    let is_missing_key = |problem: &Problem| matches!(problem.place, Place::File { .. });
+    let loaded = check_except(Layers::parse("", name), name, environment, is_missing_key)?;
+    Ok(loaded.settings.connection)
 }
 
 /// Loads the configuration of `first` again. A pipe cannot be read twice, so its first text is used: the keys and schemas that it
@@ -90,6 +124,8 @@ pub(crate) fn reload(
     first: &Effective,
     environment: &Environment,
 ) -> Result<Loaded, ConfigError> {
+    let environment = &mut environment.clone();
+    environment.flags.clone_from(&first.flags);
     match &first.piped_text {
         Some(text) => parse(text.expose(), Input::argument(path).name(), environment),
         None => load(path, environment),

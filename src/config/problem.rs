@@ -20,6 +20,8 @@ pub enum Place {
     },
     /// In this environment variable.
     Environment(String),
+    /// In this flag of the command line.
+    Flag(&'static str),
 }
 
 impl fmt::Display for Place {
@@ -30,6 +32,7 @@ impl fmt::Display for Place {
                 line: Some(line),
             } => write!(formatter, "{}:{line}", path.display()),
             Self::File { path, line: None } => write!(formatter, "{}", path.display()),
+            Self::Flag(flag) => formatter.write_str(flag),
             Self::Environment(name) => write!(formatter, "environment variable {name}"),
         }
     }

@@ -73,13 +73,21 @@ impl Written {
         }
     }
 
-    /// Sets a value. An earlier value of the same path goes, with the places of its list members.
+    /// Notes where a path is written. A new path comes last in the order.
+    pub(super) fn append_path(&mut self, path: String, place: &Place) {
+        let next = self.order.values().max().map_or(0, |last| last + 1);
+        self.order.entry(path.clone()).or_insert(next);
+        self.places.insert(path, place.clone());
+    }
+
+    /// Sets a value. An earlier value of the same path goes, with the places of its members.
     pub(super) fn replace(&mut self, path: String, value: Value, place: Place) {
         let is_member = |old: &String| {
             old.strip_prefix(&path)
-                .is_some_and(|rest| rest.starts_with('['))
+                .is_some_and(|rest| rest.starts_with(['[', '.']))
         };
         self.places.retain(|old, _| !is_member(old));
+        self.order.retain(|old, _| !is_member(old));
         insert(&mut self.tree, &path, value);
         self.places.insert(path, place);
     }

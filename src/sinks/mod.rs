@@ -40,6 +40,7 @@ mod outline;
 pub mod postgres;
 mod read_back;
 mod registry;
+pub(crate) mod setting_flags;
 mod settings;
 mod shorthand;
 #[cfg(feature = "sqlite")]

@@ -34,7 +34,11 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
     mut_arg("durable", names_the_durable)
 )]
 // The line that has stored the messages can be repeated with these flags, which an audit ignores.
-#[command(mut_arg("from_sequence", hidden), mut_arg("admin", hidden))]
+#[command(
+    mut_arg("from_sequence", hidden),
+    mut_arg("admin", hidden),
+    mut_arg("header", hidden)
+)]
 #[allow(
     clippy::duplicated_attributes,
     reason = "clap takes one `mut_arg` for each flag"
@@ -163,7 +167,7 @@ pub(super) fn run(arguments: &Arguments) -> Done {
     let has_file = draft.is_none();
     let settings = match draft {
         Some(draft) => draft.settings()?,
-        None => arguments.file.load()?.settings,
+        None => arguments.file.load_with(flags.assignments()?)?.settings,
     };
     settings.require_sink("an audit").map_err(super::refuse)?;
     let settings = arguments.partition.narrow(settings);

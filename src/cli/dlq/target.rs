@@ -147,7 +147,12 @@ impl Target {
             .settings("jetsink dlq")
             .map_err(|error| match error {
                 ConnectionFlagsError::Nats(error) => error.into(),
-                ConnectionFlagsError::NoPassword => Failure::refused(error.to_string()),
+                ConnectionFlagsError::Variables(error) => {
+                    NatsError::Settings(error.to_string()).into()
+                }
+                ConnectionFlagsError::NoPassword | ConnectionFlagsError::HalfCertificate => {
+                    Failure::refused(error.to_string())
+                }
             })?;
         match Connection::open(&by_flags, observer).await {
             // The advice of the error names keys of the configuration.
@@ -163,7 +168,7 @@ impl Target {
     fn config(&self) -> Option<PathBuf> {
         let usual = || {
             Some(PathBuf::from(DEFAULT_CONFIG))
-                .filter(|path| *self == Self::default() && path.exists())
+                .filter(|_| *self == Self::default() && ConfigFile::has_default())
         };
         self.config.clone().or_else(usual)
     }

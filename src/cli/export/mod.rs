@@ -5,7 +5,7 @@ mod range_flags;
 mod summary;
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,9 +21,7 @@ use super::connection::{ConnectionFlags, ConnectionFlagsError};
 use super::flags::EXIT_USAGE;
 use super::output::{on_one_line, to_stderr};
 use super::progress::TerminalProgress;
-use super::{
-    ConfigFile, DEFAULT_CONFIG, Done, EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, connect, fail,
-};
+use super::{ConfigFile, Done, EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, connect, fail};
 use crate::base::error::chain;
 use crate::base::value::Form;
 use crate::config::Settings;
@@ -121,16 +119,19 @@ impl Arguments {
             let settings = self.server.settings("jetsink export");
             let settings = settings.map_err(|error| {
                 let code = match error {
-                    ConnectionFlagsError::NoPassword => EXIT_USAGE,
-                    ConnectionFlagsError::Nats(_) => EXIT_CONFIG,
+                    ConnectionFlagsError::NoPassword | ConnectionFlagsError::HalfCertificate => {
+                        EXIT_USAGE
+                    }
+                    ConnectionFlagsError::Nats(_) | ConnectionFlagsError::Variables(_) => {
+                        EXIT_CONFIG
+                    }
                 };
                 fail(code, &chain(&error))
             })?;
             return Ok(Source::Stream(stream.clone(), Box::new(settings)));
         }
-        let has_default_file = Path::new(DEFAULT_CONFIG).exists();
         let has_server_flags = self.server != ConnectionFlags::default();
-        if self.config.is_none() && (has_server_flags || !has_default_file) {
+        if self.config.is_none() && (has_server_flags || !ConfigFile::has_default()) {
             let text = "name a stream by --stream, or a configuration by -c: jetsink export \
                         --stream ORDERS -o orders.ndjson";
             return Err(fail(EXIT_USAGE, text));

@@ -11,6 +11,7 @@ use crate::base::text::shell_word;
 use crate::base::value::{InvalidValue, Url};
 use crate::cli::output::to_stderr;
 use crate::cli::{EXIT_CONFIG, fail};
+use crate::config::Assignment;
 use crate::operations::arguments::WrittenTime;
 use crate::sinks::{Address, Destination};
 
@@ -35,10 +36,13 @@ pub(in crate::cli) struct Draft {
     subjects: Vec<String>,
     pub(super) start: Option<Start>,
     pub(in crate::cli) is_backfill: bool,
+    /// Whether the pipeline is only written, so that its columns can follow.
+    pub(in crate::cli) may_lack_columns: bool,
     /// The name of the sink, and its destination. `None` for a watcher.
     sink: Option<(&'static str, Destination)>,
     dead_letter: String,
     admin: Option<String>,
+    assignments: Vec<Assignment>,
 }
 
 impl Draft {
@@ -58,14 +62,16 @@ impl Draft {
         let derived = || durable_name(stream, &subjects, sink, &destination);
         let from_sequence = flags.from_sequence.map(Start::Sequence);
         Ok(Self {
-            server: Server::new(&flags.server),
+            server: Server::new(&flags.connection()),
             stream: stream.to_owned(),
             durable: flags.durable.clone().unwrap_or_else(derived),
-            is_durable_derived: flags.durable.is_none(),
+            is_durable_derived: !flags.names_durable(),
             may_always_create: true,
             subjects,
             start: flags.since.map(Start::Time).or(from_sequence),
             is_backfill: false,
+            may_lack_columns: false,
+            assignments: flags.assignments_for(sink)?,
             sink: Some((sink, destination)),
             dead_letter: dead_letter_subject(flags, stream),
             admin: flags.admin.clone(),
@@ -73,9 +79,21 @@ impl Draft {
     }
 
     /// A pipeline that watches the durable of an application.
-    pub(super) fn watcher(flags: &PipelineFlags, stream: &str, durable: &str) -> Self {
-        Self {
-            server: Server::new(&flags.server),
+    pub(super) fn watcher(
+        flags: &PipelineFlags,
+        stream: &str,
+        durable: &str,
+    ) -> Result<Self, ExitCode> {
+        let named = PipelineFlags {
+            durable: Some(durable.to_owned()),
+            ..flags.clone()
+        };
+        let mut assignments = named.assignments()?;
+        // `--watch` has named the durable.
+        assignments.retain(|assignment| assignment.path != "consumer.durable");
+        Ok(Self {
+            assignments,
+            server: Server::new(&flags.connection()),
             stream: stream.to_owned(),
             durable: durable.to_owned(),
             is_durable_derived: false,
@@ -83,10 +101,11 @@ impl Draft {
             subjects: Vec::new(),
             start: None,
             is_backfill: false,
+            may_lack_columns: false,
             sink: None,
             dead_letter: dead_letter_subject(flags, stream),
             admin: flags.admin.clone(),
-        }
+        })
     }
 
     /// Notes that the stream could not be read. It can be a work queue, whose messages a derived
@@ -113,11 +132,12 @@ impl Draft {
 
     /// The configuration for a file, without secrets.
     pub(in crate::cli) fn for_file(&self) -> Text {
-        self.write(Secrets::InVariables)
+        self.write(Secrets::InVariables).with_overrides()
     }
 
     fn write(&self, secrets: Secrets) -> Text {
-        let mut text = Text::default();
+        let mut text = Text::new(self.assignments.clone());
+        text.may_lack_columns = self.may_lack_columns;
         text.comment("A pipeline of jetsink. `jetsink show-config` lists every setting.");
         self.server.write(&mut text, secrets);
         self.write_consumer(&mut text);
@@ -132,7 +152,7 @@ impl Draft {
 
     /// What the files of `--watch '*'` extend.
     pub(in crate::cli) fn for_shared_file(&self, dead_letter_stream: &str) -> Text {
-        let mut text = Text::default();
+        let mut text = Text::new(self.assignments.clone());
         text.comment("What the watchers of this folder share.");
         self.server.write(&mut text, Secrets::InVariables);
         text.section("dead_letter");
@@ -141,7 +161,7 @@ impl Draft {
         text.set("--watch", "subject_tokens", vec!["stream", "consumer"]);
         text.set("--watch", "stream", dead_letter_stream);
         self.write_admin(&mut text);
-        text
+        text.with_overrides()
     }
 
     fn write_admin(&self, text: &mut Text) {
@@ -209,7 +229,11 @@ impl Draft {
 
     /// A `jetsink dlq` command for the same server, on a line of its own and ready for a shell.
     pub(in crate::cli) fn dlq_command(&self, action: &str, flags: &[(&str, String)]) -> String {
-        let mut command = format!("  jetsink dlq {action}");
+        let mut command = String::from("  ");
+        for (variable, value) in self.server.dlq_variables(&self.assignments) {
+            command.push_str(&format!("{variable}={} ", shell_word(&value)));
+        }
+        command.push_str(&format!("jetsink dlq {action}"));
         for (flag, value) in flags.iter().chain(&self.server.dlq_flags()) {
             command.push_str(&format!(" {flag} {}", shell_word(value)));
         }

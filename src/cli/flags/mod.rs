@@ -6,24 +6,31 @@
 //! | file | what it does |
 //! |---|---|
 //! | `server` | the `[nats]` section that the flags for the connection stand for |
+//! | `settings` | `--set`, `--header` and `--format` |
 //! | `draft` | the configuration that the flags stand for |
 //! | `survey` | asks the server what the flags cannot say |
 //! | `text` | writes a configuration, and names the flag behind a wrong key |
 
 mod draft;
 mod server;
+mod settings;
 mod survey;
 mod text;
 
+use std::convert::Infallible;
 use std::process::ExitCode;
 
 use clap::Args;
 
 pub(super) use self::draft::Draft;
+pub(super) use self::server::{Secrets, variables_alone};
+pub(super) use self::settings::FormatFlag;
 pub(super) use self::survey::{Survey, SurveyError};
+pub(super) use self::text::Text;
 use super::connection::ConnectionFlags;
 use super::fail;
 use crate::base::clock::Timestamp;
+use crate::base::secret::Secret;
 pub(super) use crate::base::text::shell_word;
 use crate::base::value::Url;
 use crate::operations::arguments::WrittenTime;
@@ -66,6 +73,15 @@ pub(super) struct PipelineFlags {
     /// Serve status and metrics at an address such as 127.0.0.1:9464; by default no port is opened
     #[arg(long, value_name = "ADDRESS")]
     admin: Option<String>,
+    /// A request header, such as 'Authorization: Bearer …' or 'Title: {subject}'; can be repeated
+    #[arg(short = 'H', long, value_name = "HEADER", requires = "to", value_parser = secret)]
+    header: Vec<Secret>,
+    /// Any setting, such as delivery.batch_size=100; can be repeated, and also works with -c. It
+    /// overrides the setting's variable, here JETSINK_DELIVERY__BATCH_SIZE
+    #[arg(long, value_name = "KEY=VALUE", value_parser = secret)]
+    set: Vec<Secret>,
+    #[arg(skip)]
+    format: Option<String>,
     /// clap would quote an unexpected word, which is often a URL with its password.
     #[arg(hide = true)]
     stray: Vec<Url>,
@@ -73,19 +89,29 @@ pub(super) struct PipelineFlags {
     server: ConnectionFlags,
 }
 
+/// clap would quote a value that it refuses, so such a flag is checked later.
+fn secret(text: &str) -> Result<Secret, Infallible> {
+    Ok(Secret::new(text.to_owned()))
+}
+
 impl PipelineFlags {
-    /// The pipeline that the flags describe. `None` if none of them is given.
+    /// The pipeline that the flags describe. `None` if they at most change a configuration.
     ///
     /// # Errors
     /// The problem has been reported.
     pub(super) fn draft(&self) -> Result<Option<Draft>, ExitCode> {
         let usage = |text| Err(fail(EXIT_USAGE, text));
+        let only_settings = Self {
+            set: self.set.clone(),
+            durable: self.durable.clone().filter(|_| !self.set.is_empty()),
+            ..Self::default()
+        };
         match (&self.stream, &self.to) {
             _ if !self.stray.is_empty() => {
                 usage("unexpected argument: name a destination by --to, and a configuration by -c")
             }
             (Some(stream), Some(to)) => Draft::new(self, stream, to).map(Some),
-            (None, None) if *self == Self::default() => Ok(None),
+            (None, None) if *self == only_settings => Ok(None),
             _ => usage(
                 "a pipeline without a file needs both --stream and --to; with a file, set its keys \
                  instead of these flags",
@@ -94,14 +120,28 @@ impl PipelineFlags {
     }
 
     /// The pipeline that watches this durable. `None` without a stream.
-    pub(super) fn watcher(&self, durable: &str) -> Option<Draft> {
-        Some(Draft::watcher(self, self.stream.as_ref()?, durable))
+    pub(super) fn watcher(&self, durable: &str) -> Result<Option<Draft>, ExitCode> {
+        let watcher = self
+            .stream()
+            .map(|stream| Draft::watcher(self, stream, durable));
+        watcher.transpose()
     }
 
     /// What all watchers of `--watch '*'` have in common. The name of its stream gives the default
     /// subject of the dead letters.
-    pub(super) fn any_watcher(&self) -> Draft {
+    pub(super) fn any_watcher(&self) -> Result<Draft, ExitCode> {
         Draft::watcher(self, "watched", "any")
+    }
+
+    /// The flags for the connection. A server that `--set` names counts as chosen by a flag.
+    fn connection(&self) -> ConnectionFlags {
+        let mut flags = self.server.clone();
+        if let Some(servers) = self.set_value("nats.servers") {
+            flags.server = Some(servers.to_owned().into());
+        } else if let Some(context) = self.set_value("nats.context") {
+            flags.context = Some(context.to_owned());
+        }
+        flags
     }
 
     pub(super) fn stream(&self) -> Option<&str> {

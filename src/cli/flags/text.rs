@@ -5,30 +5,56 @@ use std::process::ExitCode;
 
 use toml::Value;
 
+use super::settings::HEADER_FLAG;
 use crate::cli::{EXIT_CONFIG, fail};
-use crate::config::{self, ConfigError, Environment, Loaded, Place, Problem};
+use crate::config::{self, Assignment, ConfigError, Environment, Loaded, Override, Place, Problem};
 
 /// Stands for the name of a file in problems and warnings.
 const NAME: &str = "the command line";
 
+/// The variable for the headers of `--header`, in a file.
+const HEADERS_VARIABLE: &str = "WEBHOOK_HEADERS";
+
 /// A configuration that is being written.
-#[derive(Default)]
 pub(in crate::cli) struct Text {
-    toml: String,
+    lines: Vec<Line>,
+    /// The section that gets the next line.
     section: String,
     /// Each key with its whole path, and the flag or variable that it comes from.
     origins: Vec<(String, &'static str)>,
-    /// The environment variables that the keys name.
+    /// The environment variables that have the secrets.
     variables: Vec<String>,
+    environment: Environment,
+    /// Whether `key` and `rows` can name columns that `jetsink columns` will add.
+    pub(super) may_lack_columns: bool,
+}
+
+struct Line {
+    section: String,
+    /// `None` for a comment.
+    key: Option<String>,
+    text: String,
 }
 
 impl Text {
+    pub(super) fn new(flags: Vec<Assignment>) -> Self {
+        let mut environment = Environment::of_process();
+        environment.flags = flags;
+        Self {
+            lines: Vec::new(),
+            section: String::new(),
+            origins: Vec::new(),
+            variables: Vec::new(),
+            environment,
+            may_lack_columns: false,
+        }
+    }
+
     pub(super) fn comment(&mut self, comment: &str) {
-        self.toml.push_str(&format!("# {comment}\n"));
+        self.push(None, format!("# {comment}"));
     }
 
     pub(super) fn section(&mut self, name: &str) {
-        self.toml.push_str(&format!("\n[{name}]\n"));
         name.clone_into(&mut self.section);
     }
 
@@ -38,25 +64,130 @@ impl Text {
             self.comment("The secret is not in this file: set the variable that this key names.");
             self.variables.push(variable.to_owned());
         }
-        self.toml.push_str(&format!("{key} = {value}\n"));
+        self.push(Some(key), format!("{key} = {value}"));
         self.origins
             .push((format!("{}.{key}", self.section), origin));
     }
 
-    pub(in crate::cli) fn toml(&self) -> &str {
-        &self.toml
+    /// Adds a line to the end of its section, or in place of the same key. The sink stays the last
+    /// section.
+    fn push(&mut self, key: Option<&str>, text: String) {
+        let line = Line {
+            section: self.section.clone(),
+            key: key.map(str::to_owned),
+            text,
+        };
+        if let Some(earlier) = key.and_then(|key| self.line_of(key)) {
+            *earlier = line;
+            return;
+        }
+        let is_of_sink = |line: &Line| line.section.starts_with("sink");
+        let last_of_section = self
+            .lines
+            .iter()
+            .rposition(|other| other.section == line.section);
+        let first_of_sink = self
+            .lines
+            .iter()
+            .position(is_of_sink)
+            .filter(|_| !is_of_sink(&line));
+        let position = last_of_section.map(|last| last + 1).or(first_of_sink);
+        self.lines
+            .insert(position.unwrap_or(self.lines.len()), line);
+    }
+
+    fn line_of(&mut self, key: &str) -> Option<&mut Line> {
+        self.lines
+            .iter_mut()
+            .find(|line| line.section == self.section && line.key.as_deref() == Some(key))
+    }
+
+    /// Adds the settings of variables and flags, so that the file does the same without them.
+    pub(in crate::cli) fn with_overrides(mut self) -> Self {
+        let mut overrides = self.environment.overrides();
+        // A secret header must see whether `headers_file` is set.
+        overrides.sort_by_key(|setting| setting.is_secret);
+        for setting in overrides {
+            let (section, key) = section_and_key(&setting);
+            self.section(section);
+            match Value::try_from(&setting.value) {
+                Ok(value) if !setting.is_secret && setting.entry.is_none() => {
+                    self.set(NAME, &key, value)
+                }
+                Ok(value) if !setting.is_secret => {
+                    self.push(Some(&key), format!("{key} = {value}"))
+                }
+                Ok(_) | Err(_) => self.leave_out(&setting, &key),
+            }
+        }
+        self.variables.dedup();
+        self
+    }
+
+    /// Names a variable in place of a secret.
+    fn leave_out(&mut self, setting: &Override, key: &str) {
+        let is_fixed_header = setting.place == Place::Flag(HEADER_FLAG)
+            && setting
+                .value
+                .as_str()
+                .is_some_and(|value| !value.contains('{'));
+        if is_fixed_header && self.reads_headers_variable() {
+            let name = setting.entry.as_deref().unwrap_or_default();
+            return self.comment(&format!(
+                "{HEADERS_VARIABLE} needs the line `{name}: VALUE`."
+            ));
+        }
+        let variable = match &setting.place {
+            Place::Environment(name) => name.clone(),
+            Place::Flag(_) | Place::File { .. } => {
+                config::variable_of(&format!("{}.{}", self.section, key.replace('"', "")))
+            }
+        };
+        self.push(
+            Some(key),
+            format!("# {key} can be a secret: set the variable {variable}."),
+        );
+        self.variables.push(variable);
+    }
+
+    /// Sets `headers_env`, without whose variable the sink does not start. False if the secret
+    /// headers have another source.
+    fn reads_headers_variable(&mut self) -> bool {
+        let sources = ["headers_file", "headers_env", "headers_credential"];
+        if sources.iter().all(|key| self.line_of(key).is_none()) {
+            self.set(HEADER_FLAG, "headers_env", HEADERS_VARIABLE);
+        }
+        self.variables.iter().any(|name| name == HEADERS_VARIABLE)
+    }
+
+    pub(in crate::cli) fn toml(&self) -> String {
+        let mut toml = String::new();
+        let mut section = "";
+        for line in &self.lines {
+            if line.section != section {
+                section = &line.section;
+                toml.push_str(&format!("\n[{section}]\n"));
+            }
+            toml.push_str(&format!("{}\n", line.text));
+        }
+        toml
     }
 
     pub(in crate::cli) fn variables(&self) -> &[String] {
         &self.variables
     }
 
-    /// Loads it with the environment of this process.
+    /// Loads it with the flags and the environment of this process.
     ///
     /// # Errors
     /// The problems have been reported.
     pub(in crate::cli) fn load(&self) -> Result<Loaded, ExitCode> {
-        let loaded = config::parse(&self.toml, Path::new(NAME), &Environment::of_process());
+        let parse = if self.may_lack_columns {
+            config::draft::parse
+        } else {
+            config::parse
+        };
+        let loaded = parse(&self.toml(), Path::new(NAME), &self.environment);
         loaded.map_err(|error| {
             let ConfigError::Invalid(problems) = &error else {
                 return fail(EXIT_CONFIG, &error.to_string());
@@ -64,6 +195,11 @@ impl Text {
             let lines: Vec<_> = problems.iter().map(|found| self.describe(found)).collect();
             fail(EXIT_CONFIG, &lines.join("\n"))
         })
+    }
+
+    /// For a text that loads: whether it needs columns before it can run.
+    pub(in crate::cli) fn lacks_columns(&self) -> bool {
+        config::parse(&self.toml(), Path::new(NAME), &self.environment).is_err()
     }
 
     fn describe(&self, problem: &Problem) -> String {
@@ -75,4 +211,20 @@ impl Text {
         let origin = origin.map_or(NAME, |(_, origin)| origin);
         format!("{origin} ({key}): {}; {}", problem.what, problem.remedy)
     }
+}
+
+/// The section of a setting in the file, and its key there as TOML writes it.
+fn section_and_key(setting: &Override) -> (&str, String) {
+    let path = &setting.key;
+    let depth = if path.starts_with("sink.") { 2 } else { 1 };
+    let dot = path.match_indices('.').take(depth).last();
+    let (section, key) = path.split_at(dot.map_or(0, |(index, _)| index));
+    let key = key.trim_start_matches('.');
+    let is_bare = |sign: char| sign.is_ascii_alphanumeric() || "_-".contains(sign);
+    let key = match &setting.entry {
+        Some(entry) if entry.chars().all(is_bare) => format!("{key}.{entry}"),
+        Some(entry) => format!("{key}.{}", Value::from(entry.as_str())),
+        None => key.to_owned(),
+    };
+    (section, key)
 }

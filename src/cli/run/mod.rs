@@ -6,7 +6,7 @@ mod without_file;
 use clap::{ArgGroup, Args};
 
 use self::backfill::EndFlags;
-use super::flags::{EXIT_USAGE, PipelineFlags};
+use super::flags::{EXIT_USAGE, FormatFlag, PipelineFlags};
 use super::partition::PartitionFlag;
 use super::{ConfigFile, Done, EXIT_CONFIG, fail, refuse};
 use crate::nats::BindMode;
@@ -25,6 +25,8 @@ pub(super) struct Arguments {
     #[command(flatten)]
     flags: PipelineFlags,
     #[command(flatten)]
+    format: FormatFlag,
+    #[command(flatten)]
     end: EndFlags,
     #[command(flatten)]
     partition: PartitionFlag,
@@ -36,13 +38,16 @@ pub(super) fn run(arguments: &Arguments) -> Done {
         let text = "--partition is for a backfill; a daemon takes its partitions from the number in its name";
         return Err(fail(EXIT_USAGE, text));
     }
-    let (file, mut loaded) = match arguments.flags.draft()? {
+    let (file, mut loaded) = match arguments.format.add_to(&arguments.flags).draft()? {
         Some(mut draft) => {
             draft.is_backfill = until.is_some();
             (None, without_file::prepare(draft)?)
         }
         None if arguments.file.is_folder() => return run_folder(arguments, until),
-        None => (Some(arguments.file.config.clone()), arguments.file.load()?),
+        None => (
+            Some(arguments.file.config.clone()),
+            arguments.file.load_with(arguments.flags.assignments()?)?,
+        ),
     };
     if arguments.apply && loaded.settings.consumer.mode != BindMode::Reconcile {
         return Err(fail(
@@ -66,6 +71,12 @@ fn run_folder(arguments: &Arguments, until: Option<Until>) -> Done {
     if until.is_some() {
         let text = "a backfill runs one pipeline, and -c names a folder; name one file of it";
         return Err(fail(EXIT_USAGE, text));
+    }
+    if !arguments.flags.assignments()?.is_empty() {
+        return Err(fail(
+            EXIT_USAGE,
+            "--set changes one pipeline, and -c names a folder; use a JETSINK_ variable",
+        ));
     }
     super::folder::run(&arguments.file.config, arguments.apply)
 }

@@ -278,9 +278,9 @@ fn secrets_in_mysql_urls_that_are_refused() {
 
 #[test]
 fn show_config_hides_credentials_among_the_headers() {
-    let lines =
-        "url = \"https://h\"\nheaders = { Authorization = \"Bearer CANARY\", X-Tenant = \"shop\" }";
-    let shown = load_text(&with_sink("http", lines), &Environment::default())
+    let lines = "url = \"https://h\"\nheaders = { Authorization = \"Bearer CANARY\", X-Tenant = \"shop\", X-Team = \"CANARY0123456789\" }";
+    let environment = Environment::with([("JETSINK_SINK__HTTP__HEADERS__X_ID", CANARY)]);
+    let shown = load_text(&with_sink("http", lines), &environment)
         .unwrap()
         .effective
         .to_toml();

@@ -47,7 +47,7 @@ fn bare(problem: Problem) -> Problem {
             line,
             path: PathBuf::from(path.file_name().unwrap_or_default()),
         },
-        variable @ Place::Environment(_) => variable,
+        other @ (Place::Environment(_) | Place::Flag(_)) => other,
     };
     Problem { place, ..problem }
 }

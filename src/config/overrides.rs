@@ -1,0 +1,92 @@
+//! The settings of variables and flags, as `jetsink init` writes them into a file.
+
+use serde_json::Value;
+
+use super::assignment::{Parsed, Target};
+use super::keys::{self, Kind};
+use super::written::Findings;
+use super::{Environment, Place, effective, spelling};
+use crate::base::secret::names_credential;
+use crate::base::value::Form;
+
+/// A key, or one entry of a map, with its value.
+pub(crate) struct Override {
+    pub(crate) place: Place,
+    pub(crate) key: String,
+    pub(crate) entry: Option<String>,
+    pub(crate) value: Value,
+    /// Whether the value can be a secret, which no file may get.
+    pub(crate) is_secret: bool,
+}
+
+impl Environment {
+    /// The valid overrides that are in effect, in their written order.
+    pub(crate) fn overrides(&self) -> Vec<Override> {
+        let table = keys::table();
+        let mut overrides: Vec<Override> = Vec::new();
+        for assignment in self.assignments(table, &mut Findings::default()) {
+            let Some(target) = Target::find(table, &assignment.path) else {
+                continue;
+            };
+            let Ok(Some(parsed)) = assignment.parse(target.kind) else {
+                continue;
+            };
+            overrides.retain(|earlier| {
+                let is_other_entry =
+                    target.entry.is_some() && earlier.entry.as_deref() != target.entry;
+                earlier.key != target.key || is_other_entry
+            });
+            overrides.extend(split(&assignment.place, &target, &parsed));
+        }
+        overrides
+    }
+}
+
+/// Gives each entry of a map an override of its own, which keeps the order of columns.
+fn split(place: &Place, target: &Target<'_>, parsed: &Parsed) -> Vec<Override> {
+    let new = |entry: Option<&str>, value: &Value, kind: &Kind| {
+        let mut value = value.clone();
+        let _reported_by_load = spelling::normalize(&mut value, kind);
+        Override {
+            place: place.clone(),
+            key: target.key.to_owned(),
+            entry: entry.map(str::to_owned),
+            is_secret: keys::is_header_map(target.key) || is_secret(entry, &value, kind),
+            value,
+        }
+    };
+    let Kind::Map(member) = target.kind else {
+        return vec![new(target.entry, &parsed.value, target.kind)];
+    };
+    let names = parsed
+        .inner_paths
+        .iter()
+        .filter_map(|path| path.strip_prefix('.'));
+    names
+        .filter_map(|name| Some(new(Some(name), parsed.value.get(name)?, member)))
+        .collect()
+}
+
+fn is_secret(entry: Option<&str>, value: &Value, kind: &Kind) -> bool {
+    match (kind, value) {
+        (Kind::List(member), Value::Array(members)) => {
+            members.iter().any(|value| is_secret(None, value, member))
+        }
+        (Kind::Text(Form::Server), Value::String(url)) => url.contains(['@', '?']),
+        (Kind::Text(Form::Url), Value::String(url)) if is_database_without_password(url) => false,
+        (Kind::Text(Form::Url | Form::SecretText), _) => effective::redacted(value, kind) != *value,
+        (Kind::Text(Form::Template | Form::Line), _) => entry.is_some_and(names_credential),
+        _ => false,
+    }
+}
+
+/// `show-config` also hides the user and the options of such a URL.
+fn is_database_without_password(text: &str) -> bool {
+    url::Url::parse(text).is_ok_and(|url| {
+        let after_host = &url[url::Position::BeforePath..];
+        ["postgres", "postgresql", "mysql", "mariadb"].contains(&url.scheme())
+            && url.password().is_none()
+            && !after_host.contains('@')
+            && !after_host.contains("password")
+    })
+}
