@@ -69,7 +69,7 @@ pub(crate) struct PageRequest<'a> {
 }
 
 /// Reads one stream.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct StreamPages {
     connection: Connection,
     stream: String,

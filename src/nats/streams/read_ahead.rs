@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::pages::at_once;
 use super::stored::{StreamMessage, StreamReader};
@@ -16,6 +17,7 @@ const WINDOW_BYTES: usize = 2 << 20;
 
 /// A stream and a sequence.
 type Place = (Arc<str>, u64);
+type Response = (Place, Result<StreamMessage, ApiError>);
 
 /// Reads the expected messages along with the one that is asked for. A wrong expectation only costs
 /// time.
@@ -23,7 +25,9 @@ type Place = (Arc<str>, u64);
 pub(crate) struct ReadAhead {
     connection: Arc<Connection>,
     expected: VecDeque<Place>,
-    responses: VecDeque<(Place, Result<StreamMessage, ApiError>)>,
+    responses: VecDeque<Response>,
+    /// The round trip for the messages after those of `responses`.
+    in_flight: Option<AbortOnDropHandle<Vec<Response>>>,
     /// How many messages the next round trip reads.
     window: usize,
 }
@@ -34,6 +38,7 @@ impl ReadAhead {
             connection: Arc::new(connection.clone()),
             expected: VecDeque::new(),
             responses: VecDeque::new(),
+            in_flight: None,
             window: 1,
         }
     }
@@ -46,11 +51,12 @@ impl ReadAhead {
             .map(|(stream, sequence)| (stream.into(), sequence))
             .collect();
         self.responses.clear();
+        self.in_flight = None;
     }
 
     /// Whether no further message is expected.
     pub(crate) fn is_finished(&self) -> bool {
-        self.expected.is_empty() && self.responses.is_empty()
+        self.expected.is_empty() && self.responses.is_empty() && self.in_flight.is_none()
     }
 
     /// As [`StreamReader::get`]. The expected messages before this one are forgotten.
@@ -70,12 +76,36 @@ impl ReadAhead {
     }
 
     async fn read_from(&mut self, first: &Place) {
-        while self
-            .expected
-            .pop_front()
-            .is_some_and(|place| place != *first)
-        {}
-        self.expected.push_front(first.clone());
+        let mut responses = match self.in_flight.take() {
+            Some(round_trip) => round_trip.await.unwrap_or_default(),
+            None => Vec::new(),
+        };
+        if responses.iter().all(|(place, _)| place != first) {
+            while self
+                .expected
+                .pop_front()
+                .is_some_and(|place| place != *first)
+            {}
+            self.expected.push_front(first.clone());
+            responses.clear();
+            responses = self.read_window().await;
+        }
+        let weights = responses.iter().map(|(_, response)| match response {
+            Ok(message) => message.weight(),
+            Err(ApiError::MessageNotFound) => 0,
+            // A server that fails gets one request at a time.
+            Err(_) => WINDOW_BYTES,
+        });
+        let bytes: usize = weights.clone().sum();
+        self.window = window(weights.max().unwrap_or(0), self.connection.max_payload());
+        self.responses = responses.into();
+        if bytes < WINDOW_BYTES && !self.expected.is_empty() {
+            self.in_flight = Some(AbortOnDropHandle::new(tokio::spawn(self.read_window())));
+        }
+    }
+
+    /// Takes the next expected messages, and reads them in one round trip.
+    fn read_window(&mut self) -> impl Future<Output = Vec<Response>> + use<> {
         let mut reads = Vec::new();
         for (stream, sequence) in self.expected.drain(..self.window.min(self.expected.len())) {
             let reader = StreamReader {
@@ -87,14 +117,7 @@ impl ReadAhead {
                 ((reader.stream, sequence), response)
             });
         }
-        self.responses = join_all(reads).await.into();
-        let weights = self.responses.iter().map(|(_, response)| match response {
-            Ok(message) => message.weight(),
-            Err(ApiError::MessageNotFound) => 0,
-            // A server that fails gets one request at a time.
-            Err(_) => WINDOW_BYTES,
-        });
-        self.window = window(weights.max().unwrap_or(0), self.connection.max_payload());
+        join_all(reads)
     }
 }
 

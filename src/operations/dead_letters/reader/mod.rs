@@ -3,6 +3,7 @@
 mod lookup;
 mod newest_first;
 mod parts;
+mod prefetch;
 mod tally;
 
 use std::collections::VecDeque;
@@ -12,6 +13,7 @@ pub(crate) use self::lookup::at;
 use self::lookup::complete;
 pub(crate) use self::newest_first::newest_first;
 use self::parts::Assembler;
+use self::prefetch::Prefetch;
 pub(crate) use self::tally::{Tally, skipped_newer};
 use super::letter::{Found, Letter};
 use super::previewed::Previewed;
@@ -19,7 +21,7 @@ use super::selection::{Chosen, Match, Selection};
 use super::session::Session;
 use super::{DlqError, separate_kept};
 use crate::dead_letter::{Summary, summarise};
-use crate::nats::{NatsError, Outages, PageRequest, StreamMessage};
+use crate::nats::{NatsError, StreamMessage};
 
 /// How many messages before and after a part jetsink searches first for the other parts. Each further search is this many times
 /// as wide.
@@ -49,6 +51,7 @@ pub(crate) struct Letters {
     up_to: u64,
     /// How many messages jetsink may read ahead.
     ahead: usize,
+    prefetch: Prefetch,
     /// How many messages there are to read, for the progress.
     total: u64,
     /// What the progress counts. `None` for a search on the side, which neither shows progress nor
@@ -141,6 +144,7 @@ impl Letters {
             next: None,
             up_to: after,
             ahead: usize::MAX,
+            prefetch: Prefetch::default(),
             total: 0,
             measure: None,
             returned: 0,
@@ -197,16 +201,9 @@ impl Letters {
                 let Some(found) = found else { continue };
                 found
             } else if let Some(from) = self.next_page() {
-                // A bulk read would bring letters that the command has deleted meanwhile.
-                let request = PageRequest {
-                    sequences: from..=self.up_to,
-                    only: None,
-                    filter: None,
-                    limit: self.ahead,
-                };
-                let (page, _) = session
-                    .pages
-                    .read_verified(&request, &Outages::NONE)
+                let page = self
+                    .prefetch
+                    .read(&session.pages, from..=self.up_to, self.ahead)
                     .await?;
                 self.next = page.next;
                 self.read.extend(page.messages);
