@@ -6,5 +6,7 @@ mod destinations;
 mod export;
 mod flags;
 mod restore;
+mod settings;
 mod shell;
+mod text;
 mod watchers;
