@@ -17,6 +17,22 @@ use crate::config::keys::join;
 
 /// The most bytes of paths and strings in a document. YAML aliases can multiply a small file.
 const EXPANDED_BYTES: usize = 4 << 20;
+/// The YAML parser checks the depth only after a scan whose time grows with the square of the depth.
+/// This limit is far above the parser's, because brackets in strings and comments count too.
+const MAX_OPEN_BRACKETS: usize = 1000;
+
+/// The offset at which too many brackets are open.
+fn too_deep_at(text: &str) -> Option<usize> {
+    let mut open = 0_usize;
+    text.bytes().position(|byte| {
+        match byte {
+            b'[' | b'{' => open += 1,
+            b']' | b'}' => open = open.saturating_sub(1),
+            _ => {}
+        }
+        open > MAX_OPEN_BRACKETS
+    })
+}
 
 impl Document<'_> {
     pub(super) fn json(&mut self) -> Option<Map<String, Value>> {
@@ -37,6 +53,11 @@ impl Document<'_> {
     }
 
     pub(super) fn yaml(&mut self) -> Option<Map<String, Value>> {
+        if let Some(offset) = too_deep_at(self.text) {
+            let line = self.lines.at(offset);
+            self.syntax(Some(line), "not valid YAML: it is nested too deeply".into());
+            return None;
+        }
         let error = match self.root(yaml_serde::Deserializer::from_str(self.text)) {
             Ok(root) => return self.sections(root),
             Err(error) => error,

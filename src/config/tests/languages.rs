@@ -198,3 +198,9 @@ proptest! {
         prop_assert!(named(&name, &text).is_err());
     }
 }
+
+#[test]
+fn yaml_that_is_nested_too_deeply_is_refused_before_it_is_parsed() {
+    let deep = format!("nats: {}", "[".repeat(50_000));
+    assert!(said("c.yaml", &deep).concat().contains("nested too deeply"));
+}
