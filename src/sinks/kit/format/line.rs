@@ -83,7 +83,8 @@ pub(super) fn read(text: &[u8], visitor: &mut dyn ArchiveVisitor) -> io::Result<
 impl<'a> PayloadEnvelope<'a> {
     fn parse(payload: &'a str) -> Option<Self> {
         let fields = payload.strip_prefix('{')?.trim_ascii_start();
-        if !fields.starts_with("\"_nats_sinks\"") {
+        // Another program can have reordered the two fields.
+        if !fields.starts_with("\"_nats_sinks\"") && !fields.starts_with("\"payload\"") {
             return None;
         }
         serde_json::from_str(payload).ok()
@@ -147,6 +148,17 @@ mod tests {
                 assert!(read(&line(body, mode), &mut expected).unwrap());
             }
         }
+    }
+
+    #[test]
+    fn an_envelope_can_have_its_payload_first() {
+        let line = String::from_utf8(line(b"hello", PayloadMode::TextEnvelope)).unwrap();
+        let reordered = line
+            .replace(r#","payload":"hello""#, "")
+            .replace(r#"{"_nats_sinks""#, r#"{"payload":"hello","_nats_sinks""#);
+        assert_ne!(reordered, line);
+        let mut expected = Expected(ArchivedBody::Exact(b"hello"));
+        assert!(read(reordered.as_bytes(), &mut expected).unwrap());
     }
 
     #[test]
