@@ -6,8 +6,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use iceberg::io::FileIO;
 use iceberg::spec::{
-    FormatVersion, Manifest, ManifestEntry, ManifestFile, ManifestList, ManifestListWriter,
-    ManifestStatus, ManifestWriterBuilder, Snapshot, UNASSIGNED_SEQUENCE_NUMBER,
+    DataFile, DataFileBuilder, FormatVersion, Literal, Manifest, ManifestEntry, ManifestFile,
+    ManifestList, ManifestListWriter, ManifestStatus, ManifestWriterBuilder, PrimitiveLiteral,
+    PrimitiveType, Snapshot, Struct, StructType, UNASSIGNED_SEQUENCE_NUMBER,
 };
 use tokio::runtime::Handle;
 
@@ -69,12 +70,13 @@ pub(super) async fn write(
     let encoded = encode(async move {
         let memory = FileIO::new_with_memory();
         let output = memory.new_output(&location)?;
+        let partition_type = spec.partition_type(&schema)?;
         let builder = ManifestWriterBuilder::new(output, Some(snapshot_id), schema, spec);
         let mut writer = builder.build_v2_data();
         for entry in entries {
             match entry.snapshot_id.zip(entry.sequence_number) {
                 Some((added_by, sequence_number)) => writer.add_existing_file(
-                    entry.data_file,
+                    with_widened_partition(entry.data_file, &partition_type)?,
                     added_by,
                     sequence_number,
                     entry.file_sequence_number,
@@ -88,6 +90,38 @@ pub(super) async fn write(
     let (manifest, bytes) = encoded.await?;
     storage.put(&manifest.manifest_path, bytes).await?;
     Ok(manifest)
+}
+
+/// One of jetsink's files with the current types of its partition. Another tool can have widened a
+/// column from 32 to 64 bits.
+fn with_widened_partition(file: DataFile, types: &StructType) -> Result<DataFile, FormatError> {
+    let values = file.partition().iter().zip(types.fields());
+    let values = values.map(
+        |(value, field)| match (value, field.field_type.as_primitive_type()) {
+            (
+                Some(Literal::Primitive(PrimitiveLiteral::Int(number))),
+                Some(PrimitiveType::Long),
+            ) => Some(Literal::long(*number)),
+            (value, _) => value.cloned(),
+        },
+    );
+    let partition: Struct = values.collect();
+    if partition == *file.partition() {
+        return Ok(file);
+    }
+    // The crate cannot change a `DataFile`, so this copies what `rows.rs` sets.
+    Ok(DataFileBuilder::default()
+        .content(file.content_type())
+        .file_path(file.file_path().to_owned())
+        .file_format(file.file_format())
+        .partition(partition)
+        .record_count(file.record_count())
+        .file_size_in_bytes(file.file_size_in_bytes())
+        .value_counts(file.value_counts().clone())
+        .null_value_counts(file.null_value_counts().clone())
+        .lower_bounds(file.lower_bounds().clone())
+        .upper_bounds(file.upper_bounds().clone())
+        .build()?)
 }
 
 /// Writes the manifest list that the snapshot names.

@@ -11,16 +11,22 @@ const PROGRAM: &str = r#"
 import json, sys
 import pyarrow
 from pyiceberg.catalog import load_catalog
+from pyiceberg.types import LongType
 
 uri, warehouse, *steps = sys.argv[1:]
 catalog = load_catalog("theirs", uri=uri, warehouse=warehouse)
-rows = pyarrow.table({"note": ["theirs"], "number": [-1]})
-if "create" in steps:
+rows = pyarrow.table({"note": ["theirs"], "number": pyarrow.array([-1], "int32" if "narrow" in steps else "int64")})
+if "create" in steps or "narrow" in steps:
     catalog.create_namespace("theirs")
     table = catalog.create_table("theirs.orders", rows.schema)
     table.update_spec().add_identity("number").commit()
     table.append(rows)
 table = catalog.load_table("theirs.orders")
+if "widen" in steps:
+    table.update_schema().update_column("number", LongType()).commit()
+if "merged" in steps:
+    assert len(table.current_snapshot().manifests(table.io)) < 10
+    assert len(table.scan(row_filter="number = 2").to_arrow()) == 1
 if "branch" in steps:
     table.manage_snapshots().create_branch(table.current_snapshot().snapshot_id, "side").commit()
     table.append(rows, branch="side")
@@ -51,11 +57,11 @@ pub(super) async fn a_table_of_pyiceberg_is_continued(catalog: &IcebergCatalog) 
 }
 
 #[tokio::test]
-async fn a_sqlite_catalog_of_pyiceberg_is_continued() {
+async fn a_sqlite_catalog_of_pyiceberg_is_continued_and_merged_after_a_column_is_widened() {
     let rig = RigPlan::patient().start().await;
     let warehouse = rig.folder().to_str().unwrap();
     let uri = format!("sqlite:///{warehouse}/theirs.db");
-    run(&uri, warehouse, "create").await;
+    run(&uri, warehouse, "narrow").await;
 
     let mut settings = rig.settings_with_usual_limits();
     settings
@@ -69,6 +75,14 @@ async fn a_sqlite_catalog_of_pyiceberg_is_continued() {
     let daemon = Daemon::start(&settings, &[]);
     rig.client.publish_many("src.a", small(3)).await;
     rig.drained().await;
+    assert_eq!(run(&uri, warehouse, "widen").await, json!([-1, 0, 1, 2]));
+    for body in small(14).into_iter().skip(3) {
+        rig.client.publish("src.a", body).await;
+        rig.drained().await;
+    }
     daemon.stop().await;
-    assert_eq!(run(&uri, warehouse, "read").await, json!([-1, 0, 1, 2]));
+    assert_eq!(
+        run(&uri, warehouse, "merged").await,
+        Value::from_iter(-1..14)
+    );
 }
