@@ -7,19 +7,20 @@ use std::time::Duration;
 use bytes::Bytes;
 use flate2::write::GzEncoder;
 use reqwest::header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderMap, HeaderValue};
-use reqwest::{Client, Method, Request, Url};
+use reqwest::{Method, RequestBuilder, Response, Url};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::timeout;
 
 use super::ElasticsearchSettings;
-use super::credentials::{self, Credentials};
+use super::credentials;
 use super::error::{RequestError, ServerError};
 use super::nodes::Nodes;
 use super::settings::Compression;
 use crate::disposition::Fault;
 use crate::sinks::kit::aws_signature::AwsSigner;
 use crate::sinks::kit::web;
+use crate::sinks::kit::web_client::{Auth, Protocol, SendError, WebClient};
 
 /// The timeout of each request but a bulk request, which has `delivery.write_timeout`.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -36,7 +37,7 @@ const BULK_FILTER: &str = "error,items.*.status,items.*.result,items.*.failure_s
 /// What lasts from one batch to the next.
 #[derive(Clone)]
 pub(super) struct Connection {
-    client: Client,
+    pub(super) client: Arc<WebClient>,
     nodes: Arc<Nodes>,
     signer_of_environment: Option<AwsSigner>,
 }
@@ -44,24 +45,14 @@ pub(super) struct Connection {
 impl Connection {
     /// Reads the certificates, and sends nothing.
     pub(super) fn new(settings: &ElasticsearchSettings) -> Result<Self, Fault> {
+        let proxy = settings.proxy.as_ref();
+        let client = WebClient::new("elasticsearch", &settings.tls, proxy, Protocol::Http1)?;
         Ok(Self {
-            client: client(settings)?,
+            client: Arc::new(client),
             nodes: Arc::new(Nodes::new(1 + settings.nodes.len())),
             signer_of_environment: credentials::signer_of_environment(settings)?,
         })
     }
-
-    pub(super) fn reload_certificates(
-        &mut self,
-        settings: &ElasticsearchSettings,
-    ) -> Result<(), Fault> {
-        self.client = client(settings)?;
-        Ok(())
-    }
-}
-
-fn client(settings: &ElasticsearchSettings) -> Result<Client, Fault> {
-    web::client("elasticsearch", &settings.tls, settings.proxy.as_ref()).map_err(Fault::sink_down)
 }
 
 /// A cluster, with the credentials that were current when this value was made.
@@ -71,7 +62,7 @@ pub(super) struct Cluster {
     urls: Vec<Url>,
     /// The requests of one batch go to one node, so that they see one state of the cluster.
     turn: usize,
-    credentials: Credentials,
+    credentials: Auth,
 }
 
 /// A request for any node.
@@ -100,7 +91,7 @@ impl Cluster {
         };
         let mut url = parse(settings.cluster_url()?.expose())?;
         let signer = connection.signer_of_environment.as_ref();
-        let credentials = Credentials::read(settings, &url, signer)?;
+        let credentials = credentials::current(settings, &url, signer)?;
         // These fail only for a URL that cannot have credentials.
         let _removed = (url.set_username(""), url.set_password(None));
         let mut urls = vec![url];
@@ -196,20 +187,25 @@ impl Cluster {
     /// Tries the next node if a node takes no connection. A request that was sent may have had its
     /// effect, so only one that reads is repeated.
     async fn send(&self, call: &Call<'_>) -> Result<Vec<u8>, RequestError> {
-        let nodes = &self.connection.nodes;
+        let Connection { client, nodes, .. } = &self.connection;
         let mut last_fault = Fault::sink_down("the cluster has no node");
         for node in nodes.in_order(self.turn) {
             let Some(url) = self.urls.get(node) else {
                 continue;
             };
-            let mut request = call.request(url.clone());
+            let request = call.request(client, url.clone());
             let can_repeat = call.method == Method::GET && nodes.has_healthy_besides(node);
-            if can_repeat {
-                *request.timeout_mut() = Some(FAILOVER_TIMEOUT);
-            }
-            self.credentials.apply(&mut request).await?;
+            let limit = can_repeat.then_some(FAILOVER_TIMEOUT);
             let attempt = nodes.attempt(node);
-            let result = self.exchange(request, call.max_response_bytes).await;
+            let result = match client.send(request, &self.credentials, limit).await {
+                Ok(exchange) => self.read(exchange.response, call.max_response_bytes).await,
+                Err(SendError::Transport(fault)) => Err(fault.into()),
+                Err(SendError::Credentials(fault)) => {
+                    // The node is not to blame.
+                    attempt.succeed();
+                    return Err(fault.into());
+                }
+            };
             if !result.as_ref().is_err_and(RequestError::blames_node) {
                 attempt.succeed();
             }
@@ -225,9 +221,7 @@ impl Cluster {
         Err(last_fault.into())
     }
 
-    async fn exchange(&self, request: Request, limit: usize) -> Result<Vec<u8>, RequestError> {
-        let response = self.connection.client.execute(request).await;
-        let response = response.map_err(web::no_response)?;
+    async fn read(&self, response: Response, limit: usize) -> Result<Vec<u8>, RequestError> {
         let status = response.status();
         if status.is_success() {
             return Ok(web::body_up_to(response, limit).await?);
@@ -235,7 +229,7 @@ impl Cluster {
         let retry_after = web::retry_after(response.headers());
         // A proxy can close the connection after its status.
         let body = web::body(response).await.unwrap_or_default();
-        if let Some(error) = self.credentials.failure(status, &body) {
+        if let Some(error) = credentials::failure(&self.credentials, status, &body) {
             return Err(error);
         }
         Err(RequestError::Status {
@@ -247,7 +241,7 @@ impl Cluster {
 }
 
 impl Call<'_> {
-    fn request(&self, mut url: Url) -> Request {
+    fn request(&self, client: &WebClient, mut url: Url) -> RequestBuilder {
         if let Ok(mut segments) = url.path_segments_mut() {
             segments.pop_if_empty().extend(self.path);
         }
@@ -256,10 +250,13 @@ impl Call<'_> {
         if !self.query.is_empty() {
             url.query_pairs_mut().extend_pairs(self.query);
         }
-        let mut request = Request::new(self.method.clone(), url);
-        *request.headers_mut() = self.headers.clone();
-        *request.body_mut() = self.body.clone().map(Into::into);
-        request
+        let request = client
+            .request(self.method.clone(), url)
+            .headers(self.headers.clone());
+        match &self.body {
+            Some(body) => request.body(body.clone()),
+            None => request,
+        }
     }
 }
 

@@ -4,8 +4,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use object_store::aws::AwsCredential;
 use percent_encoding::percent_decode_str;
-use reqwest::header::{AUTHORIZATION, HeaderValue};
-use reqwest::{Request, StatusCode, Url};
+use reqwest::header::HeaderValue;
+use reqwest::{StatusCode, Url};
 
 use super::ElasticsearchSettings;
 use super::error::RequestError;
@@ -13,6 +13,7 @@ use crate::base::error::chain;
 use crate::base::secret::SecretSource;
 use crate::disposition::Fault;
 use crate::sinks::kit::aws_signature::AwsSigner;
+use crate::sinks::kit::web_client::Auth;
 
 /// Texts with which AWS refuses the signature itself. It has the status 403 for these and for a
 /// missing permission alike.
@@ -23,13 +24,6 @@ const BAD_SIGNATURE: [&str; 5] = [
     "Signature not yet current",
     "Credential should be scoped",
 ];
-
-/// The credentials of a batch.
-pub(super) enum Credentials {
-    None,
-    Header(HeaderValue),
-    Aws(AwsSigner),
-}
 
 /// The signer for the credentials of the environment, if the settings use those. It caches
 /// temporary credentials, so it lives as long as the sink.
@@ -58,54 +52,42 @@ fn signer(
     )?))
 }
 
-impl Credentials {
-    /// Reads the secrets that the settings name.
-    pub(super) fn read(
-        settings: &ElasticsearchSettings,
-        url: &Url,
-        signer_of_environment: Option<&AwsSigner>,
-    ) -> Result<Self, Fault> {
-        if let Some(signer) = signer_of_environment {
-            return Ok(Self::Aws(signer.clone()));
-        }
-        if let Some(key_id) = &settings.access_key_id
-            && let Some(source) = settings.secret_access_key.source()
-        {
-            let key = AwsCredential {
-                key_id: key_id.clone(),
-                secret_key: read(&source)?.trim().to_owned(),
-                token: None,
-            };
-            return Ok(signer(settings, Some(key))?.map_or(Self::None, Self::Aws));
-        }
-        Ok(authorization(settings, url)?.map_or(Self::None, Self::Header))
+/// Reads the secrets that the settings name.
+pub(super) fn current(
+    settings: &ElasticsearchSettings,
+    url: &Url,
+    signer_of_environment: Option<&AwsSigner>,
+) -> Result<Auth, Fault> {
+    if let Some(signer) = signer_of_environment {
+        return Ok(Auth::Aws(signer.clone()));
     }
-
-    /// Adds the credentials to a finished request.
-    pub(super) async fn apply(&self, request: &mut Request) -> Result<(), Fault> {
-        match self {
-            Self::None => {}
-            Self::Header(value) => {
-                request.headers_mut().insert(AUTHORIZATION, value.clone());
-            }
-            Self::Aws(signer) => signer.sign(request).await?,
-        }
-        Ok(())
-    }
-
-    /// The error, if a response says that authentication has failed.
-    pub(super) fn failure(&self, status: StatusCode, body: &[u8]) -> Option<RequestError> {
-        let forbids_with = |text: &str| {
-            status == StatusCode::FORBIDDEN && memchr::memmem::find(body, text.as_bytes()).is_some()
+    if let Some(key_id) = &settings.access_key_id
+        && let Some(source) = settings.secret_access_key.source()
+    {
+        let key = AwsCredential {
+            key_id: key_id.clone(),
+            secret_key: read(&source)?.trim().to_owned(),
+            token: None,
         };
-        let is_unauthorized = status == StatusCode::UNAUTHORIZED;
-        match self {
-            Self::None if forbids_with("User: anonymous is not") => Some(RequestError::NoSignature),
-            Self::None => is_unauthorized.then_some(RequestError::NoCredentials),
-            Self::Header(_) => is_unauthorized.then_some(RequestError::WrongCredentials),
-            Self::Aws(_) => (is_unauthorized || BAD_SIGNATURE.into_iter().any(forbids_with))
-                .then_some(RequestError::WrongSignature),
+        return Ok(signer(settings, Some(key))?.map_or(Auth::None, Auth::Aws));
+    }
+    Ok(authorization(settings, url)?.map_or(Auth::None, Auth::Header))
+}
+
+/// The error, if a response says that authentication has failed.
+pub(super) fn failure(auth: &Auth, status: StatusCode, body: &[u8]) -> Option<RequestError> {
+    let forbids_with = |text: &str| {
+        status == StatusCode::FORBIDDEN && memchr::memmem::find(body, text.as_bytes()).is_some()
+    };
+    let is_unauthorized = status == StatusCode::UNAUTHORIZED;
+    match auth {
+        Auth::None if forbids_with("User: anonymous is not") => Some(RequestError::NoSignature),
+        Auth::None => is_unauthorized.then_some(RequestError::NoCredentials),
+        Auth::Header(_) | Auth::Token(_) | Auth::OAuth2(_) => {
+            is_unauthorized.then_some(RequestError::WrongCredentials)
         }
+        Auth::Aws(_) => (is_unauthorized || BAD_SIGNATURE.into_iter().any(forbids_with))
+            .then_some(RequestError::WrongSignature),
     }
 }
 

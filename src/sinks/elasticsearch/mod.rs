@@ -32,8 +32,6 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
-
 pub use settings::ElasticsearchSettings;
 
 use self::cluster::{Cluster, Connection};
@@ -51,7 +49,7 @@ use crate::sinks::kit::driver;
 struct ElasticsearchSink {
     settings: ElasticsearchSettings,
     source: Arc<SourceNames>,
-    connection: Mutex<Connection>,
+    connection: Connection,
     indices: Indices,
     diverted: Diverted,
 }
@@ -65,7 +63,7 @@ impl ElasticsearchSink {
         let sink = Self {
             settings: settings.clone(),
             source: Arc::clone(source),
-            connection: Mutex::new(Connection::new(settings)?),
+            connection: Connection::new(settings)?,
             indices: Indices::default(),
             diverted: Diverted::default(),
         };
@@ -82,8 +80,7 @@ impl ElasticsearchSink {
 
     /// Reads the URL and the credentials again, so that new ones need no restart.
     fn cluster(&self) -> Result<Cluster, Fault> {
-        let connection = self.connection.lock().clone();
-        Cluster::new(&self.settings, connection)
+        Cluster::new(&self.settings, self.connection.clone())
     }
 }
 
@@ -115,15 +112,13 @@ impl Sink for ElasticsearchSink {
 
     /// Needs no privilege: a 403 shows that the cluster is up and knows the credentials.
     fn probe(&self) -> BoxFuture<'_, Result<(), Fault>> {
-        Box::pin(async move {
-            // New certificates need no restart.
-            self.connection.lock().reload_certificates(&self.settings)?;
+        Box::pin(self.connection.client.probe(async move {
             let pattern = index_name::pattern(&self.settings.index);
             match members::describe(&self.cluster()?, &pattern).await {
                 Err(error) if !error.is_forbidden() => Err(error.into_cluster_fault()),
                 Ok(_) | Err(_) => Ok(()),
             }
-        })
+        }))
     }
 
     fn remembers(&self, identity: Identity) -> BoxFuture<'_, Option<bool>> {

@@ -15,16 +15,13 @@ mod url;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
-use reqwest::header::AUTHORIZATION;
-use reqwest::{Client, Method, Response, StatusCode};
-use tokio::time::Instant;
+use reqwest::Method;
 
 pub use error::Meaning;
 pub use settings::{Batching, HttpSettings};
 
 use self::error::Classifier;
-use self::request::{Draft, Request};
+use self::request::Draft;
 use self::secrets::Secrets;
 use self::url::UrlTemplate;
 use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
@@ -32,18 +29,12 @@ use crate::disposition::{Destination, Fault, Refusal};
 use crate::message::record::Record;
 use crate::sinks::kit::driver::{self, Call, Grouping, Writer};
 use crate::sinks::kit::oauth::Tokens;
-use crate::sinks::kit::web;
-
-/// A probe follows each request that gets 401 or 403. A new client for each probe would read all CA
-/// certificates again and drop the connections of the other messages.
-const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
+use crate::sinks::kit::web_client::{Auth, Protocol, WebClient};
 
 struct HttpSink {
     settings: Arc<HttpSettings>,
-    client: Mutex<Client>,
-    /// When a probe next replaces the client.
-    reload_due: Mutex<Instant>,
-    tokens: Option<Arc<Tokens>>,
+    client: Arc<WebClient>,
+    auth: Arc<Auth>,
 }
 
 /// The sink with the URL and the secrets for one batch. jetsink reads them each time, so new ones need no restart.
@@ -55,10 +46,16 @@ struct Sender<'a> {
 
 impl HttpSink {
     fn new(settings: &HttpSettings) -> Result<Self, Fault> {
+        let protocol = if settings.http2 {
+            Protocol::Http2
+        } else {
+            Protocol::Http1
+        };
+        let client = WebClient::new("http", &settings.tls, settings.proxy.as_ref(), protocol)?;
+        let tokens = Tokens::new("http", &settings.oauth2).map(Box::new);
         let sink = Self {
-            client: Mutex::new(client(settings)?),
-            reload_due: Mutex::new(Instant::now()),
-            tokens: Tokens::new("http", &settings.oauth2).map(Arc::new),
+            client: Arc::new(client),
+            auth: Arc::new(tokens.map_or(Auth::None, Auth::OAuth2)),
             settings: Arc::new(settings.clone()),
         };
         sink.sender()?;
@@ -74,48 +71,6 @@ impl HttpSink {
             secrets,
         })
     }
-}
-
-async fn send(
-    request: &Request,
-    client: &Client,
-    tokens: Option<&Tokens>,
-) -> Result<Response, Fault> {
-    let Some(tokens) = tokens else {
-        return request.build(client).send().await.map_err(web::no_response);
-    };
-    let token = tokens.authorization(client, None).await?;
-    let response = request
-        .build(client)
-        .header(AUTHORIZATION, &token)
-        .send()
-        .await
-        .map_err(web::no_response)?;
-    if response.status() != StatusCode::UNAUTHORIZED {
-        return Ok(response);
-    }
-    // A token can be revoked before it expires.
-    let renewed = tokens.authorization(client, Some(&token)).await?;
-    let response = if renewed == token {
-        response
-    } else {
-        let retry = request.build(client).header(AUTHORIZATION, renewed);
-        retry.send().await.map_err(web::no_response)?
-    };
-    if response.status() == StatusCode::UNAUTHORIZED {
-        tokens.note_futile_renewal().await;
-    }
-    Ok(response)
-}
-
-fn client(settings: &HttpSettings) -> Result<Client, Fault> {
-    web::client_with_version(
-        "http",
-        &settings.tls,
-        settings.proxy.as_ref(),
-        settings.http2,
-    )
-    .map_err(Fault::sink_down)
 }
 
 impl Writer for Sender<'_> {
@@ -150,17 +105,17 @@ impl Writer for Sender<'_> {
             let request = draft
                 .finish(&settings, call.messages(), &self.secrets)
                 .await?;
-            let client = self.sink.client.lock().clone();
-            let tokens = self.sink.tokens.clone();
+            let client = Arc::clone(&self.sink.client);
+            let auth = Arc::clone(&self.sink.auth);
             let has_url_per_message = self.url.is_per_message();
             call.continue_with(|call| async move {
                 let classifier = Classifier {
                     settings: &settings,
                     has_url_per_message,
                 };
-                let result = match send(&request, &client, tokens.as_deref()).await {
-                    Ok(response) => classifier.classify(response, &call).await,
-                    Err(fault) => Err(fault),
+                let result = match client.send(request.build(&client), &auth, None).await {
+                    Ok(exchange) => classifier.classify(exchange.response, &call).await,
+                    Err(error) => Err(error.into()),
                 };
                 (call, result)
             });
@@ -193,19 +148,7 @@ impl Sink for HttpSink {
 
     /// Passes if the server can be reached, whatever it responds.
     fn probe(&self) -> BoxFuture<'_, Result<(), Fault>> {
-        Box::pin(async move {
-            // New certificates need no restart.
-            let now = Instant::now();
-            if *self.reload_due.lock() <= now {
-                *self.client.lock() = client(&self.settings)?;
-                *self.reload_due.lock() = now + RELOAD_INTERVAL;
-            }
-            let response = self.knock(Method::HEAD).await;
-            if response.is_err() {
-                *self.reload_due.lock() = now;
-            }
-            response.map(drop)
-        })
+        Box::pin(async move { self.client.probe(self.knock(Method::HEAD)).await.map(drop) })
     }
 
     fn close(&self, _deadline: Duration) -> BoxFuture<'_, Result<(), Fault>> {

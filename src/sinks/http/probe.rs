@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use reqwest::{Method, Response, StatusCode};
-use tokio::time::timeout;
 
 use super::error::{redirect, tls_mistake};
 use super::{HttpSink, Sender};
@@ -11,6 +10,7 @@ use crate::diagnostics::{Code, Finding};
 use crate::disposition::Fault;
 use crate::sinks::DestinationCheck;
 use crate::sinks::kit::web;
+use crate::sinks::kit::web_client::SendError;
 
 /// Longer than it can take to connect.
 const TIMEOUT: Duration = web::CONNECT_TIMEOUT.saturating_add(Duration::from_secs(1));
@@ -22,21 +22,15 @@ impl HttpSink {
         let url = url
             .shared()
             .map_err(|error| Fault::sink_down(format!("sink.http.url {error}")))?;
-        let client = self.client.lock().clone();
-        let mut request = client.request(method, url).headers(secrets.headers);
-        if let Some(tokens) = &self.tokens {
-            request = request.header(
-                reqwest::header::AUTHORIZATION,
-                tokens.authorization(&client, None).await?,
-            );
-        }
-        match timeout(TIMEOUT, request.send())
+        let request = self.client.request(method, url).headers(secrets.headers);
+        match self
+            .client
+            .send_once(request, &self.auth, Some(TIMEOUT))
             .await
-            .map(|sent| sent.map_err(web::no_response))
         {
-            Ok(Ok(response)) => Ok(Some(response)),
-            Ok(Err(fault @ Fault::SinkDown { .. })) => Err(fault),
-            Ok(Err(_)) | Err(_) => Ok(None),
+            Ok(exchange) => Ok(Some(exchange.response)),
+            Err(SendError::Transport(Fault::Transient { .. })) => Ok(None),
+            Err(error) => Err(error.into()),
         }
     }
 
@@ -90,7 +84,7 @@ impl HttpSink {
             StatusCode::BAD_REQUEST => {
                 // The response to HEAD has no body that could say why.
                 let explained = self.knock(Method::OPTIONS).await.ok()??;
-                let body = timeout(TIMEOUT, web::body(explained)).await.ok()?.ok()?;
+                let body = web::body(explained).await.ok()?;
                 warning(seen, tls_mistake(&body)?)
             }
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN | StatusCode::NOT_FOUND => {

@@ -9,7 +9,7 @@ use flate2::write::GzEncoder;
 use reqwest::header::{
     AUTHORIZATION, CONTENT_ENCODING, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue,
 };
-use reqwest::{Client, Method, RequestBuilder, Url};
+use reqwest::{Method, RequestBuilder, Url};
 use serde::de::IgnoredAny;
 use sha2::{Digest as _, Sha256};
 
@@ -23,6 +23,7 @@ use crate::message::envelope::{Envelope, TRACEPARENT, TraceParent};
 use crate::message::record::{
     BrokerRecord, PLAIN_TEXT, Record, RecordContent, RecordEncoder, Template,
 };
+use crate::sinks::kit::web_client::WebClient;
 
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 const TEXT: HeaderValue = HeaderValue::from_static(PLAIN_TEXT);
@@ -178,11 +179,11 @@ impl Draft {
 }
 
 impl Request {
-    pub(super) fn build(&self, client: &Client) -> RequestBuilder {
+    pub(super) fn build(self, client: &WebClient) -> RequestBuilder {
         client
-            .request(self.method.clone(), self.url.clone())
-            .headers(self.headers.clone())
-            .body(self.body.clone())
+            .request(self.method, self.url)
+            .headers(self.headers)
+            .body(self.body)
     }
 }
 

@@ -13,7 +13,8 @@
 //! | `table` | databases | columns, rows, SQL, the sink around a connection |
 //! | `url` | network sinks | the `url` setting and its secret forms |
 //! | `tls` | network sinks | certificates and the TLS client |
-//! | `web` | sinks that speak HTTP | the HTTP client |
+//! | `web` | sinks that speak HTTP | connections, and reading responses |
+//! | `web_client` | sinks that speak HTTP | requests with credentials, timeouts and current certificates |
 
 #[cfg(feature = "testing")]
 pub use driver::simulated::{Endpoint, Gateway, SimulatedHttp};
@@ -42,3 +43,5 @@ pub mod tls;
 pub(super) mod url;
 #[cfg(feature = "_web")]
 pub(super) mod web;
+#[cfg(feature = "_web")]
+pub(super) mod web_client;

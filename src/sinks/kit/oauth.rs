@@ -247,7 +247,6 @@ impl Tokens {
 
     /// Notes that a request was refused with a renewed token too. Then the token is not the cause, and
     /// it is kept for a while, since issuers ration tokens.
-    #[cfg(any(feature = "http", feature = "iceberg"))]
     pub(in crate::sinks) async fn note_futile_renewal(&self) {
         if let Some(cached) = self.current.lock().await.as_mut() {
             let until = Instant::now() + cached.renewal_pause;

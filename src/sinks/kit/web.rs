@@ -1,4 +1,4 @@
-//! The HTTP client of the sinks that speak HTTP.
+//! How the sinks that speak HTTP connect, and read responses.
 
 use std::error::Error as _;
 use std::time::Duration;
@@ -61,7 +61,7 @@ pub(crate) fn plain_client() -> Result<Client, String> {
 ///
 /// # Errors
 /// A file for TLS cannot be used.
-#[allow(dead_code, reason = "the http sink chooses the version itself")]
+#[allow(dead_code, reason = "most sinks use a `WebClient`")]
 pub(in crate::sinks) fn client(
     sink: &str,
     tls: &TlsFiles,
@@ -112,6 +112,8 @@ pub(in crate::sinks) fn no_response(error: reqwest::Error) -> Fault {
     // With TLS 1.3 a server refuses a client certificate only after the client has sent its request.
     if error.is_connect() || cause.starts_with("received fatal alert") {
         Fault::sink_down(format!("cannot connect: {cause}"))
+    } else if error.is_timeout() {
+        Fault::transient("the server did not respond in time")
     } else {
         Fault::transient(format!(
             "the connection was lost before the response: {cause}"

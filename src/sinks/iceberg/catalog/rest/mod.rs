@@ -1,6 +1,5 @@
 //! A catalog that speaks Iceberg's REST protocol.
 
-mod authentication;
 mod client;
 mod response;
 mod routes;

@@ -10,6 +10,8 @@ use crate::sinks::iceberg::catalog::CatalogError;
 
 /// The longest message of a catalog that jetsink shows.
 const MAX_MESSAGE_CHARS: usize = 300;
+/// 419 is Iceberg's status for an expired token.
+pub(super) const UNAUTHENTICATED: [u16; 2] = [401, 419];
 
 pub(super) struct Response {
     pub(super) status: u16,
@@ -20,11 +22,6 @@ pub(super) struct Response {
 }
 
 impl Response {
-    /// 419 is Iceberg's status for an expired token.
-    pub(super) const fn is_unauthenticated(&self) -> bool {
-        matches!(self.status, 401 | 419)
-    }
-
     /// Whether the catalog itself says that something does not exist. A gateway without a route
     /// also responds with 404, but not with an error in JSON.
     pub(super) fn is_not_found(&self) -> bool {
@@ -48,7 +45,9 @@ impl Response {
         if (200..300).contains(&self.status) {
             return Ok(());
         }
-        let message = self.message().filter(|_| !self.is_unauthenticated());
+        let message = self
+            .message()
+            .filter(|_| !UNAUTHENTICATED.contains(&self.status));
         let message = message.map(|text| format!(" ({text})")).unwrap_or_default();
         let status = self.status;
         let detail = format!("the catalog responds with {status} when asked to {action}{message}");

@@ -1,0 +1,222 @@
+//! Sends the requests of a sink: with credentials, a timeout, and the current certificates.
+//!
+//! What a status means is left to each sink.
+#![cfg_attr(
+    not(all(feature = "elasticsearch", feature = "http", feature = "iceberg")),
+    allow(dead_code, reason = "each sink uses a part")
+)]
+
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use reqwest::header::{AUTHORIZATION, HeaderValue};
+use reqwest::{Client, IntoUrl, Method, Request, RequestBuilder, Response};
+use tokio::time::Instant;
+
+use super::oauth::Tokens;
+use super::tls::TlsFiles;
+use super::web;
+use crate::base::error::chain;
+use crate::base::secret::SecretSource;
+use crate::base::value::Url;
+use crate::disposition::Fault;
+
+/// A probe can follow each failed request. A new client for each probe would read all CA
+/// certificates again and drop the connections of the other messages.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::sinks) enum Protocol {
+    Http1,
+    Http2,
+}
+
+/// How a request authenticates.
+pub(in crate::sinks) enum Auth {
+    /// Not at all, or with what its URL or its headers have already.
+    None,
+    Header(HeaderValue),
+    /// A bearer token. It is read for each request, so another program can renew it.
+    Token(SecretSource),
+    OAuth2(Box<Tokens>),
+    #[cfg(any(feature = "elasticsearch", feature = "iceberg"))]
+    Aws(super::aws_signature::AwsSigner),
+}
+
+/// A response whose body is not read yet.
+pub(in crate::sinks) struct Exchange {
+    pub(in crate::sinks) response: Response,
+    /// The header `Authorization` of the request, which the body can quote.
+    pub(in crate::sinks) authorization: Option<HeaderValue>,
+}
+
+/// Why there is no response.
+#[derive(Debug, thiserror::Error)]
+pub(in crate::sinks) enum SendError {
+    /// There are no credentials, so the destination has not processed the request.
+    #[error("{}", .0.detail())]
+    Credentials(Fault),
+    #[error("{}", .0.detail())]
+    Transport(Fault),
+}
+
+impl From<SendError> for Fault {
+    fn from(error: SendError) -> Self {
+        let (SendError::Credentials(fault) | SendError::Transport(fault)) = error;
+        fault
+    }
+}
+
+impl From<reqwest::Error> for SendError {
+    fn from(error: reqwest::Error) -> Self {
+        Self::Transport(web::no_response(error))
+    }
+}
+
+/// The connections of one sink.
+pub(in crate::sinks) struct WebClient {
+    build: Box<dyn Fn() -> Result<Client, Fault> + Send + Sync>,
+    current: Mutex<Client>,
+    /// When a probe next replaces the client.
+    reload_due: Mutex<Instant>,
+    /// The statuses with which the destination refuses a token.
+    pub(in crate::sinks) unauthenticated: &'static [u16],
+}
+
+impl WebClient {
+    /// Reads the certificates, and sends nothing.
+    pub(in crate::sinks) fn new(
+        sink: &'static str,
+        tls: &TlsFiles,
+        proxy: Option<&Url>,
+        protocol: Protocol,
+    ) -> Result<Self, Fault> {
+        let (tls, proxy) = (tls.clone(), proxy.cloned());
+        let build = move || {
+            web::client_with_version(sink, &tls, proxy.as_ref(), protocol == Protocol::Http2)
+                .map_err(Fault::sink_down)
+        };
+        Ok(Self {
+            current: Mutex::new(build()?),
+            build: Box::new(build),
+            reload_due: Mutex::new(Instant::now()),
+            unauthenticated: &[401],
+        })
+    }
+
+    /// Reads the certificates again, so that new ones need no restart.
+    pub(in crate::sinks) fn reload(&self) -> Result<(), Fault> {
+        *self.current.lock() = (self.build)()?;
+        *self.reload_due.lock() = Instant::now() + RELOAD_INTERVAL;
+        Ok(())
+    }
+
+    /// Runs a probe. It reloads first if that is due, or if the last probe has failed.
+    pub(in crate::sinks) async fn probe<T>(
+        &self,
+        probe: impl Future<Output = Result<T, Fault>> + Send,
+    ) -> Result<T, Fault> {
+        let now = Instant::now();
+        if *self.reload_due.lock() <= now {
+            self.reload()?;
+        }
+        probe.await.inspect_err(|_| *self.reload_due.lock() = now)
+    }
+
+    pub(in crate::sinks) fn request(&self, method: Method, url: impl IntoUrl) -> RequestBuilder {
+        self.current.lock().request(method, url)
+    }
+
+    /// Sends a request, and once more if its token is refused and there is a new one. The timeout
+    /// includes the body of the response. Without one, the caller must have a deadline.
+    pub(in crate::sinks) async fn send(
+        &self,
+        request: RequestBuilder,
+        auth: &Auth,
+        timeout: Option<Duration>,
+    ) -> Result<Exchange, SendError> {
+        let is_refused = |exchange: &Exchange| {
+            self.unauthenticated
+                .contains(&exchange.response.status().as_u16())
+        };
+        let can_renew = matches!(auth, Auth::Token(_) | Auth::OAuth2(_));
+        let retry = can_renew.then(|| request.try_clone()).flatten();
+        let mut exchange = self.send_once(request, auth, timeout).await?;
+        let Some(retry) = retry.filter(|_| is_refused(&exchange)) else {
+            return Ok(exchange);
+        };
+        // A token can be revoked before it expires.
+        let refused = exchange.authorization.as_ref();
+        let retry = self.authenticate(retry, auth, refused).await?;
+        if retry.headers().get(AUTHORIZATION) != refused {
+            exchange = self.execute(retry, timeout).await?;
+        }
+        if let Auth::OAuth2(tokens) = auth
+            && is_refused(&exchange)
+        {
+            tokens.note_futile_renewal().await;
+        }
+        Ok(exchange)
+    }
+
+    /// As [`send`](Self::send), for a request whose refusal says nothing about the token.
+    pub(in crate::sinks) async fn send_once(
+        &self,
+        request: RequestBuilder,
+        auth: &Auth,
+        timeout: Option<Duration>,
+    ) -> Result<Exchange, SendError> {
+        let request = self.authenticate(request, auth, None).await?;
+        self.execute(request, timeout).await
+    }
+
+    /// Adds the credentials. `refused` is a header that the destination has just refused.
+    async fn authenticate(
+        &self,
+        request: RequestBuilder,
+        auth: &Auth,
+        refused: Option<&HeaderValue>,
+    ) -> Result<Request, SendError> {
+        let mut request = request.build()?;
+        let header = match auth {
+            Auth::None => return Ok(request),
+            Auth::Header(header) => Ok(header.clone()),
+            Auth::Token(source) => bearer(source),
+            Auth::OAuth2(tokens) => {
+                let client = self.current.lock().clone();
+                Box::pin(tokens.authorization(&client, refused)).await
+            }
+            #[cfg(any(feature = "elasticsearch", feature = "iceberg"))]
+            Auth::Aws(signer) => {
+                let signed = signer.sign(&mut request).await;
+                signed.map_err(|error| SendError::Credentials(error.into()))?;
+                return Ok(request);
+            }
+        };
+        let header = header.map_err(SendError::Credentials)?;
+        request.headers_mut().insert(AUTHORIZATION, header);
+        Ok(request)
+    }
+
+    async fn execute(
+        &self,
+        mut request: Request,
+        timeout: Option<Duration>,
+    ) -> Result<Exchange, SendError> {
+        *request.timeout_mut() = timeout;
+        let client = self.current.lock().clone();
+        Ok(Exchange {
+            authorization: request.headers().get(AUTHORIZATION).cloned(),
+            response: client.execute(request).await?,
+        })
+    }
+}
+
+fn bearer(source: &SecretSource) -> Result<HeaderValue, Fault> {
+    let unusable = |cause: &str| Fault::sink_down(format!("cannot use the token: {cause}"));
+    let token = source.read().map_err(|error| unusable(&chain(&error)))?;
+    let mut header = HeaderValue::try_from(format!("Bearer {}", token.expose().trim()))
+        .map_err(|_| unusable("it has several lines or a control character"))?;
+    header.set_sensitive(true);
+    Ok(header)
+}
