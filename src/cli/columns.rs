@@ -17,7 +17,7 @@ use super::{
 use crate::base::error::chain;
 use crate::config::Settings;
 use crate::config::draft::Draft;
-use crate::operations::columns::Proposer;
+use crate::operations::columns::{Proposal, Proposer};
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 const CANNOT_APPEND: &str = "these lines cannot be appended to the configuration, because it already has \
@@ -37,10 +37,8 @@ pub(super) struct Arguments {
 
 pub(super) fn run(arguments: &Arguments) -> Done {
     if let Some(draft) = arguments.flags.draft()? {
-        return Ok(output::to_stdout(&propose(
-            draft.settings()?,
-            arguments.messages,
-        )?));
+        let proposal = propose(draft.settings()?, arguments.messages)?;
+        return Ok(output::to_stdout(&proposal.text));
     }
     let path = &arguments.file.config;
     if arguments.file.is_folder() {
@@ -51,7 +49,11 @@ pub(super) fn run(arguments: &Arguments) -> Done {
         report(&error);
         ExitCode::from(EXIT_CONFIG)
     })?;
-    let proposal = propose(draft.loaded.settings.clone(), arguments.messages)?;
+    let Proposal { text, without_rows } =
+        propose(draft.loaded.settings.clone(), arguments.messages)?;
+    let proposal = without_rows
+        .filter(|other| !draft.can_append(&text) && draft.can_append(other))
+        .unwrap_or(text);
     if !draft.can_append(&proposal) {
         if is_standard_output(path) {
             let text = format!("{proposal}\nThe file is unchanged: {CANNOT_APPEND}.");
@@ -62,7 +64,7 @@ pub(super) fn run(arguments: &Arguments) -> Done {
     Ok(output::to_stdout(&proposal))
 }
 
-fn propose(mut settings: Settings, messages: u64) -> Result<String, ExitCode> {
+fn propose(mut settings: Settings, messages: u64) -> Result<Proposal, ExitCode> {
     let proposer = Proposer::open(&settings).map_err(|error| fail(EXIT_CONFIG, &chain(&error)))?;
     let proposal = block_on(async {
         let connection = connect(&mut settings, "columns", Arc::new(())).await?;

@@ -2,12 +2,15 @@
 
 use crate::base::value::{DataType, Digits};
 use crate::message::expression::RowExpression;
+use crate::message::record::FieldPath;
 
 /// The settings of a table, and the limits of its database.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct TableOutline {
     pub(crate) rows: Option<RowExpression>,
+    /// Whether the sink has the setting `rows`.
+    pub(crate) supports_rows: bool,
     pub(crate) key: Vec<String>,
     pub(crate) limits: ColumnLimits,
     /// The names that this sink needs itself, beside those that every table has.
@@ -26,6 +29,22 @@ impl TableOutline {
             values,
             ..Self::default()
         }
+    }
+
+    /// Whether the sink fills a column of this name itself.
+    pub(crate) fn has_builtin(&self, column: &str) -> bool {
+        self.reserved.iter().any(|name| name == column)
+    }
+
+    /// Whether no column has the subject or a part of it.
+    pub(crate) fn drops_subject(&self) -> bool {
+        let is_of_subject =
+            |path: &FieldPath| path.follows_from_subject() && path.to_string() != "stream";
+        let is_read = self
+            .values
+            .iter()
+            .any(|(_, value)| value.reads(is_of_subject));
+        !(self.values.is_empty() || is_read || self.has_builtin("subject"))
     }
 
     pub(crate) fn column_values(&self) -> Vec<(String, RowExpression)> {
@@ -51,12 +70,11 @@ impl ColumnLimits {
         pads_decimals: false,
     };
 
-    /// The type to propose instead of `data_type`, for numbers with at most `scale` digits after the
-    /// point.
-    pub(crate) fn sized(&self, data_type: &DataType, scale: u8) -> Option<DataType> {
+    /// The type to propose instead of `data_type`. A decimal gets the size that it has in Parquet.
+    pub(crate) fn sized(&self, data_type: &DataType) -> Option<DataType> {
         let digits = Digits {
             precision: 38,
-            scale,
+            scale: 9,
         };
         (self.pads_decimals && *data_type == DataType::Decimal(None))
             .then_some(DataType::Decimal(Some(digits)))

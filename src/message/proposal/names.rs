@@ -1,5 +1,7 @@
 //! The names of the columns that jetsink proposes for the fields of messages.
 
+use crate::base::text::on_one_line;
+
 /// PostgreSQL cuts names at 63 bytes. This leaves room for a number.
 const MAX_NAME_BYTES: usize = 56;
 /// The columns that jetsink adds.
@@ -10,6 +12,26 @@ pub(crate) const RESERVED: [&str; 5] = [
     "stream_created",
     "jetsink_version",
 ];
+
+/// Whether PostgreSQL, InnoDB or one of jetsink's temporary tables uses this name itself.
+pub(crate) fn is_system_column(name: &str) -> bool {
+    const POSTGRES: [&str; 6] = ["cmax", "cmin", "ctid", "tableoid", "xmax", "xmin"];
+    const INNODB: [&str; 4] = ["db_roll_ptr", "db_row_id", "db_trx_id", "fts_doc_id"];
+    POSTGRES.contains(&name) || INNODB.contains(&name) || name.starts_with("jetsink_")
+}
+
+/// A string of TOML, with escapes if it has characters that a terminal would hide or obey.
+pub(crate) fn toml_string(text: &str) -> String {
+    if on_one_line(text) == text {
+        return toml::Value::from(text).to_string();
+    }
+    let escaped = text.chars().map(|sign| match sign {
+        '"' | '\\' => format!("\\{sign}"),
+        ' '..='~' => sign.to_string(),
+        _ => format!("\\U{:08X}", u32::from(sign)),
+    });
+    format!("\"{}\"", escaped.collect::<String>())
+}
 
 /// `base`, cut to a length that every database takes, and with a number if that name is taken.
 pub(crate) fn numbered(mut base: String, is_taken: impl Fn(&str) -> bool) -> String {
@@ -30,7 +52,7 @@ pub(crate) fn toml_key(name: &str) -> String {
     if name.chars().all(is_bare) {
         name.to_owned()
     } else {
-        toml::Value::from(name).to_string()
+        toml_string(name)
     }
 }
 

@@ -1,10 +1,9 @@
 //! The narrowest type that holds all values which a field has had.
 
-use jiff::fmt::temporal::Pieces;
-
 use crate::base::clock::Timestamp;
 use crate::base::json;
 use crate::base::text::is_uuid;
+use crate::base::time::WrittenTime;
 use crate::base::value::DataType;
 
 /// The units of `unit`, each with its number of nanoseconds.
@@ -20,7 +19,7 @@ const NEAR: i128 = 31 * DAY;
 /// A number with the name of a time is one if it is this close.
 const FAR: i128 = 25 * 365 * DAY;
 /// Prices have no more digits after the point. Longer fractions are measurements.
-pub(crate) const MAX_DECIMAL_PLACES: u8 = 4;
+const MAX_DECIMAL_PLACES: u8 = 4;
 /// A name with one of these words is that of a time.
 const TIME_WORDS: [&str; 6] = ["at", "ts", "time", "timestamp", "date", "epoch"];
 /// So is a name that ends with one of these. `created_by` is not.
@@ -38,6 +37,9 @@ pub(crate) struct Shape {
     arrays: usize,
     scalars: usize,
     empty_strings: usize,
+    zeros: usize,
+    numeric_strings: usize,
+    has_time_without_offset: bool,
     epoch: Epoch,
 }
 
@@ -63,15 +65,41 @@ impl Shape {
             _ => match json::items(json) {
                 Some(items) => {
                     self.arrays += 1;
-                    let items = items.into_iter().filter(|item| *item != "null");
-                    items.for_each(|item| self.widen(type_of(item)));
+                    items.into_iter().for_each(|item| self.widen(type_of(item)));
                 }
                 None => {
                     self.scalars += 1;
+                    self.note_doubts(json);
                     self.widen(type_of(json));
                     self.epoch = self.epoch.and(json, stored_at);
                 }
             },
+        }
+    }
+
+    fn note_doubts(&mut self, json: &str) {
+        self.zeros += usize::from(json == "0");
+        if let Some(text) = json::string(json) {
+            // A code with leading zeros is no number of JSON.
+            self.numeric_strings += usize::from(text.parse::<serde_json::Number>().is_ok());
+            self.has_time_without_offset |=
+                time_of(&text).is_some_and(|time| time.offset.is_none());
+        }
+    }
+
+    /// What a person should know about a type that the values leave in doubt.
+    pub(crate) fn remark(&self) -> Option<&'static str> {
+        let is_always = |count| count > 0 && count == self.scalars + self.arrays;
+        if self.data_type.is_none() {
+            Some("always empty")
+        } else if is_always(self.zeros) {
+            Some("always 0: use float if it can have a fraction")
+        } else if is_always(self.numeric_strings) {
+            Some("always numeric: use decimal to calculate with it")
+        } else if self.has_time_without_offset && self.data_type() == DataType::Timestamp {
+            Some("has no time zone")
+        } else {
+            None
         }
     }
 
@@ -162,7 +190,7 @@ impl Epoch {
     }
 }
 
-/// The type of one value that is not null.
+/// The type of one value.
 fn type_of(json: &str) -> DataType {
     if let Some(text) = json::string(json) {
         return type_of_string(&text);
@@ -172,6 +200,9 @@ fn type_of(json: &str) -> DataType {
         .map_or(0, |(_, fraction)| fraction.len());
     match json {
         "true" | "false" => DataType::Boolean,
+        // Not every database has NULL within an array.
+        "null" => DataType::Json,
+        _ if WrittenTime::of_php(json).is_some() => DataType::Timestamp,
         _ if json.starts_with(['{', '[']) => DataType::Json,
         _ if json.parse::<i64>().is_ok() => DataType::Integer,
         _ if json.contains(['e', 'E']) || places > usize::from(MAX_DECIMAL_PLACES) => {
@@ -184,16 +215,19 @@ fn type_of(json: &str) -> DataType {
 }
 
 fn type_of_string(text: &str) -> DataType {
-    // Eight digits alone would read as a date too.
-    match Pieces::parse(text)
-        .ok()
-        .filter(|_| text.get(4..5) == Some("-"))
-    {
-        Some(time) if time.time().is_some() => DataType::Timestamp,
-        Some(_) => DataType::Date,
+    match time_of(text) {
+        Some(_) if text.len() == "2026-12-03".len() => DataType::Date,
+        Some(_) => DataType::Timestamp,
         None if is_uuid(text) => DataType::Uuid,
         None => DataType::Text,
     }
+}
+
+/// Leaves out what only looks like a date, such as eight digits or the version `1.2.2026`.
+fn time_of(text: &str) -> Option<WrittenTime> {
+    WrittenTime::standard(text)
+        .filter(|_| text.get(4..5) == Some("-"))
+        .or_else(|| WrittenTime::printed(text).filter(|time| time.offset.is_some()))
 }
 
 /// The options for a type that a schema gives. Such messages have their bytes in base64.

@@ -4,8 +4,10 @@ use std::collections::BTreeSet;
 
 use super::proposal::Field;
 use crate::base::value::DataType;
-use crate::message::proposal::names::{RESERVED, numbered, snake_case, toml_key};
-use crate::message::proposal::shape::{MAX_DECIMAL_PLACES, declared_options};
+use crate::message::proposal::names::{
+    RESERVED, is_system_column, numbered, snake_case, toml_key, toml_string,
+};
+use crate::message::proposal::shape::declared_options;
 use crate::message::record::{FieldPath, child_path};
 use crate::sinks::TableOutline;
 
@@ -27,6 +29,8 @@ struct Line {
     value: String,
     /// How much of a row the column takes.
     width: usize,
+    /// Whether a column for the whole body would keep this value too.
+    is_in_body: bool,
 }
 
 /// The body or an item.
@@ -62,24 +66,37 @@ impl<'a> Lines<'a> {
         lines
     }
 
-    /// The columns for bodies that are not JSON.
+    /// The column for bodies that are not JSON.
     pub(super) fn add_whole_body(&mut self, data_type: &str) {
-        for (name, value) in [
-            ("subject", "\"subject\"".to_owned()),
-            (
-                "body",
-                format!("{{ from = \"payload\", type = \"{data_type}\" }}"),
-            ),
-        ] {
-            // The sink has this column already.
-            if self.reserved.contains(name) {
-                continue;
-            }
-            self.lines.push(Line {
-                name: self.unused_name(name, "payload"),
-                value,
-                width: 0,
-            });
+        self.lines.push(Line {
+            name: self.unused_name("body", "payload"),
+            value: format!("{{ from = \"payload\", type = \"{data_type}\" }}"),
+            width: 0,
+            is_in_body: true,
+        });
+    }
+
+    /// A text column for each header, unless the sink stores them all.
+    pub(super) fn add_headers(&mut self, headers: &BTreeSet<String>) {
+        if self.table.has_builtin("headers") {
+            return;
+        }
+        for header in headers {
+            let name = self.unused_name(&snake_case(header), "header");
+            self.lines
+                .push(self.text_line(&name, &child_path("headers", header)));
+        }
+    }
+
+    /// A column for the subject, unless another one has it.
+    fn add_subject(&mut self) {
+        let is_read = ["subject", "kv_key"].into_iter().any(|path| {
+            let value = self.text_line(path, path).value;
+            self.lines.iter().any(|line| line.value == value)
+        });
+        if !is_read && !self.table.has_builtin("subject") {
+            let name = self.unused_name("subject", "nats");
+            self.lines.push(self.text_line(&name, "subject"));
         }
     }
 
@@ -94,7 +111,7 @@ impl<'a> Lines<'a> {
         if array.is_some_and(|array| FieldPath::parse(path).is_ok_and(|parsed| parsed == *array)) {
             return;
         }
-        if field.declared.is_none() && !field.children.is_empty() {
+        if field.has_columns_within() {
             for (key, child) in &field.children {
                 let name = snake_case(&format!("{name}_{key}"));
                 self.add(child, root, &child_path(path, key), &name);
@@ -104,22 +121,16 @@ impl<'a> Lines<'a> {
         let limits = &self.table.limits;
         let data_type = field.declared.clone();
         let data_type = data_type.unwrap_or_else(|| field.shape.data_type());
-        let options = match (
-            &field.declared,
-            limits.sized(&data_type, MAX_DECIMAL_PLACES),
-        ) {
+        let options = match (&field.declared, limits.sized(&data_type)) {
             (Some(declared), _) => declared_options(declared),
             (None, Some(sized)) => field.shape.options_with(name, &sized),
             (None, None) => field.shape.options(name),
         };
-        let note = match field.values {
-            0 => "  # always null".to_owned(),
-            values if values < root.count => format!("  # in {values} of {}", root.count),
-            _ => String::new(),
-        };
+        let note = note(field, root.count);
         self.lines.push(Line {
             name: self.unused_name(name, root.path),
-            value: format!("{{ from = {}, {options} }}{note}", toml::Value::from(path)),
+            value: format!("{{ from = {}, {options} }}{note}", toml_string(path)),
+            is_in_body: true,
             width: (limits.width_of)(&data_type),
         });
     }
@@ -127,17 +138,18 @@ impl<'a> Lines<'a> {
     /// The text of all lines.
     pub(super) fn finish(mut self) -> String {
         let notes = self.complete_key();
-        let is_key = |line: &Line| self.table.key.contains(&line.name);
+        self.add_subject();
+        let is_needed = |line: &Line| !line.is_in_body || self.table.key.contains(&line.name);
         let limits = &self.table.limits;
-        let keys = self.lines.iter().filter(|line| is_key(line));
+        let needed = self.lines.iter().filter(|line| is_needed(line));
         let mut width =
-            (limits.width_of)(&DataType::Json) + keys.map(|line| line.width).sum::<usize>();
+            (limits.width_of)(&DataType::Json) + needed.map(|line| line.width).sum::<usize>();
         let mut text = String::new();
         let mut left_out = String::new();
         for line in &self.lines {
-            width += if is_key(line) { 0 } else { line.width };
+            width += if is_needed(line) { 0 } else { line.width };
             let written = format!("{} = {}\n", toml_key(&line.name), line.value);
-            if is_key(line) || width <= limits.row_width {
+            if is_needed(line) || width <= limits.row_width {
                 text.push_str(&written);
             } else {
                 left_out.push_str(&format!("# {written}"));
@@ -177,7 +189,8 @@ impl<'a> Lines<'a> {
     fn text_line(&self, name: &str, path: &str) -> Line {
         Line {
             name: name.to_owned(),
-            value: format!("{{ from = \"{path}\", type = \"text\" }}"),
+            value: format!("{{ from = {}, type = \"text\" }}", toml_string(path)),
+            is_in_body: false,
             width: (self.table.limits.width_of)(&DataType::Text),
         }
     }
@@ -188,22 +201,35 @@ impl<'a> Lines<'a> {
 
     /// The name of the column for a field within `root`. `name` is in snake case.
     fn unused_name(&self, name: &str, root: &str) -> String {
-        let is_item = root == "item";
+        let is_body = root == "payload";
         let in_key = |name: &str| {
             let key = self.table.key.iter().find(|key| snake_case(key) == name);
             key.map_or_else(|| name.to_owned(), Clone::clone)
         };
         let preferred = in_key(name);
+        let is_taken = self.reserved.contains(&preferred)
+            || (!is_body && self.has_column(&preferred))
+            || (is_system_column(&preferred) && !self.table.key.contains(&preferred));
         let base = match name {
-            "" if is_item => root.to_owned(),
-            "" => "value".to_owned(),
-            _ if self.reserved.contains(&preferred) || (is_item && self.has_column(&preferred)) => {
-                in_key(&format!("{root}_{name}"))
-            }
+            "" if is_body => "value".to_owned(),
+            "" => root.to_owned(),
+            _ if is_taken => in_key(&format!("{root}_{name}")),
             _ => preferred,
         };
         numbered(base, |name| {
             self.has_column(name) || self.reserved.contains(name)
         })
+    }
+}
+
+/// The comment after the line of a field, in a sample of `count` bodies or items.
+fn note(field: &Field, count: usize) -> String {
+    let remark = field.shape.remark().filter(|_| field.declared.is_none());
+    match (field.values, remark) {
+        (0, _) => "  # always null".to_owned(),
+        (values, Some(remark)) if values < count => format!("  # in {values} of {count}; {remark}"),
+        (values, None) if values < count => format!("  # in {values} of {count}"),
+        (_, Some(remark)) => format!("  # {remark}"),
+        (_, None) => String::new(),
     }
 }

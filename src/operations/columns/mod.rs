@@ -5,28 +5,32 @@ mod proposal;
 #[cfg(test)]
 mod tests;
 
-use std::sync::Arc;
-
 use self::proposal::Sample;
 use super::preview::{Keys, Outcome, Previewer, SinkCheck, Stages};
 use super::sample::{self, Selection};
 use crate::base::json;
 use crate::base::text::counted;
 use crate::config::Settings;
-use crate::message::envelope::{SourceNames, bucket_of};
+use crate::dead_letter::Redaction;
+use crate::message::envelope::{SourceNames, bucket_of, is_command};
 use crate::message::expression::RowExpression;
 use crate::message::record::Record;
 use crate::nats::{Connection, NatsError};
 use crate::sinks::TableOutline;
 use crate::stages::GateError;
 
-const KEPT_COLUMNS: &str = "\
-# The table has these columns already. Without their lines, new rows would have NULL in them.
-subject = \"subject\"
-message_id = \"message_id\"
-headers = \"headers\"
-payload = \"payload\"
-";
+/// The columns that a table without the setting `columns` has beside those of every table.
+const BUILTIN_COLUMNS: [&str; 4] = ["subject", "message_id", "headers", "payload"];
+const KEPT_COLUMNS: &str = "# The table has these columns already. Without their lines, new rows would have NULL in them.\n";
+const ROWS_ADVICE: &str = "# Each payload is an array of objects. For a row for each object, \
+    set rows = \"payload\" beside table, and propose the columns again.\n";
+
+/// Lines of TOML for the end of a configuration.
+pub(crate) struct Proposal {
+    pub(crate) text: String,
+    /// If `text` sets `rows`: the proposal for a file that does not end in the section of its sink.
+    pub(crate) without_rows: Option<String>,
+}
 
 /// Why a configuration can have no columns from the body.
 #[derive(Debug, thiserror::Error)]
@@ -61,6 +65,7 @@ pub(crate) struct Proposer {
     /// Columns see a message after the transform. `None` if the configuration has none.
     transform: Option<Previewer>,
     table: TableOutline,
+    secret_headers: Redaction,
 }
 
 impl Proposer {
@@ -75,7 +80,13 @@ impl Proposer {
         }
         let open = || Previewer::open(settings, Stages::TransformOnly, Keys::SignaturesOnly);
         let has_transform = !settings.gate.transform.is_off();
+        let awaited = settings.awaited_dead_letter.as_deref();
+        let secret_headers = match settings.dead_letter.as_ref().or(awaited) {
+            Some(letters) => letters.record.redact_headers.clone(),
+            None => Redaction::default(),
+        };
         Ok(Self {
+            secret_headers,
             transform: has_transform.then(open).transpose()?,
             table,
         })
@@ -87,7 +98,7 @@ impl Proposer {
         connection: &Connection,
         settings: &Settings,
         messages: u64,
-    ) -> Result<String, NoSample> {
+    ) -> Result<Proposal, NoSample> {
         let stream = &settings.consumer.stream;
         let source = SourceNames::shared(stream, &settings.consumer.durable);
         let mut sample = Sample::default();
@@ -114,41 +125,86 @@ impl Proposer {
                 None => NoSample::Empty(stream.clone()),
             });
         }
-        Ok(format!(
-            "\n# From {} of stream {stream}. Check the types before jetsink creates the table.\n[sink.{}.columns]\n{}{}",
-            counted(sample.messages(), "message"),
-            settings.sink.name(),
-            sample.proposal(&self.table, bucket_of(stream).is_some()),
-            self.stored_so_far(settings, &source).await
-        ))
+        let sink = settings.sink.chosen();
+        let has_builtin_table = self.table.values.is_empty()
+            && sink.check_destination(&source).await.has_builtin_columns;
+        Ok(self.write(&sample, settings, has_builtin_table))
     }
 
-    /// The lines that keep the columns of the table that jetsink has created without `columns`.
-    async fn stored_so_far(&self, settings: &Settings, source: &Arc<SourceNames>) -> &'static str {
-        let has_own_table = self.table.values.is_empty()
-            && settings
-                .sink
-                .chosen()
-                .check_destination(source)
-                .await
-                .has_builtin_columns;
-        if has_own_table { KEPT_COLUMNS } else { "" }
+    /// `has_builtin_table`: jetsink has already created the table, without `columns`.
+    fn write(&self, sample: &Sample, settings: &Settings, has_builtin_table: bool) -> Proposal {
+        let stream = &settings.consumer.stream;
+        let sink = settings.sink.name();
+        let is_bucket = bucket_of(stream).is_some();
+        let section = |table: &TableOutline| {
+            format!(
+                "\n# From {} of stream {stream}. Check the types before jetsink creates the table.\n[sink.{sink}.columns]\n{}",
+                counted(sample.messages(), "message"),
+                sample.proposal(table, is_bucket),
+            )
+        };
+        let mut table = self.table.clone();
+        let mut ending = String::new();
+        if has_builtin_table {
+            table.reserved.extend(BUILTIN_COLUMNS.map(str::to_owned));
+            ending.push_str(KEPT_COLUMNS);
+            ending.extend(BUILTIN_COLUMNS.map(|name| format!("{name} = \"{name}\"\n")));
+        }
+        let suits_rows = table.supports_rows && table.rows.is_none() && sample.has_only_batches();
+        if suits_rows {
+            ending.push_str(ROWS_ADVICE);
+        }
+        let text = section(&table) + &ending;
+        // A key or an existing table may have room for only one row of each message.
+        if !suits_rows || has_builtin_table || is_bucket || !table.key.is_empty() {
+            return Proposal {
+                text,
+                without_rows: None,
+            };
+        }
+        table.rows = RowExpression::parse("payload").ok();
+        Proposal {
+            text: format!(
+                "\nrows = \"payload\"  # in [sink.{sink}]: a row for each item\n{}",
+                section(&table)
+            ),
+            without_rows: Some(text),
+        }
+    }
+
+    /// Whether the header is the publisher's, and no secret.
+    fn is_proposed(&self, header: &str) -> bool {
+        !(is_command(header)
+            || header.starts_with("Jetsink-")
+            || self.secret_headers.covers(header))
     }
 
     fn add(&self, record: &Record, sample: &mut Sample) {
         // A delete has little more than its key.
-        if record.ends_key() {
+        if record.ends_key() || record.is_delete() {
             return;
         }
         sample.add(&record.payload, record.stored_at);
-        if let Some(change) = record.change() {
-            sample.declare(|name| change.field_type(name).cloned());
+        for (name, _) in record
+            .headers
+            .iter()
+            .filter(|(name, _)| self.is_proposed(name))
+        {
+            sample.add_header(name);
         }
-        let array = self
-            .table
-            .rows
-            .as_ref()
-            .and_then(|rows| array_of(rows, record));
+        if let Some(change) = record.change() {
+            sample.declare(record.stream_sequence, |name| {
+                change.field_type(name).cloned()
+            });
+        }
+        let array = match &self.table.rows {
+            Some(rows) => array_of(rows, record),
+            None => record
+                .json_body()
+                .skipping_byte_order_mark()
+                .text()
+                .map(str::to_owned),
+        };
         if let Some(array) = array {
             sample.add_items(&array, record.stored_at);
         }

@@ -1,10 +1,12 @@
 //! The fields of the sampled messages, and the lines of `columns` for them.
 
+use std::collections::BTreeSet;
+
 use super::lines::Lines;
 use crate::base::clock::Timestamp;
 use crate::base::json;
 use crate::base::text::counted;
-use crate::base::value::DataType;
+use crate::base::value::{DataType, Digits};
 use crate::message::proposal::shape::Shape;
 use crate::message::record::JsonBody;
 use crate::sinks::TableOutline;
@@ -15,13 +17,19 @@ const MAX_DEPTH: usize = 3;
 const MAX_INNER_FIELDS: usize = 30;
 /// The same for the body itself.
 const MAX_FIELDS: usize = 300;
+/// The columns of more headers would leave too little of a row for the fields.
+const MAX_HEADERS: usize = 50;
 
 /// What the messages have contained so far.
 #[derive(Default)]
 pub(super) struct Sample {
     body: Field,
-    /// With `rows`: the items of the array.
+    /// The items of the array that `rows` names, or else of the bodies that are arrays.
     item: Field,
+    /// How many arrays they come from.
+    arrays: usize,
+    headers: BTreeSet<String>,
+    has_more_headers: bool,
     /// Bodies that are text, but not JSON.
     texts: usize,
     /// Bodies that are not UTF-8.
@@ -36,6 +44,8 @@ pub(super) struct Field {
     pub(super) shape: Shape,
     /// The type that a schema in the messages gives it.
     pub(super) declared: Option<DataType>,
+    /// The stream sequence of the newest such schema.
+    declared_at: u64,
     /// The fields within it, in the order in which they first came.
     pub(super) children: Vec<(String, Self)>,
     /// Not every value is an object whose fields can be columns.
@@ -55,16 +65,39 @@ impl Sample {
 
     /// Adds the items of an array that is written as JSON.
     pub(super) fn add_items(&mut self, array: &str, stored_at: Timestamp) {
-        for item in json::items(array).unwrap_or_default() {
+        let items = json::items(array);
+        self.arrays += usize::from(items.is_some());
+        for item in items.unwrap_or_default() {
             self.item.add(item, stored_at, 0);
         }
     }
 
-    /// Notes the types that a schema gives the fields of the body. The first schema wins.
-    pub(super) fn declare(&mut self, type_of: impl Fn(&str) -> Option<DataType>) {
-        for (name, field) in &mut self.body.children {
-            field.declared = field.declared.take().or_else(|| type_of(name));
+    pub(super) fn add_header(&mut self, name: &str) {
+        if self.headers.len() < MAX_HEADERS {
+            self.headers.insert(name.to_owned());
         }
+        self.has_more_headers |= !self.headers.contains(name);
+    }
+
+    /// Notes the types that the schema of the message with this sequence gives the fields of the
+    /// body. The newest schema wins, and a sample is not read in the order of the stream.
+    pub(super) fn declare(&mut self, sequence: u64, type_of: impl Fn(&str) -> Option<DataType>) {
+        for (name, field) in &mut self.body.children {
+            let Some(declared) = type_of(name) else {
+                continue;
+            };
+            field.declared = Some(match field.declared.take() {
+                Some(known) if sequence < field.declared_at => widened(known, &declared),
+                Some(known) => widened(declared, &known),
+                None => declared,
+            });
+            field.declared_at = field.declared_at.max(sequence);
+        }
+    }
+
+    /// Whether each body is an array of objects.
+    pub(super) fn has_only_batches(&self) -> bool {
+        self.arrays == self.messages() && self.item.has_columns_within()
     }
 
     pub(super) const fn messages(&self) -> usize {
@@ -77,13 +110,13 @@ impl Sample {
         let not_json = self.texts + self.binaries;
         if not_json > self.body.values {
             lines.add_whole_body(if self.binaries > 0 { "bytes" } else { "text" });
-            return lines.finish();
+            return self.finish(lines);
         }
         lines.add_fields(&self.body, "payload");
-        if self.item.values > 0 {
+        if table.rows.is_some() && self.item.values > 0 {
             lines.add_fields(&self.item, "item");
         }
-        let mut text = lines.finish();
+        let mut text = self.finish(lines);
         if table.rows.is_some() && self.item.values == 0 {
             text.push_str("# The setting rows gives no item in these messages.\n");
         }
@@ -95,9 +128,41 @@ impl Sample {
         }
         text
     }
+
+    fn finish(&self, mut lines: Lines<'_>) -> String {
+        lines.add_headers(&self.headers);
+        let mut text = lines.finish();
+        if self.has_more_headers {
+            text.push_str("# Further headers have no column. headers = \"headers\" keeps all, including secret ones.\n");
+        }
+        text
+    }
+}
+
+/// The newer type. A decimal also keeps room for the older messages in the stream.
+fn widened(newer: DataType, older: &DataType) -> DataType {
+    let (DataType::Decimal(Some(one)), DataType::Decimal(Some(other))) = (&newer, older) else {
+        return newer;
+    };
+    let whole = |digits: &Digits| digits.precision.saturating_sub(digits.scale);
+    let scale = one.scale.max(other.scale);
+    // Not every sink has more than 38 digits.
+    let limit = one.precision.max(38);
+    let precision = whole(one).max(whole(other)).saturating_add(scale);
+    if precision > limit {
+        return newer;
+    }
+    DataType::Decimal(Some(Digits { precision, scale }))
 }
 
 impl Field {
+    /// Whether it is an object whose fields get columns. PHP writes a time as an object too.
+    pub(super) fn has_columns_within(&self) -> bool {
+        self.declared.is_none()
+            && !self.children.is_empty()
+            && self.shape.data_type() != DataType::Timestamp
+    }
+
     fn add(&mut self, json: &str, stored_at: Timestamp, depth: usize) {
         if json == "null" {
             return;

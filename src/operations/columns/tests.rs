@@ -2,7 +2,7 @@ use std::collections::BTreeSet;
 
 use super::proposal::Sample;
 use crate::base::clock::Timestamp;
-use crate::base::value::DataType;
+use crate::base::value::{DataType, Digits};
 use crate::message::expression::RowExpression;
 use crate::sinks::{ColumnLimits, TableOutline};
 
@@ -16,8 +16,16 @@ fn sample(bodies: &[&[u8]]) -> Sample {
     sample
 }
 
+/// Like the table of Parquet, which has the subject already.
+fn with_subject() -> TableOutline {
+    TableOutline {
+        reserved: vec!["subject".to_owned()],
+        ..TableOutline::default()
+    }
+}
+
 fn proposal(bodies: &[&[u8]]) -> String {
-    sample(bodies).proposal(&TableOutline::default(), false)
+    sample(bodies).proposal(&with_subject(), false)
 }
 
 fn with_key(key: &[&str]) -> TableOutline {
@@ -144,7 +152,7 @@ payload_article = { from = "payload.article", type = "text" }
 #[test]
 fn a_schema_decides_about_the_type() {
     let mut sample = sample(&[br#"{"doc":{"a":1},"raw":null,"created":1798240615}"#]);
-    sample.declare(|name| match name {
+    sample.declare(1, |name| match name {
         "doc" => Some(DataType::Json),
         "raw" => Some(DataType::Bytes),
         _ => Some(DataType::Integer),
@@ -153,25 +161,45 @@ fn a_schema_decides_about_the_type() {
 raw = { from = "payload.raw", type = "bytes", format = "base64" }  # always null
 created = { from = "payload.created", type = "integer" }
 "#;
-    assert_eq!(sample.proposal(&TableOutline::default(), false), expected);
+    assert_eq!(sample.proposal(&with_subject(), false), expected);
 }
 
 #[test]
 fn fields_beyond_the_width_of_a_row_stay_in_the_body() {
     let table = TableOutline {
         limits: ColumnLimits {
-            row_width: 3,
+            row_width: 4,
             pads_decimals: true,
             ..ColumnLimits::USUAL
         },
         ..with_key(&["id"])
     };
-    let expected = r#"price = { from = "payload.price", type = "decimal(38,4)" }
+    let expected = r#"price = { from = "payload.price", type = "decimal(38,9)" }
 id = { from = "payload.id", type = "integer" }
+subject = { from = "subject", type = "text" }
 body = { from = "payload", type = "json" }
 # These fields are too many for a row of this database, so the line above keeps the whole body.
 # note = { from = "payload.note", type = "text" }
 "#;
     let sample = sample(&[br#"{"price":19.99,"note":"a","id":1}"#]);
     assert_eq!(sample.proposal(&table, false), expected);
+}
+
+#[test]
+fn the_newest_schema_wins_in_any_order_and_a_decimal_holds_the_older_values() {
+    let mut sample = sample(&[br#"{"price":1,"code":1}"#]);
+    for (sequence, precision, scale, code) in [
+        (2, 12, 2, DataType::Integer),
+        (3, 12, 4, DataType::Text),
+        (1, 8, 2, DataType::Integer),
+    ] {
+        sample.declare(sequence, |name| match name {
+            "price" => Some(DataType::Decimal(Some(Digits { precision, scale }))),
+            _ => Some(code.clone()),
+        });
+    }
+    let expected = r#"price = { from = "payload.price", type = "decimal(14,4)" }
+code = { from = "payload.code", type = "text" }
+"#;
+    assert_eq!(sample.proposal(&with_subject(), false), expected);
 }

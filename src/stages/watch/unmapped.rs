@@ -11,7 +11,7 @@ use crate::base::clock::Timestamp;
 use crate::base::json::{self, Members};
 use crate::base::value::DataType;
 use crate::message::expression::{Operand, Outline};
-use crate::message::proposal::names::{RESERVED, numbered, snake_case, toml_key};
+use crate::message::proposal::names::{RESERVED, is_system_column, numbered, snake_case, toml_key};
 use crate::message::proposal::shape::{Shape, declared_options};
 use crate::message::record::{PathStep, child_path};
 
@@ -136,7 +136,7 @@ impl UnmappedFields {
                 .declared
                 .as_ref()
                 .map_or_else(|| field.shape.options(&name), declared_options);
-            if RESERVED.contains(&name.as_str()) || name == "deleted" {
+            if RESERVED.contains(&name.as_str()) || is_system_column(&name) || name == "deleted" {
                 name.insert_str(0, "payload_");
             }
             let name = numbered(name, |name| taken.contains(name));

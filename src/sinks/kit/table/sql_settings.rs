@@ -93,6 +93,7 @@ impl<S: SqlSettings> SinkSettings for S {
     fn table_outline(&self) -> Option<TableOutline> {
         Some(TableOutline {
             rows: self.table().mapping.rows.clone(),
+            supports_rows: true,
             key: self.table().key.clone(),
             limits: S::COLUMN_LIMITS,
             reserved: Vec::new(),

@@ -1,7 +1,10 @@
-//! Reads the times that publishers write: RFC 3339, a format of strftime, or a number since 1970.
+//! Reads the times that publishers write: RFC 3339, a format of strftime, a number since 1970, or
+//! what a programming language prints by default (`printed.rs`).
 //!
 //! No function knows the names of zones, which would need the time zone database. Each caller
 //! decides which of the spellings it takes, and in which order.
+
+mod printed;
 
 use jiff::SignedDuration;
 use jiff::civil::{DateTime, Time, datetime};
@@ -54,12 +57,6 @@ impl Unit {
 pub(crate) struct WrittenTime {
     pub(crate) local: DateTime,
     pub(crate) offset: Option<Offset>,
-    /// It is in a spelling that every database reads.
-    #[cfg_attr(
-        not(feature = "_table"),
-        expect(dead_code, reason = "only tables pass a text on")
-    )]
-    pub(crate) is_standard: bool,
 }
 
 impl WrittenTime {
@@ -74,7 +71,6 @@ impl WrittenTime {
                 .date()
                 .to_datetime(pieces.time().unwrap_or(Time::MIN)),
             offset: pieces.to_numeric_offset(),
-            is_standard: pieces.time_zone_annotation().is_none(),
         })
     }
 
@@ -87,11 +83,7 @@ impl WrittenTime {
             Some(time) => (Offset::UTC.to_datetime(time), Some(Offset::UTC)),
             None => (fields.to_datetime().ok()?, fields.offset()),
         };
-        Some(Self {
-            local,
-            offset,
-            is_standard: false,
-        })
+        Some(Self { local, offset })
     }
 
     pub(crate) fn since_1970(nanoseconds: i128) -> Option<Self> {
@@ -100,7 +92,6 @@ impl WrittenTime {
         Some(Self {
             local: EPOCH.checked_add(SignedDuration::new(seconds, rest)).ok()?,
             offset: Some(Offset::UTC),
-            is_standard: false,
         })
     }
 
