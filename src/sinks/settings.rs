@@ -301,19 +301,19 @@ pub struct DestinationCheck {
     pub has_builtin_columns: bool,
 }
 
-type Refuses = dyn Fn(&Record) -> Option<Refusal> + Send + Sync;
+type TryRecord = dyn Fn(&Record) -> Result<Vec<Finding>, Refusal> + Send + Sync;
 
 /// Says whether an existing table would refuse a message. The default knows no table.
 #[derive(Default)]
 #[non_exhaustive]
 pub struct RowCheck {
-    tables: Vec<(String, Arc<Refuses>)>,
+    tables: Vec<(String, Arc<TryRecord>)>,
 }
 
 impl RowCheck {
     #[cfg(feature = "_table")]
-    pub(in crate::sinks) fn add(&mut self, table: &str, refuses: Arc<Refuses>) {
-        self.tables.push((table.to_owned(), refuses));
+    pub(in crate::sinks) fn add(&mut self, table: &str, try_record: Arc<TryRecord>) {
+        self.tables.push((table.to_owned(), try_record));
     }
 
     #[cfg(feature = "_table")]
@@ -321,9 +321,12 @@ impl RowCheck {
         self.tables.extend(other.tables);
     }
 
-    pub(crate) fn refuses(&self, table: &str, record: &Record) -> Option<Refusal> {
-        let (_, refuses) = self.tables.iter().find(|(name, _)| name == table)?;
-        refuses(record)
+    /// The warnings about the values of a message, or why the table would refuse it.
+    pub(crate) fn try_record(&self, table: &str, record: &Record) -> Result<Vec<Finding>, Refusal> {
+        match self.tables.iter().find(|(name, _)| name == table) {
+            Some((_, try_record)) => try_record(record),
+            None => Ok(Vec::new()),
+        }
     }
 }
 

@@ -4,6 +4,7 @@ use serde_json::Value;
 
 use super::difference::Difference;
 use super::{Case, ExpectedRow};
+use crate::base::time::WrittenTime;
 use crate::sinks::{RowValue, TableRows};
 
 pub(super) fn compare(case: &Case, found: &TableRows) -> Vec<Difference> {
@@ -37,6 +38,7 @@ fn compare_row(index: usize, expected: &ExpectedRow, row: &[RowValue]) -> Vec<Di
             Some(cell) if is_equal(expected, cell.value.as_deref().unwrap_or_default()) => {
                 return None;
             }
+            Some(cell) if has_same_times(expected, cell) => return None,
             Some(cell) => cell.value.clone().into(),
             None => "no such column".into(),
         };
@@ -63,8 +65,56 @@ fn is_equal(expected: &toml::Value, found: &str) -> bool {
     }
 }
 
+/// A column of the type `timestamp` matches each spelling of its times.
+fn has_same_times(expected: &toml::Value, cell: &RowValue) -> bool {
+    let kind = cell.column_type.as_deref().unwrap_or_default();
+    let Some(found) = cell
+        .value
+        .as_deref()
+        .filter(|_| kind.starts_with("timestamp"))
+    else {
+        return false;
+    };
+    let Some(expected) = expected.as_array() else {
+        return is_same_time(expected, found);
+    };
+    serde_json::from_str::<Vec<String>>(found).is_ok_and(|found| {
+        let mut pairs = expected.iter().zip(&found);
+        expected.len() == found.len()
+            && pairs.all(|(expected, found)| is_same_time(expected, found))
+    })
+}
+
+fn is_same_time(expected: &toml::Value, found: &str) -> bool {
+    let read = |text: &str| {
+        WrittenTime::standard(text)
+            .or_else(|| WrittenTime::printed(text))?
+            .utc()
+    };
+    read(found).is_some_and(|found| read(&as_text(expected)) == Some(found))
+}
+
 fn as_text(value: &toml::Value) -> String {
     value
         .as_str()
         .map_or_else(|| value.to_string(), str::to_owned)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_timestamp_matches_the_spelling_of_its_message() {
+        let cell = RowValue {
+            column_type: Some("timestamp with time zone".to_owned()),
+            value: Some("2026-12-03T09:00:00Z".to_owned()),
+            ..RowValue::default()
+        };
+        assert!(has_same_times(
+            &"2026-12-03T10:00:00.000+01:00".into(),
+            &cell
+        ));
+        assert!(!has_same_times(&"2026-12-03T09:00:00+01:00".into(), &cell));
+    }
 }

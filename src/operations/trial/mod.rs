@@ -1,13 +1,13 @@
 //! Tries the rules and columns of a configuration on recent messages, without consuming them.
 //!
-//! A sample proves no mistake, so every finding is for information. The findings have counts and
-//! paths, and no value of a message.
+//! A sample proves no mistake, so its findings are for information, unless a table warns of a
+//! value. They have counts and paths, and no value of a message.
 
 mod fields;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
@@ -20,9 +20,11 @@ use crate::base::error::chain;
 use crate::base::text::counted;
 use crate::config::Settings;
 use crate::diagnostics::{Code, Finding};
+use crate::disposition::Refusal;
 use crate::message::envelope::{Envelope, SourceNames};
+use crate::message::record::Record;
 use crate::nats::Connection;
-use crate::sinks::RowCheck;
+use crate::sinks::{RowCheck, TableOutline};
 use crate::stages::GateError;
 use crate::stages::watch::{Reading, Role, SubjectRule, subject_rules};
 
@@ -76,6 +78,9 @@ pub(crate) async fn run(
 struct Trial {
     previewer: Previewer,
     tables: RowCheck,
+    table_warnings: Vec<Finding>,
+    /// The subjects of each table. `None` if the sink keeps the subject.
+    dropped_subjects: Option<BTreeMap<String, BTreeSet<String>>>,
     all: Outcomes,
     rules: Vec<(SubjectRule, Outcomes)>,
     /// For each reason code, the number of its messages and the detail of the first.
@@ -99,9 +104,14 @@ struct Outcomes {
 impl Trial {
     fn open(settings: &Settings) -> Result<Self, GateError> {
         let rules = subject_rules(&settings.gate).into_iter();
+        let table = settings.sink.chosen().table_outline();
         Ok(Self {
             previewer: Previewer::open(settings, Stages::All, Keys::SignaturesOnly)?,
             tables: RowCheck::default(),
+            table_warnings: Vec::new(),
+            dropped_subjects: table
+                .filter(TableOutline::drops_subject)
+                .map(|_| BTreeMap::new()),
             all: Outcomes::default(),
             rules: rules.map(|rule| (rule, Outcomes::default())).collect(),
             rejections: BTreeMap::new(),
@@ -123,7 +133,7 @@ impl Trial {
         let mut preview = self.previewer.preview(envelope, SinkCheck::DeclaredTypes);
         if let Outcome::Stored(stored) = &preview.outcome
             && let Some(table) = stored.rows.as_ref().and_then(|rows| rows.table.as_ref())
-            && let Some(refusal) = self.tables.refuses(table, &stored.record)
+            && let Err(refusal) = self.try_in_table(table, &stored.record)
         {
             preview.outcome = Outcome::Refused(refusal.into());
         }
@@ -157,6 +167,19 @@ impl Trial {
                 entry.or_insert((0, rejection.detail)).0 += 1;
             }
         }
+    }
+
+    fn try_in_table(&mut self, table: &str, record: &Record) -> Result<(), Refusal> {
+        for warning in self.tables.try_record(table, record)? {
+            if !self.table_warnings.contains(&warning) {
+                self.table_warnings.push(warning);
+            }
+        }
+        if let Some(tables) = &mut self.dropped_subjects {
+            let subjects = tables.entry(table.to_owned()).or_default();
+            subjects.insert(record.subject.to_string());
+        }
+        Ok(())
     }
 
     /// The counts, and then what deserves a look.
@@ -197,13 +220,24 @@ impl Trial {
         for line in self.previewer.missing_columns() {
             counts.push(format!("a field has no column; to store it, add: {line}"));
         }
+        let tables = self.dropped_subjects.iter().flatten();
+        for (table, subjects) in tables.filter(|(_, subjects)| subjects.len() > 1) {
+            doubts.push(format!(
+                "the sampled messages have {} subjects, and no column of table {table} keeps them; \
+                 to store them, add: subject = {{ from = \"subject\", type = \"text\" }}",
+                subjects.len()
+            ));
+        }
         let counts = counts
             .into_iter()
             .map(|text| Finding::info(Code::Sample, text));
         let doubts = doubts
             .into_iter()
             .map(|text| Finding::info(Code::SampleMismatch, text));
-        counts.chain(doubts).collect()
+        counts
+            .chain(doubts)
+            .chain(self.table_warnings.clone())
+            .collect()
     }
 
     fn without_match(&self, reading: &Reading) -> String {

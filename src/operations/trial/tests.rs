@@ -37,7 +37,7 @@ fn a_trial_counts_outcomes_and_values_and_shows_none() {
     let findings = findings.join("\n");
     for expected in [
         "info sample: 4 sampled messages: 2 kept, 1 skipped, 1 rejected\n",
-        "info sample: 1 of 4 sampled messages would be rejected as expression_failed",
+        "info sample_mismatch: 1 of 4 sampled messages would be rejected as expression_failed",
         "info sample: transform.rules[1]: subject > matched 4: 2 kept, 1 skipped, 1 rejected\n",
         "info sample: transform.rules[1].mask: payload.cards[*].number hides 2 values in 1 of 2 messages\n",
         "info sample: sink.sqlite.columns.note: payload.note is in 1 of 2 messages\n",

@@ -45,6 +45,7 @@ impl TimeSupport {
         TimeLimits {
             first,
             last,
+            rounds_to: None,
             reader: TimeReader::Guessing {
                 early_fractions: self.early_fractions,
             },

@@ -66,7 +66,7 @@ impl Field {
         if !self.format.as_deref().is_none_or(time::is_format) {
             checks.refuse(
                 "fields",
-                format!("the format of {name} does not describe a complete date"),
+                format!("the format of {name} does not describe a complete date, or has a zone name (%Z)"),
                 "write a strftime format such as \"%d.%m.%Y %H:%M\"; for a number, set unit",
             );
         }

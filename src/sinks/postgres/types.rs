@@ -65,11 +65,13 @@ pub(super) fn column_type(name: &str) -> ColumnType {
             any_dimensions: true,
         }));
     }
+    let (name, size) = name.split_at(name.find('(').unwrap_or(name.len()));
+    let digits = size.chars().find_map(|sign| sign.to_digit(10));
     let times = |reader| TimeLimits {
         reader,
+        rounds_to: Some(digits.unwrap_or(6)),
         ..TimeLimits::AS_TEXT
     };
-    let (name, size) = name.split_at(name.find('(').unwrap_or(name.len()));
     match name {
         "smallint" => ColumnType::Integer(IntegerRange::I16),
         "integer" => ColumnType::Integer(IntegerRange::I32),

@@ -6,7 +6,7 @@ mod iceberg;
 mod misspelt;
 pub(crate) mod nats_command;
 mod pipelines;
-mod table_recipes;
+pub(crate) mod table_recipes;
 mod transform;
 mod transform_recipes;
 

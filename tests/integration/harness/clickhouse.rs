@@ -13,14 +13,20 @@ use super::{SOON, admin, eventually, free_port, tool};
 pub(crate) struct Clickhouse {
     directory: TempDir,
     port: u16,
+    time_zone: &'static str,
     child: Option<Child>,
 }
 
 impl Clickhouse {
     pub(crate) async fn start() -> Self {
+        Self::start_in_zone("UTC").await
+    }
+
+    pub(crate) async fn start_in_zone(time_zone: &'static str) -> Self {
         let mut server = Self {
             directory: tempfile::tempdir().unwrap(),
             port: free_port(),
+            time_zone,
             child: None,
         };
         server.restart().await;
@@ -41,7 +47,8 @@ impl Clickhouse {
         command.arg(project.join("tests/integration/harness/clickhouse.py"));
         command
             .arg(self.port.to_string())
-            .arg(self.directory.path());
+            .arg(self.directory.path())
+            .env("TZ", self.time_zone);
         command
             .stdin(Stdio::null())
             .stdout(log.try_clone().unwrap())

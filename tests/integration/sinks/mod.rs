@@ -15,3 +15,4 @@ mod networked;
 pub(crate) mod object_store;
 pub(crate) mod postgres;
 mod reused_sequences;
+mod same_row;

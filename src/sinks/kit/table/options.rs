@@ -102,8 +102,8 @@ impl ColumnOptions {
         checks.require(
             self.time_format().is_none_or(time::is_format),
             &[&key("format")],
-            "is not a format that gives a whole date",
-            "write one of strftime, such as \"%d.%m.%Y %H:%M:%S %z\", or \"base64\" for bytes",
+            "must give a whole date, and cannot read a zone name (%Z)",
+            "write it like \"%d.%m.%Y %H:%M:%S %z\", with Z, UTC or GMT as plain letters, or \"base64\" for bytes",
         );
         checks.require(
             !(self.use_default && (self.required || is_key)),

@@ -12,18 +12,8 @@ use crate::message::record::Record;
 use crate::sinks::{RowValue, TableRows};
 
 impl Dialect<'_> {
-    /// The rows in a table that has the declared types.
-    ///
-    /// # Errors
-    /// The message would be refused.
-    pub(in crate::sinks) fn preview(
-        &self,
-        settings: &TableSettings,
-        record: &Record,
-    ) -> Result<TableRows, Refusal> {
-        let name = settings.table_of(record)?;
-        let layout = Layout::new(&settings.for_stream(&record.source.stream));
-        let rows = settings.rows(&layout, record)?;
+    /// The table as far as the configuration declares its types.
+    pub(super) fn declared_table(&self, layout: &Layout) -> Table {
         let columns = layout.columns.iter().map(|column| {
             let is_known = layout.is_builtin
                 || column.source.identifies_message()
@@ -50,10 +40,25 @@ impl Dialect<'_> {
                 default: None,
             }
         });
-        let table = Table {
+        Table {
             columns: columns.collect(),
             ..Table::default()
-        };
+        }
+    }
+
+    /// The rows in a table that has the declared types.
+    ///
+    /// # Errors
+    /// The message would be refused.
+    pub(in crate::sinks) fn preview(
+        &self,
+        settings: &TableSettings,
+        record: &Record,
+    ) -> Result<TableRows, Refusal> {
+        let name = settings.table_of(record)?;
+        let layout = Layout::new(&settings.for_stream(&record.source.stream));
+        let rows = settings.rows(&layout, record)?;
+        let table = self.declared_table(&layout);
         let converter = Converter::new(&layout, &table, self.text);
         let preview = |row| {
             let mut values = Vec::new();

@@ -23,10 +23,10 @@ impl Dialect<'_> {
         settings: &TableSettings,
         check: &mut DestinationCheck,
     ) {
+        let layout = Layout::new(settings).for_table(table);
         let Some(table) = table else {
-            return;
+            return self.add_row_check(&self.declared_table(&layout), layout, settings, check);
         };
-        let layout = Layout::new(settings).for_table(Some(table));
         let narrow = layout
             .columns
             .iter()
@@ -37,13 +37,29 @@ impl Dialect<'_> {
             check.findings.extend(unwritten_columns(name, &layout));
         }
 
+        self.add_row_check(table, layout, settings, check);
+    }
+
+    fn add_row_check(
+        &self,
+        table: &Table,
+        layout: Layout,
+        settings: &TableSettings,
+        check: &mut DestinationCheck,
+    ) {
         let converter = Converter::new(&layout, table, self.text);
         let own = settings.clone();
-        let refuses = move |record: &Record| {
-            let rows = own.rows(&layout, record).ok()?;
-            (0..rows.len()).find_map(|row| converter.convert(&rows, row, &mut Vec::new()).err())
+        let try_record = move |record: &Record| {
+            let rows = own.rows(&layout, record)?;
+            let mut values = Vec::new();
+            let mut warnings = Vec::new();
+            for row in 0..rows.len() {
+                converter.convert(&rows, row, &mut values)?;
+                warnings.extend(converter.time_warnings(&rows, row, &values));
+            }
+            Ok(warnings)
         };
-        check.rows.add(&settings.table, Arc::new(refuses));
+        check.rows.add(&settings.table, Arc::new(try_record));
     }
 
     fn narrow_column(&self, name: &str, table: &Table, column: &Column) -> Option<Finding> {

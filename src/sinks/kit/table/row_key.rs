@@ -270,7 +270,7 @@ mod tests {
             assert_ne!(first.0, second.0);
             assert_eq!(first.1, second.1);
         }
-        let unknown = key(&ColumnType::Date(STRICT), "date", r#""March 1, 2026""#);
+        let unknown = key(&ColumnType::Date(STRICT), "date", r#""03/01/2026""#);
         assert_eq!(unknown, RowKey::Unknown);
     }
 }

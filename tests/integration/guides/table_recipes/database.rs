@@ -13,7 +13,7 @@ use tempfile::TempDir;
 
 use crate::harness::{Clickhouse, Mysql, Postgres, Settings};
 
-pub(super) enum Database {
+pub(crate) enum Database {
     Postgres(Postgres),
     Sqlite(TempDir),
     Clickhouse(Clickhouse),
@@ -21,12 +21,12 @@ pub(super) enum Database {
 }
 
 impl Database {
-    pub(super) fn sqlite() -> Self {
+    pub(crate) fn sqlite() -> Self {
         Self::Sqlite(tempfile::tempdir().unwrap())
     }
 
     /// The recipe, with this database in place of its own.
-    pub(super) fn settings(&self, recipe: &str) -> Settings {
+    pub(crate) fn settings(&self, recipe: &str) -> Settings {
         let (name, key, value) = match self {
             Self::Postgres(server) => ("postgres", "url", server.url()),
             Self::Sqlite(folder) => ("sqlite", "path", format!("{}/db", folder.path().display())),
@@ -46,7 +46,7 @@ impl Database {
         root.remove("sink").unwrap().try_into().unwrap()
     }
 
-    pub(super) async fn open(&self, recipe: &str, stream: &str) -> Arc<dyn Sink> {
+    pub(crate) async fn open(&self, recipe: &str, stream: &str) -> Arc<dyn Sink> {
         let source = SourceNames::shared(stream, "sink");
         let sink = self.sink(recipe).chosen().open(&source).await.unwrap();
         sink.note_stream(1).await;
@@ -54,7 +54,7 @@ impl Database {
     }
 
     /// The finding of `check --connect` that has these words.
-    pub(super) async fn finding(&self, recipe: &str, stream: &str, words: &str) -> Finding {
+    pub(crate) async fn finding(&self, recipe: &str, stream: &str, words: &str) -> Finding {
         let source = SourceNames::shared(stream, "sink");
         let check = self.sink(recipe).chosen().check_destination(&source).await;
         let found = check
@@ -67,7 +67,7 @@ impl Database {
     }
 
     /// Runs the statements that a finding has.
-    pub(super) async fn apply(&self, finding: &Finding) {
+    pub(crate) async fn apply(&self, finding: &Finding) {
         let (_, statements) = finding.remedy.split_once(": ").unwrap();
         for statement in statements.split_terminator(';') {
             self.sql(statement).await;
@@ -75,7 +75,7 @@ impl Database {
     }
 
     /// What must follow the name of a table with `key` to show only the newest rows.
-    pub(super) const fn newest(&self) -> &'static str {
+    pub(crate) const fn newest(&self) -> &'static str {
         if matches!(self, Self::Clickhouse(_)) {
             "FINAL"
         } else {
@@ -84,7 +84,7 @@ impl Database {
     }
 
     /// Runs one statement. Returns its rows, with `|` between the values and nothing for NULL.
-    pub(super) async fn sql(&self, sql: &str) -> Vec<String> {
+    pub(crate) async fn sql(&self, sql: &str) -> Vec<String> {
         match self {
             Self::Postgres(server) => {
                 let rows = server.sql(sql).await.into_iter();
@@ -128,7 +128,7 @@ fn text(value: Value) -> String {
 }
 
 /// Messages of the stream ORDERS with these bodies, from this sequence on.
-pub(super) fn messages(first: u64, bodies: &[&str]) -> Vec<Envelope> {
+pub(crate) fn messages(first: u64, bodies: &[&str]) -> Vec<Envelope> {
     let message = |(sequence, body): (u64, &&str)| Envelope {
         payload: body.as_bytes().to_vec().into(),
         ..message(sequence)
@@ -137,7 +137,7 @@ pub(super) fn messages(first: u64, bodies: &[&str]) -> Vec<Envelope> {
 }
 
 /// Writes a batch, and asserts that exactly these messages are refused, each with these words.
-pub(super) async fn write(sink: &dyn Sink, batch: Vec<Envelope>, refused: &[(u64, &str)]) {
+pub(crate) async fn write(sink: &dyn Sink, batch: Vec<Envelope>, refused: &[(u64, &str)]) {
     let mut failed = write_now(sink, batch).await;
     failed.sort_by_key(|(sequence, _)| *sequence);
     let matches = |((sequence, fault), (wanted, words)): (&(u64, Fault), &(u64, &str))| {

@@ -2,7 +2,7 @@
 
 mod bucket;
 mod commands;
-mod database;
+pub(crate) mod database;
 mod debezium;
 mod deletes;
 mod items;

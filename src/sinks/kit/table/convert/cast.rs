@@ -28,6 +28,8 @@ const NOT_FINITE: [&str; 3] = ["nan", "inf", "infinity"];
 pub(super) struct Cast<'a> {
     pub(super) options: &'a ColumnOptions,
     pub(super) rules: TextRules,
+    /// The column is in the row key or in a unique index.
+    pub(super) is_key: bool,
 }
 
 impl Cast<'_> {
@@ -76,11 +78,9 @@ impl Cast<'_> {
                 None => self.unknown_spelling(text, Mismatch::NotBoolean),
             },
             ColumnType::Timestamp(limits) => {
-                self.checked(time::timestamp(text, is_json, limits, self.options)?)
+                self.checked(time::timestamp(text, is_json, limits, self)?)
             }
-            ColumnType::Date(limits) => {
-                self.checked(time::date(text, is_json, limits, self.options)?)
-            }
+            ColumnType::Date(limits) => self.checked(time::date(text, is_json, limits, self)?),
             ColumnType::Duration(kind) => {
                 self.checked(duration(text, is_json, *kind, self.options.unit)?)
             }

@@ -7,10 +7,10 @@ mod duration;
 mod number;
 mod respelling;
 pub(super) mod time;
+mod time_doubt;
 mod value;
 
-use std::sync::atomic::{AtomicBool, Ordering};
-
+pub(in crate::sinks) use time_doubt::WarnedColumns;
 use tracing::warn;
 pub(in crate::sinks) use value::Value;
 
@@ -56,7 +56,7 @@ enum Mismatch {
     OutOfRange,
     #[error("the value is not true or false")]
     NotBoolean,
-    #[error("the value is not a time of RFC 3339; for another spelling, set format for the column")]
+    #[error("the value is not a time that has only one meaning; set format for the column")]
     NotTime,
     #[error("the value does not have the column's format")]
     NotInFormat,
@@ -101,6 +101,7 @@ pub(in crate::sinks) struct Converter {
     /// By the position of the column. They are apart, so that other columns pay nothing for them.
     respellings: Vec<(usize, Respelling)>,
     rules: TextRules,
+    warned: WarnedColumns,
 }
 
 #[derive(Debug)]
@@ -113,8 +114,8 @@ struct ColumnConverter {
     /// The type of its values. It differs where the configuration says more than the database.
     target: ColumnType,
     options: ColumnOptions,
-    /// The log has named an ambiguous date of this column.
-    has_warned: AtomicBool,
+    /// The column is in the row key or in a unique index.
+    is_key: bool,
 }
 
 impl Converter {
@@ -122,7 +123,7 @@ impl Converter {
         let columns = layout
             .columns
             .iter()
-            .map(|column| ColumnConverter::new(column, table));
+            .map(|column| ColumnConverter::new(column, layout, table));
         let respelling = |(position, column): (usize, &Column)| {
             let is_key = layout.key.contains(&column.name);
             Some((position, Respelling::of(column, is_key, table)?))
@@ -131,6 +132,7 @@ impl Converter {
         Self {
             columns: columns.collect(),
             respellings: respellings.collect(),
+            warned: WarnedColumns::default(),
             rules,
         }
     }
@@ -152,6 +154,15 @@ impl Converter {
                 let detail = format!("column {} ({}): {mismatch}", column.name, column.type_name);
                 rows.refusal_of(row, refusal(detail))
             })?;
+            if let Some(doubt) = column.time_doubt(field, &value, self.rules)
+                && self.warned.add(&column.name)
+            {
+                warn!(
+                    column = column.name,
+                    "{}",
+                    doubt.finding(&column.name).text()
+                );
+            }
             values.push(value);
         }
         for (position, respelling) in &self.respellings {
@@ -209,7 +220,7 @@ pub(super) fn target_type(storage: &ColumnType, options: &ColumnOptions) -> Colu
 }
 
 impl ColumnConverter {
-    fn new(column: &Column, table: &Table) -> Self {
+    fn new(column: &Column, layout: &Layout, table: &Table) -> Self {
         // jetsink writes the values that identify a message in a spelling which their columns take.
         let found = table
             .column(&column.name)
@@ -226,39 +237,25 @@ impl ColumnConverter {
             Some(declared) if target != storage => declared.to_string(),
             Some(_) | None => found.map(|found| found.kind.clone()).unwrap_or_default(),
         };
+        let mut keys = table.unique.iter().flatten().chain(&layout.key);
         Self {
             name: column.name.clone(),
             type_name,
             storage,
             target,
             options,
-            has_warned: AtomicBool::new(false),
-        }
-    }
-
-    fn warn_if_ambiguous(&self, text: &str) {
-        let is_time = matches!(self.target, ColumnType::Timestamp(_) | ColumnType::Date(_));
-        if is_time
-            && time::is_ambiguous_date(text)
-            && !self.has_warned.swap(true, Ordering::Relaxed)
-        {
-            warn!(
-                column = self.name,
-                "a date could have its day or its month first, and the database guesses: PostgreSQL by default takes the \
-                 month first, ClickHouse the day. Set format for the column, such as \"%d/%m/%Y\""
-            );
+            is_key: keys.any(|key| key.eq_ignore_ascii_case(&column.name)),
         }
     }
 
     fn convert<'a>(&self, field: Field<'a>, rules: TextRules) -> Result<Value<'a>, Mismatch> {
         let cast = Cast {
             options: &self.options,
+            is_key: self.is_key,
             rules,
         };
         let value = cast.to(&self.target, field);
-        if let Ok(Value::Unchecked(text)) = &value {
-            self.warn_if_ambiguous(text);
-        }
+
         match &self.storage {
             ColumnType::Flexible(_) => {
                 // Without a declared type such a column takes any value, as SQLite itself does.

@@ -1,10 +1,14 @@
-//! Times and dates: from RFC 3339, SQL's spelling, a named format, or a number since 1970.
+//! Times and dates: jetsink reads them, and gives each database a text with only one meaning.
+//!
+//! A row key must stay equal to the keys that earlier releases have stored. So where those let the
+//! database read a time differently, a key still does.
 
 use std::borrow::Cow;
 
 use jiff::civil::{DateTime, datetime};
 use jiff::tz::Offset;
 
+use super::cast::Cast;
 use super::number::Number;
 use super::{Mismatch, Value};
 use crate::base::time::{EPOCH, Unit, WrittenTime};
@@ -18,6 +22,8 @@ pub(in crate::sinks) struct TimeLimits {
     pub(in crate::sinks) first: DateTime,
     pub(in crate::sinks) last: DateTime,
     pub(in crate::sinks) reader: TimeReader,
+    /// The digits of a second to which the database rounds. `None` if it cuts the others off.
+    pub(in crate::sinks) rounds_to: Option<u32>,
 }
 
 /// How the database reads the text of a time.
@@ -36,13 +42,36 @@ pub(in crate::sinks) enum TimeReader {
     },
 }
 
+impl TimeReader {
+    const fn guesses(self) -> bool {
+        matches!(self, Self::Guessing { .. })
+    }
+}
+
 impl TimeLimits {
     /// The years 1 to 9999, stored as text.
     pub(in crate::sinks) const AS_TEXT: Self = Self {
         first: datetime(1, 1, 1, 0, 0, 0, 0),
         last: DateTime::MAX,
         reader: TimeReader::None,
+        rounds_to: None,
     };
+
+    /// Cuts a fraction that the database would round up to the next second, and so perhaps to the
+    /// next year.
+    fn without_carry(&self, time: DateTime) -> DateTime {
+        const MICROSECONDS: i32 = 1_000_000;
+        let Some(digits) = self.rounds_to else {
+            return time;
+        };
+        let step = 10_i32.pow(6_u32.saturating_sub(digits));
+        let rounded = (time.subsec_nanosecond() + 500) / 1000;
+        if rounded + step / 2 < MICROSECONDS {
+            return time;
+        }
+        let last = time.with().subsec_nanosecond((MICROSECONDS - step) * 1000);
+        last.build().unwrap_or(time)
+    }
 
     fn check(&self, time: DateTime) -> Result<DateTime, Mismatch> {
         if (self.first..=self.last).contains(&time) {
@@ -58,35 +87,55 @@ pub(super) fn timestamp<'a>(
     text: &'a str,
     is_json: bool,
     limits: &TimeLimits,
-    options: &ColumnOptions,
+    cast: &Cast<'_>,
 ) -> Result<Value<'a>, Mismatch> {
-    let guesses_unit = matches!(limits.reader, TimeReader::Guessing { .. });
-    let Some(time) = parse(text, is_json, guesses_unit, options)? else {
+    if cast.is_key && is_leap_second_for_database(text, limits.reader, cast.options) {
+        return Ok(Value::Text(text.into()));
+    }
+    let Some(mut time) = parse(text, is_json, limits.reader.guesses(), limits, cast)? else {
         if has_misread_zone(text, limits.reader) {
             return Err(Mismatch::NotTime);
         }
-        return unknown_spelling(text, limits, options);
+        return unknown_spelling(text, limits, cast.options);
     };
-    let offset = time.offset.unwrap_or(Offset::UTC);
-    let is_read_correctly = limits.reader == TimeReader::Strict
-        || limits.reader == TimeReader::StrictWithoutOffset && offset == Offset::UTC;
-    if time.is_standard && is_read_correctly {
-        return Ok(Value::Text(text.into()));
+    if !cast.is_key {
+        time.local = limits.without_carry(time.local);
     }
-    let utc = limits.check(time.utc().ok_or(Mismatch::TimeOutOfRange)?)?;
+    unambiguous(time, limits).map(|text| Value::Text(text.into()))
+}
+
+/// RFC 3339 in UTC. A time without an offset stays so for a database that has a time zone.
+fn unambiguous(time: WrittenTime, limits: &TimeLimits) -> Result<String, Mismatch> {
+    let Some(utc) = time.utc().filter(|utc| limits.check(*utc).is_ok()) else {
+        // With an offset, .NET's smallest and largest time leave the years 1 to 9999.
+        let offset = time.offset.filter(|_| limits.reader == TimeReader::Strict);
+        let offset = offset.ok_or(Mismatch::TimeOutOfRange)?;
+        return Ok(format!("{}{offset}", limits.check(time.local)?));
+    };
     let zone = if time.offset.is_some() { "Z" } else { "" };
-    let text = match limits.reader {
-        TimeReader::None => format!("{utc:.6}Z"),
+    match limits.reader {
+        TimeReader::None => Ok(format!("{utc:.6}Z")),
         TimeReader::Guessing {
             early_fractions: false,
-        } if utc < EPOCH && utc.subsec_nanosecond() != 0 => {
-            return Err(Mismatch::EarlyFraction);
-        }
+        } if utc < EPOCH && utc.subsec_nanosecond() != 0 => Err(Mismatch::EarlyFraction),
         TimeReader::Strict | TimeReader::StrictWithoutOffset | TimeReader::Guessing { .. } => {
-            format!("{utc}{zone}")
+            Ok(format!("{utc}{zone}"))
         }
+    }
+}
+
+/// Whether PostgreSQL has stored this key as the second after the leap second. jetsink reads the
+/// one before.
+fn is_leap_second_for_database(text: &str, reader: TimeReader, options: &ColumnOptions) -> bool {
+    let keeps_offset = |time: WrittenTime| {
+        let is_utc = time.offset.is_none_or(|offset| offset == Offset::UTC);
+        reader == TimeReader::Strict || (reader == TimeReader::StrictWithoutOffset && is_utc)
     };
-    Ok(Value::Text(text.into()))
+    let misses = |format| WrittenTime::with_format(text, format).is_none();
+    (text.get(16..19) == Some(":60") || text.get(11..15) == Some("5960"))
+        && !text.ends_with(']')
+        && options.time_format().is_none_or(misses)
+        && WrittenTime::standard(text).is_some_and(keeps_offset)
 }
 
 /// The value for a column of dates. A time gives the date that it is written with.
@@ -94,14 +143,14 @@ pub(super) fn date<'a>(
     text: &'a str,
     is_json: bool,
     limits: &TimeLimits,
-    options: &ColumnOptions,
+    cast: &Cast<'_>,
 ) -> Result<Value<'a>, Mismatch> {
-    match parse(text, is_json, false, options)? {
+    match parse(text, is_json, false, limits, cast)? {
         Some(time) => {
             let day = limits.check(time.local.start_of_day())?;
             Ok(Value::Text(day.date().to_string().into()))
         }
-        None => unknown_spelling(text, limits, options),
+        None => unknown_spelling(text, limits, cast.options),
     }
 }
 
@@ -110,20 +159,29 @@ fn parse(
     text: &str,
     is_json: bool,
     guesses_unit: bool,
-    options: &ColumnOptions,
+    limits: &TimeLimits,
+    cast: &Cast<'_>,
 ) -> Result<Option<WrittenTime>, Mismatch> {
-    if let Some(time) = options
-        .time_format()
-        .and_then(|format| WrittenTime::with_format(text, format))
+    let options = cast.options;
+    if let Some(format) = options.time_format()
+        && let Some(mut time) = WrittenTime::with_format(text, format)
     {
+        if time.offset.is_none() && !cast.is_key && names_utc(format) {
+            time.offset = Some(Offset::UTC);
+        }
         return Ok(Some(time));
     }
     let Some(number) = Number::parse(text) else {
         // A database would pick the digits out of an array such as `[2026, 1]`.
         if is_json {
-            return Err(Mismatch::NotTime);
+            return WrittenTime::of_php(text).map(Some).ok_or(Mismatch::NotTime);
         }
-        return Ok(WrittenTime::standard(text).or_else(|| with_separate_zone(text)));
+        let time = WrittenTime::standard(text).or_else(|| with_separate_zone(text));
+        // ClickHouse has its own reading of some printed times. It adds up Go's `-0300 -03`.
+        if options.time_format().is_some() || (cast.is_key && limits.reader.guesses()) {
+            return Ok(time);
+        }
+        return Ok(time.or_else(|| WrittenTime::printed(text)));
     };
     let guessed = || {
         number
@@ -141,6 +199,18 @@ fn parse(
         _ => None,
     };
     compact.map(Some).ok_or(Mismatch::NoUnit)
+}
+
+/// Whether the format has UTC as plain text, as `%H:%M:%SZ` does.
+fn names_utc(format: &str) -> bool {
+    let directives = format.split('%').skip(1);
+    let literals = directives.filter_map(|part| Some(part.split_once(char::is_alphabetic)?.1));
+    literals
+        // `GMT +0100` is another zone.
+        .filter(|literal| !literal.contains(|sign| matches!(sign, '1'..='9')))
+        .flat_map(|literal| literal.split([' ', '(', ')', '[', ']']))
+        .map(|word| word.trim_start_matches(['.', ':', '0']))
+        .any(|word| matches!(word, "Z" | "UTC" | "GMT" | "+00" | "+0000" | "+00:00"))
 }
 
 /// The unit in which ClickHouse reads a number with so many digits.
@@ -170,13 +240,10 @@ fn with_separate_zone(text: &str) -> Option<WrittenTime> {
         zone
     };
     let time = WrittenTime::standard(&format!("{time}{offset}"))?;
-    offset.starts_with(['Z', '+', '-']).then_some(WrittenTime {
-        is_standard: false,
-        ..time
-    })
+    offset.starts_with(['Z', '+', '-']).then_some(time)
 }
 
-/// Leaves a spelling such as `infinity` or `26 Dec 2026` to a database that can be trusted with it.
+/// Leaves a spelling such as `infinity` or `12/26/2026` to a database that can be trusted with it.
 fn unknown_spelling<'a>(
     text: &'a str,
     limits: &TimeLimits,
@@ -235,11 +302,6 @@ impl<'a> NumericDate<'a> {
         })
     }
 
-    fn is_ambiguous(&self) -> bool {
-        let [first, second] = self.numbers;
-        first != second && first <= 12 && second <= 12
-    }
-
     /// A dotted date has its day first, and PostgreSQL by default reads the month first.
     fn for_month_first_reader(&self) -> Result<Cow<'a, str>, Mismatch> {
         let [day, month] = self.numbers;
@@ -251,11 +313,6 @@ impl<'a> NumericDate<'a> {
             Err(Mismatch::NotTime)
         }
     }
-}
-
-/// Whether databases disagree about which number of this date is the month, as in `12/03/2026`.
-pub(super) fn is_ambiguous_date(text: &str) -> bool {
-    NumericDate::of(text).is_some_and(|date| date.separator != '.' && date.is_ambiguous())
 }
 
 /// Whether PostgreSQL would take another point in time from a spelling that jetsink does not know.
@@ -326,59 +383,41 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_spelling_that_postgresql_would_misread_is_converted_or_refused() {
-        for (reader, text, expected) in [
-            (TimeReader::Strict, "03.12.2026", Some("2026-12-03")),
-            (
-                TimeReader::Strict,
-                "20.12.2026 10:30",
-                Some("2026-12-20 10:30"),
-            ),
-            (TimeReader::Strict, "12.25.2026", Some("12.25.2026")),
-            (TimeReader::Strict, "03.12.26", None),
-            (TimeReader::Strict, "12/03/2026", Some("12/03/2026")),
-            (
-                TimeReader::Strict,
-                "26 Dec 2026 10:00:00 +0200",
-                Some("26 Dec 2026 10:00:00 +0200"),
-            ),
-            (
-                TimeReader::Strict,
-                "Sat Dec 26 2026 10:00:00 GMT+0200",
-                None,
-            ),
-            (
-                TimeReader::Strict,
-                "Sat Dec 26 2026 10:00:00 GMT+0000",
-                Some("Sat Dec 26 2026 10:00:00 GMT+0000"),
-            ),
+    fn a_zone_that_postgresql_would_misread_or_ignore_is_recognized() {
+        for (reader, text, is_misread) in [
+            (TimeReader::Strict, "12/26/2026 10:00 +0200", false),
+            (TimeReader::Strict, "12/26/2026 10:00 GMT+0200", true),
+            (TimeReader::Strict, "12/26/2026 10:00 GMT+0000", false),
             (
                 TimeReader::StrictWithoutOffset,
-                "26 Dec 2026 10:00:00 +0200",
-                None,
+                "12/26/2026 10:00 +0200",
+                true,
             ),
             (
                 TimeReader::StrictWithoutOffset,
                 "26 Dec 2026 10:00 CET",
-                None,
+                true,
             ),
             (
                 TimeReader::StrictWithoutOffset,
-                "26 Dec 2026 10:00 PM GMT",
-                Some("26 Dec 2026 10:00 PM GMT"),
+                "12/26/2026 10:00 PM GMT",
+                false,
             ),
         ] {
-            let limits = TimeLimits {
-                reader,
-                ..TimeLimits::AS_TEXT
-            };
-            let value = timestamp(text, false, &limits, &ColumnOptions::default()).ok();
-            assert_eq!(
-                value,
-                expected.map(|text| Value::Unchecked(text.into())),
-                "{text}"
-            );
+            assert_eq!(has_misread_zone(text, reader), is_misread, "{text}");
         }
-        assert!(is_ambiguous_date("12/03/2026") && !is_ambiguous_date("12/25/2026"));
+    }
+
+    #[test]
+    fn a_dotted_date_reaches_postgresql_with_its_year_first() {
+        for (text, expected) in [
+            ("03.12.2026 10:30 CET", Some("2026-12-03 10:30 CET")),
+            ("12.25.2026", Some("12.25.2026")),
+            ("03.12.26", None),
+            ("12/03/2026", Some("12/03/2026")),
+        ] {
+            let sent = NumericDate::of(text).unwrap().for_month_first_reader();
+            assert_eq!(sent.ok().as_deref(), expected, "{text}");
+        }
     }
 }

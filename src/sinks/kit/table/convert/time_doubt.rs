@@ -1,0 +1,122 @@
+//! Notices the times that a database may store differently than jetsink reads them.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::cast::Cast;
+use super::time::TimeReader;
+use super::{ColumnConverter, Converter, TextRules, Value};
+use crate::diagnostics::{Code, Finding};
+use crate::sinks::kit::table::column_type::ColumnType;
+use crate::sinks::kit::table::rows::{Field, Rows};
+
+/// Why a stored time may be wrong.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum TimeDoubt {
+    /// Only the database reads the text.
+    Guessed,
+    /// The format says UTC, but a key stays in the time zone of the database.
+    LocalKey,
+    /// A key is still rounded up to the next second.
+    RoundedKey,
+}
+
+/// The columns of which the log has warned. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub(in crate::sinks) struct WarnedColumns(Arc<Mutex<BTreeSet<String>>>);
+
+impl WarnedColumns {
+    /// Returns whether the column is new.
+    pub(super) fn add(&self, column: &str) -> bool {
+        self.0.lock().insert(column.to_owned())
+    }
+}
+
+impl TimeDoubt {
+    pub(super) fn finding(self, column: &str) -> Finding {
+        let (seen, remedy) = match self {
+            Self::Guessed => (
+                "gets times that jetsink leaves to the database, which guesses the order of day \
+                 and month, and the meaning of a zone name such as CST",
+                "set format for the column, or publish RFC 3339",
+            ),
+            Self::LocalKey => (
+                "identifies rows, so the database reads its times in its own time zone, although \
+                 the format says UTC",
+                "if that zone is UTC or the table is new, remove format, or convert the time in from",
+            ),
+            Self::RoundedKey => (
+                "identifies rows, so the database rounds some of its times up to the next second",
+                "publish no more digits than the column holds",
+            ),
+        };
+        Finding::warning(Code::SinkTable, format!("column {column} {seen}"), remedy)
+    }
+}
+
+impl Converter {
+    /// Continues the warnings of earlier converters, so that the log does not repeat them.
+    pub(in crate::sinks) fn with_warned(self, warned: WarnedColumns) -> Self {
+        Self { warned, ..self }
+    }
+
+    /// The warnings about the times of a row, which has been converted to these values.
+    pub(in crate::sinks) fn time_warnings(
+        &self,
+        rows: &Rows,
+        row: usize,
+        values: &[Value<'_>],
+    ) -> Vec<Finding> {
+        let cells = self.columns.iter().zip(rows.row(row)).zip(values);
+        let warnings = cells.filter_map(|((column, field), value)| {
+            let doubt = column.time_doubt(field, value, self.rules)?;
+            Some(doubt.finding(&column.name))
+        });
+        warnings.collect()
+    }
+}
+
+impl ColumnConverter {
+    pub(super) fn time_doubt(
+        &self,
+        field: Field<'_>,
+        value: &Value<'_>,
+        rules: TextRules,
+    ) -> Option<TimeDoubt> {
+        let (ColumnType::Timestamp(limits) | ColumnType::Date(limits)) = self.target.innermost()
+        else {
+            return None;
+        };
+        if is_guessed(value) {
+            return Some(TimeDoubt::Guessed);
+        }
+        if !self.is_key || limits.reader == TimeReader::None {
+            return None;
+        }
+        let cast = Cast {
+            options: &self.options,
+            rules,
+            is_key: false,
+        };
+        let (Value::Text(key), Ok(Value::Text(exact))) = (value, cast.to(&self.target, field))
+        else {
+            return None;
+        };
+        if key.trim_end_matches('Z') != exact.trim_end_matches('Z') {
+            return Some(TimeDoubt::RoundedKey);
+        }
+        let is_in_utc =
+            limits.reader == TimeReader::StrictWithoutOffset || self.type_name.contains("'UTC'");
+        (*key != exact && !is_in_utc).then_some(TimeDoubt::LocalKey)
+    }
+}
+
+/// A word such as `infinity` leaves nothing to guess.
+fn is_guessed(value: &Value<'_>) -> bool {
+    if let Value::Array(items) = value {
+        return items.iter().any(is_guessed);
+    }
+    matches!(value, Value::Unchecked(text) if text.bytes().any(|sign| sign.is_ascii_digit()))
+}

@@ -1,0 +1,56 @@
+//! A time in a row key finds the row that earlier releases have stored, and `check` warns of it.
+
+use super::{Database, jetsink, pipeline};
+use crate::harness::RigPlan;
+
+/// Stores these times as keys of a new table. Returns what `check --connect` said before.
+async fn store(database: &Database, options: &str, times: &[&str]) -> String {
+    let rig = RigPlan::patient().start().await;
+    for (number, time) in times.iter().enumerate() {
+        let body = format!(r#"{{"at":"{time}"}}"#);
+        rig.client.publish(&format!("src.{number}"), body).await;
+    }
+    let sink = database.settings(&format!(
+        "[sink.postgres]\ntable = 'keyed'\nkey = ['at']
+         columns.at = {{ from = 'payload.at', type = 'timestamp'{options} }}"
+    ));
+    let config = rig.folder().join("keys.toml");
+    std::fs::write(&config, pipeline(&rig, &sink).text()).unwrap();
+    let report = jetsink(&config, &["check", "--connect"]).await.text();
+    jetsink(&config, &["run", "--until-end"]).await.fine();
+    report
+}
+
+pub(super) async fn keep_their_rows_in_postgres(database: &Database) {
+    let times = [
+        "2026-12-03T09:00:00Z",
+        "2026-12-31T23:59:59.999999999Z",
+        "2016-12-31T23:59:60+00:00",
+    ];
+    let report = store(database, ", format = '%Y-%m-%dT%H:%M:%SZ'", &times).await;
+    for expected in [
+        "warning sink_table: column at identifies rows, so the database reads",
+        "warning sink_table: column at identifies rows, so the database rounds",
+        "have 3 subjects, and no column of table keyed keeps them",
+    ] {
+        assert!(report.contains(expected), "{expected}: {report}");
+    }
+    let keys = "SELECT at AT TIME ZONE 'UTC' FROM keyed ORDER BY stream_sequence";
+    assert_eq!(
+        database.sql(keys).await,
+        [
+            "2026-12-03 08:00:00",
+            "2027-01-01 00:00:00",
+            "2017-01-01 00:00:00"
+        ]
+    );
+}
+
+pub(super) async fn keep_their_rows_in_clickhouse(database: &Database) {
+    let time = "2026-12-03 06:00:00 -0300 -03";
+    let report = store(database, "", &[time]).await;
+    assert!(report.contains("leaves to the database"), "{report}");
+    let is_as_read =
+        format!("SELECT at = parseDateTime64BestEffort('{time}', 6, 'UTC') FROM keyed");
+    assert_eq!(database.sql(&is_as_read).await, ["1"]);
+}
