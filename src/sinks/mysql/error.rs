@@ -137,7 +137,7 @@ impl Classifier {
                 return Verdict::Waits(Fault::PlaceDown { place, detail });
             }
             (1021 | 1030 | 1114, _)
-            | (1036 | 1290 | 1792 | 1836, _)
+            | (1036 | 1290 | 1792 | 1836 | 1874 | 1881, _)
             | (1044 | 1049 | 1054 | 1142 | 1143 | NO_SUCH_TABLE | 1364 | 1449 | 1526, _)
             | (167 | 1467, _) => Fault::sink_down(detail),
             (1118 | 1265 | 1366 | 1411 | 3819, _) | (_, "22" | "23") => {
@@ -203,7 +203,7 @@ const fn meaning(code: u16) -> &'static str {
     match code {
         167 | 1467 => "AUTO_INCREMENT has reached its limit",
         1021 | 1114 => "the disk of the server, or the table, is full",
-        1036 | 1290 | 1792 | 1836 => "the server is read-only",
+        1036 | 1290 | 1792 | 1836 | 1874 | 1881 => "the server is read-only",
         1040 | 1203 | 1226 => {
             "the server or the user has reached a limit on connections or requests"
         }

@@ -65,6 +65,15 @@ struct Diagnosis<'a> {
     column: Option<&'a str>,
     constraint: Option<&'a str>,
     is_row_security: bool,
+    is_wraparound: bool,
+}
+
+impl RowError {
+    /// False if the error could be a wraparound, since PL/pgSQL hides the routine. The batch is then
+    /// split, and a plain insert decides.
+    pub(super) fn blames_row(&self) -> bool {
+        self.code != "54000" || self.constraint.is_some()
+    }
 }
 
 impl Failure {
@@ -95,6 +104,7 @@ impl ErrorContext {
             column: error.column().or_else(|| self.unreadable_column(error)),
             constraint: error.constraint(),
             is_row_security: is_row_security(error),
+            is_wraparound: is_wraparound(error),
         };
         self.classify(&diagnosis, way)
     }
@@ -103,10 +113,10 @@ impl ErrorContext {
     pub(super) fn failure_of_row(&self, error: &RowError) -> Failure {
         let diagnosis = Diagnosis {
             code: &error.code,
-            line: Some(error.line),
+            line: error.blames_row().then_some(error.line),
             column: error.column.as_deref(),
             constraint: error.constraint.as_deref(),
-            is_row_security: false,
+            ..Diagnosis::default()
         };
         self.classify(&diagnosis, InsertMethod::InParts)
     }
@@ -147,6 +157,7 @@ impl ErrorContext {
             ("42501", _) if error.is_row_security => Failure::Fault(Fault::transient(detail)),
             ("2200H" | "25006" | "3F000" | "42501" | "42703" | "42P01" | "42P10" | "53100", _)
             | (_, "58") => Failure::Fault(Fault::sink_down(detail)),
+            ("54000", _) if error.is_wraparound => Failure::Fault(Fault::sink_down(detail)),
             ("44000" | "54000" | "P0001", _) | (_, "22" | "23") => {
                 of_row(Fault::Refused(Refusal {
                     reason: ReasonCode::SinkRefused,
@@ -224,7 +235,7 @@ impl ErrorContext {
             "22003" => "a number is out of range",
             "22007" | "22008" => {
                 "a value is not a date or time that the server can read; if it is a Unix time, set \
-                 the column's format"
+                 the column's unit"
             }
             "22P02" => "a value does not have the type of its column",
             "23502" => "a value is missing",
@@ -237,6 +248,9 @@ impl ErrorContext {
             "42501" => "the user lacks a privilege",
             "42P01" => "the table does not exist",
             "53100" => "the disk of the server is full",
+            "54000" if error.is_wraparound => {
+                "the server refuses all writes to avoid a wraparound; run VACUUM in each database"
+            }
             "54001" => "a value is nested too deeply",
             "55P03" => "another session holds a lock on the table or the row",
             "57014" => "the server has cancelled the statement",
@@ -255,6 +269,14 @@ impl ErrorContext {
 /// A missing privilege has the same code. Unlike the message, the name of the routine is the same in every language.
 fn is_row_security(error: &DbError) -> bool {
     error.routine() == Some("ExecWithCheckOptions")
+}
+
+/// Whether the server has run out of transaction ids. A row that is too large has the same code.
+fn is_wraparound(error: &DbError) -> bool {
+    matches!(
+        error.routine(),
+        Some("GetNewTransactionId" | "GetNewMultiXactId")
+    )
 }
 
 /// The fault when jetsink cannot connect or cannot read the table.
