@@ -5,6 +5,7 @@
 
 mod dedup;
 mod error;
+mod inspection;
 mod read_back;
 mod rivals;
 mod row;
@@ -16,13 +17,11 @@ mod types;
 mod views;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 
 pub use settings::ClickhouseSettings;
-use tokio::time::timeout;
 use tracing::error;
 
 use self::dedup::DedupWindow;
@@ -32,16 +31,16 @@ use crate::delivery::BoxFuture;
 use crate::disposition::Fault;
 use crate::sinks::kit::driver::Call;
 use crate::sinks::kit::table::{
-    Database, EpochQuery, Layout, Literals, Newest, Rows, Version, qualified,
+    Database, IntegerRows, Layout, Literals, Newest, Rows, Version, WarnedColumns, qualified,
 };
-
-/// jetsink forgets an insert that ClickHouse has not answered after this time.
-const LONGEST_INSERT: Duration = Duration::from_secs(300);
+use crate::sinks::kit::web_client::WebClient;
 
 struct Clickhouse {
     settings: ClickhouseSettings,
-    /// `None` before the first use, and after a failure of the server: jetsink reads passwords, certificates and the table again.
+    /// `None` before the first use, and after a failure of the server: jetsink reads the password and the table again.
     session: Mutex<Option<Arc<Session>>>,
+    client: Arc<WebClient>,
+    warned: WarnedColumns,
     known: DedupWindow,
     is_new: bool,
 }
@@ -49,9 +48,14 @@ struct Clickhouse {
 impl Clickhouse {
     /// Looks at the table, and creates it if jetsink knows its columns.
     async fn open(settings: ClickhouseSettings) -> Result<Self, Fault> {
-        let session = Session::connect(&settings, true).await?;
+        let client = settings.client()?;
+        let warned = WarnedColumns::default();
+        let session =
+            Session::connect(&settings, Arc::clone(&client), warned.clone(), true).await?;
         Ok(Self {
             settings,
+            client,
+            warned,
             is_new: session.has_created_table,
             session: Mutex::new(Some(Arc::new(session))),
             known: DedupWindow::default(),
@@ -63,7 +67,10 @@ impl Clickhouse {
         match open {
             Some(session) if session.is_current(&self.settings).await => Ok(session),
             Some(_) | None => {
-                let session = Arc::new(Session::connect(&self.settings, false).await?);
+                let client = Arc::clone(&self.client);
+                let connecting =
+                    Session::connect(&self.settings, client, self.warned.clone(), false);
+                let session = Arc::new(self.client.probe(Box::pin(connecting)).await?);
                 Ok(Arc::clone(self.session.lock().insert(session)))
             }
         }
@@ -147,11 +154,11 @@ impl Clickhouse {
         let session = Arc::clone(session);
         let in_flight = self.known.begin_insert().await;
         let response = tokio::spawn(async move {
-            let response = timeout(LONGEST_INSERT, session.insert(lines)).await;
+            let response = session.insert(lines).await;
             drop(in_flight);
             response
         });
-        let Ok(Ok(inserted)) = response.await else {
+        let Ok(inserted) = response.await else {
             return Err(Fault::transient("ClickHouse did not respond to an insert").into());
         };
         if let Err(failure) = &inserted
@@ -202,18 +209,18 @@ impl Database for Clickhouse {
         format!("toUnixTimestamp64Micro({time})")
     }
 
-    fn epochs(&self, query: EpochQuery) -> BoxFuture<'_, Result<Vec<Vec<Option<i64>>>, Fault>> {
+    fn select_positions(&self, sql: String) -> BoxFuture<'_, Result<IntegerRows, Fault>> {
         Box::pin(async move {
             let session = self.session().await?;
             let response = session
-                .ask(query.sql(&session.table))
+                .ask(sql)
                 .await
                 .map_err(|failure| self.fault(failure))?;
             Ok(integers(&response).collect())
         })
     }
 
-    fn select_integers(&self, sql: String) -> BoxFuture<'_, Result<Vec<Vec<Option<i64>>>, Fault>> {
+    fn select_integers(&self, sql: String) -> BoxFuture<'_, Result<IntegerRows, Fault>> {
         Box::pin(async move {
             let response = self.session().await?.run(sql).await;
             let response = response.map_err(|failure| self.fault_after_insert(failure))?;
@@ -236,16 +243,6 @@ impl Database for Clickhouse {
 
     fn end_items(layout: &Layout, table: &str, parents: &[Newest], deleted: &str) -> String {
         layout.end_items_by_insert(table, parents, deleted)
-    }
-
-    fn count(&self, condition: String) -> BoxFuture<'_, Result<u64, Fault>> {
-        Box::pin(async move {
-            let session = self.session().await?;
-            session
-                .count(&condition)
-                .await
-                .map_err(|failure| self.fault(failure))
-        })
     }
 
     fn probe(&self) -> BoxFuture<'_, Result<(), Fault>> {

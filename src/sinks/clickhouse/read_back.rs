@@ -33,7 +33,7 @@ impl Select for ClickhouseSettings {
         settings: &'a TableSettings,
     ) -> BoxFuture<'a, Result<(Option<Table>, TextRules), ReadBackError>> {
         Box::pin(async move {
-            let server = Server::new(self).map_err(|wrong| self.cannot_use(&wrong))?;
+            let server = Server::new(self, self.client()?)?;
             let schema = Schema::read(&server, &settings.table, &Layout::new(settings)).await;
             let schema = schema.map_err(|error| self.cannot_use(error.detail()))?;
             Ok((schema.table, dialect("", "").text))
@@ -48,7 +48,7 @@ impl Select for ClickhouseSettings {
     ) -> BoxFuture<'a, Result<(), ReadBackError>> {
         Box::pin(async move {
             let failure = |detail: &str| ReadBackError::from(self.cannot_use(detail));
-            let server = Server::new(self).map_err(|wrong| failure(&wrong))?;
+            let server = Server::new(self, self.client()?)?;
             let response = next_in_time(table, server.stream(format!("{sql} {SETTINGS}"))).await?;
             let mut response = response.map_err(|error| failure(error.detail()))?;
             let mut unparsed = Vec::new();

@@ -2,28 +2,34 @@
 
 use std::collections::HashSet;
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use reqwest::{Client, Response, Url};
+use reqwest::{Method, Response, Url};
 use tokio::time::Instant;
 
 use super::ClickhouseSettings;
 use super::error::{Failure, Names, code_in_body};
+use super::inspection::Inspection;
 use super::rivals::{RivalQuery, write_literal};
 use super::row;
-use super::schema::{Schema, create, dialect};
+use super::schema::{Schema, dialect};
 use super::views::{DEFAULT_QUERY_SIZE, Views};
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::base::error::chain;
 use crate::disposition::{Fault, Refusal};
-use crate::sinks::kit::table::{Converter, Layout, Literals, Rows, qualified};
+use crate::sinks::kit::table::lifecycle::{self, Inspect as _};
+use crate::sinks::kit::table::{Converter, Layout, Literals, Rows, WarnedColumns, qualified};
 use crate::sinks::kit::url::UrlSettings as _;
 use crate::sinks::kit::web;
+use crate::sinks::kit::web_client::{Auth, WebClient};
 
 /// Settings of each insert. jetsink makes the batches itself, and ClickHouse confirms them when all shards have them.
-const INSERT: [(&str, &str); 4] = [
+const INSERT: [(&str, &str); 5] = [
     ("async_insert", "0"),
+    // The `async_insert` of a table overrides that. The server must then not respond from memory.
+    ("wait_for_async_insert", "1"),
     ("insert_distributed_sync", "1"),
     ("max_partitions_per_insert_block", "0"),
     // Otherwise a URL or a profile lets a view drop the whole batch without an error.
@@ -51,19 +57,30 @@ const READ: [(&str, &str); 2] = [
 /// jetsink reads the queries of the views again after this time.
 const FRESH: Duration = Duration::from_secs(10);
 
+/// The timeout of each request but that of an audit. It also ends an insert that has outlived its write.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(300);
+
 /// A server.
 pub(super) struct Server {
-    client: Client,
+    client: Arc<WebClient>,
     url: Url,
     names: Names,
 }
 
 impl Server {
-    pub(super) fn new(settings: &ClickhouseSettings) -> Result<Self, String> {
+    pub(super) fn new(
+        settings: &ClickhouseSettings,
+        client: Arc<WebClient>,
+    ) -> Result<Self, Fault> {
+        let url = settings
+            .current_url()
+            .map_err(|cause| settings.cannot_use(&cause))?;
         let mut url =
-            Url::parse(settings.current_url()?.expose()).map_err(|error| error.to_string())?;
+            Url::parse(url.expose()).map_err(|error| settings.cannot_use(&error.to_string()))?;
         if let Some(source) = settings.password.source() {
-            let password = source.read().map_err(|error| chain(&error))?;
+            let password = source
+                .read()
+                .map_err(|error| settings.cannot_use(&chain(&error)))?;
             if url.username().is_empty() {
                 // A URL of HTTP always takes a user.
                 let _taken = url.set_username("default");
@@ -72,7 +89,6 @@ impl Server {
             let escaped = password.expose().replace('%', "%25");
             let _taken = url.set_password(Some(&escaped));
         }
-        let client = web::client("clickhouse", &settings.tls, settings.proxy.as_ref())?;
         let names = Names {
             table: settings.table.table.clone(),
             columns: Layout::new(&settings.table)
@@ -119,7 +135,7 @@ impl Server {
 
     /// Runs a query whose result can have any size. An error can still follow in the body.
     pub(super) async fn stream(&self, sql: String) -> Result<Response, Failure> {
-        let response = self.post(self.url_with(&READ), sql.into()).await?;
+        let response = self.post(self.url_with(&READ), sql.into(), None).await?;
         if response.status().is_success() {
             return Ok(response);
         }
@@ -128,12 +144,22 @@ impl Server {
     }
 
     async fn send(&self, url: Url, body: Bytes) -> Result<String, Failure> {
-        self.text(self.post(url, body).await?).await
+        self.text(self.post(url, body, Some(REQUEST_TIMEOUT)).await?)
+            .await
     }
 
-    async fn post(&self, url: Url, body: Bytes) -> Result<Response, Fault> {
-        let request = self.client.post(url).body(body);
-        request.send().await.map_err(web::no_response)
+    async fn post(
+        &self,
+        url: Url,
+        body: Bytes,
+        timeout: Option<Duration>,
+    ) -> Result<Response, Fault> {
+        let request = self.client.request(Method::POST, url).body(body);
+        Ok(self
+            .client
+            .send(request, &Auth::None, timeout)
+            .await?
+            .response)
     }
 
     async fn text(&self, response: Response) -> Result<String, Failure> {
@@ -172,44 +198,24 @@ impl Session {
     /// Looks at the table. `creates`: a table that does not exist is created if jetsink knows its columns.
     pub(super) async fn connect(
         settings: &ClickhouseSettings,
+        client: Arc<WebClient>,
+        warned: WarnedColumns,
         creates: bool,
     ) -> Result<Self, Fault> {
-        let cannot_use = |failure: Failure| settings.cannot_use(failure.into_fault().detail());
-        let server = Server::new(settings).map_err(|wrong| settings.cannot_use(&wrong))?;
-        let (name, layout) = (&settings.table.table, Layout::new(&settings.table));
-        let mut schema = Schema::read(&server, name, &layout)
-            .await
-            .map_err(cannot_use)?;
-        let has_created_table = creates && schema.table.is_none() && layout.is_creatable();
-        if has_created_table {
-            server
-                .ask(create(name, &layout, None))
-                .await
-                .map_err(cannot_use)?;
-            schema = Schema::read(&server, name, &layout)
-                .await
-                .map_err(cannot_use)?;
-        }
-        let table = schema.table.as_ref().filter(|_| creates);
-        for addition in dialect("", "").additions(&qualified(name), table, &settings.table) {
-            let added = server.ask(addition.sql.clone()).await;
-            schema = Schema::read(&server, name, &layout)
-                .await
-                .map_err(cannot_use)?;
-            addition.conclude(added.map(drop).map_err(cannot_use), schema.table.as_ref())?;
-        }
-        let layout = layout.for_table(schema.table.as_ref());
-        if let Some(missing) = schema.missing(name, &layout) {
-            return Err(Fault::sink_down(missing.text()));
-        }
+        let server = Server::new(settings, client)?;
+        let mut inspection = Inspection::new(settings, &server);
+        let has_created_table = lifecycle::prepare(&mut inspection, creates).await?;
+        let views = lifecycle::in_time(inspection.location(), inspection.views()).await?;
+        let layout = inspection.layout();
+        let schema = inspection.schema;
         let table = schema.table.clone().unwrap_or_default();
         Ok(Self {
-            views: Views::read(&server, &schema).await.map_err(cannot_use)?,
+            views,
             server,
-            table: qualified(name),
+            table: qualified(&settings.table.table),
             rival_query: RivalQuery::new(&layout, &table),
             has_created_table,
-            converter: Converter::new(&layout, &table, dialect("", "").text),
+            converter: Converter::new(&layout, &table, dialect("", "").text).with_warned(warned),
             schema,
             layout,
             since: Instant::now(),
@@ -295,13 +301,7 @@ impl Session {
         response
             .trim()
             .parse()
-            .map_err(|_| Fault::sink_down("the server does not response like ClickHouse").into())
-    }
-
-    /// How many messages have rows that match the condition.
-    pub(super) async fn count(&self, condition: &str) -> Result<u64, Failure> {
-        self.number(&self.layout.count_messages(&self.table, condition))
-            .await
+            .map_err(|_| Fault::sink_down("the server does not respond like ClickHouse").into())
     }
 
     /// The lines of the messages at these positions, without the rows that are stored already.

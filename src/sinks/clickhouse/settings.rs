@@ -7,19 +7,19 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::Clickhouse;
-use super::schema::{Schema, dialect};
+use super::inspection::Inspection;
+use super::schema::dialect;
 use super::session::Server;
-use super::views::Views;
 use crate::base::value::{Checks, ConfigDuration, Password, Url};
 use crate::disposition::Fault;
-use crate::jetstream::preflight::DestinationHistory;
 use crate::message::envelope::SourceNames;
 use crate::sinks::kit::table::{
-    Database, Dialect, Layout, SqlSettings, TableSettings, Updater, qualified,
+    Database, Dialect, Layout, SqlSettings, TableSettings, Updater, lifecycle,
 };
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
 use crate::sinks::kit::web;
+use crate::sinks::kit::web_client::{Protocol, WebClient};
 use crate::sinks::{BatchDefaults, DestinationCheck, ReadBackError, Shorthand};
 
 /// Writes each message as a row of a ClickHouse table. See docs/guides/databases.md#clickhouse.
@@ -62,67 +62,16 @@ impl ClickhouseSettings {
             .then(|| name.into_owned())
     }
 
-    async fn inspect(&self, source: &SourceNames) -> Result<DestinationCheck, Fault> {
-        let server = Server::new(self).map_err(Fault::sink_down)?;
-        let (name, layout) = (&self.table.table, Layout::new(&self.table));
-        let mut schema = Schema::read(&server, name, &layout)
-            .await
-            .map_err(super::Failure::into_fault)?;
-        let added =
-            dialect("", "").foresee_additions(&qualified(name), schema.table.as_mut(), &self.table);
-        let layout = layout.for_table(schema.table.as_ref());
-        let mut check = DestinationCheck {
-            findings: dialect("", "").delete_findings(
-                &qualified(name),
-                schema.table.as_ref(),
-                &layout,
-            ),
-            past: DestinationHistory::New {
-                empty_directory: None,
-            },
-            ..DestinationCheck::default()
-        };
-        check.findings.extend(added);
-        dialect("", "").review(
-            &qualified(name),
-            schema.table.as_ref(),
-            &self.table,
-            &mut check,
+    pub(super) fn client(&self) -> Result<Arc<WebClient>, Fault> {
+        let client = WebClient::new(
+            "clickhouse",
+            &self.tls,
+            self.proxy.as_ref(),
+            Protocol::Http1,
         );
-        if schema.table.is_none() && layout.is_creatable() {
-            check.to_be_created.push(self.table.in_words());
-            return Ok(check);
-        }
-        if let Some(missing) = schema.missing(name, &layout) {
-            check.findings.push(missing);
-            return Ok(check);
-        }
-        // The user may lack the privilege for this table.
-        let default =
-            "SELECT value FROM system.merge_tree_settings WHERE name = 'fsync_after_insert'";
-        let is_durable = server
-            .ask(default.into())
-            .await
-            .is_ok_and(|value| value.trim() == "1");
-        check.findings.extend(schema.warning(name, is_durable));
-        let views = Views::read(&server, &schema)
-            .await
-            .map_err(super::Failure::into_fault)?;
-        check.findings.extend(views.warnings);
-        let table = schema.table.as_ref();
-        for spelling in dialect("", "").spelling_checks(&qualified(name), table, &layout) {
-            let found = server.ask(spelling.query).await;
-            if found.is_ok_and(|count| count.trim() != "0") {
-                check.findings.push(spelling.finding);
-            }
-        }
-        let has_rows = server
-            .ask(layout.has_rows(&qualified(name), &source.stream))
-            .await;
-        if has_rows.map_err(super::Failure::into_fault)?.trim() != "0" {
-            check.past = DestinationHistory::Unknown;
-        }
-        Ok(check)
+        client
+            .map(Arc::new)
+            .map_err(|fault| self.cannot_use(fault.detail()))
     }
 }
 
@@ -199,7 +148,8 @@ impl SqlSettings for ClickhouseSettings {
     }
 
     async fn check_table(self, source: &Arc<SourceNames>) -> Result<DestinationCheck, Fault> {
-        self.inspect(source).await
+        let server = Server::new(&self, self.client()?)?;
+        lifecycle::inspect(&mut Inspection::new(&self, &server), &source.stream).await
     }
 
     async fn open_table(self) -> Result<impl Database + 'static, Fault> {

@@ -39,7 +39,7 @@ use crate::disposition::Fault;
 use crate::sinks::kit::driver::Call;
 use crate::sinks::kit::table::locks::Locks;
 use crate::sinks::kit::table::{
-    Database, EpochQuery, Layout, Literals, Rows, TestRow, Version, literal, qualified,
+    Database, IntegerRows, Layout, Literals, Rows, TestRow, Version, literal, qualified,
 };
 
 /// One connection, and the settings to open another one.
@@ -110,7 +110,7 @@ impl Mysql {
     }
 
     /// The rows of a query. A value that is no integer counts as NULL.
-    async fn integers(&self, sql: String) -> Result<Vec<Vec<Option<i64>>>, Failure> {
+    async fn integers(&self, sql: String) -> Result<IntegerRows, Failure> {
         let mut slot = self.session.lock().await;
         let mut session = self.begin(&mut slot).await?;
         let rows = session.integers(&sql).await?;
@@ -185,14 +185,7 @@ impl Database for Mysql {
         format!("TIMESTAMPDIFF(MICROSECOND, '1970-01-01 00:00:00', {time})")
     }
 
-    fn epochs(&self, query: EpochQuery) -> BoxFuture<'_, Result<Vec<Vec<Option<i64>>>, Fault>> {
-        Box::pin(async move {
-            let rows = self.integers(query.sql(&self.table())).await;
-            rows.map_err(Failure::into_fault)
-        })
-    }
-
-    fn select_integers(&self, sql: String) -> BoxFuture<'_, Result<Vec<Vec<Option<i64>>>, Fault>> {
+    fn select_integers(&self, sql: String) -> BoxFuture<'_, Result<IntegerRows, Fault>> {
         Box::pin(async move { self.integers(sql).await.map_err(Failure::into_fault) })
     }
 
@@ -225,17 +218,6 @@ impl Database for Mysql {
             "{column} = {literal} AND \
              CAST(CONVERT({column} USING utf8mb4) AS BINARY) = CAST({literal} AS BINARY)"
         )
-    }
-
-    fn count(&self, condition: String) -> BoxFuture<'_, Result<u64, Fault>> {
-        Box::pin(async move {
-            let sql = Layout::new(&self.settings.table).count_messages(&self.table(), &condition);
-            let rows = self.integers(sql).await.map_err(Failure::into_fault)?;
-            let count = rows.into_iter().flatten().flatten().next();
-            count
-                .map(i64::unsigned_abs)
-                .ok_or_else(|| Fault::transient("the server did not count the rows"))
-        })
     }
 
     fn probe(&self) -> BoxFuture<'_, Result<(), Fault>> {

@@ -11,10 +11,12 @@ use super::time_zone;
 use super::types::TypeName;
 use crate::diagnostics::{Code, Finding, Level};
 use crate::disposition::Fault;
-use crate::sinks::DestinationCheck;
+use crate::sinks::kit::table::lifecycle::{Inspect, in_time};
 use crate::sinks::kit::table::{
-    ColumnType, Converter, Layout, Missing, literal, nullable_warning, qualified, quoted,
+    ColumnType, Converter, Dialect, Layout, Missing, Table, TableSettings, literal,
+    nullable_warning, qualified, quoted,
 };
+use crate::sinks::kit::url::UrlSettings as _;
 
 /// A table of the settings, as the server has it now.
 pub(super) struct Inspection<'a> {
@@ -29,99 +31,17 @@ pub(super) struct Inspection<'a> {
 
 impl<'a> Inspection<'a> {
     pub(super) async fn connect(settings: &'a MysqlSettings) -> Result<Self, Fault> {
-        let mut inspection = Self {
+        Ok(Self {
             settings,
-            connection: Connection::open(settings).await?,
+            connection: in_time(settings.shown_url(), Connection::open(settings)).await?,
             name: qualified(&settings.table.table),
             layout: Layout::new(&settings.table),
             schema: None,
-        };
-        inspection.read().await?;
-        Ok(inspection)
-    }
-
-    async fn read(&mut self) -> Result<(), Fault> {
-        let schema = Schema::read(&mut self.connection, &self.name).await;
-        self.schema = schema.map_err(|error| self.fault(&error))?;
-        let table = self.schema.as_ref().map(|schema| &schema.table);
-        self.layout = Layout::new(&self.settings.table).for_table(table);
-        Ok(())
-    }
-
-    /// Whether the table does not exist, and jetsink knows its columns.
-    pub(super) fn can_create(&self) -> bool {
-        self.schema.is_none() && self.layout.is_creatable()
-    }
-
-    /// Returns whether this call has created the table.
-    pub(super) async fn create(&mut self) -> Result<bool, Fault> {
-        let sql = self
-            .connection
-            .flavor
-            .dialect()
-            .create(&self.name, &self.layout, None);
-        let created = self.connection.query(&sql).await;
-        // Another daemon can have been faster.
-        self.read().await?;
-        match created {
-            Err(Error::Server(error)) if self.schema.is_none() => Err(Fault::sink_down(format!(
-                "cannot create table {}: {} (error {}); jetsink has tried: {}",
-                self.name,
-                error.message,
-                error.code,
-                with_backticks(&sql)
-            ))),
-            created => Ok(created.is_ok()),
-        }
-    }
-
-    /// Adds the columns that `add_columns` permits.
-    pub(super) async fn add_columns(&mut self) -> Result<(), Fault> {
-        let dialect = self.connection.flavor.dialect();
-        let table = self.schema.as_ref().map(|schema| &schema.table);
-        for mut addition in dialect.additions(&self.name, table, &self.settings.table) {
-            addition.sql = with_backticks(&addition.sql);
-            let added = self.connection.query(&addition.sql).await.map(drop);
-            self.read().await?;
-            let added = added.map_err(|error| cannot_use(self.settings, &error));
-            addition.conclude(added, self.schema.as_ref().map(|schema| &schema.table))?;
-        }
-        Ok(())
-    }
-
-    /// See [`Dialect::foresee_additions`](crate::sinks::kit::table::Dialect::foresee_additions).
-    pub(super) fn foresee_additions(&mut self) -> Vec<Finding> {
-        let dialect = self.connection.flavor.dialect();
-        let table = self.schema.as_mut().map(|schema| &mut schema.table);
-        dialect.foresee_additions(&self.name, table, &self.settings.table)
-    }
-
-    /// See [`Dialect::review`](crate::sinks::kit::table::Dialect::review).
-    pub(super) fn review(&self, check: &mut DestinationCheck) {
-        let table = self.schema.as_ref().map(|schema| &schema.table);
-        self.connection
-            .flavor
-            .dialect()
-            .review(&self.name, table, &self.settings.table, check);
-    }
-
-    /// Runs statements that change nothing, but fail if the user may not write or the server is
-    /// read-only. Unlike the catalog, they know the privileges of roles.
-    pub(super) async fn check_access(&mut self) -> Result<(), Fault> {
-        let Self { name, layout, .. } = self;
-        let nulls = vec!["NULL"; layout.names().count()].join(", ");
-        let any_column = quoted(layout.names().next().unwrap_or_default());
-        let sql = format!(
-            "SELECT 1 FROM {name} LIMIT 0; INSERT INTO {name} ({}) SELECT {nulls} FROM DUAL WHERE 0 \
-             ON DUPLICATE KEY UPDATE {any_column} = NULL",
-            layout.columns_in_sql()
-        );
-        let checked = self.connection.query(&sql).await;
-        checked.map(drop).map_err(|error| self.fault(&error))
+        })
     }
 
     /// The fault for an error of a statement about the table.
-    pub(super) fn fault(&self, error: &Error) -> Fault {
+    fn fault(&self, error: &Error) -> Fault {
         if !is_denied(error) {
             return cannot_use(self.settings, error);
         }
@@ -133,20 +53,6 @@ impl<'a> Inspection<'a> {
             sql: format!("GRANT SELECT, INSERT, UPDATE ON {name} TO {user}@{host};"),
         };
         Fault::sink_down(for_operator(missing.finding("run")).text())
-    }
-
-    /// What keeps jetsink from writing.
-    pub(super) fn missing(&self) -> Option<Finding> {
-        let table = self.schema.as_ref().map(|schema| &schema.table);
-        let particular = self.schema.as_ref().and_then(|schema| {
-            let zone = self.settings.time_zone.as_deref();
-            self.unwritable(schema)
-                .or_else(|| time_zone::conflict(zone, &self.name, schema, &self.layout))
-                .or_else(|| self.unusable_index_columns(schema))
-        });
-        let dialect = self.connection.flavor.dialect();
-        let missing = particular.or_else(|| dialect.missing(&self.name, table, &self.layout))?;
-        Some(for_operator(missing.finding("run")))
     }
 
     fn unwritable(&self, schema: &Schema) -> Option<Missing> {
@@ -292,66 +198,6 @@ impl<'a> Inspection<'a> {
         })
     }
 
-    /// What can lose, double or refuse rows later, although jetsink can write.
-    pub(super) async fn warnings(&mut self) -> Vec<Finding> {
-        // The query can be slow in a database with many tables.
-        let changes_types = self.schema.as_ref().is_some_and(|schema| {
-            !self.clashing_keys(schema).is_empty() || !self.narrow_columns(schema).is_empty()
-        });
-        let foreign_keys = if changes_types {
-            self.foreign_keys().await
-        } else {
-            Vec::new()
-        };
-        let mut warnings = Vec::new();
-        if !self.connection.is_durable {
-            warnings.push(Finding::warning(
-                Code::SinkTable,
-                "the server does not sync each commit: a power cut loses rows that jetsink has acknowledged",
-                "set innodb_flush_log_at_trx_commit = 1 at the server",
-            ));
-        }
-        if let Some(schema) = &self.schema {
-            warnings.extend(self.nullable_in_index(schema));
-            let narrow = self.change_of(&self.narrow_columns(schema), &foreign_keys);
-            warnings.extend(narrow.map(|change| change.finding("run")));
-            let clashing = self.change_of(&self.clashing_keys(schema), &foreign_keys);
-            warnings.extend(clashing.map(|change| Finding {
-                level: Level::Info,
-                seen: format!(
-                    "{}; a message whose key clashes with another becomes a dead letter",
-                    change.what
-                ),
-                ..change.finding("run")
-            }));
-        }
-        let table = self.schema.as_ref().map(|schema| &schema.table);
-        let dialect = self.connection.flavor.dialect();
-        warnings.extend(dialect.delete_findings(&self.name, table, &self.layout));
-        let mut warnings: Vec<_> = warnings.into_iter().map(for_operator).collect();
-        if let Some(schema) = &self.schema
-            && self.settings.time_zone.is_none()
-        {
-            let connection = &mut self.connection;
-            warnings.extend(time_zone::warning(connection, &self.name, schema, &self.layout).await);
-        }
-        warnings
-    }
-
-    /// The findings about keys that the table has in other spellings than a new table would.
-    pub(super) async fn other_spellings(&mut self) -> Vec<Finding> {
-        let table = self.schema.as_ref().map(|schema| &schema.table);
-        let dialect = self.connection.flavor.dialect();
-        let mut findings = Vec::new();
-        for spelling in dialect.spelling_checks(&self.name, table, &self.layout) {
-            let found = self.connection.query(&spelling.query).await;
-            if found.is_ok_and(|rows| rows.iter().any(|row| cell(row, 0) != "0")) {
-                findings.push(for_operator(spelling.finding));
-            }
-        }
-        findings
-    }
-
     fn nullable_in_index(&self, schema: &Schema) -> Option<Finding> {
         let column = schema.table.nullable_in_index(&self.layout)?;
         let remedy = "make the column NOT NULL".to_owned();
@@ -383,6 +229,137 @@ impl<'a> Inspection<'a> {
 
     fn written<'s>(&'s self, schema: &'s Schema) -> impl Iterator<Item = &'s Column> {
         self.layout.names().filter_map(|name| schema.column(name))
+    }
+}
+
+impl Inspect for Inspection<'_> {
+    fn settings(&self) -> &TableSettings {
+        &self.settings.table
+    }
+
+    fn dialect(&self) -> Dialect<'static> {
+        self.connection.flavor.dialect()
+    }
+
+    fn location(&self) -> String {
+        self.settings.shown_url()
+    }
+
+    fn table(&self) -> Option<&Table> {
+        self.schema.as_ref().map(|schema| &schema.table)
+    }
+
+    fn table_mut(&mut self) -> Option<&mut Table> {
+        self.schema.as_mut().map(|schema| &mut schema.table)
+    }
+
+    fn for_operator(sql: String) -> String {
+        with_backticks(&sql)
+    }
+
+    async fn create(&mut self) -> Result<(), Fault> {
+        let sql = self.dialect().create(&self.name, &self.layout, None);
+        match self.connection.query(&sql).await {
+            Ok(_) => Ok(()),
+            Err(Error::Server(error)) => Err(Fault::sink_down(format!(
+                "cannot create table {}: {} (error {}); jetsink has tried: {}",
+                self.name,
+                error.message,
+                error.code,
+                with_backticks(&sql)
+            ))),
+            Err(error) => Err(self.fault(&error)),
+        }
+    }
+
+    async fn alter(&mut self, sql: &str) -> Result<(), Fault> {
+        let altered = self.connection.query(sql).await.map(drop);
+        altered.map_err(|error| cannot_use(self.settings, &error))
+    }
+
+    async fn is_true(&mut self, sql: &str) -> Result<bool, Fault> {
+        let rows = self.connection.query(sql).await;
+        let rows = rows.map_err(|error| self.fault(&error))?;
+        Ok(rows.iter().any(|row| cell(row, 0) != "0"))
+    }
+
+    async fn read(&mut self) -> Result<(), Fault> {
+        let schema = Schema::read(&mut self.connection, &self.name).await;
+        self.schema = schema.map_err(|error| self.fault(&error))?;
+        let table = self.table();
+        self.layout = Layout::new(&self.settings.table).for_table(table);
+        Ok(())
+    }
+
+    /// Runs statements that change nothing, but fail if the user may not write or the server is
+    /// read-only. Unlike the catalog, they know the privileges of roles.
+    async fn check_access(&mut self) -> Result<(), Fault> {
+        let Self { name, layout, .. } = self;
+        let nulls = vec!["NULL"; layout.names().count()].join(", ");
+        let any_column = quoted(layout.names().next().unwrap_or_default());
+        let sql = format!(
+            "SELECT 1 FROM {name} LIMIT 0; INSERT INTO {name} ({}) SELECT {nulls} FROM DUAL WHERE 0 \
+             ON DUPLICATE KEY UPDATE {any_column} = NULL",
+            layout.columns_in_sql()
+        );
+        let checked = self.connection.query(&sql).await;
+        checked.map(drop).map_err(|error| self.fault(&error))
+    }
+
+    fn missing(&self) -> Option<Finding> {
+        let table = self.table();
+        let particular = self.schema.as_ref().and_then(|schema| {
+            let zone = self.settings.time_zone.as_deref();
+            self.unwritable(schema)
+                .or_else(|| time_zone::conflict(zone, &self.name, schema, &self.layout))
+                .or_else(|| self.unusable_index_columns(schema))
+        });
+        let dialect = self.connection.flavor.dialect();
+        let missing = particular.or_else(|| dialect.missing(&self.name, table, &self.layout))?;
+        Some(for_operator(missing.finding("run")))
+    }
+
+    async fn warnings(&mut self) -> Result<Vec<Finding>, Fault> {
+        // The query can be slow in a database with many tables.
+        let changes_types = self.schema.as_ref().is_some_and(|schema| {
+            !self.clashing_keys(schema).is_empty() || !self.narrow_columns(schema).is_empty()
+        });
+        let foreign_keys = if changes_types {
+            self.foreign_keys().await
+        } else {
+            Vec::new()
+        };
+        let mut warnings = Vec::new();
+        if !self.connection.is_durable {
+            warnings.push(Finding::warning(
+                Code::SinkTable,
+                "the server does not sync each commit: a power cut loses rows that jetsink has acknowledged",
+                "set innodb_flush_log_at_trx_commit = 1 at the server",
+            ));
+        }
+        if let Some(schema) = &self.schema {
+            warnings.extend(self.nullable_in_index(schema));
+            let narrow = self.change_of(&self.narrow_columns(schema), &foreign_keys);
+            warnings.extend(narrow.map(|change| change.finding("run")));
+            let clashing = self.change_of(&self.clashing_keys(schema), &foreign_keys);
+            warnings.extend(clashing.map(|change| Finding {
+                level: Level::Info,
+                seen: format!(
+                    "{}; a message whose key clashes with another becomes a dead letter",
+                    change.what
+                ),
+                ..change.finding("run")
+            }));
+        }
+
+        let mut warnings: Vec<_> = warnings.into_iter().map(for_operator).collect();
+        if let Some(schema) = &self.schema
+            && self.settings.time_zone.is_none()
+        {
+            let connection = &mut self.connection;
+            warnings.extend(time_zone::warning(connection, &self.name, schema, &self.layout).await);
+        }
+        Ok(warnings)
     }
 }
 

@@ -14,7 +14,7 @@ use super::requirements::Inspection;
 use super::schema::definition;
 use crate::disposition::Fault;
 use crate::sinks::kit::table::locks::LOCK_TIMEOUT;
-use crate::sinks::kit::table::{Literals, Rows, Search, Version};
+use crate::sinks::kit::table::{IntegerRows, Literals, Rows, Search, Version, lifecycle};
 
 /// A statement has about this size. Larger ones are no faster, and cost more to repeat.
 const STATEMENT_BYTES: usize = 256 << 10;
@@ -54,14 +54,7 @@ impl Session {
     /// knows its columns.
     pub(super) async fn connect(settings: &MysqlSettings, creates: bool) -> Result<Self, Fault> {
         let mut inspection = Inspection::connect(settings).await?;
-        let has_created_table = creates && inspection.can_create() && inspection.create().await?;
-        if creates {
-            inspection.add_columns().await?;
-        }
-        if let Some(missing) = inspection.missing() {
-            return Err(Fault::sink_down(missing.text()));
-        }
-        inspection.check_access().await?;
+        let has_created_table = lifecycle::prepare(&mut inspection, creates).await?;
         let Inspection {
             connection,
             name,
@@ -239,7 +232,7 @@ impl Session {
     }
 
     /// The rows of a query. A value that is no integer counts as NULL.
-    pub(super) async fn integers(&mut self, sql: &str) -> Result<Vec<Vec<Option<i64>>>, Failure> {
+    pub(super) async fn integers(&mut self, sql: &str) -> Result<IntegerRows, Failure> {
         let rows = self.connection.query(sql).await;
         let rows = rows.map_err(|error| self.classifier.failure(&error))?;
         let integers =

@@ -1,14 +1,11 @@
 //! Settings of the mysql sink.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use tokio::time::timeout;
 
 use super::Mysql;
-use super::connect::cell;
 use super::dialect::Flavor;
 use super::fill::MysqlUpdater;
 use super::requirements::Inspection;
@@ -17,15 +14,13 @@ use super::time_zone;
 use crate::base::value::{Checks, Password, Url};
 use crate::base::variable;
 use crate::disposition::Fault;
-use crate::jetstream::preflight::DestinationHistory;
 use crate::message::envelope::SourceNames;
-use crate::sinks::kit::table::{Database, Dialect, Layout, SqlSettings, TableSettings, Updater};
+use crate::sinks::kit::table::{
+    Database, Dialect, Layout, SqlSettings, TableSettings, Updater, lifecycle,
+};
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
 use crate::sinks::{BatchDefaults, ColumnLimits, DestinationCheck, ReadBackError, Shorthand};
-
-/// For connecting and for reading or creating one table.
-const INSPECTION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Writes each message as a row of a table in MySQL or MariaDB. See docs/guides/databases.md#mysql-and-mariadb.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -52,57 +47,6 @@ pub struct MysqlSettings {
     pub(super) time_zone: Option<String>,
     #[serde(flatten)]
     pub(super) table: TableSettings,
-}
-
-impl MysqlSettings {
-    async fn inspect(&self, source: &SourceNames) -> Result<DestinationCheck, Fault> {
-        let mut inspection = Inspection::connect(self).await?;
-        let added = inspection.foresee_additions();
-        let mut check = DestinationCheck {
-            findings: inspection.warnings().await,
-            past: DestinationHistory::New {
-                empty_directory: None,
-            },
-            ..DestinationCheck::default()
-        };
-        inspection.review(&mut check);
-        if let Some(missing) = inspection.missing() {
-            if inspection.can_create() {
-                check.to_be_created.push(self.table.in_words());
-            } else {
-                check.findings.push(missing);
-            }
-        } else {
-            // The statements of this check name every column.
-            if added.is_empty() {
-                inspection.check_access().await?;
-            }
-            check.findings.extend(added);
-            check.findings.extend(inspection.other_spellings().await);
-            let sql = inspection.layout.has_rows(&inspection.name, &source.stream);
-            let rows = inspection.connection.query(&sql).await;
-            let rows = rows.map_err(|error| inspection.fault(&error))?;
-            if rows.iter().any(|row| cell(row, 0) != "0") {
-                check.past = DestinationHistory::Unknown;
-            }
-        }
-        inspection.connection.close().await;
-        Ok(check)
-    }
-
-    async fn in_time<T>(
-        &self,
-        step: impl Future<Output = Result<T, Fault>> + Send,
-    ) -> Result<T, Fault> {
-        timeout(INSPECTION_TIMEOUT, Box::pin(step))
-            .await
-            .unwrap_or_else(|_| {
-                let url = self.shown_url();
-                Err(Fault::sink_down(format!(
-                    "cannot use {url}: no response within {INSPECTION_TIMEOUT:?}"
-                )))
-            })
-    }
 }
 
 impl UrlSettings for MysqlSettings {
@@ -173,11 +117,14 @@ impl SqlSettings for MysqlSettings {
     }
 
     async fn check_table(self, source: &Arc<SourceNames>) -> Result<DestinationCheck, Fault> {
-        self.in_time(self.inspect(source)).await
+        let mut inspection = Inspection::connect(&self).await?;
+        let check = lifecycle::inspect(&mut inspection, &source.stream).await?;
+        inspection.connection.close().await;
+        Ok(check)
     }
 
     async fn open_table(self) -> Result<impl Database + 'static, Fault> {
-        self.in_time(Mysql::open(self.clone())).await
+        Mysql::open(self).await
     }
 
     async fn open_updater(&self, layout: &Layout) -> Result<Box<dyn Updater>, ReadBackError> {

@@ -9,6 +9,7 @@ mod copy_text;
 mod error;
 mod fill;
 mod ignored_variables;
+mod inspection;
 mod options;
 mod parts;
 mod password;
@@ -41,8 +42,9 @@ use crate::disposition::Fault;
 use crate::sinks::kit::driver::Call;
 use crate::sinks::kit::table::locks::Locks;
 use crate::sinks::kit::table::{
-    Database, EpochQuery, Layout, Literals, Rows, TestRow, Version, qualified,
+    Database, IntegerRows, Layout, Literals, Rows, TestRow, Version, lifecycle, qualified,
 };
+use crate::sinks::kit::url::UrlSettings as _;
 
 /// Another program behind the same pooler can have used this many names of statements.
 const MOST_NAMES: usize = 1000;
@@ -73,7 +75,7 @@ impl Postgres {
             session,
             locks: Locks::default(),
         };
-        database.probe().await?;
+        lifecycle::in_time(database.settings.shown_url(), database.probe()).await?;
         Ok(database)
     }
 
@@ -86,7 +88,7 @@ impl Postgres {
     }
 
     /// Runs statements that can be repeated, in one transaction. Returns their rows.
-    async fn run(&self, sql: &str) -> Result<Vec<Vec<Option<i64>>>, Fault> {
+    async fn run(&self, sql: &str) -> Result<IntegerRows, Fault> {
         let mut slot = self.session.lock().await;
         loop {
             let (session, is_new) = self.take(&mut slot).await?;
@@ -209,17 +211,17 @@ impl Database for Postgres {
         format!("(extract(epoch FROM {time}) * 1000000)::bigint")
     }
 
-    fn epochs(&self, query: EpochQuery) -> BoxFuture<'_, Result<Vec<Vec<Option<i64>>>, Fault>> {
+    fn select_positions(&self, sql: String) -> BoxFuture<'_, Result<IntegerRows, Fault>> {
         Box::pin(async move {
             let mut slot = self.session.lock().await;
             let (session, _) = self.take(&mut slot).await?;
-            let rows = session.epochs(&query).await.map_err(Failure::into_fault)?;
+            let rows = session.select(&sql).await.map_err(Failure::into_fault)?;
             *slot = Some(session);
             Ok(rows)
         })
     }
 
-    fn select_integers(&self, sql: String) -> BoxFuture<'_, Result<Vec<Vec<Option<i64>>>, Fault>> {
+    fn select_integers(&self, sql: String) -> BoxFuture<'_, Result<IntegerRows, Fault>> {
         Box::pin(async move { self.run(&sql).await })
     }
 
@@ -232,19 +234,6 @@ impl Database for Postgres {
             let mut slot = self.session.lock().await;
             let (session, _) = self.take(&mut slot).await?;
             Ok(slot.insert(session).literals(rows))
-        })
-    }
-
-    fn count(&self, condition: String) -> BoxFuture<'_, Result<u64, Fault>> {
-        Box::pin(async move {
-            let mut slot = self.session.lock().await;
-            let (session, _) = self.take(&mut slot).await?;
-            let count = session
-                .count(&condition)
-                .await
-                .map_err(Failure::into_fault)?;
-            *slot = Some(session);
-            Ok(count)
         })
     }
 

@@ -259,11 +259,6 @@ impl Schema {
     }
 }
 
-/// The SQL that creates the table.
-pub(super) fn create(name: &str, layout: &Layout) -> String {
-    DIALECT.create(&qualified(name), layout, None)
-}
-
 /// What the schema of this name lacks. Without the privilege to use it, every question about its tables is an error.
 async fn read_namespace(client: &Client, name: &str) -> Result<Option<Missing>, Error> {
     let sql = format!(

@@ -12,15 +12,17 @@ use tokio_util::task::AbortOnDropHandle;
 use super::PostgresSettings;
 use super::connect::connect;
 use super::copy_text::{LengthLimit, Lines, sql_literal};
-use super::error::{ErrorContext, Failure, RowError, cannot_use};
+use super::error::{ErrorContext, Failure, RowError};
+use super::inspection::Inspection;
 use super::parts::{DROP_PARTS, Frequency, PARTS, Parts, Step};
-use super::schema::{DIALECT, Schema, create, rows, version_query};
+use super::schema::{DIALECT, rows, version_query};
 use super::screen::screen;
 use super::stage::{NUMBERS, Stage, rivals};
 use super::types::max_length;
 use crate::disposition::Fault;
+use crate::sinks::kit::table::lifecycle::{self, Inspect as _};
 use crate::sinks::kit::table::locks::LOCK_TIMEOUT;
-use crate::sinks::kit::table::{Converter, EpochQuery, Layout, Literals, Rows, Version, qualified};
+use crate::sinks::kit::table::{Converter, IntegerRows, Literals, Rows, Version, qualified};
 
 /// It is cheaper to split fewer messages around a bad one than to search them.
 const MIN_MESSAGES_TO_SEARCH: usize = 8;
@@ -101,37 +103,11 @@ impl Session {
     /// Connects, and checks the table. `creates`: a table that does not exist is created if jetsink knows its columns.
     pub(super) async fn connect(settings: &PostgresSettings, creates: bool) -> Result<Self, Fault> {
         let (client, connection) = connect(settings).await?;
-        let (name, layout) = (&settings.table.table, Layout::new(&settings.table));
-        let read = async || {
-            Schema::read(&client, name, &layout)
-                .await
-                .map_err(|error| cannot_use(settings, &error))
-        };
-        let mut schema = read().await?;
-        let mut has_created_table = false;
-        if creates && schema.can_create(&layout) {
-            let created = client.batch_execute(&create(name, &layout)).await;
-            has_created_table = created.is_ok();
-            schema = read().await?;
-            // Another daemon can have been faster.
-            if schema.table.is_none() {
-                created.map_err(|error| cannot_use(settings, &error))?;
-            }
-        }
-        let additions = DIALECT.additions(&qualified(name), schema.table.as_ref(), &settings.table);
-        for addition in additions.iter().filter(|_| creates) {
-            // While the statement waits for its lock, all readers of the table wait too.
-            let milliseconds = LOCK_TIMEOUT.as_millis();
-            let sql = format!("SET LOCAL lock_timeout = {milliseconds}; {}", addition.sql);
-            let added = client.batch_execute(&sql).await;
-            schema = read().await?;
-            let added = added.map_err(|error| cannot_use(settings, &error));
-            addition.conclude(added, schema.table.as_ref())?;
-        }
-        let layout = layout.for_table(schema.table.as_ref());
-        if let Some(missing) = schema.missing(name, &layout) {
-            return Err(Fault::sink_down(missing.text()));
-        }
+        let mut inspection = Inspection::new(settings, &client);
+        let has_created_table = lifecycle::prepare(&mut inspection, creates).await?;
+        let layout = inspection.layout();
+        let schema = inspection.schema;
+        let name = &settings.table.table;
         let table = qualified(name);
         let found = schema.table.unwrap_or_default();
         let judge = ErrorContext {
@@ -407,7 +383,7 @@ impl Session {
             lines.written.get(error.line),
         ) {
             (Failure::Row(_, fault) | Failure::Fault(fault), Some(&row))
-                if can_leave_out(&fault, rows) =>
+                if error.blames_row() && can_leave_out(&fault, rows) =>
             {
                 Ok((rows.message_of(row), rows.fault_of(row, fault)))
             }
@@ -450,17 +426,14 @@ impl Session {
         sink.finish().await.map(drop)
     }
 
-    pub(super) async fn epochs(
-        &self,
-        query: &EpochQuery,
-    ) -> Result<Vec<Vec<Option<i64>>>, Failure> {
-        let rows = self.integers(&query.sql(&self.table)).await;
+    pub(super) async fn select(&self, sql: &str) -> Result<IntegerRows, Failure> {
+        let rows = self.integers(sql).await;
         rows.map_err(|error| self.judge.failure(&error, InsertMethod::Staged))
     }
 
     /// Runs statements in one transaction. Returns their rows. After a failure the session must be
     /// dropped.
-    pub(super) async fn run(&self, sql: &str) -> Result<Vec<Vec<Option<i64>>>, Failure> {
+    pub(super) async fn run(&self, sql: &str) -> Result<IntegerRows, Failure> {
         let milliseconds = LOCK_TIMEOUT.as_millis();
         let begin = format!("BEGIN; SET LOCAL lock_timeout = {milliseconds}; {SET_UP}");
         let failure = |error| self.judge.failure(&error, InsertMethod::Staged);
@@ -475,7 +448,7 @@ impl Session {
     }
 
     /// The rows of the query. A value that is no integer counts as NULL.
-    async fn integers(&self, sql: &str) -> Result<Vec<Vec<Option<i64>>>, Error> {
+    async fn integers(&self, sql: &str) -> Result<IntegerRows, Error> {
         let response = self.client.simple_query(sql).await?;
         let rows = response.iter().filter_map(|message| {
             let SimpleQueryMessage::Row(row) = message else {
@@ -488,16 +461,6 @@ impl Session {
             )
         });
         Ok(rows.collect())
-    }
-
-    /// How many messages have rows that match the condition.
-    pub(super) async fn count(&self, condition: &str) -> Result<u64, Failure> {
-        let sql = self.judge.layout.count_messages(&self.table, condition);
-        let counts = rows(&self.client, &sql)
-            .await
-            .map_err(|error| self.judge.failure(&error, InsertMethod::Staged))?;
-        let count = counts.first().and_then(|[count]| count.parse().ok());
-        count.ok_or(Failure::Lost)
     }
 }
 

@@ -7,17 +7,16 @@ use serde::{Deserialize, Serialize};
 
 use super::Postgres;
 use super::connect::connect;
-use super::error::cannot_use;
 use super::fill::PostgresUpdater;
-use super::schema::{DIALECT, Schema, rows};
+use super::inspection::Inspection;
+use super::schema::DIALECT;
 use super::server::Server;
 use super::ssl_mode::Variables;
 use crate::base::value::{Checks, Password, Url};
 use crate::disposition::Fault;
-use crate::jetstream::preflight::DestinationHistory;
 use crate::message::envelope::SourceNames;
 use crate::sinks::kit::table::{
-    Database, Dialect, Layout, SqlSettings, TableSettings, Updater, qualified,
+    Database, Dialect, Layout, SqlSettings, TableSettings, Updater, lifecycle,
 };
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
@@ -41,50 +40,6 @@ pub struct PostgresSettings {
     pub(super) tls: TlsFiles,
     #[serde(flatten)]
     pub(super) table: TableSettings,
-}
-
-impl PostgresSettings {
-    async fn inspect(&self, source: &SourceNames) -> Result<DestinationCheck, Fault> {
-        let mut check = DestinationCheck::default();
-        let (client, _connection) = connect(self).await?;
-        let (name, layout) = (&self.table.table, Layout::new(&self.table));
-        let schema = Schema::read(&client, name, &layout).await;
-        let mut schema = schema.map_err(|error| cannot_use(self, &error))?;
-        let added = DIALECT.foresee_additions(&qualified(name), schema.table.as_mut(), &self.table);
-        let layout = layout.for_table(schema.table.as_ref());
-        check.findings = schema.warnings(name, &layout);
-        let deletes = DIALECT.delete_findings(&qualified(name), schema.table.as_ref(), &layout);
-        check.findings.extend(deletes);
-        check.findings.extend(added);
-        DIALECT.review(
-            &qualified(name),
-            schema.table.as_ref(),
-            &self.table,
-            &mut check,
-        );
-        check.past = DestinationHistory::New {
-            empty_directory: None,
-        };
-        if schema.can_create(&layout) {
-            check.to_be_created.push(self.table.in_words());
-            return Ok(check);
-        }
-        if let Some(missing) = schema.missing(name, &layout) {
-            check.findings.push(missing);
-            return Ok(check);
-        }
-        for spelling in DIALECT.spelling_checks(&qualified(name), schema.table.as_ref(), &layout) {
-            let found = rows(&client, &spelling.query).await;
-            if found.is_ok_and(|count| count != [["0"]]) {
-                check.findings.push(spelling.finding);
-            }
-        }
-        let has_rows = rows(&client, &layout.has_rows(&qualified(name), &source.stream)).await;
-        if has_rows.map_err(|error| cannot_use(self, &error))? != [["f"]] {
-            check.past = DestinationHistory::Unknown;
-        }
-        Ok(check)
-    }
 }
 
 impl UrlSettings for PostgresSettings {
@@ -159,7 +114,8 @@ impl SqlSettings for PostgresSettings {
     }
 
     async fn check_table(self, source: &Arc<SourceNames>) -> Result<DestinationCheck, Fault> {
-        self.inspect(source).await
+        let (client, _connection) = connect(&self).await?;
+        lifecycle::inspect(&mut Inspection::new(&self, &client), &source.stream).await
     }
 
     async fn open_table(self) -> Result<impl Database + 'static, Fault> {

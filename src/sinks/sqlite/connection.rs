@@ -15,8 +15,7 @@ use super::insert::{Insert, execute, sql_literal};
 use super::types::{flexible_type, strict_type};
 use crate::disposition::Fault;
 use crate::sinks::kit::table::{
-    EpochQuery, Layout, Literals, NormalForm, Rows, Table, TableColumn, TableSettings, TestRow,
-    Version, quoted,
+    IntegerRows, Literals, NormalForm, Rows, Table, TableColumn, TableSettings, TestRow, Version,
 };
 
 /// How long SQLite waits for another program that writes.
@@ -28,7 +27,6 @@ pub(super) struct Connection {
     settings: SqliteSettings,
     /// The file that was opened.
     file: Option<FileId>,
-    table: String,
     insert: Insert,
     /// A probe has shown that the disk accepts writes. A failure ends the connection, so the next probe writes again.
     is_writable: bool,
@@ -56,7 +54,6 @@ impl Connection {
             inner,
             file: file_id(&settings.path),
             settings: settings.clone(),
-            table: quoted(&settings.table.table),
             is_writable: false,
         })
     }
@@ -188,28 +185,14 @@ impl Connection {
         Ok(converter.literals(rows, |_, value| Ok(sql_literal(value))))
     }
 
-    pub(super) fn epochs(&self, query: &EpochQuery) -> Result<Vec<Vec<Option<i64>>>, Fault> {
-        self.integers(&query.sql(&self.table))
-    }
-
     /// The rows of the query. A value that is no integer counts as NULL.
-    pub(super) fn integers(&self, sql: &str) -> Result<Vec<Vec<Option<i64>>>, Fault> {
+    pub(super) fn integers(&self, sql: &str) -> Result<IntegerRows, Fault> {
         let mut statement = self.inner.prepare(sql).map_err(fault_of)?;
         let columns = statement.column_count();
         let rows = statement.query_map([], |row| {
             Ok((0..columns).map(|column| row.get(column).ok()).collect())
         });
         rows.and_then(Iterator::collect).map_err(fault_of)
-    }
-
-    /// How many messages have rows that match the condition.
-    pub(super) fn count(&mut self, condition: &str) -> Result<u64, Fault> {
-        let sql = Layout::new(&self.settings.table).count_messages(&self.table, condition);
-        let count: i64 = self
-            .inner
-            .query_row(&sql, [], |row| row.get(0))
-            .map_err(fault_of)?;
-        Ok(count.unsigned_abs())
     }
 
     /// Checks that the file is in place. The first probe of a connection also writes the version number of the file once more, to see

@@ -4,6 +4,7 @@ mod connection;
 mod error;
 mod fill;
 mod insert;
+mod inspection;
 mod read_back;
 mod settings;
 mod shorthand;
@@ -19,7 +20,7 @@ use self::connection::{Connection, Stored};
 use crate::delivery::BoxFuture;
 use crate::disposition::Fault;
 use crate::sinks::kit::driver::Call;
-use crate::sinks::kit::table::{Database, EpochQuery, Literals, Rows, TestRow, Version, quoted};
+use crate::sinks::kit::table::{Database, IntegerRows, Literals, Rows, TestRow, Version, quoted};
 
 /// The database file. One thread uses it at a time.
 struct Sqlite {
@@ -33,11 +34,10 @@ impl Sqlite {
     /// Opens the file, and creates the table if jetsink knows its columns.
     async fn open(settings: SqliteSettings) -> Result<Self, Fault> {
         let database = Self {
-            is_new: settings.create()?,
+            is_new: inspection::prepare(settings.clone()).await?,
             settings,
             connection: Arc::default(),
         };
-        database.settings.add_columns()?;
         database.probe().await?;
         Ok(database)
     }
@@ -113,11 +113,7 @@ impl Database for Sqlite {
         )
     }
 
-    fn epochs(&self, query: EpochQuery) -> BoxFuture<'_, Result<Vec<Vec<Option<i64>>>, Fault>> {
-        self.run(move |connection| connection.epochs(&query))
-    }
-
-    fn select_integers(&self, sql: String) -> BoxFuture<'_, Result<Vec<Vec<Option<i64>>>, Fault>> {
+    fn select_integers(&self, sql: String) -> BoxFuture<'_, Result<IntegerRows, Fault>> {
         self.run(move |connection| connection.integers(&sql))
     }
 
@@ -128,10 +124,6 @@ impl Database for Sqlite {
     fn literals<'a>(&'a self, rows: &'a Arc<Rows>) -> BoxFuture<'a, Result<Literals, Fault>> {
         let rows = Arc::clone(rows);
         self.run(move |connection| connection.literals(&rows))
-    }
-
-    fn count(&self, condition: String) -> BoxFuture<'_, Result<u64, Fault>> {
-        self.run(move |connection| connection.count(&condition))
     }
 
     fn probe(&self) -> BoxFuture<'_, Result<(), Fault>> {

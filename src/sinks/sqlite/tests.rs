@@ -250,13 +250,15 @@ async fn no_new_file_begins_beside_the_log_of_an_old_one() {
     std::fs::rename(place("orders.db"), place("moved.db")).unwrap();
     drop(sink);
     std::fs::rename(place("kept"), place("orders.db-wal")).unwrap();
-    let why = settings.create().unwrap_err();
+    let why = super::inspection::prepare(settings.clone())
+        .await
+        .unwrap_err();
     assert!(
         why.detail().contains("orders.db-wal has rows of it"),
         "{why:?}"
     );
     std::fs::rename(place("orders.db-wal"), place("moved.db-wal")).unwrap();
-    settings.create().unwrap();
+    super::inspection::prepare(settings).await.unwrap();
 }
 
 /// A table whose trigger fails with an error that jetsink does not know, and another program that locks the file.

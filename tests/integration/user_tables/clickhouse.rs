@@ -229,3 +229,17 @@ async fn check_names_a_view_that_cannot_be_tried() {
     )
     .await;
 }
+
+#[tokio::test]
+async fn an_insert_waits_for_the_disk_whatever_the_table_and_the_url_say() {
+    let server = Clickhouse::start().await;
+    let table = format!(
+        "CREATE TABLE t (id Int32, waits Bool DEFAULT getSetting('wait_for_async_insert'), \
+         {COLUMNS}) ENGINE = MergeTree ORDER BY id SETTINGS async_insert = 1"
+    );
+    server.sql(&table).await;
+    let url = format!("{}/?wait_for_async_insert=0", server.url());
+    let sink = open(&settings(&url, "t", "")).await;
+    assert_eq!(write(&*sink, 1, &[r#"{"id":7}"#]).await, []);
+    assert_eq!(server.sql("SELECT id, waits FROM t").await, ["7\ttrue"]);
+}

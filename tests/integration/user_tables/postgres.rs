@@ -6,6 +6,7 @@ use jetsink::testing::conformance::write_now;
 use tokio::net::TcpListener;
 
 use super::{assert_refused, finding, findings, open, order, write};
+use crate::harness::postgres::connect;
 use crate::harness::{Daemon, Postgres, Rig};
 
 const COLUMNS: &str = "stream text, stream_sequence bigint, timestamp timestamptz";
@@ -342,5 +343,57 @@ async fn a_changed_type_applies_to_the_next_batch_and_a_new_column_gets_its_sql(
             .sql("SELECT extract(epoch FROM at)::float FROM t WHERE at IS NOT NULL")
             .await,
         ["1.5"]
+    );
+}
+
+#[tokio::test]
+async fn check_names_the_lock_of_a_migration() {
+    let server = Postgres::start().await;
+    let settings = settings(&server.url(), "orders", "");
+    drop(open(&settings).await);
+    let migration = connect(server.port()).await.unwrap();
+    migration.batch_execute("BEGIN; LOCK orders").await.unwrap();
+    finding(&settings, "another session holds a lock").await;
+}
+
+#[tokio::test]
+async fn a_wraparound_is_an_outage_and_a_row_that_is_too_large_is_refused() {
+    let server = Postgres::start().await;
+    let columns = "columns.note = { from = 'payload.note', type = 'text' }";
+    let sink = open(&settings(&server.url(), "orders", columns)).await;
+    server.sql("CREATE INDEX ON orders (note)").await;
+    let note: String = (0..10_000).map(|number| number.to_string()).collect();
+    let large = format!(r#"{{"note":"{note}"}}"#);
+    let rig = Rig::start().await;
+    for body in ["{}", large.as_str()].repeat(5) {
+        rig.client.publish("src.a", body).await;
+    }
+    let mut pipeline = rig.settings_with_usual_limits();
+    pipeline
+        .unset("sink")
+        .set("sink.type", "postgres")
+        .set("sink.postgres.url", server.url())
+        .set("sink.postgres.table", "orders")
+        .set("sink.postgres.columns.note", "payload.note");
+    let daemon = Daemon::start(&pipeline, &[]);
+    rig.drained().await;
+    daemon.stop().await;
+    assert_eq!(rig.dead_letters().await, [2, 4, 6, 8, 10]);
+
+    // Makes another database look two billion transactions old. The lock keeps autovacuum out of it.
+    let url = format!("{}?dbname=template1", server.url());
+    let (other, connection) = tokio_postgres::connect(&url, tokio_postgres::NoTls)
+        .await
+        .unwrap();
+    tokio::spawn(connection);
+    other.batch_execute("BEGIN; LOCK pg_class").await.unwrap();
+    let age = "UPDATE pg_database SET datfrozenxid = (txid_current() + 2148000000)::text::xid \
+               WHERE datname = 'template1'";
+    server.sql(age).await;
+    server.sql("VACUUM FREEZE").await;
+    let failed = write_now(&*sink, vec![order(11, b"{}")]).await;
+    assert!(
+        matches!(&failed[..], [(11, Fault::SinkDown { detail })] if detail.contains("wraparound")),
+        "{failed:?}"
     );
 }

@@ -23,6 +23,7 @@ mod existing;
 mod fill;
 mod history;
 mod layout;
+pub(in crate::sinks) mod lifecycle;
 #[cfg(any(feature = "mysql", feature = "postgres"))]
 pub(in crate::sinks) mod locks;
 mod mapping;
@@ -52,11 +53,10 @@ pub use settings::TableSettings;
 
 pub(in crate::sinks) use column_type::{ColumnType, DurationKind, Elements, IntegerRange};
 pub(in crate::sinks) use convert::time::{TimeLimits, TimeReader};
-pub(in crate::sinks) use convert::{Converter, Repertoire, TextRules, Value};
+pub(in crate::sinks) use convert::{Converter, Repertoire, TextRules, Value, WarnedColumns};
 #[cfg(feature = "object_store")]
 pub(in crate::sinks) use declared::{DeclaredColumn, ValueBuffer, ValueReader};
 pub(in crate::sinks) use deletes::Replacement;
-pub(in crate::sinks) use epochs::EpochQuery;
 pub(in crate::sinks) use existing::{Table, TableColumn};
 pub(in crate::sinks) use fill::{Update, Updater};
 pub(in crate::sinks) use layout::{ITEM_INDEX, Layout};
@@ -67,7 +67,7 @@ pub(in crate::sinks) use requirements::{Missing, nullable_warning};
 pub(in crate::sinks) use row_key::TimePrecision;
 pub(in crate::sinks) use rows::{Field, Rows};
 pub(in crate::sinks) use search::Search;
-pub(in crate::sinks) use sink::{Database, TableSink, TestRow};
+pub(in crate::sinks) use sink::{Database, IntegerRows, TableSink, TestRow};
 pub(in crate::sinks) use sql::{Dialect, Syntax, list, literal, qualified, quoted};
 pub(in crate::sinks) use sql_settings::SqlSettings;
 pub(in crate::sinks) use version::Version;

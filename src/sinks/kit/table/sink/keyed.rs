@@ -164,7 +164,9 @@ impl<D: Database> TableSink<D> {
 
     async fn scan(&self, database: &D) -> Result<Vec<Epoch>, Fault> {
         let query = EpochQuery::new(&self.layout, &self.source.stream, D::microseconds);
-        let rows = database.epochs(query).await?;
+        let rows = database
+            .select_positions(query.sql(&database.table()))
+            .await?;
         Ok(rows.iter().filter_map(|row| Epoch::read(row)).collect())
     }
 

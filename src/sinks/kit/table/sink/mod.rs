@@ -16,7 +16,6 @@ use tokio::time::timeout;
 
 use self::batch::BatchWriter;
 use self::items::ItemTables;
-use super::epochs::EpochQuery;
 use super::history::History;
 use super::layout::{Layout, Scope};
 use super::parents::{Literals, Newest};
@@ -34,6 +33,9 @@ use crate::disposition::{Destination, Fault, Refusal};
 use crate::message::envelope::{Identity, SourceNames};
 use crate::message::record::{PayloadMode, Record};
 use crate::sinks::kit::driver::{self, Call};
+
+/// The result of a query. `None` is NULL, or a value that is no integer.
+pub(in crate::sinks) type IntegerRows = Vec<Vec<Option<i64>>>;
 
 /// What became of a test row, which is a copy of a stored row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -95,11 +97,13 @@ pub(in crate::sinks) trait Database: Send + Sync {
     /// The SQL for the time that this SQL gives, as an integer of microseconds since 1970.
     fn microseconds(time: &str) -> String;
 
-    /// The rows of this query. `None` is NULL.
-    fn epochs(&self, query: EpochQuery) -> BoxFuture<'_, Result<Vec<Vec<Option<i64>>>, Fault>>;
+    /// The rows of a query that contains no value of a message, so the server may log it.
+    fn select_positions(&self, sql: String) -> BoxFuture<'_, Result<IntegerRows, Fault>> {
+        self.select_integers(sql)
+    }
 
-    /// The rows of a query that contains values of messages. `None` is NULL.
-    fn select_integers(&self, sql: String) -> BoxFuture<'_, Result<Vec<Vec<Option<i64>>>, Fault>>;
+    /// The rows of a query that contains values of messages.
+    fn select_integers(&self, sql: String) -> BoxFuture<'_, Result<IntegerRows, Fault>>;
 
     /// Runs statements that change the table. They are as durable as rows when this returns.
     fn change(&self, sql: String) -> BoxFuture<'_, Result<(), Fault>>;
@@ -118,9 +122,6 @@ pub(in crate::sinks) trait Database: Send + Sync {
     fn end_items(layout: &Layout, table: &str, parents: &[Newest], deleted: &str) -> String {
         layout.end_items_by_update(table, parents, deleted)
     }
-
-    /// How many messages have rows that match the SQL condition.
-    fn count(&self, condition: String) -> BoxFuture<'_, Result<u64, Fault>>;
 
     /// Checks that the table is there and that jetsink can write.
     fn probe(&self) -> BoxFuture<'_, Result<(), Fault>>;
@@ -365,7 +366,11 @@ impl<D: Database> Sink for TableSink<D> {
                     stored_at: stored_at.clone(),
                 };
                 let condition = self.layout.condition(&scope, D::time);
-                count += table.versions().count(condition).await.ok()?;
+                let database = table.versions();
+                let layout = self.layout.parents.as_deref().unwrap_or(&self.layout);
+                let sql = layout.count_messages(&database.table(), &condition);
+                let rows = database.select_positions(sql).await.ok()?;
+                count += rows.into_iter().flatten().flatten().next()?.unsigned_abs();
             }
             Some(count)
         })

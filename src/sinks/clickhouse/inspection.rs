@@ -1,0 +1,106 @@
+//! The statements that inspect and prepare a table.
+
+use super::ClickhouseSettings;
+use super::error::Failure;
+use super::schema::{Schema, create, dialect};
+use super::session::Server;
+use super::views::Views;
+use crate::diagnostics::Finding;
+use crate::disposition::Fault;
+use crate::sinks::kit::table::lifecycle::Inspect;
+use crate::sinks::kit::table::{Dialect, Layout, Table, TableSettings};
+use crate::sinks::kit::url::UrlSettings as _;
+
+const SYNCS_BY_DEFAULT: &str =
+    "SELECT value FROM system.merge_tree_settings WHERE name = 'fsync_after_insert'";
+
+/// The table of the settings, as the server has it now.
+pub(super) struct Inspection<'a> {
+    settings: &'a ClickhouseSettings,
+    server: &'a Server,
+    pub(super) schema: Schema,
+}
+
+impl<'a> Inspection<'a> {
+    pub(super) fn new(settings: &'a ClickhouseSettings, server: &'a Server) -> Self {
+        Self {
+            settings,
+            server,
+            schema: Schema::default(),
+        }
+    }
+
+    pub(super) async fn views(&self) -> Result<Views, Fault> {
+        self.or_down(Views::read(self.server, &self.schema).await)
+    }
+
+    async fn run(&self, sql: &str) -> Result<String, Fault> {
+        self.or_down(self.server.ask(sql.to_owned()).await)
+    }
+
+    fn or_down<T>(&self, result: Result<T, Failure>) -> Result<T, Fault> {
+        result.map_err(|failure| self.settings.cannot_use(failure.detail()))
+    }
+}
+
+impl Inspect for Inspection<'_> {
+    fn settings(&self) -> &TableSettings {
+        &self.settings.table
+    }
+
+    fn dialect(&self) -> Dialect<'static> {
+        dialect("", "")
+    }
+
+    fn location(&self) -> String {
+        self.settings.shown_url()
+    }
+
+    fn table(&self) -> Option<&Table> {
+        self.schema.table.as_ref()
+    }
+
+    fn table_mut(&mut self) -> Option<&mut Table> {
+        self.schema.table.as_mut()
+    }
+
+    async fn read(&mut self) -> Result<(), Fault> {
+        let table = &self.settings.table;
+        let schema = Schema::read(self.server, &table.table, &Layout::new(table)).await;
+        self.schema = self.or_down(schema)?;
+        Ok(())
+    }
+
+    async fn create(&mut self) -> Result<(), Fault> {
+        let sql = create(&self.settings.table.table, &self.layout(), None);
+        self.alter(&sql).await
+    }
+
+    async fn alter(&mut self, sql: &str) -> Result<(), Fault> {
+        self.run(sql).await.map(drop)
+    }
+
+    async fn is_true(&mut self, sql: &str) -> Result<bool, Fault> {
+        Ok(self.run(sql).await?.trim() != "0")
+    }
+
+    fn missing(&self) -> Option<Finding> {
+        self.schema
+            .missing(&self.settings.table.table, &self.layout())
+    }
+
+    async fn warnings(&mut self) -> Result<Vec<Finding>, Fault> {
+        // The remedy for what is missing can be a new table.
+        if self.missing().is_some() {
+            return Ok(Vec::new());
+        }
+        // The user may lack the privilege for this query.
+        let syncs = self
+            .run(SYNCS_BY_DEFAULT)
+            .await
+            .is_ok_and(|value| value.trim() == "1");
+        let mut warnings = Vec::from_iter(self.schema.warning(&self.settings.table.table, syncs));
+        warnings.extend(self.views().await?.warnings);
+        Ok(warnings)
+    }
+}

@@ -1,0 +1,188 @@
+//! The steps that inspect a table for a check, and prepare it for writing, in every SQL database.
+
+use std::time::Duration;
+
+use tokio::time::timeout;
+
+use super::{Dialect, Layout, Table, TableSettings, qualified};
+use crate::diagnostics::Finding;
+use crate::disposition::Fault;
+use crate::jetstream::preflight::DestinationHistory;
+use crate::sinks::DestinationCheck;
+
+/// For all statements that inspect or prepare one table. It does not include connecting, which can
+/// take a timeout for each of several hosts.
+const TIMEOUT: Duration = Duration::from_secs(20);
+
+/// A connection, and what it has last read about one table.
+pub(in crate::sinks) trait Inspect: Send {
+    fn settings(&self) -> &TableSettings;
+
+    fn dialect(&self) -> Dialect<'static>;
+
+    /// The URL or the path of the database, without secrets.
+    fn location(&self) -> String;
+
+    /// The name of the table in SQL.
+    fn name(&self) -> String {
+        qualified(&self.settings().table)
+    }
+
+    /// A statement as an operator's client needs it.
+    fn for_operator(sql: String) -> String {
+        sql
+    }
+
+    /// Reads the table from the catalog.
+    fn read(&mut self) -> impl Future<Output = Result<(), Fault>> + Send;
+
+    /// `None` if the table does not exist.
+    fn table(&self) -> Option<&Table>;
+
+    fn table_mut(&mut self) -> Option<&mut Table>;
+
+    /// The columns that jetsink writes into this table.
+    fn layout(&self) -> Layout {
+        Layout::new(self.settings()).for_table(self.table())
+    }
+
+    /// Whether the table does not exist, and jetsink can create it.
+    fn can_create(&self) -> bool {
+        self.table().is_none() && self.layout().is_creatable()
+    }
+
+    fn create(&mut self) -> impl Future<Output = Result<(), Fault>> + Send;
+
+    /// Runs a statement that changes the table.
+    fn alter(&mut self, sql: &str) -> impl Future<Output = Result<(), Fault>> + Send;
+
+    /// Whether a query gives true, or a number other than 0.
+    fn is_true(&mut self, sql: &str) -> impl Future<Output = Result<bool, Fault>> + Send;
+
+    /// What keeps jetsink from writing.
+    fn missing(&self) -> Option<Finding>;
+
+    /// Tries the privileges that the catalog does not show.
+    fn check_access(&mut self) -> impl Future<Output = Result<(), Fault>> + Send {
+        std::future::ready(Ok(()))
+    }
+
+    /// What can lose, double or refuse rows in this kind of database, although jetsink can write.
+    fn warnings(&mut self) -> impl Future<Output = Result<Vec<Finding>, Fault>> + Send;
+}
+
+/// Compares the table with the settings, and changes nothing.
+pub(in crate::sinks) async fn inspect(
+    database: &mut impl Inspect,
+    stream: &str,
+) -> Result<DestinationCheck, Fault> {
+    in_time(database.location(), compare(database, stream)).await
+}
+
+/// Reads the table, and fails unless jetsink can write to it. With `may_change`, it first creates
+/// the table or adds columns. Returns whether it has created the table.
+pub(in crate::sinks) async fn prepare(
+    database: &mut impl Inspect,
+    may_change: bool,
+) -> Result<bool, Fault> {
+    in_time(database.location(), async {
+        database.read().await?;
+        let is_new = may_change && create(database).await?;
+        if may_change {
+            add_columns(database).await?;
+        }
+        if let Some(missing) = database.missing() {
+            return Err(Fault::sink_down(missing.text()));
+        }
+        database.check_access().await?;
+        Ok(is_new)
+    })
+    .await
+}
+
+/// Gives a step the deadline after which the database at this location counts as down.
+pub(in crate::sinks) fn in_time<T>(
+    location: String,
+    step: impl Future<Output = Result<T, Fault>> + Send,
+) -> impl Future<Output = Result<T, Fault>> + Send {
+    let step = Box::pin(step);
+    async move {
+        timeout(TIMEOUT, step).await.unwrap_or_else(|_| {
+            Err(Fault::sink_down(format!(
+                "cannot use {location}: no response within {TIMEOUT:?}"
+            )))
+        })
+    }
+}
+
+async fn compare<D: Inspect>(database: &mut D, stream: &str) -> Result<DestinationCheck, Fault> {
+    let for_operator = |finding: Finding| Finding {
+        remedy: D::for_operator(finding.remedy),
+        ..finding
+    };
+    database.read().await?;
+    let name = database.name();
+    let dialect = database.dialect();
+    let settings = database.settings().clone();
+    let added = dialect.foresee_additions(&name, database.table_mut(), &settings);
+    let layout = database.layout();
+    let mut check = DestinationCheck {
+        findings: database.warnings().await?,
+        past: DestinationHistory::New {
+            empty_directory: None,
+        },
+        ..DestinationCheck::default()
+    };
+    let deletes = dialect.delete_findings(&name, database.table(), &layout);
+    check.findings.extend(deletes.into_iter().map(for_operator));
+    dialect.review(&name, database.table(), &settings, &mut check);
+    if database.can_create() {
+        check.to_be_created.push(settings.in_words());
+        return Ok(check);
+    }
+    if let Some(missing) = database.missing() {
+        check.findings.push(missing);
+        return Ok(check);
+    }
+    // Its statements name every column, so they all must exist.
+    if added.is_empty() {
+        database.check_access().await?;
+    }
+    check.findings.extend(added);
+    for spelling in dialect.spelling_checks(&name, database.table(), &layout) {
+        if database.is_true(&spelling.query).await.unwrap_or(false) {
+            check.findings.push(for_operator(spelling.finding));
+        }
+    }
+    if database.is_true(&layout.has_rows(&name, stream)).await? {
+        check.past = DestinationHistory::Unknown;
+    }
+    Ok(check)
+}
+
+/// Returns whether this call has created the table.
+async fn create(database: &mut impl Inspect) -> Result<bool, Fault> {
+    if !database.can_create() {
+        return Ok(false);
+    }
+    let created = database.create().await;
+    database.read().await?;
+    match created {
+        Ok(()) => Ok(true),
+        // Another daemon was faster.
+        Err(_) if database.table().is_some() => Ok(false),
+        Err(fault) => Err(fault),
+    }
+}
+
+async fn add_columns<D: Inspect>(database: &mut D) -> Result<(), Fault> {
+    let dialect = database.dialect();
+    let additions = dialect.additions(&database.name(), database.table(), database.settings());
+    for mut addition in additions {
+        addition.sql = D::for_operator(addition.sql);
+        let added = database.alter(&addition.sql).await;
+        database.read().await?;
+        addition.conclude(added, database.table())?;
+    }
+    Ok(())
+}

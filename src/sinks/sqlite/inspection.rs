@@ -1,0 +1,147 @@
+//! The statements that inspect and prepare a table. They block, so they run on another thread.
+
+use rusqlite::{Connection, OpenFlags, TransactionBehavior};
+use tokio::runtime::Handle;
+
+use super::connection::{check_log, connect, read_table};
+use super::error::cannot_use;
+use super::settings::{DIALECT, SqliteSettings};
+use crate::diagnostics::{Code, Finding};
+use crate::disposition::Fault;
+use crate::sinks::DestinationCheck;
+use crate::sinks::kit::table::lifecycle::{self, Inspect};
+use crate::sinks::kit::table::{Dialect, Table, TableSettings, nullable_warning, quoted};
+
+/// Looks at the file without changing it.
+pub(super) async fn inspect(
+    settings: SqliteSettings,
+    stream: String,
+) -> Result<DestinationCheck, Fault> {
+    on_blocking_thread(settings.path.display().to_string(), async move {
+        let connection = if settings.path.exists() {
+            connect(&settings, OpenFlags::SQLITE_OPEN_READ_ONLY)
+        } else {
+            // An empty database stands for the file that jetsink will create.
+            Connection::open_in_memory()
+        };
+        lifecycle::inspect(&mut Inspection::new(&settings, connection)?, &stream).await
+    })
+    .await
+}
+
+/// Creates the file, and prepares its table. Returns whether it has created the table.
+pub(super) async fn prepare(settings: SqliteSettings) -> Result<bool, Fault> {
+    on_blocking_thread(settings.path.display().to_string(), async move {
+        check_log(&settings.path)?;
+        let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_CREATE;
+        let connection = connect(&settings, flags);
+        lifecycle::prepare(&mut Inspection::new(&settings, connection)?, true).await
+    })
+    .await
+}
+
+/// No timeout within the work could interrupt it, so the wait for its thread has the deadline.
+async fn on_blocking_thread<T: Send + 'static>(
+    path: String,
+    work: impl Future<Output = Result<T, Fault>> + Send + 'static,
+) -> Result<T, Fault> {
+    let thread = tokio::task::spawn_blocking(|| Handle::current().block_on(work));
+    let ended = |_| Fault::sink_down("the thread of the database has ended");
+    lifecycle::in_time(path, async { thread.await.map_err(ended)? }).await
+}
+
+/// The table of the settings, as the file has it now.
+struct Inspection<'a> {
+    settings: &'a SqliteSettings,
+    connection: Connection,
+    table: Option<Table>,
+}
+
+impl<'a> Inspection<'a> {
+    fn new(
+        settings: &'a SqliteSettings,
+        opened: rusqlite::Result<Connection>,
+    ) -> Result<Self, Fault> {
+        Ok(Self {
+            settings,
+            connection: opened.map_err(|error| cannot_use(settings, &error))?,
+            table: None,
+        })
+    }
+}
+
+impl Inspect for Inspection<'_> {
+    fn settings(&self) -> &TableSettings {
+        &self.settings.table
+    }
+
+    fn dialect(&self) -> Dialect<'static> {
+        DIALECT
+    }
+
+    fn location(&self) -> String {
+        self.settings.path.display().to_string()
+    }
+
+    fn table(&self) -> Option<&Table> {
+        self.table.as_ref()
+    }
+
+    fn table_mut(&mut self) -> Option<&mut Table> {
+        self.table.as_mut()
+    }
+
+    fn name(&self) -> String {
+        quoted(&self.settings.table.table)
+    }
+
+    async fn read(&mut self) -> Result<(), Fault> {
+        let table = read_table(&self.connection, &self.settings.table);
+        self.table = table.map_err(|error| cannot_use(self.settings, &error))?;
+        Ok(())
+    }
+
+    async fn create(&mut self) -> Result<(), Fault> {
+        let sql = DIALECT.create(&self.name(), &self.layout(), None);
+        self.alter(&sql).await
+    }
+
+    /// Takes the write lock first, since another partition or daemon may change the table too.
+    async fn alter(&mut self, sql: &str) -> Result<(), Fault> {
+        let transaction = self
+            .connection
+            .transaction_with_behavior(TransactionBehavior::Immediate);
+        let altered = transaction.and_then(|transaction| {
+            transaction.execute_batch(sql)?;
+            transaction.commit()
+        });
+        altered.map_err(|error| cannot_use(self.settings, &error))
+    }
+
+    async fn is_true(&mut self, sql: &str) -> Result<bool, Fault> {
+        let result = self.connection.query_row(sql, [], |row| row.get(0));
+        result.map_err(|error| cannot_use(self.settings, &error))
+    }
+
+    fn missing(&self) -> Option<Finding> {
+        self.settings.missing(self.table())
+    }
+
+    async fn warnings(&mut self) -> Result<Vec<Finding>, Fault> {
+        let mut warnings = Vec::new();
+        if let Some(folder) = self.settings.path.parent()
+            && !folder.as_os_str().is_empty()
+            && !folder.is_dir()
+        {
+            let seen = format!("the folder {} does not exist", folder.display());
+            warnings.push(Finding::warning(Code::SinkTable, seen, "create it"));
+        }
+        if let Some(table) = self.table()
+            && let Some(column) = table.nullable_in_index(&self.layout())
+        {
+            let remedy = "declare the column NOT NULL, or add a unique index without it".to_owned();
+            warnings.push(nullable_warning(&self.settings.table.table, column, remedy));
+        }
+        Ok(warnings)
+    }
+}
