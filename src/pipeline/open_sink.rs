@@ -5,7 +5,7 @@ use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
@@ -21,6 +21,9 @@ use crate::telemetry::Health;
 /// A partition's home must get the lock of a guest that has left before the next guest does.
 const LOCK_RETRY_OF_PARTITION: Duration = Duration::from_millis(250);
 
+/// After this time the log names a sink that is still opening.
+const SLOW_OPEN: Duration = Duration::from_secs(15);
+
 /// Why the sink is not open.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum OpenSinkError {
@@ -32,7 +35,8 @@ pub(crate) enum OpenSinkError {
     Stopped,
 }
 
-/// Opens the configured sink, with retries and growing delays.
+/// Opens the configured sink, with retries and growing delays. `stop` lets the current attempt
+/// finish; drop the future to interrupt it.
 pub(crate) async fn open_sink(
     settings: &Settings,
     health: &Health,
@@ -48,7 +52,7 @@ pub(crate) async fn open_sink(
     let mut failures = 0u32;
     let mut logged = String::new();
     loop {
-        let (reason, cause) = match sink.chosen().open(&source).await {
+        let (reason, cause) = match attempt(&sink, &source, health, failures == 0).await {
             Ok(sink) => {
                 health.clear(NotReady::SinkLocked);
                 health.clear(NotReady::SinkDown);
@@ -80,6 +84,30 @@ pub(crate) async fn open_sink(
             () = sleep(delay) => {}
             () = stop.cancelled() => return Err(OpenSinkError::Stopped),
         }
+    }
+}
+
+/// Has no deadline, since recovering files can take long. The sinks limit their own requests.
+async fn attempt(
+    sink: &SinkTable,
+    source: &Arc<SourceNames>,
+    health: &Health,
+    mut logs_delay: bool,
+) -> Result<Arc<dyn Sink>, OpenError> {
+    let mut opening = sink.chosen().open(source);
+    loop {
+        if let Ok(opened) = timeout(SLOW_OPEN, &mut opening).await {
+            return opened;
+        }
+        if std::mem::take(&mut logs_delay) {
+            let destination = sink.chosen().destination();
+            warn!(
+                "jetsink is still opening the {} sink, to write {destination}",
+                sink.name()
+            );
+        }
+        // A restart by a liveness probe would not help.
+        health.progress();
     }
 }
 

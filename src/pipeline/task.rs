@@ -90,7 +90,8 @@ impl Task {
         let rule_watch = Arc::new(RuleWatch::new(Arc::clone(&gate), health.clone()));
         timers.spawn(Arc::clone(&rule_watch).follow());
         let mut running = Box::pin(async {
-            let sink = match open_sink(&settings, &health, &stop).await {
+            let opening = stop.run_until_cancelled(open_sink(&settings, &health, &stop));
+            let sink = match opening.await.unwrap_or(Err(OpenSinkError::Stopped)) {
                 Ok(sink) => sink,
                 Err(OpenSinkError::Stopped) => return Ok(()),
                 Err(OpenSinkError::Refused(error)) => {

@@ -8,6 +8,7 @@ mod mqtt;
 mod mysql;
 mod nats;
 mod postgres;
+mod silent;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
