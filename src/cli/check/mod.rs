@@ -289,7 +289,11 @@ async fn at_server(settings: Settings, keys: Vec<String>) -> AtServer {
     let mut findings: Vec<_> = keys.into_iter().map(cannot_start).collect();
     let mut destination = check_destination(&settings).await;
     findings.append(&mut destination.findings);
-    let seen = Box::pin(look(settings, destination)).await;
+    let is_table_down = settings.sink.chosen().table_outline().is_some()
+        && findings
+            .iter()
+            .any(|finding| finding.code == Code::SinkDown);
+    let seen = Box::pin(look(settings, destination, is_table_down)).await;
     let mut result = seen.unwrap_or_else(|error| AtServer {
         error: Some(error),
         ..AtServer::default()
@@ -322,9 +326,23 @@ const fn cannot_start(seen: String) -> Finding {
     }
 }
 
+/// The daemon waits for its table, and then creates the durable if the table is empty.
+fn postpone_missing_durable(findings: &mut [Finding]) {
+    for finding in findings
+        .iter_mut()
+        .filter(|finding| finding.code == Code::DurableMissing)
+    {
+        finding.level = Level::Warning;
+        finding
+            .seen
+            .push_str("; the daemon decides when it can read the table");
+    }
+}
+
 async fn look(
     mut settings: Settings,
     destination: DestinationCheck,
+    is_table_down: bool,
 ) -> Result<AtServer, NatsError> {
     let connection = super::connect(&mut settings, "check", Arc::new(())).await?;
 
@@ -358,6 +376,13 @@ async fn look(
     facts.account = reader.account().await;
     facts.answers_once = reader.answers_once(&plan.stream).await;
     let mut findings = inspect(&plan, &facts);
+    let is_work_queue = facts
+        .stream
+        .found()
+        .is_some_and(|stream| stream.config.is_work_queue());
+    if is_table_down && plan.first_run_only && !is_work_queue {
+        postpone_missing_durable(&mut findings);
+    }
     findings.extend(Box::pin(repeated_by_new_durable(&connection, &settings, &plan.past)).await);
     // The first partition reports what concerns all.
     if let (Some(0), Some(count)) = (plan.partition, plan.partitions) {

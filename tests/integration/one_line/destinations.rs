@@ -124,3 +124,23 @@ async fn a_durable_is_named_by_its_destination_and_not_by_credentials() {
         }
     }
 }
+
+#[tokio::test]
+async fn check_refuses_no_new_durable_while_it_cannot_read_the_table() {
+    let (shell, postgres) = tokio::join!(Shell::new(ServerKind::New), Postgres::start());
+    shell.publish("orders.new", 1).await;
+    let url = postgres.url();
+    let (server, _) = url.rsplit_once('/').unwrap();
+    let line = format!(
+        "export JETSINK_CONSUMER__STREAM=ORDERS JETSINK_CONSUMER__DURABLE=new JETSINK_SINK__TYPE=postgres \
+         JETSINK_SINK__POSTGRES__URL={server}/absent JETSINK_SINK__POSTGRES__TABLE=orders; \
+         jetsink check --connect >&2"
+    );
+    let check = shell.run(&line).await;
+    assert_ended(&check, 2, "the daemon decides when it can read the table");
+    assert_ended(
+        &check,
+        2,
+        "the server says: database \"absent\" does not exist",
+    );
+}
