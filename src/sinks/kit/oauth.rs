@@ -96,7 +96,13 @@ pub(in crate::sinks) struct AccessToken {
     /// The value of the header `Authorization`.
     header: HeaderValue,
     /// `None`: the server did not say.
-    #[cfg_attr(not(feature = "kafka"), allow(dead_code))]
+    #[cfg_attr(
+        not(feature = "kafka"),
+        allow(
+            dead_code,
+            reason = "only a sink outside the default features uses this"
+        )
+    )]
     pub(in crate::sinks) expires_at: Option<Instant>,
 }
 
