@@ -156,12 +156,15 @@ impl BindingLoop<'_> {
         let ended = match bound {
             Some(Ok(bound)) => self.run_bound(bound).await,
             Some(Err(error)) => return BindingEnd::NotBound(error),
-            None => {
-                let reason = "jetsink is stopping: it first finishes the messages in memory";
-                self.runner.stop(reason).await
-            }
+            None => self.stop_unbound().await,
         };
         ended.map_or_else(BindingEnd::Ended, BindingEnd::Stopped)
+    }
+
+    /// Stops the runner gracefully while it has no binding.
+    async fn stop_unbound(&mut self) -> Result<Ended, RunError> {
+        let reason = "jetsink is stopping: it first finishes the messages in memory";
+        self.runner.stop(reason).await
     }
 
     /// At the first binding of a backfill, tells the runner where to end. Breaks if it has nothing
@@ -204,7 +207,12 @@ impl BindingLoop<'_> {
         // application.
         let reads_stream = !self.settings.consumer.watches();
         if reads_stream && !self.binder.was_bound() {
-            watch.read_before_first_pull(self.binder.sink()).await;
+            tokio::select! {
+                biased;
+                () = self.stop.cancelled() => return self.stop_unbound().await,
+                error = self.runner.work_unbound() => return Err(error),
+                () = watch.read_before_first_pull(self.binder.sink()) => {}
+            }
         }
         info!(
             stream = self.settings.consumer.stream,

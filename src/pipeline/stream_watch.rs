@@ -22,8 +22,8 @@ use crate::telemetry::{Health, Metrics, StreamLimit};
 /// meanwhile.
 const DENIED_RETRY_DELAY: Duration = Duration::from_secs(600);
 
-/// Timeout of the first request, before the first pull.
-const FIRST_READ_TIMEOUT: Duration = Duration::from_secs(2);
+/// Timeout of the lookups in the stream and the sink that rule out a false alarm at the start.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// After this time without a settlement the flow has paused.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
@@ -75,8 +75,14 @@ impl StreamWatch {
     /// Reads the durable at the start, before anything is pulled: only then it is still where the
     /// last run left it.
     pub(super) async fn read_before_first_pull(&mut self, sink: &dyn Sink) {
-        let Ok(Ok(snapshot)) = timeout(2 * FIRST_READ_TIMEOUT, self.read()).await else {
-            return;
+        let snapshot = match self.read().await {
+            Ok(snapshot) => snapshot,
+            // The regular read reports a missing permission.
+            Err(ApiError::Denied(_)) => return,
+            Err(error) => {
+                warn!(%error, "jetsink cannot check whether the stream removed unread messages while no daemon ran");
+                return;
+            }
         };
         let removed_unread = snapshot.durable.delivered.stream_seq + 1
             ..=snapshot.stream.state.first_seq.saturating_sub(1);
@@ -92,7 +98,7 @@ impl StreamWatch {
             let first = *removed_unread.start();
             let last = *removed_unread.end();
             let response = timeout(
-                FIRST_READ_TIMEOUT,
+                LOOKUP_TIMEOUT,
                 sink.count_remembered(removed_unread, stored_at),
             )
             .await;
@@ -184,11 +190,8 @@ impl StreamWatch {
             .await?;
         snapshot.unstored = self.unstored.sequences();
         if self.watch.last().is_none() && needs_next_message(&snapshot) {
-            let response = timeout(
-                FIRST_READ_TIMEOUT,
-                self.bound.next_message(&snapshot.durable),
-            )
-            .await;
+            let response =
+                timeout(LOOKUP_TIMEOUT, self.bound.next_message(&snapshot.durable)).await;
             snapshot.next_message = response.ok().and_then(Result::ok).flatten();
         }
         self.update_gauges(&snapshot.stream, &snapshot.durable);

@@ -5,7 +5,8 @@ use std::time::Duration;
 use serde_json::json;
 
 use crate::support::{
-    Daemon, Sandbox, ServerKind, Settings, ensure, eventually, holds_until, on_both, pace, small,
+    Daemon, Jetsink, Proxy, Sandbox, ServerKind, Settings, ensure, eventually, holds_until,
+    on_both, pace, small,
 };
 
 fn settings(sandbox: &Sandbox, stream: &str) -> Settings {
@@ -254,6 +255,35 @@ async fn messages_that_a_limit_removed_while_no_daemon_was_there_are_said() {
         daemon.stop().await;
     })
     .await;
+}
+
+#[tokio::test]
+async fn a_slow_server_does_not_hide_a_loss_before_the_start() {
+    let sandbox = Sandbox::start(ServerKind::New).await;
+    sandbox.stream("R", json!({ "max_msgs": 50 })).await;
+    sandbox.durable("R", "w", json!({})).await;
+    let mut settings = settings(&sandbox, "R");
+    sandbox.client.publish_many("r.x", small(10)).await;
+    let run = Jetsink::line("run --until-end");
+    run.run_with(&settings).await.assert_success();
+    sandbox.client.has_no_open_pull("R", "w").await;
+    sandbox.client.publish_many("r.x", small(100)).await;
+
+    let proxy = Proxy::start(sandbox.server.port()).await;
+    proxy.slow_down(Duration::from_millis(700));
+    settings
+        .set("nats.servers", vec![proxy.url()])
+        .set("nats.connect_timeout", "30s")
+        .set("nats.request_timeout", "30s");
+    let daemon = Daemon::start(&settings, &[]);
+    daemon.logs("has bound the durable").await;
+    proxy.open();
+
+    let log = daemon.log_after_stop().await;
+    assert!(
+        log.contains("50 messages of stream R were removed"),
+        "{log}"
+    );
 }
 
 #[tokio::test]
