@@ -19,6 +19,8 @@ use crate::support::{
 /// The most memory for data, also with 100,000 dead letters.
 const PEAK_KIB: u64 = 24 << 10;
 const LARGE_LETTERS_PEAK_KIB: u64 = 208 << 10;
+const DEFAULT_COUNT: u64 = 2_000;
+/// The time limit of the long form, which `tests/soak.sh` runs alone and with a release build.
 const DURATION: Duration = Duration::from_secs(10);
 
 async fn fill(rig: &Rig, numbers: RangeInclusive<u64>) {
@@ -83,7 +85,7 @@ async fn measured(rig: &Rig, words: &[&str]) -> (usize, Duration, u64) {
 
 #[tokio::test]
 async fn many_letters_take_little_memory_and_time() {
-    let count = number_from_env("JETSINK_DLQ_LETTERS", 2_000_u64);
+    let count = number_from_env("JETSINK_DLQ_LETTERS", DEFAULT_COUNT);
     let rig = Rig::start().await;
     fill(&rig, 1..=count).await;
     let third = usize::try_from(count / 3).unwrap();
@@ -102,7 +104,7 @@ async fn many_letters_take_little_memory_and_time() {
         assert!(lines.abs_diff(expected) <= 1, "{words:?}: {lines} lines");
         assert!(peak < PEAK_KIB, "{words:?}: {peak} KiB");
         assert!(
-            took < DURATION || cfg!(debug_assertions),
+            took < DURATION || count == DEFAULT_COUNT,
             "{words:?}: {took:?}"
         );
     }
