@@ -8,15 +8,13 @@ use tokio::time::Instant;
 
 use crate::cluster::Setup;
 use crate::outcome;
-use crate::support::{Daemon, ensure, eventually_promptly, stays};
+use crate::support::{Daemon, ensure, eventually, eventually_promptly, stays};
 
-/// Readiness must report a problem within this time.
-const TOLD: Duration = Duration::from_secs(10);
-/// How long the two nodes stay away after that.
-const AWAY: Duration = Duration::from_secs(4);
+/// The shortest outage. A leader needs ten seconds or more to notice the loss of its followers.
+const OUTAGE: Duration = Duration::from_secs(14);
 
 /// Checks that everything is settled and that each daemon still runs and is ready. Returns their logs.
-async fn ends_well(setup: Setup, daemons: [Daemon; 2], directories: &[&Path]) -> String {
+async fn stop_and_verify(setup: Setup, daemons: [Daemon; 2], directories: &[&Path]) -> String {
     let (client, _cluster, _folder, ledger, report) = setup.quiet().await;
     let mut logs = String::new();
     for mut daemon in daemons {
@@ -34,7 +32,7 @@ async fn ends_well(setup: Setup, daemons: [Daemon; 2], directories: &[&Path]) ->
 }
 
 impl Setup {
-    async fn replicas_are_current(&self) {
+    async fn wait_for_replicas(&self) {
         for stream in ["SRC", "DLQ"] {
             self.client.all_replicas_current(stream).await;
         }
@@ -62,12 +60,12 @@ async fn every_node_is_upgraded_in_lame_duck_mode_and_no_daemon_restarts() {
         );
         setup.recovers(&what, &directories).await;
         setup.cluster.nodes[number].restart().await;
-        setup.replicas_are_current().await;
+        setup.wait_for_replicas().await;
         setup
             .recovers(&format!("node {number} started again"), &directories)
             .await;
     }
-    let logs = ends_well(setup, daemons, &directories).await;
+    let logs = stop_and_verify(setup, daemons, &directories).await;
     let errors = logs
         .lines()
         .filter(|line| line.contains(" ERROR "))
@@ -79,17 +77,17 @@ async fn every_node_is_upgraded_in_lame_duck_mode_and_no_daemon_restarts() {
     );
 }
 
-/// The daemon reports in time that it is not ready, and why, and continues to report it until it works again.
-async fn tells_and_goes_on(daemon: &mut Daemon, lost: Instant) {
+/// Checks that the daemon responds on `/readyz` for this long, and prints each change.
+async fn watch_readiness(daemon: &mut Daemon, duration: Duration) {
+    let began = Instant::now();
     let mut last = String::new();
-    // The daemon loses its connection and connects to another node. Only its reasons after [`TOLD`] count.
-    stays(TOLD, "the daemon answers /readyz", async || {
+    stays(duration, "the daemon responds on /readyz", async || {
         let body = daemon.readiness().await?.body;
         let reasons = body.replace('\n', "; ");
         if reasons != last {
             println!(
                 "{:6.1} s after the loss, daemon {}: {reasons}",
-                lost.elapsed().as_secs_f64(),
+                began.elapsed().as_secs_f64(),
                 daemon.id()
             );
             last = reasons;
@@ -97,37 +95,31 @@ async fn tells_and_goes_on(daemon: &mut Daemon, lost: Instant) {
         Ok(())
     })
     .await;
-    stays(
-        AWAY,
-        "not ready, with a reason, while there is no quorum",
-        async || {
-            let seen = daemon.readiness().await?;
-            ensure(
-                !seen.ready && !seen.body.trim().is_empty(),
-                format!("{seen:?}"),
-            )
-        },
-    )
-    .await;
 }
 
-/// Two of three nodes are killed, and later started again. One daemon can connect to every node, the other only to the third one.
-async fn survives_a_lost_quorum(leader_is_left: bool) {
-    let mut setup = Setup::start_good().await;
-    let (one, two) = (setup.directory("one"), setup.directory("two"));
-    let directories = [one.as_path(), two.as_path()];
+async fn ensure_not_ready(daemon: &mut Daemon) -> Result<(), String> {
+    let seen = daemon.readiness().await?;
+    ensure(
+        !seen.ready && !seen.body.trim().is_empty(),
+        format!("{seen:?}"),
+    )
+}
+
+/// Starts two daemons, and kills two of three nodes. One daemon can connect to every node, the
+/// other only to the survivor. Returns the daemons and the numbers of the killed nodes.
+async fn lose_quorum(setup: &mut Setup, leader_survives: bool) -> ([Daemon; 2], Vec<usize>) {
     let leader = setup.client.durable_leader().await;
     let count = setup.cluster.nodes.len();
-    let left = if leader_is_left {
+    let survivor = if leader_survives {
         leader
     } else {
         (leader + 1) % count
     };
     let urls = setup.cluster.urls();
-    let only = vec![urls[left].clone()];
+    let survivor_url = vec![urls[survivor].clone()];
     let mut daemons = [
-        Daemon::start(&setup.settings(urls, &one), &[]),
-        Daemon::start(&setup.settings(only, &two), &[]),
+        Daemon::start(&setup.settings(urls, &setup.directory("one")), &[]),
+        Daemon::start(&setup.settings(survivor_url, &setup.directory("two")), &[]),
     ];
     for daemon in &mut daemons {
         daemon.ready().await;
@@ -137,25 +129,36 @@ async fn survives_a_lost_quorum(leader_is_left: bool) {
         ensure(confirmed >= 200, format!("{confirmed} confirmed"))
     })
     .await;
-    let away = (0..count)
-        .filter(|number| *number != left)
-        .collect::<Vec<_>>();
-    for number in &away {
+    let killed: Vec<_> = (0..count).filter(|number| *number != survivor).collect();
+    for number in &killed {
         setup.cluster.nodes[*number].kill();
     }
-    let lost = Instant::now();
+    (daemons, killed)
+}
+
+async fn check_quorum_recovery(leader_survives: bool) {
+    let mut setup = Setup::start_good().await;
+    let (one, two) = (setup.directory("one"), setup.directory("two"));
+    let directories = [one.as_path(), two.as_path()];
+    let (mut daemons, killed) = lose_quorum(&mut setup, leader_survives).await;
     let [first, second] = &mut daemons;
     tokio::join!(
-        tells_and_goes_on(first, lost),
-        tells_and_goes_on(second, lost)
+        watch_readiness(first, OUTAGE),
+        watch_readiness(second, OUTAGE)
     );
-    for number in &away {
-        setup.cluster.nodes[*number].restart().await;
+    for daemon in &mut daemons {
+        eventually("the daemon is not ready, with a reason", async || {
+            ensure_not_ready(daemon).await
+        })
+        .await;
+    }
+    for number in killed {
+        setup.cluster.nodes[number].restart().await;
     }
     setup
         .recovers("two nodes started again", &directories)
         .await;
-    let logs = ends_well(setup, daemons, &directories).await;
+    let logs = stop_and_verify(setup, daemons, &directories).await;
     assert!(
         !logs.contains("is the sink slow"),
         "the logs blame the sink: {logs}"
@@ -163,11 +166,47 @@ async fn survives_a_lost_quorum(leader_is_left: bool) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lost_quorum_with_the_leader_left_is_told_and_costs_no_message() {
-    survives_a_lost_quorum(true).await;
+async fn a_lost_quorum_with_the_leader_left_is_reported_and_costs_no_message() {
+    check_quorum_recovery(true).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lost_quorum_without_the_leader_is_told_and_costs_no_message() {
-    survives_a_lost_quorum(false).await;
+async fn a_lost_quorum_without_the_leader_is_reported_and_costs_no_message() {
+    check_quorum_recovery(false).await;
+}
+
+mod timing {
+    use super::*;
+
+    /// Readiness must report a lost quorum within this time.
+    const DETECTION_LIMIT: Duration = Duration::from_secs(10);
+    /// How long readiness is checked after that.
+    const OBSERVATION: Duration = Duration::from_secs(4);
+
+    async fn check_readiness(daemon: &mut Daemon) {
+        // Earlier reasons do not count: the daemon can be connecting to another node.
+        watch_readiness(daemon, DETECTION_LIMIT).await;
+        stays(
+            OBSERVATION,
+            "the daemon is not ready, with a reason",
+            async || ensure_not_ready(daemon).await,
+        )
+        .await;
+    }
+
+    async fn check_detection_time(leader_survives: bool) {
+        let mut setup = Setup::start_good().await;
+        let ([mut first, mut second], _) = lose_quorum(&mut setup, leader_survives).await;
+        tokio::join!(check_readiness(&mut first), check_readiness(&mut second));
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_lost_quorum_with_the_leader_left_is_reported_within_ten_seconds() {
+        check_detection_time(true).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_lost_quorum_without_the_leader_is_reported_within_ten_seconds() {
+        check_detection_time(false).await;
+    }
 }
