@@ -11,9 +11,13 @@ use serde_json::Value;
 use super::{daemon, has_roles, publish, rig, settings, settled, status};
 use crate::support::{Daemon, Endpoint, ensure, eventually_promptly, holds_until, pace, records};
 
-/// How often the daemon has stepped in for a partition.
-fn steps_in(daemon: &Daemon) -> usize {
-    daemon.log().matches("steps in as a guest").count()
+/// A daemon renews its pin after a third of this time, so the pin outlasts a stall of four seconds.
+const PRIORITY_TIMEOUT: &str = "7s";
+
+/// How often the daemon has stepped in for a partition, or has given a partition back.
+fn role_changes(daemon: &Daemon) -> usize {
+    let log = daemon.log();
+    log.matches("steps in as a guest").count() + log.matches("gives way").count()
 }
 
 #[tokio::test]
@@ -22,7 +26,7 @@ async fn guests_run_the_partitions_of_a_missing_home_and_give_them_back() {
     let mut settings = settings(&rig, 4, 2);
     settings
         .set("delivery.strict", true)
-        .set("consumer.priority_timeout", "5s");
+        .set("consumer.priority_timeout", PRIORITY_TIMEOUT);
     let mut first = daemon(&settings, 0);
     first.ready().await;
     for durable in ["p-1", "p-3"] {
@@ -104,6 +108,7 @@ async fn a_home_whose_writes_fail_leaves_its_partition_to_the_guest() {
     let start = |number: u32, endpoint: &Endpoint| {
         let mut settings = settings(&rig, 2, 2);
         settings
+            .set("consumer.priority_timeout", PRIORITY_TIMEOUT)
             .unset("sink.file")
             .set("sink.type", "http")
             .set("sink.http.url", endpoint.url())
@@ -124,13 +129,13 @@ async fn a_home_whose_writes_fail_leaves_its_partition_to_the_guest() {
         expected.extend(publish(&rig, "{}").await);
     }
     failing.logs("this daemon tries again later").await;
-    let stepped_in = steps_in(&working);
+    let changes_before = role_changes(&working);
     holds_until(
         pace(Duration::from_secs(6)),
         "the guest keeps the partition",
         async || {
             expected.push(rig.client.publish("src.k1", "{}").await);
-            ensure(steps_in(&working) == stepped_in, working.log())
+            ensure(role_changes(&working) == changes_before, working.log())
         },
     )
     .await;
