@@ -18,6 +18,9 @@ use crate::traffic::Traffic;
 const PARTITION: Duration = Duration::from_secs(8);
 /// The pause between two messages.
 const PAUSE: Duration = Duration::from_millis(5);
+/// The ack wait of the test that counts duplicates. A stall of four seconds must neither hide the
+/// peak from [`InFlight`] nor cause redeliveries of its own.
+const LONG_ACK_WAIT_NANOS: u64 = 7_000_000_000;
 const BATCH: usize = 20;
 const BATCHES: usize = 4;
 
@@ -34,18 +37,19 @@ pub(crate) struct Setup {
 }
 
 impl Setup {
-    async fn start() -> Self {
-        Self::start_with(async |urls| Traffic::start(urls, PAUSE).await).await
+    async fn start(plan: RigPlan) -> Self {
+        Self::start_with(plan, async |urls| Traffic::start(urls, PAUSE).await).await
     }
 
-    /// The same, with traffic that contains only good messages.
+    /// Starts with a short ack wait, and traffic that contains only good messages.
     pub(crate) async fn start_good() -> Self {
-        Self::start_with(async |urls| Traffic::start_good(urls, PAUSE).await).await
+        let plan = RigPlan::redelivering();
+        Self::start_with(plan, async |urls| Traffic::start_good(urls, PAUSE).await).await
     }
 
-    async fn start_with(traffic: impl AsyncFnOnce(Vec<String>) -> Traffic) -> Self {
+    async fn start_with(plan: RigPlan, traffic: impl AsyncFnOnce(Vec<String>) -> Traffic) -> Self {
         let (cluster, client) = Cluster::start().await;
-        let plan = RigPlan::redelivering()
+        let plan = plan
             .source("num_replicas", 3)
             .dead_letters("num_replicas", 3);
         plan.make(&client).await;
@@ -200,7 +204,8 @@ impl Setup {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_leaders_daemons_and_the_network_fail_in_turn_and_nothing_is_lost() {
-    let mut setup = Setup::start().await;
+    let plan = RigPlan::unlimited_deliveries().durable("ack_wait", LONG_ACK_WAIT_NANOS);
+    let mut setup = Setup::start(plan).await;
     let (one, two) = (setup.directory("one"), setup.directory("two"));
     let directories = [one.as_path(), two.as_path()];
     let mut proxies = Vec::new();
@@ -262,7 +267,7 @@ async fn nodes_leaders_daemons_and_the_network_fail_in_turn_and_nothing_is_lost(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_daemons_with_one_directory_take_turns_and_store_each_message_once() {
-    let mut setup = Setup::start().await;
+    let mut setup = Setup::start(RigPlan::redelivering()).await;
     let shared = setup.directory("shared");
     let settings = setup.settings(setup.cluster.urls(), &shared);
     let mut active = Daemon::start(&settings, &[]);
