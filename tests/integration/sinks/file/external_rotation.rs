@@ -5,6 +5,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use rustix::process::Signal;
+
 use crate::support::{
     Daemon, Rig, RigPlan, Trace, ensure, eventually, number_from_env, sequences, small,
 };
@@ -163,30 +165,41 @@ async fn a_directory_without_its_disk_is_named_at_the_start() {
     }
 }
 
-/// logrotate truncates a segment (`copytruncate`) when the sink has written a batch and not yet synced it.
+/// logrotate truncates a segment (`copytruncate`) while the sink syncs a batch that it has written.
 #[tokio::test]
 async fn a_segment_that_is_truncated_costs_no_batch_that_is_being_written() {
     let rig = Rig::start().await;
-    // The truncation must come during the sync, also after a stall of the test.
-    let slow = Trace::injecting("fdatasync:delay_enter=3000000");
-    let mut daemon = Daemon::start_under(slow.launcher(), &rig.settings(), &[]);
-    daemon.ready().await;
+    let mut daemon = rig.daemon();
     rig.client.publish_many("src.a", small(5)).await;
     rig.drained().await;
+    daemon.kill();
+    rig.client.has_no_open_pull("SRC", "w").await;
     let open = with_ending(&rig.sink(), "open").pop().unwrap();
     let length = || fs::metadata(&open).unwrap().len();
     let before = length();
+
+    // The next daemon continues the segment, and stops before its sync of that file returns.
+    let trace = Trace::injecting("fdatasync:signal=STOP");
+    let mut launcher = trace.launcher().to_vec();
+    // With this option, strace injects no signal.
+    launcher.retain(|word| word != "--seccomp-bpf");
+    launcher.push(format!("--trace-path={}", open.display()));
+    let mut daemon = Daemon::start_under(&launcher, &rig.settings(), &[]);
+    daemon.ready().await;
     let under_way = rig.client.publish_many("src.a", small(5)).await;
-    eventually("the next batch is written", async || {
-        ensure(length() > before, "not yet")
+    eventually("the daemon stops at the sync", async || {
+        let calls = trace.calls().join("\n");
+        ensure(calls.contains("stopped by SIGSTOP"), calls)
     })
     .await;
+    assert!(length() > before, "the next batch is written");
     fs::File::options()
         .write(true)
         .open(&open)
         .unwrap()
         .set_len(0)
         .unwrap();
+    daemon.signal(Signal::CONT);
     rig.drained().await;
     let log = daemon.log();
     daemon.stop().await;
