@@ -6,7 +6,7 @@
 //! suspect of an earlier call, which is tried here because this call has witnesses.
 
 use std::borrow::Cow;
-use std::collections::{HashSet, VecDeque};
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -21,7 +21,7 @@ use super::session::Session;
 use super::suspects::MessageKey;
 use super::topic::Target;
 use crate::disposition::{Fault, Refusal};
-use crate::message::envelope::Envelope;
+use crate::message::envelope::{Envelope, Identity};
 use crate::sinks::kit::driver::Call;
 
 /// The most suspects that are tried before the next witness.
@@ -50,6 +50,8 @@ pub(super) struct Publishing<'a> {
     copies: VecDeque<usize>,
     /// The broker closed the connection because these topics are forbidden.
     forbidden_topics: HashSet<&'a str>,
+    /// The messages that this call has proven to close the connection.
+    culprits: HashMap<Identity, Refusal>,
     hang_ups_in_a_row: usize,
     throttled_in_a_row: usize,
     field_results: FieldResults,
@@ -124,6 +126,7 @@ impl<'a> Publishing<'a> {
             set_aside: VecDeque::new(),
             copies: (first_copy..first_copy + copies.len()).collect(),
             forbidden_topics: HashSet::new(),
+            culprits: HashMap::new(),
             hang_ups_in_a_row: 0,
             throttled_in_a_row: 0,
             field_results,
@@ -137,6 +140,10 @@ impl<'a> Publishing<'a> {
         self.fill_queues();
         let sent = self.send_all().await;
         for (index, error) in std::mem::take(&mut self.set_aside) {
+            if let Some(refusal) = self.shared_refusal(index) {
+                self.report(index, Err(Fault::Refused(refusal)));
+                continue;
+            }
             if let Some(message) = self.message(index) {
                 self.session.copies.keep(
                     message.key,
@@ -243,6 +250,10 @@ impl<'a> Publishing<'a> {
 
     /// Sends a suspect alone on a fresh connection.
     async fn try_suspect(&mut self, index: usize) -> Result<(), Fault> {
+        if let Some(refusal) = self.shared_refusal(index) {
+            self.report(index, Err(Fault::Refused(refusal)));
+            return Ok(());
+        }
         if let Some(link) = self.session.take_link()? {
             link.disconnect().await;
         }
@@ -250,6 +261,13 @@ impl<'a> Publishing<'a> {
         let result = self.send_alone(&mut link, index).await;
         let is_isolated = true;
         self.finish_with(link, result, is_isolated)
+    }
+
+    /// Once a field is proven to close the connection, the other suspects of its message share its
+    /// refusal. Separate proofs might never complete in the same call.
+    fn shared_refusal(&self, index: usize) -> Option<Refusal> {
+        let identity = self.message(index)?.key.identity;
+        self.culprits.get(&identity).cloned()
     }
 
     /// Sends the next message alone, or as many as possible in a pipeline.
@@ -438,8 +456,10 @@ impl<'a> Publishing<'a> {
                 "the broker does not accept the message: {count} attempts to send it alone \
                  failed ({error}), while the broker stored other messages in between"
             );
+            let refusal = Refusal::by_sink(detail);
+            self.culprits.insert(message.key.identity, refusal.clone());
             self.quote(index, &error);
-            return self.report(index, Err(Fault::Refused(Refusal::by_sink(detail))));
+            return self.report(index, Err(Fault::Refused(refusal)));
         }
         if self.suspect_count() > 0 {
             self.session.gap = self
@@ -525,6 +545,9 @@ impl<'a> Publishing<'a> {
             None => Some(result),
         };
         if let Some(result) = decided {
+            if message.key.field.is_some() && matches!(result, Err(Fault::Refused(_))) {
+                self.session.suspects.forget_fields(message.key.identity);
+            }
             self.reported += 1;
             self.call.report(position, result);
         }

@@ -129,6 +129,10 @@ impl Suspects {
     pub(super) fn forget(&mut self, message: MessageKey) -> bool {
         self.confirmed.remove(&message).is_some()
     }
+
+    pub(super) fn forget_fields(&mut self, message: Identity) {
+        self.confirmed.retain(|key, _| key.identity != message);
+    }
 }
 
 #[cfg(test)]

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use jetsink::disposition::{Fault, Rng};
-use jetsink::testing::conformance::{messages, write_now};
+use jetsink::message::envelope::Envelope;
+use jetsink::testing::conformance::{message, messages, write_now};
 
 use super::scripted_broker::{Reply, ScriptedBroker};
 use super::{open, to_topic, write_all};
@@ -31,6 +32,30 @@ async fn a_bad_message_is_refused_with_the_rest_of_its_batch_and_one_client_id()
         seen.connects.iter().all(|id| id == "jetsink") && seen.connects.len() <= 10,
         "{seen:?}"
     );
+}
+
+#[tokio::test]
+async fn a_message_with_several_bad_fields_is_refused_and_its_other_fields_are_published() {
+    let scattered = vec![0, 1, 2, 0, 3, 4, 0];
+    // So many hang-ups in a row look like an outage.
+    let consecutive: Vec<u64> = [0; 40].into_iter().chain(1..=4).collect();
+    for numbers in [scattered, consecutive] {
+        let broker = ScriptedBroker::start(hang_up_at(&[0])).await;
+        let sink = open(broker.port(), "version = \"3.1.1\"\ntopic_per_field = true").await;
+        let fields: Vec<_> = numbers
+            .iter()
+            .enumerate()
+            .map(|(name, number)| format!(r#""{name}":{{"n":{number}}}"#))
+            .collect();
+        let envelope = Envelope {
+            payload: format!("{{{}}}", fields.join(",")).into(),
+            ..message(7)
+        };
+        let (refused, _) = write_all(&*sink, vec![envelope]).await;
+        assert_eq!(refused, BTreeSet::from([7]));
+        let stored: BTreeSet<_> = broker.script().seen.stored.iter().copied().collect();
+        assert_eq!(stored, BTreeSet::from([1, 2, 3, 4]));
+    }
 }
 
 #[tokio::test]
