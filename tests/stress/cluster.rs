@@ -244,10 +244,11 @@ async fn nodes_leaders_daemons_and_the_network_fail_in_turn_and_nothing_is_lost(
         first.readiness().await.map(drop)
     })
     .await;
-    assert!(
-        !second.readiness().await.unwrap().ready,
-        "a daemon without a connection is not ready"
-    );
+    eventually("a daemon without a connection is not ready", async || {
+        let seen = second.readiness().await?;
+        ensure(!seen.ready, seen.body)
+    })
+    .await;
     proxies.iter().for_each(Proxy::open);
     setup
         .costs_no_more_than_was_in_flight("daemon two back", &directories)
