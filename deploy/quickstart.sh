@@ -62,7 +62,7 @@ ended() { ! kill -0 "$1" 2>/dev/null; }
 
 server=$(python3 "$top/tests/nats_server.py")
 
-say "1. Build jetsink (about nine minutes on two cores, the first time)"
+say "1. Build jetsink (about eight minutes on two cores, the first time)"
 # With a test among the targets, Cargo chooses the features of `cargo test`, which can then reuse this build.
 cargo build --locked --bin jetsink --test tidy --manifest-path "$top/Cargo.toml" --message-format json-render-diagnostics >"$folder/build.json"
 jetsink=$(python3 - "$folder/build.json" <<'PYTHON'

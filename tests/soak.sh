@@ -20,6 +20,7 @@ fi
 # The long forms need more time than the usual deadline, and the property tests get new inputs.
 export JETSINK_TEST_DEADLINE=1800 PROPTEST_RNG_SEED=${2:-$RANDOM}
 echo "PROPTEST_RNG_SEED=$PROPTEST_RNG_SEED"
+export CARGO_PROFILE_DEV_DEBUG_ASSERTIONS=true
 
 long() { printf '\n=== %s ===\n' "$*"; cargo test --features _full-tests "$@" -- --nocapture; }
 
