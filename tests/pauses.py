@@ -3,10 +3,13 @@
 
     tests/pauses.py SEED COMMAND [ARGUMENT...]
 
-One descendant at a time gets SIGSTOP, and SIGCONT up to two seconds later. Each pause is printed
-to standard error. The exit code is that of the command.
+One descendant at a time is paused for up to two seconds. Each pause is printed to standard error.
+The exit code is that of the command.
+
+The pauses use ptrace, because a SIGCONT would also resume a process that a test has stopped.
 """
 
+import ctypes
 import os
 import random
 import signal
@@ -16,9 +19,14 @@ import time
 from collections import defaultdict
 from contextlib import suppress
 from pathlib import Path
+from threading import Thread
 
 PAUSE_SECONDS = (0.1, 2.0)
 GAP_SECONDS = (0.5, 1.5)
+
+PTRACE_SEIZE = 0x4206
+PTRACE_INTERRUPT = 0x4207
+LIBC = ctypes.CDLL(None, use_errno=True)
 
 
 def descendants() -> list[int]:
@@ -48,28 +56,41 @@ def may_pause(pid: int) -> bool:
     if not (is_daemon or program.name.startswith("nats-server") or program.parent.name == "deps"):
         return False
     status = status_of(pid)
-    # strace intercepts a stop, and a shell with job control takes it for the end of the job.
-    is_supervised = status["TracerPid"] != "0" or os.getpgid(pid) == pid
-    return status["State"][0] in "RSD" and not is_supervised
+    # A process under strace cannot have a second tracer.
+    return status["State"][0] in "RSD" and status["TracerPid"] == "0"
 
 
-def is_stopped_twice(pid: int) -> bool:
-    """A SIGSTOP stays pending in a process that is stopped already."""
-    status = status_of(pid)
-    is_pending = int(status["ShdPnd"], 16) & (1 << (signal.SIGSTOP - 1)) != 0
-    return status["State"][0] == "T" and is_pending
+def interrupt(thread_id: int) -> None:
+    for request in (PTRACE_SEIZE, PTRACE_INTERRUPT):
+        if LIBC.ptrace(request, thread_id, None, None) != 0:
+            code = ctypes.get_errno()
+            raise OSError(code, f"ptrace: {os.strerror(code)}")
+
+
+def require_ptrace() -> None:
+    with subprocess.Popen(["sleep", "60"]) as probe:
+        try:
+            interrupt(probe.pid)
+        finally:
+            probe.kill()
 
 
 def pause(pid: int, seconds: float) -> None:
     now = time.strftime("%H:%M:%SZ", time.gmtime())
     print(f"{now} pausing {status_of(pid)['Name']} ({pid}) for {seconds:.1f} s", file=sys.stderr)
-    try:
-        os.kill(pid, signal.SIGSTOP)
+    thread_ids = os.listdir(f"/proc/{pid}/task")
+
+    def trace() -> None:
+        for thread_id in thread_ids:
+            # A thread can end at any moment.
+            with suppress(OSError):
+                interrupt(int(thread_id))
         time.sleep(seconds)
-    finally:
-        # If a test has stopped the process too, that test continues or kills it.
-        if not is_stopped_twice(pid):
-            os.kill(pid, signal.SIGCONT)
+
+    # When the tracer ends, the kernel resumes the threads and delivers their pending signals.
+    tracer = Thread(target=trace)
+    tracer.start()
+    tracer.join()
 
 
 def pause_one(chance: random.Random) -> None:
@@ -88,6 +109,7 @@ def main() -> int:
         sys.exit(__doc__)
     for ending in (signal.SIGHUP, signal.SIGINT, signal.SIGTERM):
         signal.signal(ending, lambda number, _: sys.exit(128 + number))
+    require_ptrace()
     chance = random.Random(sys.argv[1])
     command = subprocess.Popen(sys.argv[2:])
     try:
