@@ -49,6 +49,13 @@ impl Settings {
         self
     }
 
+    /// Keeps a batch that is not full in memory for this long. A missed heartbeat would end the
+    /// batch early, so the pulls become long enough to outlast a stall of four seconds.
+    pub(crate) fn linger(&mut self, duration: &str) -> &mut Self {
+        self.set("delivery.linger", duration)
+            .set("consumer.expires", "12s")
+    }
+
     /// The text of the file.
     pub(crate) fn text(&self) -> String {
         self.root.to_string()

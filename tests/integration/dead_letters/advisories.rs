@@ -112,9 +112,7 @@ async fn a_forged_advisory_about_a_message_in_hand_or_settled_leads_to_nothing()
     make_advisories(&rig).await;
     let mut settings = rig.settings();
     // The batch waits for more messages, so the message stays in memory.
-    settings
-        .set("delivery.linger", "1m")
-        .set("delivery.batch_size", 2);
+    settings.linger("1m").set("delivery.batch_size", 2);
     let daemon = Daemon::start(&settings, &[]);
     is_bound(&daemon, 1.0).await;
     let sequence = rig.client.publish("src.a", "{}").await;
@@ -392,9 +390,7 @@ async fn a_message_that_is_removed_while_it_is_in_hand_is_not_lost() {
     make_advisories(&rig).await;
     lengthen_advisory_ack_wait(&rig).await;
     let mut settings = rig.settings();
-    settings
-        .set("delivery.linger", "1m")
-        .set("delivery.batch_size", 2);
+    settings.linger("1m").set("delivery.batch_size", 2);
     let daemon = Daemon::start(&settings, &[]);
     is_bound(&daemon, 1.0).await;
     let sequence = rig.client.publish("src.a", "{}").await;

@@ -14,9 +14,7 @@ use crate::support::{
 /// Starts a daemon whose batches wait in memory for five seconds before the sink writes them.
 async fn lingering(rig: &Rig) -> Daemon {
     let mut settings = rig.settings_with_usual_limits();
-    settings
-        .set("delivery.batch_size", 100)
-        .set("delivery.linger", "5s");
+    settings.set("delivery.batch_size", 100).linger("5s");
     let mut daemon = Daemon::start(&settings, &[]);
     daemon.ready().await;
     daemon
@@ -132,10 +130,10 @@ async fn a_stop_on_a_full_disk_keeps_what_the_stream_has_removed_and_names_what_
         let mut settings = rig.settings_with_usual_limits();
         settings
             .set("sink.file.directory", directory.to_str().unwrap())
-            .set("delivery.linger", "10s")
+            .linger("10s")
             .set(
                 "delivery.shutdown_timeout",
-                if is_mended { "25s" } else { "4s" },
+                if is_mended { "25s" } else { "16s" },
             );
         let mut daemon = Daemon::start(&settings, &[]);
         daemon.ready().await;

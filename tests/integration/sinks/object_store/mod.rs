@@ -267,9 +267,7 @@ async fn a_metric_says_what_closed_each_object() {
     settings
         .set("delivery.batch_size", 10)
         .set("delivery.batch_bytes", "128KiB")
-        .set("delivery.linger", "5s")
-        // A missed heartbeat closes the batch, and those of the rig's short pulls are easy to miss.
-        .set("consumer.expires", "20s");
+        .linger("5s");
     // Two full batches, two large messages that leave no room for the third, and the third.
     rig.client.publish_many("src.a", small(20)).await;
     rig.client
@@ -295,11 +293,7 @@ async fn a_folder_that_the_store_refuses_makes_no_dead_letters_and_no_small_obje
     settings
         .set("sink.object_store.partition", "subject")
         .set("delivery.max_attempts", 1);
-    settings
-        .set("delivery.batch_size", 100)
-        .set("delivery.linger", "10s")
-        // A missed heartbeat of a short pull would split the batch.
-        .set("consumer.expires", "20s");
+    settings.set("delivery.batch_size", 100).linger("10s");
     let blocked = bucket.folder().join("archive/src.a");
     fs::create_dir(blocked.parent().unwrap()).unwrap();
     fs::write(&blocked, "a file where the directory belongs").unwrap();
