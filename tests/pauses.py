@@ -53,7 +53,9 @@ def may_pause(pid: int) -> bool:
     program = Path(f"/proc/{pid}/exe").readlink()
     arguments = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
     is_daemon = program.name == "jetsink" and b"run" in arguments
-    if not (is_daemon or program.name.startswith("nats-server") or program.parent.name == "deps"):
+    # The simulation has its own clock, so a pause only makes it slower.
+    is_test = program.parent.name == "deps" and not program.name.startswith("simulation-")
+    if not (is_daemon or is_test or program.name.startswith("nats-server")):
         return False
     status = status_of(pid)
     # A process under strace cannot have a second tracer.
