@@ -2,7 +2,7 @@
 //!
 //! A message does not name its pull, and the server serves open pulls in turn. So each message is
 //! counted for the oldest pull that expects one. When a pull ends, the server tells how much of it
-//! was not used, which corrects the count. The sum is exact, and only the sum matters.
+//! was not used, which corrects the count. Only the sum is exact.
 //!
 //! A pull that is full by this count can still be open at the server. It is kept until the server
 //! announces its end.
@@ -269,6 +269,14 @@ impl OpenPulls {
         self.open().count()
     }
 
+    /// The most pulls that can be waiting at the server. This can exceed [`count`](Self::count),
+    /// because any pull whose end is not announced can be the pull that still expects a message.
+    pub(super) fn max_waiting_at_server(&self, now: Instant) -> usize {
+        let may_wait = |pull: &&Pull| !pull.has_ended && pull.deadline > now;
+        let unannounced = self.pulls.iter().filter(may_wait).count();
+        unannounced.min(self.messages_left())
+    }
+
     /// When the next pull is given up.
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
         self.open().map(|pull| pull.deadline).min()
@@ -364,6 +372,26 @@ mod tests {
         assert!(pulls.is_of_any_size() && pulls.next(BUDGET).is_none());
         pulls.arrived(100_000);
         assert!(!pulls.is_of_any_size() && pulls.next(BUDGET).is_some());
+    }
+
+    #[test]
+    fn a_pull_that_is_full_by_count_can_still_wait_at_the_server() {
+        let now = Instant::now();
+        let mut pulls = OpenPulls::new(PullLimits {
+            messages: 10,
+            ..LIMITS
+        });
+        for _ in 0..2 {
+            pulls.sent(pulls.next(BUDGET).unwrap(), now, LASTS);
+            (0..5).for_each(|_| pulls.arrived(1));
+        }
+        // The server has divided the last five messages between both pulls.
+        assert_eq!((pulls.count(), pulls.max_waiting_at_server(now)), (1, 2));
+        assert_eq!(pulls.max_waiting_at_server(now + LASTS), 0);
+        pulls.ended(1, Some(2), now);
+        assert_eq!(pulls.max_waiting_at_server(now), 1);
+        (0..8).for_each(|_| pulls.arrived(1));
+        assert_eq!(pulls.max_waiting_at_server(now), 0);
     }
 
     #[test]

@@ -221,7 +221,8 @@ impl PullSource {
             }
             self.send_pulls(budget).await?;
             // The daemon compares this count with the server's, to notice other clients.
-            self.bound.own_pulls.set_open(self.pulls.count());
+            let waiting = self.pulls.max_waiting_at_server(Instant::now());
+            self.bound.own_pulls.set_open(waiting);
             self.watch_link();
             self.renew_pin().await?;
             let wake = self.next_wake(budget);
