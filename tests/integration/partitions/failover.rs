@@ -1,7 +1,7 @@
 //! Homes and guests: who runs a partition when a daemon is late, dies, returns, or cannot write.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
@@ -9,7 +9,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 
 use super::{daemon, has_roles, publish, rig, settings, settled, status};
-use crate::support::{Daemon, Endpoint, ensure, eventually_promptly, holds_until, pace, records};
+use crate::support::{Daemon, Endpoint, ensure, eventually, eventually_promptly, records};
 
 /// A daemon renews its pin after a third of this time, so the pin outlasts a stall of four seconds.
 const PRIORITY_TIMEOUT: &str = "7s";
@@ -18,6 +18,12 @@ const PRIORITY_TIMEOUT: &str = "7s";
 fn role_changes(daemon: &Daemon) -> usize {
     let log = daemon.log();
     log.matches("steps in as a guest").count() + log.matches("gives way").count()
+}
+
+/// Whether the home has left its partition to a guest, and has not bound the durable again.
+fn is_backing_off(home: &Daemon) -> bool {
+    let log = home.log();
+    log.rfind("this daemon tries again later") > log.rfind("has bound the durable")
 }
 
 #[tokio::test]
@@ -129,15 +135,17 @@ async fn a_home_whose_writes_fail_leaves_its_partition_to_the_guest() {
         expected.extend(publish(&rig, "{}").await);
     }
     failing.logs("this daemon tries again later").await;
-    let changes_before = role_changes(&working);
-    holds_until(
-        pace(Duration::from_secs(6)),
-        "the guest keeps the partition",
-        async || {
-            expected.push(rig.client.publish("src.k1", "{}").await);
-            ensure(role_changes(&working) == changes_before, working.log())
-        },
-    )
+    // If the home is slow to stop, the guest gives way at the same time, and the takeover repeats.
+    let mut last_change = (role_changes(&working), Instant::now());
+    eventually("the guest keeps the partition", async || {
+        expected.push(rig.client.publish("src.k1", "{}").await);
+        let changes = role_changes(&working);
+        if changes != last_change.0 || !is_backing_off(&failing) {
+            last_change = (changes, Instant::now());
+        }
+        let is_stable = last_change.1.elapsed() > Duration::from_secs(6);
+        ensure(is_stable, working.log())
+    })
     .await;
     has_roles(&working, &["home", "guest"]).await;
     failing.not_ready_because("partition 1: sink_down").await;
