@@ -337,7 +337,7 @@ async fn write_with(
     pacing: Pacing,
 ) -> WriteOutcome {
     let pacing = Arc::new(pacing);
-    let end = pacing.write_deadline(pacing.request_timeout);
+    let end = async { Fault::aborted(&pacing.write_deadline(pacing.request_timeout).await) };
     let (outcome, _none_in_flight) =
         write_paced(records, sink, turn, end, order, Arc::clone(&pacing)).await;
     outcome
@@ -353,17 +353,19 @@ pub async fn write_until(
 ) -> WriteOutcome {
     const A_YEAR: Duration = Duration::from_secs(365 * 86_400);
     let pacing = Arc::new(Pacing::standalone(A_YEAR));
+    let end = async { Fault::aborted(&end.await) };
     let (outcome, _none_in_flight) = write_paced(records, sink, turn, end, order, pacing).await;
     outcome
 }
 
-/// Writes the records under the limits of `pacing`, until the future `end` gives a reason to stop.
-/// Also returns the records whose requests outlast the write, if `pacing` allows that.
+/// Writes the records under the limits of `pacing`, until the future `end` aborts the write with a
+/// fault for all records. Also returns the records whose requests outlast the write, if `pacing`
+/// allows that.
 pub(crate) async fn write_paced(
     records: Vec<Admitted>,
     sink: &dyn Sink,
     turn: Turn,
-    end: impl Future<Output = String> + Send,
+    end: impl Future<Output = Fault> + Send,
     order: BatchOrder,
     pacing: Arc<Pacing>,
 ) -> (WriteOutcome, Vec<InFlight>) {
@@ -371,7 +373,7 @@ pub(crate) async fn write_paced(
     let mut report = tokio::select! {
         biased;
         // After a freeze both are ready, and the sink must send nothing more.
-        why = end => WriteReport::all(&batch, &Fault::transient(format!("{why}; its outcome is unknown"))),
+        fault = end => WriteReport::all(&batch, &fault),
         report = sink.write(&batch, turn) => report,
     };
     let mut requests = report.take_in_flight();

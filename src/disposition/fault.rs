@@ -38,7 +38,7 @@ pub enum Fault {
         /// What is missing, for the log; no payload value.
         detail: String,
     },
-    /// The record was not sent, since the write ended early. This is no failure.
+    /// The write ended early, without a result for the record. This is no failure.
     Deferred,
     /// The place of this record cannot be written, but others can, such as the directory of one
     /// partition. The record waits for it.
@@ -56,6 +56,11 @@ pub enum Fault {
 }
 
 impl Fault {
+    /// The fault of a write that jetsink has aborted before the sink responded.
+    pub(crate) fn aborted(reason: &str) -> Self {
+        Self::transient(format!("{reason}; its outcome is unknown"))
+    }
+
     /// A transient fault for which the destination asked for no delay.
     #[must_use]
     pub fn transient(detail: impl Into<String>) -> Self {

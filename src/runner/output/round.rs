@@ -30,7 +30,7 @@ use crate::runner::retry::{
 use crate::runner::settings::TemporaryFailureAction;
 use crate::runner::settlement::{Redelivery, Settler};
 use crate::runner::work::{PendingRetry, Work};
-use crate::runner::writer::{WRITE_TIME_SLICE, Writer};
+use crate::runner::writer::{WRITE_TIME_SLICE, WriteEnd, Writer};
 
 /// Why a round runs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -357,16 +357,21 @@ impl<'a> Round<'a> {
     async fn store(&mut self, group: Vec<Admitted>, turn: Turn, batches_ahead: u32) {
         let is_single = group.len() == 1;
         let isolation = self.isolation(&group);
-        let (written, in_flight) = self
-            .rounds
-            .writer
-            .write(group, turn, batches_ahead, isolation)
-            .await;
-        for request in in_flight {
-            let history = self.histories.get(&request.identity()).copied();
-            self.outcome.in_flight.push((request, history));
+        let writer = &self.rounds.writer;
+        match writer.write(group, turn, batches_ahead, isolation).await {
+            WriteEnd::Reported(written, in_flight) => {
+                for request in in_flight {
+                    let history = self.histories.get(&request.identity()).copied();
+                    self.outcome.in_flight.push((request, history));
+                }
+                self.decide(written, is_single).await;
+            }
+            // Only a new round checks which messages this daemon still owns.
+            WriteEnd::OwnershipLost(records) => {
+                self.return_untried(records.into_iter());
+                self.return_unwritten();
+            }
         }
-        self.decide(written, is_single).await;
     }
 
     /// How the sink keeps the records of this write that fail from delaying the others.

@@ -65,15 +65,13 @@ impl Ownership {
         Instant::now() < *self.until.borrow()
     }
 
-    /// Waits until another daemon can get the messages, so that a write must end. Returns the
-    /// reason.
-    pub(in crate::runner) async fn ended(&self) -> String {
+    /// Waits until another daemon can get the messages, so that a write must end.
+    pub(in crate::runner) async fn ended(&self) {
         loop {
             let until = *self.until.borrow();
             sleep_until(until).await;
             if !self.is_certain() {
-                return "the server does not confirm in-progress, so another daemon can get the messages"
-                    .into();
+                return;
             }
         }
     }

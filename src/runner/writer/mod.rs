@@ -5,9 +5,11 @@ mod writes;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
+use tracing::warn;
 
 use self::writes::WriteTimer;
+use crate::base::log_throttle::LogThrottle;
 use crate::delivery::{
     self, Admitted, BatchOrder, InFlight, LookupResult, Order, Sink, SinkLimits, Turn, WriteOutcome,
 };
@@ -23,6 +25,18 @@ pub(super) const WRITE_TIME_SLICE: Duration = Duration::from_secs(2);
 /// The timeout for a sink that needs ownership. It is long, since without a response nobody knows
 /// what such a sink will store.
 const OWNED_WRITE_TIMEOUT: Duration = Duration::from_secs(300);
+const OWNERSHIP_LOST: &str = "the server does not confirm in-progress in time, so another daemon \
+    can get the messages and jetsink aborts their write; if this repeats, check the connection to \
+    NATS and the CPU time of both sides, or raise the ack wait";
+
+/// How a write has ended.
+pub(super) enum WriteEnd {
+    /// Each record has a result, except the records whose requests are still in flight.
+    Reported(WriteOutcome, Vec<InFlight>),
+    /// The write was aborted because another daemon can get these records. Neither the sink nor a
+    /// record is to blame.
+    OwnershipLost(Vec<Admitted>),
+}
 
 /// Calls the sink. The loop and its rounds share it.
 #[derive(Debug)]
@@ -34,6 +48,8 @@ pub(super) struct Writer {
     /// Tracks until when no other daemon can get the messages. Only for sinks that store duplicates
     /// if two daemons write a message at once.
     ownership: Option<Arc<Ownership>>,
+    /// Allows one line about lost ownership every 10 seconds.
+    log_throttle: LogThrottle<10>,
     /// Detects that the process stood still for longer than the ack wait.
     freeze: Arc<Freeze>,
     pacer: Arc<Pacer>,
@@ -55,6 +71,7 @@ impl Writer {
             order,
             timeout: settings.write_timeout,
             ownership: settler.ownership(),
+            log_throttle: LogThrottle::default(),
             freeze: Arc::clone(settler.freeze()),
             pacer: Arc::new(Pacer::new(settings.rate_limit)),
             writes: WriteTimer::new(Instant::now()),
@@ -80,14 +97,14 @@ impl Writer {
     }
 
     /// Writes the records as one batch. Its timeout includes those of the `batches_ahead` that it
-    /// waits for. Also returns the records whose requests are still in flight.
+    /// waits for.
     pub(super) async fn write(
         &self,
         records: Vec<Admitted>,
         turn: Turn,
         batches_ahead: u32,
         isolation: Isolation,
-    ) -> (WriteOutcome, Vec<InFlight>) {
+    ) -> WriteEnd {
         let timeout = if self.ownership.is_some() {
             OWNED_WRITE_TIMEOUT
         } else {
@@ -99,10 +116,19 @@ impl Writer {
             Some(WRITE_TIME_SLICE),
             isolation,
         ));
-        let end = self.abort_reason(
-            &pacing,
-            timeout.saturating_mul(batches_ahead.saturating_add(1)),
-        );
+        let total_timeout = timeout.saturating_mul(batches_ahead.saturating_add(1));
+        let mut has_lost_ownership = false;
+        let end = async {
+            tokio::select! {
+                biased;
+                reason = self.freeze.noticed() => Fault::aborted(&reason),
+                () = self.ownership_ended() => {
+                    has_lost_ownership = true;
+                    Fault::Deferred
+                }
+                reason = pacing.write_deadline(total_timeout) => Fault::aborted(&reason),
+            }
+        };
         let began = Instant::now();
         self.context.metrics.batch_records.observe(records.len());
         self.begin_call(began);
@@ -116,29 +142,33 @@ impl Writer {
         )
         .await;
         self.context.metrics.write_seconds.observe(began.elapsed());
+        if has_lost_ownership {
+            return self.end_without_ownership(written, began).await;
+        }
         let has_timed_out = began.elapsed() >= timeout
             && written.failed.iter().any(|(_, fault)| fault.is_unclear());
         let may_hang = has_timed_out || !in_flight.is_empty();
         self.end_call(may_hang && written.committed.is_empty());
         in_flight.iter().for_each(|_| self.begin_call(began));
-        (written, in_flight)
+        WriteEnd::Reported(written, in_flight)
     }
 
-    /// Waits until a write must be aborted, and returns the reason: a freeze, lost ownership or the
-    /// timeout.
-    async fn abort_reason(&self, pacing: &Pacing, timeout: Duration) -> String {
-        let ownership_ended = async {
-            match &self.ownership {
-                Some(ownership) => ownership.ended().await,
-                None => std::future::pending().await,
-            }
-        };
-        tokio::select! {
-            biased;
-            reason = self.freeze.noticed() => reason,
-            reason = ownership_ended => reason,
-            reason = pacing.write_deadline(timeout) => reason,
+    async fn ownership_ended(&self) {
+        match &self.ownership {
+            Some(ownership) => ownership.ended().await,
+            None => std::future::pending().await,
         }
+    }
+
+    async fn end_without_ownership(&self, aborted: WriteOutcome, began: Instant) -> WriteEnd {
+        if self.log_throttle.is_due() {
+            warn!(count = aborted.failed.len(), "{OWNERSHIP_LOST}");
+        }
+        self.writes.aborted(began, OWNERSHIP_LOST, Instant::now());
+        // The records have not failed, so nothing else delays their next write.
+        sleep(self.context.delays.retry(1)).await;
+        let records = aborted.failed.into_iter().map(|(record, _)| record);
+        WriteEnd::OwnershipLost(records.collect())
     }
 
     /// Waits for the response to a request that has outlasted its write.

@@ -30,6 +30,8 @@ struct State {
     slow: Option<Arc<str>>,
     /// When the sink last responded.
     last_response: Instant,
+    /// When jetsink last aborted a write, unless the sink has responded since.
+    last_abort: Option<Instant>,
 }
 
 impl WriteTimer {
@@ -39,6 +41,7 @@ impl WriteTimer {
             busy_since: None,
             slow: None,
             last_response: now,
+            last_abort: None,
         }))
     }
 
@@ -69,7 +72,21 @@ impl WriteTimer {
             return false;
         }
         state.busy_since = (state.in_flight > 0).then_some(now);
+        state.last_abort = None;
         state.slow.take().is_some()
+    }
+
+    /// Notes that jetsink has aborted a write for a `cause` outside of the sink. Readiness reports
+    /// the cause if a write that began after an abort is aborted too.
+    pub(super) fn aborted(&self, began: Instant, cause: &str, now: Instant) {
+        let mut state = self.state();
+        state.in_flight = state.in_flight.saturating_sub(1);
+        state.busy_since = (state.in_flight > 0).then_some(now);
+        let previous_abort = state.last_abort.replace(now);
+        let is_repeated = previous_abort.is_some_and(|previous| previous <= began);
+        if is_repeated || state.slow.is_some() {
+            state.slow = Some(cause.into());
+        }
     }
 
     /// Checks whether writes take too long. `progress`: when the destination last accepted a
@@ -125,6 +142,26 @@ mod tests {
         );
         assert!(!writes.ended(false, late));
         assert_eq!(slow_at(&writes, late + SLOW_WRITE_THRESHOLD), None);
+    }
+
+    #[test]
+    fn aborted_writes_are_reported_when_they_repeat() {
+        let start = Instant::now();
+        let at = |seconds| start + Duration::from_secs(seconds);
+        let writes = WriteTimer::new(start);
+        writes.began(at(0));
+        writes.began(at(0));
+        writes.aborted(at(0), "cause", at(1));
+        writes.aborted(at(0), "cause", at(1));
+        assert_eq!(slow_at(&writes, at(20)), None);
+        writes.began(at(20));
+        writes.aborted(at(20), "cause", at(21));
+        assert_eq!(writes.slow().as_deref(), Some("cause"));
+        writes.began(at(22));
+        assert!(writes.ended(false, at(23)));
+        writes.began(at(24));
+        writes.aborted(at(24), "cause", at(25));
+        assert_eq!(writes.slow(), None);
     }
 
     #[test]

@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use jetsink::delivery::{Guarantee, SettlementKind};
+use jetsink::diagnostics::NotReady;
 use jetsink::disposition::Rng;
 use jetsink::runner::{DeliverySettings, Order};
 use jetsink::testing::model_stream::DurableConfig;
@@ -271,4 +272,45 @@ async fn a_daemon_without_a_connection_writes_nothing_that_its_sibling_can_get()
         stored.sort_unstable();
         assert_eq!(stored, (1..=40).collect::<Vec<_>>(), "round {round}");
     }
+}
+
+/// The server confirms in-progress too late during each write, so jetsink aborts every write.
+#[tokio::test(start_paused = true)]
+async fn lost_ownership_counts_against_neither_the_sink_nor_the_messages() {
+    let setup = Setup {
+        durable: DurableConfig {
+            ack_wait: ACK_WAIT,
+            ..DurableConfig::default()
+        },
+        delivery: DeliverySettings {
+            linger: Duration::from_secs(1),
+            order: Order::Any,
+            ..DeliverySettings::default()
+        },
+        guarantee: Guarantee::OnceWithOneWriter,
+        ..Setup::default()
+    };
+    let mut world = world_with(setup, 0);
+    world.pass(Duration::from_secs(1)).await;
+    world.warehouses[0].set_latency(3 * ACK_WAIT);
+    publish(&world, 40);
+    let daemon = world.daemons[0].as_ref().expect("it runs");
+    let (connection, health) = (daemon.connection.clone(), daemon.health.clone());
+    for _ in 0..20 {
+        connection.disconnect();
+        world.pass(ACK_WAIT.mul_f64(0.6)).await;
+        connection.reconnect();
+        world.pass(ACK_WAIT.mul_f64(0.3)).await;
+    }
+    let reasons = health.reasons();
+    assert!(
+        matches!(&reasons[..], [(NotReady::NoProgress, detail)] if detail.contains("raise the ack wait")),
+        "{reasons:?}"
+    );
+
+    settle_and_check(&mut world, 10 * ACK_WAIT, HashSet::new(), HashSet::new()).await;
+    // The first message does not wait for the others. Failures would have split their batch.
+    let writes = count(&world, |step| matches!(step, Step::Wrote { .. }));
+    assert_eq!(writes, 2);
+    assert!(health.is_ready(), "{:?}", health.reasons());
 }

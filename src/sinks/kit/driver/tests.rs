@@ -33,7 +33,7 @@ impl Model {
 
     async fn write(&self, count: u64, order: BatchOrder, pacing: Pacing) -> WriteOutcome {
         let pacing = Arc::new(pacing);
-        let end = pacing.write_deadline(TIMEOUT);
+        let end = async { Fault::aborted(&pacing.write_deadline(TIMEOUT).await) };
         delivery::write_paced(
             admit(messages(1..=count)),
             self,
