@@ -1,12 +1,13 @@
 //! Homes and guests: who runs a partition when a daemon is late, dies, returns, or cannot write.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
 use rustix::process::Signal;
 use serde_json::Value;
+use tokio::time::Instant;
 
 use super::{daemon, has_roles, publish, rig, settings, settled, status};
 use crate::support::{Daemon, Endpoint, ensure, eventually, eventually_promptly, records};
