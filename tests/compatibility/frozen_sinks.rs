@@ -15,3 +15,6 @@ mod of_29e62e4;
 #[rustfmt::skip]
 #[path = "releases/c631c79/library/example_sink.rs"]
 mod of_c631c79;
+#[rustfmt::skip]
+#[path = "releases/5407b93/library/example_sink.rs"]
+mod of_5407b93;
