@@ -1,12 +1,13 @@
 //! Runs the updates of `jetsink audit --fill` on a connection of its own.
 
-use tokio_postgres::{Client, SimpleQueryMessage};
+use tokio_postgres::Client;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::PostgresSettings;
 use super::connect::connect;
 use super::copy_text::sql_literal;
 use super::error::Classifier;
+use super::query::query;
 use super::session::InsertMethod;
 use crate::delivery::BoxFuture;
 use crate::disposition::Fault;
@@ -52,20 +53,13 @@ impl Updater for PostgresUpdater {
                     .collect();
                 statements.push(update.sql(&self.table, &literals));
             }
-            let responses = self.client.simple_query(&statements.join("; ")).await;
+            let responses = query(&self.client, &statements.join("; ")).await;
             let responses = responses.map_err(|error| {
                 self.classifier
                     .failure(&error, InsertMethod::Staged)
                     .into_fault()
             })?;
-            let changed = responses.iter().map(|response| {
-                if let SimpleQueryMessage::CommandComplete(rows) = response {
-                    *rows
-                } else {
-                    0
-                }
-            });
-            Ok(changed.sum())
+            Ok(responses.row_counts().sum())
         })
     }
 }

@@ -4,7 +4,8 @@ use tokio_postgres::{Client, Error};
 
 use super::PostgresSettings;
 use super::error::cannot_use;
-use super::schema::{DIALECT, Schema, rows};
+use super::query::rows;
+use super::schema::{DIALECT, Schema};
 use crate::diagnostics::Finding;
 use crate::disposition::Fault;
 use crate::sinks::kit::table::lifecycle::Inspect;

@@ -15,6 +15,7 @@ mod inspection;
 mod options;
 mod parts;
 mod password;
+mod query;
 mod read_back;
 mod schema;
 mod screen;

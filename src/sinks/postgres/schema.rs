@@ -1,7 +1,8 @@
 //! Reads the table from the server's catalog, and says what is missing.
 
-use tokio_postgres::{Client, Error, SimpleQueryMessage};
+use tokio_postgres::{Client, Error};
 
+use super::query::rows;
 use super::types::{column_type, sql_type};
 use crate::diagnostics::{Code, Finding};
 use crate::sinks::kit::table::{
@@ -377,29 +378,4 @@ fn catalog_query(name: &str, namespace: Option<&str>, layout: &Layout) -> String
         name = qualified(name).replace('\'', "''").replace('%', "%%"),
         privileges = if layout.key.is_empty() { "'SELECT', 'INSERT'" } else { "'SELECT', 'INSERT', 'UPDATE'" },
     )
-}
-
-/// The first columns of the rows as texts; NULL is empty. A plain query, since poolers lose
-/// prepared statements.
-pub(super) async fn rows<const COLUMNS: usize>(
-    client: &Client,
-    sql: &str,
-) -> Result<Vec<[String; COLUMNS]>, Error> {
-    let rows = client
-        .simple_query(sql)
-        .await?
-        .into_iter()
-        .filter_map(|message| {
-            let SimpleQueryMessage::Row(row) = message else {
-                return None;
-            };
-            Some(std::array::from_fn(|column| {
-                row.try_get(column)
-                    .ok()
-                    .flatten()
-                    .unwrap_or_default()
-                    .to_owned()
-            }))
-        });
-    Ok(rows.collect())
 }

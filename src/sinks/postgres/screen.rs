@@ -12,7 +12,7 @@ use tokio_postgres::{Client, Error};
 
 use super::copy_text::text_literal;
 use super::error::RowError;
-use super::schema::rows;
+use super::query::rows;
 use crate::sinks::kit::table::Layout;
 
 // The SQLSTATEs that the insert would report.

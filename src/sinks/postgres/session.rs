@@ -11,7 +11,7 @@ use std::pin::pin;
 use bytes::Bytes;
 use futures_util::SinkExt as _;
 use tokio_postgres::error::SqlState;
-use tokio_postgres::{Client, Error, SimpleQueryMessage};
+use tokio_postgres::{Client, Error};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::PostgresSettings;
@@ -20,7 +20,8 @@ use super::copy_text::{LengthLimit, Lines, sql_literal};
 use super::error::{Classifier, Failure, RowError};
 use super::inspection::Inspection;
 use super::parts::{DROP_PARTS, FailureRate, PARTS_TABLE, Parts, Step};
-use super::schema::{DIALECT, rows, version_query};
+use super::query::{query, rows};
+use super::schema::{DIALECT, version_query};
 use super::screen::screen;
 use super::stage::{NUMBER_COLUMNS, Stage, version_conflict_query};
 use super::types::max_length;
@@ -329,8 +330,8 @@ impl Session {
                 return Ok(written);
             }
         }
-        match self.client.batch_execute("COMMIT").await {
-            Ok(()) => Ok(written),
+        match query(&self.client, "COMMIT").await {
+            Ok(_) => Ok(written),
             Err(error) if error.code() == Some(&SqlState::FOREIGN_KEY_VIOLATION) => {
                 Err(Abort::Server(error))
             }
@@ -373,15 +374,9 @@ impl Session {
 
     /// Inserts the rows of the temporary table. Returns how many rows have changed.
     async fn insert_staged(&self) -> Result<usize, Error> {
-        let responses = self.client.simple_query(&self.stage.insert).await?;
-        let changed = responses.iter().find_map(|response| {
-            if let SimpleQueryMessage::CommandComplete(rows) = response {
-                usize::try_from(*rows).ok()
-            } else {
-                None
-            }
-        });
-        Ok(changed.unwrap_or_default())
+        let responses = query(&self.client, &self.stage.insert).await?;
+        let changed = responses.row_counts().next().unwrap_or_default();
+        Ok(usize::try_from(changed).unwrap_or_default())
     }
 
     /// Inserts the good messages, and commits all steps but the last. Returns the other messages,
@@ -498,18 +493,7 @@ impl Session {
 
     /// The rows of the query. A value that is no integer counts as NULL.
     async fn integers(&self, sql: &str) -> Result<IntegerRows, Error> {
-        let response = self.client.simple_query(sql).await?;
-        let rows = response.iter().filter_map(|message| {
-            let SimpleQueryMessage::Row(row) = message else {
-                return None;
-            };
-            Some(
-                (0..row.len())
-                    .map(|column| row.try_get(column).ok()??.parse().ok())
-                    .collect(),
-            )
-        });
-        Ok(rows.collect())
+        Ok(query(&self.client, sql).await?.integers())
     }
 }
 
