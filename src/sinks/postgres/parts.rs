@@ -59,7 +59,7 @@ impl Parts {
             // A pooler can keep the table of a client whose commit has failed.
             create: format!(
                 "{DROP_PARTS}; CREATE TEMP TABLE {PARTS_TABLE} ({NUMBER_COLUMNS}) AS {}",
-                no_rows(table, layout)
+                no_rows(table, existing, layout)
             ),
             block: text_literal(&block),
         }

@@ -34,7 +34,7 @@ impl Stage {
         existing: &Table,
         layout: &Layout,
     ) -> Self {
-        let select = no_rows(table, layout);
+        let select = no_rows(table, existing, layout);
         // Behind a pooler, a session also serves other pipelines, and outlives a change of the
         // table.
         let digest = Sha256::digest(format!("{select} {version}"));
@@ -56,11 +56,19 @@ impl Stage {
 }
 
 /// The query that gives a temporary table its columns.
-pub(super) fn no_rows(table: &str, layout: &Layout) -> String {
-    format!(
-        "SELECT 0, 0, {} FROM {table} WITH NO DATA",
-        layout.columns_in_sql()
-    )
+pub(super) fn no_rows(table: &str, existing: &Table, layout: &Layout) -> String {
+    let columns = layout.names().map(|name| {
+        let column = quoted(name);
+        // A value that will get its default is staged as NULL, which a domain can forbid.
+        match existing.type_of(name).filter(|_| layout.uses_default(name)) {
+            // `coalesce` drops the array's domain, and keeps the domain of its elements.
+            Some(base) if base.ends_with("[]") => format!("coalesce({column}, NULL) AS {column}"),
+            Some(base) => format!("CAST({column} AS {base}) AS {column}"),
+            None => column,
+        }
+    });
+    let columns = columns.collect::<Vec<_>>().join(", ");
+    format!("SELECT 0, 0, {columns} FROM {table} WITH NO DATA")
 }
 
 /// The statement that inserts staged rows.
