@@ -111,18 +111,20 @@ impl NormalForm {
         }
         let can_be_json_number = matches!(column.source, Source::Computed(_))
             || (matches!(column.source, Source::Path(_)) && column.source.reads_content());
-        let length = type_name
-            .split(['(', ')'])
-            .find_map(|part| part.parse::<usize>().ok());
         match column.options.declared_type() {
-            Some(DataType::Uuid) if length.is_none_or(|length| length >= UUID_CHARACTERS) => {
-                Some(Self::Uuids)
-            }
+            Some(DataType::Uuid) if holds_hyphenated_uuid(type_name) => Some(Self::Uuids),
             Some(DataType::Decimal(None) | DataType::Float) => Some(Self::Numbers),
             None | Some(DataType::Text) if can_be_json_number => Some(Self::Numbers),
             Some(_) | None => None,
         }
     }
+}
+
+/// Whether a text type is long enough for a UUID in its normal form.
+pub(super) fn holds_hyphenated_uuid(type_name: &str) -> bool {
+    let mut parts = type_name.split(['(', ')']);
+    let length = parts.find_map(|part| part.parse::<usize>().ok());
+    length.is_none_or(|length| length >= UUID_CHARACTERS)
 }
 
 impl Dialect<'_> {

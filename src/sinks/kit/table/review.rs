@@ -6,7 +6,8 @@ use std::sync::Arc;
 use super::column_type::ColumnType;
 use super::convert::Converter;
 use super::existing::{Table, TableColumn};
-use super::layout::{BUILTIN, Column, Layout};
+use super::layout::{BUILTIN, Column, Layout, Source};
+use super::normal_form::holds_hyphenated_uuid;
 use super::settings::TableSettings;
 use super::sql::{Dialect, quoted};
 use crate::base::value::{DataType, Digits};
@@ -33,6 +34,9 @@ impl Dialect<'_> {
             .iter()
             .filter_map(|column| self.narrow_column(name, table, column));
         check.findings.extend(narrow);
+        let key = layout.key_columns();
+        let short_uuids = key.filter_map(|column| short_uuid_key(name, table, column));
+        check.findings.extend(short_uuids);
         check.has_builtin_columns = BUILTIN
             .iter()
             .all(|builtin| table.column(builtin).is_some());
@@ -94,6 +98,27 @@ impl Dialect<'_> {
         };
         Some(Finding::warning(Code::SinkTable, description, remedy))
     }
+}
+
+/// Warns of a UUID key in a column such as `char(32)`. jetsink cannot respell those keys itself,
+/// since the table may have rows in the messages' spelling.
+fn short_uuid_key(name: &str, table: &Table, column: &Column) -> Option<Finding> {
+    let existing = table.column(&column.name)?;
+    let is_short = column.options.data_type == Some(DataType::Uuid)
+        && existing.column_type == ColumnType::Text
+        && !holds_hyphenated_uuid(&existing.type_name);
+    (is_short && matches!(column.source, Source::Path(_))).then(|| {
+        Finding::warning(
+            Code::SinkTable,
+            format!(
+                "column {} of table {name} has the type {}, for UUIDs without hyphens. jetsink keeps \
+                 the spelling of each message there, so a key with hyphens does not find its row",
+                existing.name, existing.type_name
+            ),
+            "write the key as the table has it, with an expression like \
+             from = 'payload.id.replace(\"-\", \"\").lowerAscii()'",
+        )
+    })
 }
 
 /// What a column does to the values of a declared type that it cannot hold.
