@@ -103,13 +103,18 @@ impl Refusals {
             self.state.lock().release(0);
         }
         let now = Instant::now();
+        // In strict order, a refused message must not get another try behind a newer message.
+        let stored = committed.iter().map(|record| record.identity().sequence);
+        let overtaken_below = stored.max().filter(|_| self.context.settings.strict);
         let mut others = Vec::new();
         for (record, fault) in failed {
             let (Fault::Refused(refusal) | Fault::RefusedSomewhere(refusal)) = fault else {
                 others.push((record, fault));
                 continue;
             };
-            if !round.are_final && self.note_refused(&mut self.state.lock(), &record, now) {
+            let is_overtaken = overtaken_below.is_some_and(|end| record.identity().sequence < end);
+            let is_final = round.are_final || is_overtaken;
+            if !is_final && self.note_refused(&mut self.state.lock(), &record, now) {
                 others.push((record, Fault::Refused(refusal)));
             } else {
                 reject(&self.parking, record, refusal);

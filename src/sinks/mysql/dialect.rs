@@ -76,6 +76,11 @@ impl Flavor {
     }
 }
 
+/// The condition that a column has exactly this text, whatever its collation. No index serves it.
+pub(super) fn has_same_bytes(column: &str, literal: &str) -> String {
+    format!("CAST(CONVERT({column} USING utf8mb4) AS BINARY) = CAST({literal} AS BINARY)")
+}
+
 /// SQL for an operator's client, which lacks `ANSI_QUOTES` and would take `"orders"` for a text.
 pub(super) fn with_backticks(sql: &str) -> String {
     let mut converted = String::new();

@@ -10,13 +10,14 @@ use tracing::warn;
 
 use super::Mysql;
 use super::counter::Counter;
-use super::dialect::Flavor;
+use super::dialect::{Flavor, has_same_bytes};
 use super::literal::{Precision, Spelling, Unfit};
 use super::schema::Schema;
 use super::types::TypeName;
 use crate::disposition::Refusal;
 use crate::sinks::kit::table::{
-    ColumnType, Converter, Database as _, Field, Layout, Literals, Rows, Value, list, quoted,
+    ColumnType, Converter, Database as _, Field, Layout, Literals, Lookup, Queries, Rows, Value,
+    list, quoted,
 };
 
 /// No `bigint` holds this value, so assigning it fails the statement.
@@ -34,6 +35,7 @@ pub(super) struct Insert {
     /// The query for the stored versions of some keys, without the list of keys at its end.
     version_query_head: String,
     converter: Converter,
+    lookup: Lookup,
     columns: Vec<Column>,
     /// The `AUTO_INCREMENT` column, if updates would use up its numbers. `head` then names it
     /// first.
@@ -48,6 +50,8 @@ struct Column {
     scale: Option<u8>,
     if_missing: IfMissing,
     is_key: bool,
+    /// The collation takes different values for equal.
+    is_inexact: bool,
     /// The character set and the collation, if the column cannot hold all of Unicode.
     narrow_text: Option<(String, String)>,
     /// The log has said that the column loses digits.
@@ -148,26 +152,18 @@ impl Insert {
     pub(super) fn new(table: &str, layout: &Layout, schema: &Schema, flavor: Flavor) -> Self {
         let converter = Converter::new(layout, &schema.table, flavor.dialect().text);
         let column = |(name, value_type)| Column::new(name, value_type, layout, schema);
+        let types = layout.names().zip(converter.value_types());
+        let columns: Vec<_> = types.map(column).collect();
         let counter = Counter::of(table, layout, schema);
         let first = counter
             .as_ref()
             .map(|counter| format!("{}, ", counter.column));
-        let columns = first.unwrap_or_default() + &layout.columns_in_sql();
-        // A UUID is the same in every spelling.
-        let is_inexact = |(name, value_type): &(&str, &ColumnType)| {
-            **value_type != ColumnType::Uuid
-                && schema
-                    .column(name)
-                    .is_some_and(|existing| !existing.has_exact_collation())
-        };
-        let inexact = layout
-            .names()
-            .zip(converter.value_types())
-            .filter(is_inexact);
-        let inexact: Vec<_> = inexact.map(|(name, _)| name).collect();
+        let names = first.unwrap_or_default() + &layout.columns_in_sql();
+        let inexact = columns.iter().filter(|column| column.is_inexact);
+        let inexact: Vec<_> = inexact.map(|column| column.name.as_str()).collect();
         Self {
             table: table.to_owned(),
-            head: format!("INSERT INTO {table} ({columns}) VALUES "),
+            head: format!("INSERT INTO {table} ({names}) VALUES "),
             tail: on_duplicate_key(table, layout, &inexact, flavor),
             counter: counter.map(Arc::new),
             version_query_head: format!(
@@ -175,12 +171,9 @@ impl Insert {
                 layout.version_in_sql(Mysql::microseconds),
                 list(layout.key_positions().map(|(_, name)| name))
             ),
-            columns: layout
-                .names()
-                .zip(converter.value_types())
-                .map(column)
-                .collect(),
+            columns,
             converter,
+            lookup: Lookup::new::<Mysql>(table, layout, &schema.table),
         }
     }
 
@@ -264,6 +257,14 @@ impl Insert {
         })
     }
 
+    /// Begins the lookup of the messages at these positions.
+    pub(super) fn lookup<'a>(&'a self, rows: &'a Rows, positions: &[usize]) -> Queries<'a> {
+        self.lookup
+            .begin(rows, positions, &self.converter, |column, name, value| {
+                self.columns.get(column)?.has_value(name, value)
+            })
+    }
+
     /// The query for the versions of the rows with these keys; `None` for a table without `key`.
     pub(super) fn version_query(&self, tuples: &Tuples) -> Option<String> {
         if tuples.keys.is_empty() {
@@ -281,13 +282,7 @@ impl Insert {
         let columns: Vec<_> = self.columns.iter().filter(|column| column.is_key).collect();
         let literal = |(column, range): (&&Column, &Range<usize>)| {
             let text = String::from_utf8_lossy(tuples.text.get(range.clone()).unwrap_or_default());
-            match &column.narrow_text {
-                // A character that the column lacks would fail the whole query.
-                Some((set, collation)) => {
-                    format!("CONVERT({text} USING {set}) COLLATE {collation}")
-                }
-                None => text.into_owned(),
-            }
+            column.comparable(&text)
         };
         let key = |row: usize| {
             let ranges = tuples.keys.get(row * columns.len()..).unwrap_or_default();
@@ -339,6 +334,9 @@ impl Column {
                 Some(_) | None => IfMissing::Null,
             },
             is_key,
+            // A UUID is the same in every spelling.
+            is_inexact: *value_type != ColumnType::Uuid
+                && existing.is_some_and(|existing| !existing.has_exact_collation()),
             narrow_text: narrow.map(|existing| {
                 (
                     existing.character_set().to_owned(),
@@ -359,6 +357,28 @@ impl Column {
             (Value::Null, IfMissing::Refusal) => Err(Unfit::Missing),
             _ => self.spelling.write(value, out),
         }
+    }
+
+    /// A literal as a query can compare it with the column.
+    fn comparable(&self, literal: &str) -> String {
+        match &self.narrow_text {
+            // A character that the column lacks would fail the whole query.
+            Some((set, collation)) => format!("CONVERT({literal} USING {set}) COLLATE {collation}"),
+            None => literal.to_owned(),
+        }
+    }
+
+    /// The condition that the column has exactly this value. `None` if the value does not fit.
+    fn has_value(&self, name: &str, value: &Value<'_>) -> Option<String> {
+        let mut literal = Vec::new();
+        self.spelling.write(value, &mut literal).ok()?;
+        let literal = String::from_utf8(literal).ok()?;
+        let is_equal = format!("{name} = {}", self.comparable(&literal));
+        Some(if self.is_inexact || self.narrow_text.is_some() {
+            format!("{is_equal} AND {}", has_same_bytes(name, &literal))
+        } else {
+            is_equal
+        })
     }
 
     const fn watches_rounding(&self) -> bool {

@@ -39,7 +39,8 @@ use crate::disposition::Fault;
 use crate::sinks::kit::driver::Call;
 use crate::sinks::kit::table::locks::Locks;
 use crate::sinks::kit::table::{
-    Database, IntegerRows, Layout, Literals, Rows, TestRow, Version, literal, qualified,
+    Database, IntegerRows, Layout, Literals, Rows, StoredMessage, TestRow, Version, literal,
+    qualified,
 };
 
 /// One connection, and the settings to open another one.
@@ -112,6 +113,19 @@ impl Mysql {
         }
     }
 
+    async fn stored_messages(
+        &self,
+        rows: &Rows,
+        positions: &[usize],
+    ) -> Result<Vec<StoredMessage>, Failure> {
+        let mut slot = self.session.lock().await;
+        let mut session = self.begin(&mut slot).await?;
+        let stored = session.look_up(rows, positions).await?;
+        session.end(Ending::Rollback).await?;
+        *slot = Some(session);
+        Ok(stored)
+    }
+
     /// The rows of a query. A value that is no integer counts as NULL.
     async fn integers(&self, sql: String) -> Result<IntegerRows, Failure> {
         let mut slot = self.session.lock().await;
@@ -125,6 +139,7 @@ impl Mysql {
 
 impl Database for Mysql {
     const NAME: &'static str = "mysql";
+    const HAS_TRIGGERS: bool = true;
 
     fn store<'a>(
         &'a self,
@@ -145,6 +160,21 @@ impl Database for Mysql {
                 .map_err(Failure::into_fault)
                 .inspect_err(|fault| self.locks.note_failure(call, fault, began))?;
             Ok(inserted.conflicting_versions)
+        })
+    }
+
+    fn look_up<'a>(
+        &'a self,
+        rows: &'a Arc<Rows>,
+        positions: &'a [usize],
+        call: &'a Call<'a>,
+    ) -> BoxFuture<'a, Result<Vec<StoredMessage>, Fault>> {
+        Box::pin(async move {
+            let began = Instant::now();
+            let stored = self.stored_messages(rows, positions).await;
+            stored
+                .map_err(Failure::into_fault)
+                .inspect_err(|fault| self.locks.note_failure(call, fault, began))
         })
     }
 
@@ -220,8 +250,8 @@ impl Database for Mysql {
     fn has_text(column: &str, literal: &str) -> String {
         // The first comparison uses the index, whose collation can ignore the case.
         format!(
-            "{column} = {literal} AND \
-             CAST(CONVERT({column} USING utf8mb4) AS BINARY) = CAST({literal} AS BINARY)"
+            "{column} = {literal} AND {}",
+            dialect::has_same_bytes(column, literal)
         )
     }
 

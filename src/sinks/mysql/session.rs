@@ -15,7 +15,9 @@ use super::requirements::Inspection;
 use super::schema::definition;
 use crate::disposition::Fault;
 use crate::sinks::kit::table::locks::LOCK_TIMEOUT;
-use crate::sinks::kit::table::{IntegerRows, Literals, Rows, Search, Version, lifecycle};
+use crate::sinks::kit::table::{
+    IntegerRows, Literals, Rows, Search, StoredMessage, Version, lifecycle,
+};
 
 /// A statement has about this size. Larger ones are no faster, and cost more to repeat.
 const STATEMENT_BYTES: usize = 256 << 10;
@@ -133,13 +135,12 @@ impl Session {
                 leave_out(position, Verdict::Refused(refusal));
             }
             if tuples.bytes() >= STATEMENT_BYTES || position + 1 == positions.end {
-                let may_overtake = rows.may_overtake();
                 let changed = match self.insert.counter.clone() {
                     Some(counter) => {
-                        self.send_numbered(&counter, &tuples, may_overtake, leave_out)
+                        self.send_numbered(&counter, &tuples, rows, leave_out)
                             .await?
                     }
-                    None => self.send(&tuples, may_overtake, leave_out).await?,
+                    None => self.send(&tuples, rows, leave_out).await?,
                 };
                 inserted.has_changed |= changed > 0;
                 if changed < tuples.rows() {
@@ -164,15 +165,15 @@ impl Session {
         &mut self,
         counter: &Counter,
         tuples: &Tuples,
-        may_overtake: bool,
+        rows: &Rows,
         leave_out: LeaveOut<'_>,
     ) -> Result<u64, Failure> {
         let mut plan = counter.plan(self.insert.keys(tuples));
         let mut changed = 0;
         loop {
             for keys in plan.take_unread().chunks(KEYS_PER_QUERY) {
-                let rows = self.connection.query(&counter.query(&plan, keys)).await;
-                for row in rows.map_err(|error| self.classifier.failure(&error))? {
+                let found = self.connection.query(&counter.query(&plan, keys)).await;
+                for row in found.map_err(|error| self.classifier.failure(&error))? {
                     if let (Ok(key), Ok(number)) = (cell(&row, 0).parse(), cell(&row, 1).parse()) {
                         plan.note_number(key, number);
                     }
@@ -183,7 +184,7 @@ impl Session {
             };
             let part =
                 tuples.with_first_values(&messages, |message| counter.values(&plan, message));
-            changed += self.send(&part, may_overtake, leave_out).await?;
+            changed += self.send(&part, rows, leave_out).await?;
         }
     }
 
@@ -194,7 +195,7 @@ impl Session {
     async fn send(
         &mut self,
         tuples: &Tuples,
-        may_overtake: bool,
+        rows: &Rows,
         leave_out: LeaveOut<'_>,
     ) -> Result<u64, Failure> {
         let mut changed = 0;
@@ -212,10 +213,10 @@ impl Session {
             let Some(position) = search.note_failed().map(|number| tuples.position(number)) else {
                 continue;
             };
-            let can_leave_out = match verdict {
+            let can_leave_out = match &verdict {
                 Verdict::Refused(_) | Verdict::Conflict(_) => true,
-                Verdict::Waits(Fault::MissingReference { .. }) => may_overtake,
-                Verdict::Waits(_) | Verdict::Failed(_) => false,
+                Verdict::Waits(fault) => rows.can_leave_out(fault),
+                Verdict::Failed(_) => false,
             };
             if !can_leave_out {
                 return Err(Failure::Message(position, verdict.into_fault()));
@@ -243,9 +244,29 @@ impl Session {
     pub(super) async fn integers(&mut self, sql: &str) -> Result<IntegerRows, Failure> {
         let rows = self.connection.query(sql).await;
         let rows = rows.map_err(|error| self.classifier.failure(&error))?;
-        let integers =
-            |row: Vec<Option<String>>| row.into_iter().map(|text| text?.parse().ok()).collect();
-        Ok(rows.into_iter().map(integers).collect())
+        Ok(as_integers(rows))
+    }
+
+    /// Which of the messages at these positions the table has.
+    pub(super) async fn look_up(
+        &mut self,
+        rows: &Rows,
+        positions: &[usize],
+    ) -> Result<Vec<StoredMessage>, Failure> {
+        let mut queries = self.insert.lookup(rows, positions);
+        while let Some(sql) = queries.next_query() {
+            if sql.len() + 1 >= self.connection.max_packet {
+                queries.note_invalid_value();
+                continue;
+            }
+            let found = self.connection.query(&sql).await;
+            match found.map_err(|error| self.classifier.failure(&error)) {
+                Ok(found) => queries.note_result(as_integers(found)),
+                Err(Failure::Fault(Fault::Transient { .. })) => queries.note_invalid_value(),
+                Err(failure) => return Err(failure),
+            }
+        }
+        Ok(queries.finish())
     }
 
     pub(super) fn literals(&self, rows: &Rows) -> Literals {
@@ -255,6 +276,12 @@ impl Session {
     pub(super) async fn close(self) {
         self.connection.close().await;
     }
+}
+
+fn as_integers(rows: Vec<Vec<Option<String>>>) -> IntegerRows {
+    let integers =
+        |row: Vec<Option<String>>| row.into_iter().map(|text| text?.parse().ok()).collect();
+    rows.into_iter().map(integers).collect()
 }
 
 /// A replaced row counts twice in `affected`. The server says how many there are in `info`, which

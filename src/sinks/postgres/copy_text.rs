@@ -78,6 +78,15 @@ impl<'a> Lines<'a> {
         checked.map_err(|refusal| self.rows.refusal_of(row, refusal))
     }
 
+    /// The position in the batch of the message that has this number among the lines.
+    pub(super) fn position_of(&self, message: usize) -> Option<usize> {
+        let position = |row: &usize| self.rows.message_of(*row);
+        let mut messages = self
+            .written
+            .chunk_by(|left, right| position(left) == position(right));
+        messages.nth(message)?.first().map(position)
+    }
+
     /// The next lines; `None` after the last.
     pub(super) fn next_chunk(&mut self) -> Option<Bytes> {
         let mut text = Vec::new();

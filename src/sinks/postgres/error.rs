@@ -35,6 +35,8 @@ pub(super) enum Failure {
     NameTaken,
     /// The connection is lost.
     ConnectionLost,
+    /// The connection was lost during a commit, so the rows may be stored.
+    CommitUnknown,
     /// The fault of the transaction. The server names no row.
     Fault(Fault),
 }
@@ -80,6 +82,18 @@ impl RowError {
 }
 
 impl Failure {
+    /// Whether the session must be replaced. The next session reads the table again, so it converts
+    /// to the new types, and its error can name what is missing.
+    pub(super) const fn ends_session(&self) -> bool {
+        matches!(
+            self,
+            Self::ConnectionLost
+                | Self::CommitUnknown
+                | Self::TableChanged
+                | Self::Fault(Fault::SinkDown { .. })
+        )
+    }
+
     pub(super) fn into_fault(self) -> Fault {
         match self {
             Self::Row(_, fault) | Self::Fault(fault) => fault,
@@ -90,7 +104,9 @@ impl Failure {
                 "another program behind the same pooler uses the names of jetsink's statements",
             ),
             Self::TableChanged => Fault::throttled("the columns of the table keep changing"),
-            Self::ConnectionLost => Fault::transient("the connection to PostgreSQL was lost"),
+            Self::ConnectionLost | Self::CommitUnknown => {
+                Fault::transient("the connection to PostgreSQL was lost")
+            }
         }
     }
 }

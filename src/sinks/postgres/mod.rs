@@ -29,6 +29,7 @@ mod types;
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tokio::sync::Mutex;
@@ -39,13 +40,14 @@ use tracing::warn;
 pub use settings::PostgresSettings;
 
 use self::error::Failure;
-use self::session::{InsertMethod, Session, Written};
+use self::session::{InsertMethod, Progress, Session};
 use crate::delivery::BoxFuture;
 use crate::disposition::Fault;
 use crate::sinks::kit::driver::Call;
 use crate::sinks::kit::table::locks::Locks;
 use crate::sinks::kit::table::{
-    Database, IntegerRows, Layout, Literals, Rows, TestRow, Version, lifecycle, qualified,
+    Database, IntegerRows, Layout, Literals, Rows, StoredMessage, TestRow, Version, lifecycle,
+    qualified,
 };
 use crate::sinks::kit::url::UrlSettings as _;
 
@@ -110,32 +112,84 @@ impl Postgres {
         }
     }
 
+    async fn stored_messages(
+        &self,
+        rows: &Rows,
+        positions: &[usize],
+    ) -> Result<Vec<StoredMessage>, Failure> {
+        let mut slot = self.session.lock().await;
+        loop {
+            let (mut session, is_new) = self.take(&mut slot).await.map_err(Failure::Fault)?;
+            session.waits_for_locks = !self.locks.are_contended();
+            let stored = session.look_up(rows, positions).await;
+            if !stored.as_ref().is_err_and(Failure::ends_session) {
+                *slot = Some(session);
+            }
+            match stored {
+                Err(Failure::ConnectionLost | Failure::TableChanged) if !is_new => {}
+                stored => return stored,
+            }
+        }
+    }
+
+    /// Stores the messages of the call, or its first messages, and defers the others.
+    async fn store_or_defer(&self, rows: &Rows, call: &Call<'_>) -> Result<Vec<Version>, Failure> {
+        let method = if rows.may_be_stored() {
+            InsertMethod::Staged
+        } else {
+            InsertMethod::Direct
+        };
+        let report = |position, fault| call.report(position, Err(fault));
+        let mut progress = Progress::new(&report);
+        let Range { start, mut end } = call.positions();
+        let conflicting_versions = loop {
+            let written = self.write(rows, start..end, method, &mut progress).await;
+            match (written, progress.committed_until) {
+                (Ok(conflicting_versions), _) => break conflicting_versions,
+                // The next call meets the failure again, without the committed messages.
+                (Err(_), Some(committed_until)) => {
+                    end = committed_until;
+                    break Vec::new();
+                }
+                // The server has not named the row that lacks its partition.
+                (Err(Failure::Fault(fault @ Fault::PlaceDown { .. })), None) => {
+                    if end - start == 1 {
+                        call.aborted_by(start);
+                        return Err(Failure::Fault(fault));
+                    }
+                    end = start.midpoint(end);
+                }
+                (Err(failure), None) => return Err(failure),
+            }
+        };
+        for position in end..call.positions().end {
+            report(position, Fault::Deferred);
+        }
+        Ok(conflicting_versions)
+    }
+
     /// Stores some messages. It reconnects or changes the insert method if a failure calls for
-    /// that.
+    /// that, unless a part is committed already.
     async fn write(
         &self,
         rows: &Rows,
         positions: Range<usize>,
         mut method: InsertMethod,
-    ) -> Result<Written, Failure> {
+        progress: &mut Progress<'_>,
+    ) -> Result<Vec<Version>, Failure> {
         let mut slot = self.session.lock().await;
         let mut name_collisions = 0;
         loop {
             let (mut session, is_new) = self.take(&mut slot).await.map_err(Failure::Fault)?;
             session.waits_for_locks = !self.locks.are_contended();
-            let written = session.write(rows, positions.clone(), method).await;
-            // The next session reads the table again. So it converts to the new types, and its
-            // error can name what is missing.
-            let is_outdated = matches!(
-                written,
-                Err(Failure::ConnectionLost
-                    | Failure::TableChanged
-                    | Failure::Fault(Fault::SinkDown { .. }))
-            );
-            if session.is_usable() && !is_outdated {
+            let written = session
+                .write(rows, positions.clone(), method, progress)
+                .await;
+            if session.is_usable() && !written.as_ref().is_err_and(Failure::ends_session) {
                 *slot = Some(session);
             }
             match written {
+                written if progress.committed_until.is_some() => return written,
                 // An idle connection may be dead. The next one works, or there is none.
                 Err(Failure::ConnectionLost) if !is_new => {
                     warn!("the connection to PostgreSQL was lost; jetsink connects again");
@@ -171,6 +225,7 @@ async fn expire_stage(slot: Arc<Mutex<Option<Session>>>) {
 
 impl Database for Postgres {
     const NAME: &'static str = "postgres";
+    const HAS_TRIGGERS: bool = true;
 
     fn store<'a>(
         &'a self,
@@ -178,23 +233,29 @@ impl Database for Postgres {
         call: &'a Call<'a>,
     ) -> BoxFuture<'a, Result<Vec<Version>, Fault>> {
         Box::pin(async move {
-            let method = if rows.may_be_stored() {
-                InsertMethod::Staged
-            } else {
-                InsertMethod::Direct
-            };
             let began = Instant::now();
-            let written = self.write(rows, call.positions(), method).await;
+            let written = self.store_or_defer(rows, call).await;
             if let Err(Failure::Row(row, _)) = &written {
                 call.aborted_by(rows.message_of(*row));
             }
-            let written = written
+            written
                 .map_err(Failure::into_fault)
-                .inspect_err(|fault| self.locks.note_failure(call, fault, began))?;
-            for (position, fault) in written.failed {
-                call.report(position, Err(fault));
-            }
-            Ok(written.conflicting_versions)
+                .inspect_err(|fault| self.locks.note_failure(call, fault, began))
+        })
+    }
+
+    fn look_up<'a>(
+        &'a self,
+        rows: &'a Arc<Rows>,
+        positions: &'a [usize],
+        call: &'a Call<'a>,
+    ) -> BoxFuture<'a, Result<Vec<StoredMessage>, Fault>> {
+        Box::pin(async move {
+            let began = Instant::now();
+            let stored = self.stored_messages(rows, positions).await;
+            stored
+                .map_err(Failure::into_fault)
+                .inspect_err(|fault| self.locks.note_failure(call, fault, began))
         })
     }
 
@@ -208,9 +269,15 @@ impl Database for Postgres {
 
     fn test_row<'a>(&'a self, row: &'a Arc<Rows>) -> BoxFuture<'a, Option<TestRow>> {
         Box::pin(async move {
-            match self.write(row, 0..1, InsertMethod::Rehearsal).await {
-                Ok(written) if written.failed.is_empty() => Some(TestRow::Accepted),
-                Ok(_) => Some(TestRow::Refused),
+            let is_left_out = AtomicBool::new(false);
+            let report = |_, _| is_left_out.store(true, Ordering::Relaxed);
+            let mut progress = Progress::new(&report);
+            match self
+                .write(row, 0..1, InsertMethod::Rehearsal, &mut progress)
+                .await
+            {
+                Ok(_) if is_left_out.load(Ordering::Relaxed) => Some(TestRow::Refused),
+                Ok(_) => Some(TestRow::Accepted),
                 Err(Failure::Duplicate) => Some(TestRow::Duplicate),
                 Err(failure) => {
                     let fault = failure.into_fault();
@@ -254,7 +321,10 @@ impl Database for Postgres {
     fn probe(&self) -> BoxFuture<'_, Result<(), Fault>> {
         Box::pin(async move {
             let no_rows = Rows::new(&Layout::new(&self.settings.table));
-            let written = self.write(&no_rows, 0..0, InsertMethod::Direct).await;
+            let mut progress = Progress::new(&|_, _| {});
+            let written = self
+                .write(&no_rows, 0..0, InsertMethod::Direct, &mut progress)
+                .await;
             written.map(drop).map_err(Failure::into_fault)
         })
     }

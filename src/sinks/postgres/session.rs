@@ -14,21 +14,23 @@ use tokio_postgres::error::SqlState;
 use tokio_postgres::{Client, Error};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::PostgresSettings;
 use super::connect::connect;
 use super::copy_text::{LengthLimit, Lines, sql_literal};
 use super::error::{Classifier, Failure, RowError};
 use super::inspection::Inspection;
 use super::parts::{DROP_PARTS, FailureRate, PARTS_TABLE, Parts, Step};
-use super::query::{query, rows};
+use super::query::{Responses, query};
 use super::schema::{DIALECT, version_query};
 use super::screen::screen;
 use super::stage::{NUMBER_COLUMNS, Stage, version_conflict_query};
 use super::types::max_length;
+use super::{Postgres, PostgresSettings};
 use crate::disposition::Fault;
 use crate::sinks::kit::table::lifecycle::{self, Inspect as _};
 use crate::sinks::kit::table::locks::LOCK_TIMEOUT;
-use crate::sinks::kit::table::{Converter, IntegerRows, Literals, Rows, Version, qualified};
+use crate::sinks::kit::table::{
+    Converter, IntegerRows, Literals, Lookup, Rows, StoredMessage, Version, qualified,
+};
 
 /// The smallest batch for a search method. It is cheaper to split a smaller batch around its bad
 /// message.
@@ -72,14 +74,38 @@ impl From<Error> for Abort {
     }
 }
 
-/// The result of a successful transaction.
-#[derive(Default)]
-pub(super) struct Written {
-    /// The messages that were left out, each with its position in the batch.
-    pub(super) failed: Vec<(usize, Fault)>,
-    /// With `key`: the stored versions of the batch's keys, if a message has failed to replace its
-    /// row. The caller checks that those rows really are newer.
-    pub(super) conflicting_versions: Vec<Version>,
+/// What a write has achieved so far, whatever fails later.
+pub(super) struct Progress<'a> {
+    /// Takes the position of a message that is left out, and the reason.
+    report: &'a (dyn Fn(usize, Fault) + Sync),
+    /// How many messages the server has left out.
+    failed: usize,
+    /// The position up to which the steps of [`InsertMethod::InParts`] have committed.
+    pub(super) committed_until: Option<usize>,
+}
+
+impl<'a> Progress<'a> {
+    pub(super) const fn new(report: &'a (dyn Fn(usize, Fault) + Sync)) -> Self {
+        Self {
+            report,
+            failed: 0,
+            committed_until: None,
+        }
+    }
+
+    fn leave_out(&mut self, failed: Vec<(usize, Fault)>) {
+        self.failed += failed.len();
+        for (position, fault) in failed {
+            (self.report)(position, fault);
+        }
+    }
+
+    /// Reports the messages whose values jetsink could not convert.
+    fn leave_out_unsent(&self, lines: &mut Lines<'_>) {
+        for (position, refusal) in lines.refused.drain(..) {
+            (self.report)(position, Fault::Refused(refusal));
+        }
+    }
 }
 
 /// A connection, with the SQL and the conversions for the table as it was when connecting.
@@ -103,14 +129,14 @@ pub(super) struct Session {
     /// The search method for the next batch. It is set after a batch with several bad messages,
     /// since the next batch probably has some too.
     search_method: Option<InsertMethod>,
-    /// The SQL that sets a transaction up, locks the table against changes, and asks for its
-    /// version.
-    set_up_sql: String,
+    /// The SQL that locks the table against changes, and asks for its version.
+    version_sql: String,
     /// Whether transactions wait for the locks of other sessions.
     pub(super) waits_for_locks: bool,
     /// The version of the table's columns for which `converter` and `stage` are made.
     version: String,
     converter: Converter,
+    lookup: Lookup,
     length_limits: Vec<LengthLimit>,
 }
 
@@ -165,41 +191,41 @@ impl Session {
             failure_rate: FailureRate::default(),
             search_method: None,
             waits_for_locks: true,
-            set_up_sql: format!(
-                "{SET_UP}; SELECT FROM ONLY {table} LIMIT 0; {}",
-                version_query(name)
-            ),
+            version_sql: format!("SELECT FROM ONLY {table} LIMIT 0; {}", version_query(name)),
             version: schema.version,
             converter: Converter::new(layout, &existing, DIALECT.text),
+            lookup: Lookup::new::<Postgres>(&table, layout, &existing),
             length_limits,
             classifier,
             table,
         })
     }
 
-    /// Stores the messages at these positions of the batch, or rolls back.
+    /// Stores the messages at these positions of the batch, or rolls the last transaction back.
+    ///
+    /// With `key`, it returns the stored versions of the batch's keys if a message has failed to
+    /// replace its row. The caller checks that those rows really are newer.
     pub(super) async fn write(
         &mut self,
         rows: &Rows,
         positions: Range<usize>,
         method: InsertMethod,
-    ) -> Result<Written, Failure> {
+        progress: &mut Progress<'_>,
+    ) -> Result<Vec<Version>, Failure> {
         let messages = positions.len();
         let method = self.choose_method(rows, positions.clone(), method);
         self.has_staged |= method != InsertMethod::Direct;
         let mut lines = Lines::new(rows, positions, &self.converter, &self.length_limits);
         lines.is_numbered = method != InsertMethod::Direct;
-        let abort = match self.transaction(rows, &mut lines, method).await {
-            Ok(mut written) => {
-                self.failure_rate.note(messages, written.failed.len());
-                if written.failed.len() > 1 {
+        progress.failed = 0;
+        let abort = match self.transaction(rows, &mut lines, method, progress).await {
+            Ok(conflicting_versions) => {
+                self.failure_rate.note(messages, progress.failed);
+                if progress.failed > 1 {
                     self.search_method = Some(method);
                 }
-                let refused = lines.refused.into_iter();
-                let refused =
-                    refused.map(|(position, refusal)| (position, Fault::Refused(refusal)));
-                written.failed.extend(refused);
-                return Ok(written);
+                progress.leave_out_unsent(&mut lines);
+                return Ok(conflicting_versions);
             }
             Err(abort) => abort,
         };
@@ -215,7 +241,7 @@ impl Session {
         if let (Failure::Row(_, fault) | Failure::Fault(fault), Some(search_method)) =
             (&failure, search_method)
             && messages > 1
-            && can_leave_out(fault, rows)
+            && rows.can_leave_out(fault)
         {
             self.failure_rate.note(1, 1);
             let is_worth_search = messages >= MIN_MESSAGES_TO_SEARCH;
@@ -289,14 +315,17 @@ impl Session {
         rows: &Rows,
         lines: &mut Lines<'_>,
         method: InsertMethod,
-    ) -> Result<Written, Abort> {
-        self.query(&self.begin()).await?;
-        let mut written = Written::default();
+        progress: &mut Progress<'_>,
+    ) -> Result<Vec<Version>, Abort> {
+        let responses = query(&self.client, &self.begin()).await?;
+        self.check_version(&responses).map_err(Abort::Classified)?;
+        let mut screened_out = Vec::new();
+        let mut conflicting_versions = Vec::new();
         match (method, &self.parts) {
             (InsertMethod::Direct, _) => self.copy(&self.table, lines).await?,
             (InsertMethod::InParts, Some(parts)) => {
-                written.failed = self.insert_in_parts(parts, rows, lines).await?;
-                written.conflicting_versions = self.conflicting_versions(PARTS_TABLE, 0).await?;
+                self.insert_in_parts(parts, rows, lines, progress).await?;
+                conflicting_versions = self.conflicting_versions(PARTS_TABLE, 0).await?;
                 self.client.batch_execute(DROP_PARTS).await?;
             }
             (InsertMethod::Staged | InsertMethod::Screened | InsertMethod::InParts, _) => {
@@ -309,11 +338,11 @@ impl Session {
                         &self.classifier.layout,
                     )
                     .await?;
-                    written.failed = self.faults_of_left_out(&errors, rows, lines)?;
+                    screened_out = self.faults_of_left_out(&errors, rows, lines)?;
                 }
                 let changed = self.insert_staged().await?;
                 if changed < lines.written.len() {
-                    written.conflicting_versions =
+                    conflicting_versions =
                         self.conflicting_versions(&self.stage.name, changed).await?;
                 }
             }
@@ -327,44 +356,57 @@ impl Session {
                 self.client
                     .batch_execute("SET CONSTRAINTS ALL IMMEDIATE; ROLLBACK")
                     .await?;
-                return Ok(written);
+                return Ok(Vec::new());
             }
         }
-        match query(&self.client, "COMMIT").await {
-            Ok(_) => Ok(written),
-            Err(error) if error.code() == Some(&SqlState::FOREIGN_KEY_VIOLATION) => {
-                Err(Abort::Server(error))
-            }
-            // No search method can find the rows that break other deferred constraints.
-            Err(error) => Err(Abort::Classified(self.classifier.failure(&error, method))),
+        let committed = query(&self.client, "COMMIT").await;
+        committed.map_err(|error| self.failed_commit(error, method))?;
+        progress.leave_out(screened_out);
+        Ok(conflicting_versions)
+    }
+
+    fn failed_commit(&self, error: Error, method: InsertMethod) -> Abort {
+        if error.code() == Some(&SqlState::FOREIGN_KEY_VIOLATION) {
+            return Abort::Server(error);
+        }
+        // No search method can find the rows that break other deferred constraints.
+        let failure = self.classifier.failure(&error, method);
+        if matches!(failure, Failure::ConnectionLost) {
+            Abort::Classified(Failure::CommitUnknown)
+        } else {
+            Abort::Classified(failure)
         }
     }
 
-    /// The statements that begin a transaction, for [`query`](Self::query).
+    /// The statements that begin a transaction, and ask for the table's version.
     fn begin(&self) -> String {
+        format!(
+            "BEGIN; {}; {SET_UP}; {}",
+            self.set_lock_timeout(),
+            self.version_sql
+        )
+    }
+
+    fn set_lock_timeout(&self) -> String {
         // A timeout of 0 would mean no timeout.
         let milliseconds = if self.waits_for_locks {
             LOCK_TIMEOUT.as_millis()
         } else {
             1
         };
-        format!(
-            "BEGIN; SET LOCAL lock_timeout = {milliseconds}; {}",
-            self.set_up_sql
-        )
+        format!("SET LOCAL lock_timeout = {milliseconds}")
     }
 
-    /// Runs statements, and checks the table's version if they ask for it. Returns the first value
-    /// of the last row.
-    async fn query(&self, sql: &str) -> Result<String, Abort> {
-        let mut last = String::new();
-        for [first, version] in rows(&self.client, sql).await? {
-            if first == "version" && version != self.version {
-                return Err(Abort::Classified(Failure::TableChanged));
+    /// Checks the table's version, if the responses have it.
+    fn check_version(&self, responses: &Responses) -> Result<(), Failure> {
+        for mut values in responses.rows() {
+            if values.next().flatten() == Some("version")
+                && values.next().flatten() != Some(&self.version)
+            {
+                return Err(Failure::TableChanged);
             }
-            last = first;
         }
-        Ok(last)
+        Ok(())
     }
 
     async fn fill_stage(&self, lines: &mut Lines<'_>) -> Result<(), Error> {
@@ -379,33 +421,52 @@ impl Session {
         Ok(usize::try_from(changed).unwrap_or_default())
     }
 
-    /// Inserts the good messages, and commits all steps but the last. Returns the other messages,
-    /// by their positions.
+    /// Inserts the good messages, and commits all steps but the last.
     async fn insert_in_parts(
         &self,
         parts: &Parts,
         rows: &Rows,
         lines: &mut Lines<'_>,
-    ) -> Result<Vec<(usize, Fault)>, Abort> {
+        progress: &mut Progress<'_>,
+    ) -> Result<(), Abort> {
         self.client.batch_execute(&parts.create).await?;
         self.copy(PARTS_TABLE, lines).await?;
+        progress.leave_out_unsent(lines);
         let mut failure_rate = self.failure_rate;
-        let mut failed = Vec::new();
         let mut next = 0;
         while next < lines.messages {
-            let mut sql = parts.step(next, failure_rate.part_size());
-            if next > 0 {
-                // Within one request, a pooler cannot give the session to another client.
-                sql = format!("COMMIT; {}; {sql}", self.begin());
-            }
-            let step = serde_json::from_str::<Step>(&self.query(&sql).await?).ok();
+            let sql = parts.step(next, failure_rate.part_size());
+            let responses = if next == 0 {
+                query(&self.client, &sql).await?
+            } else {
+                let responses = self.commit_and_run(&sql).await?;
+                progress.committed_until = lines.position_of(next);
+                responses?
+            };
+            self.check_version(&responses).map_err(Abort::Classified)?;
+            let [step] = responses.texts::<1>().pop().unwrap_or_default();
+            let step = serde_json::from_str::<Step>(&step).ok();
             let step = step.filter(|step| step.next > next);
             let step = step.ok_or(Abort::Classified(Failure::UnsuitableMethod))?;
-            failed.extend(self.faults_of_left_out(&step.errors, rows, lines)?);
+            // The commit can succeed without a response, so the faults are reported before it.
+            progress.leave_out(self.faults_of_left_out(&step.errors, rows, lines)?);
             failure_rate.note(step.next - next, step.errors.len());
             next = step.next;
         }
-        Ok(failed)
+        Ok(())
+    }
+
+    /// Commits, and runs statements in a new transaction. The outer result is that of the commit.
+    /// Within one request, a pooler cannot give the session to another client.
+    async fn commit_and_run(&self, sql: &str) -> Result<Result<Responses, Error>, Abort> {
+        let sql = format!("COMMIT; {}; {sql}", self.begin());
+        let mut responses = Responses::default();
+        let result = responses.receive(&self.client, &sql).await;
+        let has_committed = responses.row_counts().next().is_some();
+        match result {
+            Err(error) if !has_committed => Err(self.failed_commit(error, InsertMethod::InParts)),
+            result => Ok(result.map(|()| responses)),
+        }
     }
 
     /// The faults of the messages that a statement has left out, by their positions.
@@ -420,7 +481,7 @@ impl Session {
             lines.written.get(error.line),
         ) {
             (Failure::Row(_, fault) | Failure::Fault(fault), Some(&row))
-                if error.blames_row() && can_leave_out(&fault, rows) =>
+                if error.blames_row() && rows.can_leave_out(&fault) =>
             {
                 Ok((rows.message_of(row), rows.fault_of(row, fault)))
             }
@@ -470,6 +531,35 @@ impl Session {
         sink.finish().await.map(drop)
     }
 
+    /// Which of the messages at these positions the table has.
+    pub(super) async fn look_up(
+        &self,
+        rows: &Rows,
+        positions: &[usize],
+    ) -> Result<Vec<StoredMessage>, Failure> {
+        let mut queries =
+            self.lookup
+                .begin(rows, positions, &self.converter, |_, column, value| {
+                    Some(format!("{column} = {}", sql_literal(value)))
+                });
+        while let Some(sql) = queries.next_query() {
+            // The statements of one request are one transaction.
+            let sql = format!("{}; {}; {sql}", self.set_lock_timeout(), self.version_sql);
+            let mut responses = Responses::default();
+            let result = responses.receive(&self.client, &sql).await;
+            self.check_version(&responses)?;
+            match result.map_err(|error| self.classifier.failure(&error, InsertMethod::Staged)) {
+                // The first row has the table's version.
+                Ok(()) => queries.note_result(responses.integers().into_iter().skip(1).collect()),
+                Err(Failure::Fault(Fault::Refused(_) | Fault::Transient { .. })) => {
+                    queries.note_invalid_value()
+                }
+                Err(failure) => return Err(failure),
+            }
+        }
+        Ok(queries.finish())
+    }
+
     pub(super) async fn select(&self, sql: &str) -> Result<IntegerRows, Failure> {
         let rows = self.integers(sql).await;
         rows.map_err(|error| self.classifier.failure(&error, InsertMethod::Staged))
@@ -495,10 +585,4 @@ impl Session {
     async fn integers(&self, sql: &str) -> Result<IntegerRows, Error> {
         Ok(query(&self.client, sql).await?.integers())
     }
-}
-
-/// Whether the messages behind one with this fault may be stored.
-const fn can_leave_out(fault: &Fault, rows: &Rows) -> bool {
-    matches!(fault, Fault::Refused(_))
-        || (matches!(fault, Fault::MissingReference { .. }) && rows.may_overtake())
 }

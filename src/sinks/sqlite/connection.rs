@@ -15,7 +15,8 @@ use super::insert::{Insert, execute, sql_literal};
 use super::types::{flexible_type, strict_type};
 use crate::disposition::Fault;
 use crate::sinks::kit::table::{
-    IntegerRows, Literals, NormalForm, Rows, Table, TableColumn, TableSettings, TestRow, Version,
+    IntegerRows, Literals, NormalForm, Rows, StoredMessage, Table, TableColumn, TableSettings,
+    TestRow, Version,
 };
 
 /// How long SQLite waits for another program that writes.
@@ -72,15 +73,14 @@ impl Connection {
             .prepare_cached(&self.insert.sql)
             .map_err(fault_of)?;
         let mut values = Vec::new();
-        let run = |sql| transaction.execute_batch(sql).map_err(fault_of);
-        let can_leave_out = |fault: &Fault| {
-            matches!(fault, Fault::Refused(_))
-                || (matches!(fault, Fault::MissingReference { .. }) && rows.may_overtake())
+        let run = |sql| {
+            let mut statement = transaction.prepare_cached(sql).map_err(fault_of)?;
+            statement.raw_execute().map(drop).map_err(fault_of)
         };
         for position in positions {
             let mut numbers = rows.of_message(position);
-            // A single statement undoes itself when it fails.
-            let needs_savepoint = numbers.len() > 1;
+            // A single statement undoes itself when it fails, except after RAISE(FAIL).
+            let needs_savepoint = numbers.len() > 1 || self.insert.has_triggers;
             if needs_savepoint {
                 run("SAVEPOINT message")?;
             }
@@ -101,9 +101,10 @@ impl Connection {
                 Ok(()) => {}
                 // Only this statement has failed, unless the table says ON CONFLICT ROLLBACK or a
                 // trigger says RAISE(ROLLBACK).
-                Err(fault) if can_leave_out(&fault) && !transaction.is_autocommit() => {
+                Err(fault) if rows.can_leave_out(&fault) && !transaction.is_autocommit() => {
                     if needs_savepoint {
-                        run("ROLLBACK TO message; RELEASE message")?;
+                        run("ROLLBACK TO message")?;
+                        run("RELEASE message")?;
                     }
                     failed.push((position, fault));
                 }
@@ -120,6 +121,30 @@ impl Connection {
             failed,
             conflicting_versions,
         })
+    }
+
+    /// Which of the messages at these positions the table has.
+    pub(super) fn look_up(
+        &mut self,
+        rows: &Rows,
+        positions: &[usize],
+    ) -> Result<Vec<StoredMessage>, Fault> {
+        self.insert.refresh(&self.inner, &self.settings)?;
+        let Insert {
+            lookup, converter, ..
+        } = &self.insert;
+        let mut queries = lookup.begin(rows, positions, converter, |_, column, value| {
+            Some(format!("{column} = {}", sql_literal(value)))
+        });
+        while let Some(sql) = queries.next_query() {
+            match self.integers(&sql) {
+                Ok(found) => queries.note_result(found),
+                Err(Fault::Refused(_) | Fault::Transient { .. }) => queries.note_invalid_value(),
+                Err(fault) => return Err(fault),
+            }
+        }
+        self.check_is_in_place()?;
+        Ok(queries.finish())
     }
 
     /// Inserts a test row and rolls back, to see whether the table accepts it. `None`: a trigger

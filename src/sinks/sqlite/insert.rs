@@ -9,12 +9,15 @@ use super::settings::DIALECT;
 use super::{Sqlite, SqliteSettings};
 use crate::base::json;
 use crate::disposition::Fault;
-use crate::sinks::kit::table::{Converter, Database as _, Layout, Value, Version, quoted};
+use crate::sinks::kit::table::{Converter, Database as _, Layout, Lookup, Value, Version, quoted};
 
 /// The SQL, and the conversion of its parameters.
 pub(super) struct Insert {
     pub(super) sql: String,
     pub(super) converter: Converter,
+    pub(super) lookup: Lookup,
+    /// Whether the table has a trigger, whose changes can outlast a failed statement.
+    pub(super) has_triggers: bool,
     /// The query for the version of a key's row, which says which message has written it.
     version_query: String,
     /// The positions of the key's columns.
@@ -72,6 +75,8 @@ impl Insert {
             key: layout.key_positions().map(|(index, _)| index).collect(),
             sql: format!("INSERT INTO {name} ({columns}) VALUES ({values}) {on_conflict}"),
             converter: Converter::new(&layout, &table, DIALECT.text),
+            lookup: Lookup::new::<Sqlite>(&name, &layout, &table),
+            has_triggers: has_triggers(connection, &settings.table.table).map_err(cannot_use)?,
             schema_version,
         })
     }
@@ -165,6 +170,11 @@ fn numeric(number: &str) -> ValueRef<'_> {
         (_, Ok(float)) => ValueRef::Real(float),
         _ => ValueRef::Text(number.as_bytes()),
     }
+}
+
+fn has_triggers(connection: &rusqlite::Connection, table: &str) -> rusqlite::Result<bool> {
+    let sql = "SELECT 1 FROM sqlite_schema WHERE type = 'trigger' AND tbl_name = ?1 COLLATE NOCASE";
+    connection.prepare(sql)?.exists([table])
 }
 
 fn schema_version(connection: &rusqlite::Connection) -> rusqlite::Result<i64> {

@@ -21,7 +21,9 @@ use self::connection::{Connection, Stored};
 use crate::delivery::BoxFuture;
 use crate::disposition::Fault;
 use crate::sinks::kit::driver::Call;
-use crate::sinks::kit::table::{Database, IntegerRows, Literals, Rows, TestRow, Version, quoted};
+use crate::sinks::kit::table::{
+    Database, IntegerRows, Literals, Rows, StoredMessage, TestRow, Version, quoted,
+};
 
 /// The database file. One thread uses it at a time.
 struct Sqlite {
@@ -72,6 +74,7 @@ impl Sqlite {
 
 impl Database for Sqlite {
     const NAME: &'static str = "sqlite";
+    const HAS_TRIGGERS: bool = true;
 
     fn store<'a>(
         &'a self,
@@ -97,6 +100,17 @@ impl Database for Sqlite {
                 }
             }
         })
+    }
+
+    fn look_up<'a>(
+        &'a self,
+        rows: &'a Arc<Rows>,
+        positions: &'a [usize],
+        _call: &'a Call<'a>,
+    ) -> BoxFuture<'a, Result<Vec<StoredMessage>, Fault>> {
+        let rows = Arc::clone(rows);
+        let positions = positions.to_vec();
+        self.run(move |connection| connection.look_up(&rows, &positions))
     }
 
     fn table(&self) -> String {

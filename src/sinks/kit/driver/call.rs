@@ -131,8 +131,22 @@ impl<'a> Call<'a> {
             .any(|(reported, result)| *reported == position && result.is_err())
     }
 
-    pub(super) fn result_count(&self) -> usize {
+    pub(in crate::sinks) fn result_count(&self) -> usize {
         self.results.lock().individual.len()
+    }
+
+    /// Takes back the faults that were reported after the first `count` results.
+    pub(in crate::sinks) fn take_faults_after(&self, count: usize) -> Vec<(usize, Fault)> {
+        let results = &mut self.results.lock().individual;
+        let later = results.extract_if(count.min(results.len()).., |(_, result)| result.is_err());
+        later
+            .filter_map(|(position, result)| Some((position, result.err()?)))
+            .collect()
+    }
+
+    /// Takes back what [`aborted_by`](Self::aborted_by) has noted.
+    pub(in crate::sinks) fn take_aborted_by(&self) -> Option<usize> {
+        self.results.lock().aborted_by.take()
     }
 
     pub(super) fn into_results(self) -> Results {

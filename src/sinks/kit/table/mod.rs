@@ -3,7 +3,8 @@
 //! `settings` gives a `layout`, the columns to write. `lifecycle` compares it with the `existing`
 //! table. For each batch, `sink` lets the `encoder` fill `rows`, and passes them to a `Database`,
 //! which uses `convert` for its types. With `key`, `version`, `epochs` and `history` decide which
-//! message is newer. `read_back` and `fill` serve `jetsink audit`.
+//! message is newer. `lookup` finds the messages that a table has already. `read_back` and `fill`
+//! serve `jetsink audit`.
 
 #![cfg_attr(
     not(all(
@@ -30,6 +31,7 @@ mod layout;
 pub(in crate::sinks) mod lifecycle;
 #[cfg(any(feature = "mysql", feature = "postgres"))]
 pub(in crate::sinks) mod locks;
+mod lookup;
 mod mapping;
 mod normal_form;
 mod options;
@@ -64,6 +66,7 @@ pub(in crate::sinks) use deletes::Replacement;
 pub(in crate::sinks) use existing::{Table, TableColumn};
 pub(in crate::sinks) use fill::{Update, Updater};
 pub(in crate::sinks) use layout::{ITEM_INDEX, Layout};
+pub(in crate::sinks) use lookup::{Lookup, Queries, StoredMessage};
 pub(in crate::sinks) use normal_form::{KeySyntax, NormalForm, PADDED_NUMBER};
 pub(in crate::sinks) use parents::{Literals, ParentVersion};
 pub(in crate::sinks) use read_back::{IntegerRow, Select, TableReader, next_in_time};

@@ -175,9 +175,13 @@ impl Rows {
         self.may_be_stored
     }
 
-    /// Whether a message may be stored although an earlier one must wait.
-    pub(in crate::sinks) const fn may_overtake(&self) -> bool {
-        !self.is_strict
+    /// Whether a transaction may go on without a message that has this fault.
+    pub(in crate::sinks) const fn can_leave_out(&self, fault: &Fault) -> bool {
+        let waits_alone = matches!(
+            fault,
+            Fault::MissingReference { .. } | Fault::PlaceDown { .. }
+        );
+        matches!(fault, Fault::Refused(_)) || (waits_alone && !self.is_strict)
     }
 
     /// Whether one of these rows can lack the value of a column that then gets its default.
@@ -212,6 +216,14 @@ impl Rows {
                 Kind::Body { is_json } => Field::Body { bytes, is_json },
             }
         })
+    }
+
+    /// One value of a row, if it is a [`Field::Text`].
+    pub(super) fn text(&self, row: usize, column: usize) -> Option<&str> {
+        let (kind, bytes) = self.cells(row).nth(column)?;
+        std::str::from_utf8(bytes)
+            .ok()
+            .filter(|_| kind == Kind::Text)
     }
 
     /// A copy of one row with an unused sequence, to test whether the table still accepts rows.
@@ -261,7 +273,11 @@ impl Rows {
     pub(super) fn only_messages(&self, positions: impl Iterator<Item = usize>) -> Self {
         let mut copy = self.without_messages();
         let mut positions = positions.peekable();
-        for position in 0..self.message_ends.as_ref().map_or(0, Vec::len) {
+        for position in 0..self
+            .message_ends
+            .as_ref()
+            .map_or_else(|| self.len(), Vec::len)
+        {
             if positions.next_if_eq(&position).is_some() {
                 for row in self.of_message(position) {
                     if let Some(origin) = self.debezium_row(row) {

@@ -4,7 +4,7 @@
 use std::ops::Range;
 
 use super::layout::{Layout, Source};
-use super::rows::{Field, Rows};
+use super::rows::Rows;
 use super::sql::quoted;
 use crate::base::clock::Timestamp;
 
@@ -60,12 +60,9 @@ impl Layout {
         let sequence = self.column_of(&Source::StreamSequence)?;
         let values = |name: &str| {
             let column = self.names().position(|other| other == name);
-            numbers.clone().filter_map(move |row| {
-                let Field::Text(text) = rows.row(row).nth(column?)? else {
-                    return None;
-                };
-                Some(text)
-            })
+            numbers
+                .clone()
+                .filter_map(move |row| rows.text(row, column?))
         };
         let earliest = time(values(created).min()?);
         let lowest: u64 = values(sequence).flat_map(str::parse).min()?;
@@ -83,10 +80,7 @@ impl Layout {
                 .columns
                 .iter()
                 .position(|column| column.source == source)?;
-            let Field::Text(text) = rows.row(row).nth(column)? else {
-                return None;
-            };
-            Some(text)
+            rows.text(row, column)
         };
         let created = Timestamp::from_rfc3339(text(Source::StreamCreated)?)?;
         Some((created, text(Source::StreamSequence)?.parse().ok()?))

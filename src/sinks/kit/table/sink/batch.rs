@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
+use super::attempt::Attempt;
 use super::keyed::{KeyedTable, lost_original};
 use super::{Database, Stream, TableSink, Target};
 use crate::delivery::{BoxFuture, WriteBatch};
@@ -162,6 +163,7 @@ impl<'sink, D: Database> Writer for BatchWriter<'sink, D> {
             if needed.of_messages(call.positions()).is_empty() {
                 return Ok(());
             }
+            let mut attempt = Attempt::new(call, &table.earlier_attempts);
             match self.sink.followed_stream() {
                 Some(stream) => {
                     let keyed = KeyedTable {
@@ -170,10 +172,11 @@ impl<'sink, D: Database> Writer for BatchWriter<'sink, D> {
                         history,
                         stream: &*stream,
                     };
-                    keyed.store(rows, &encoder.epochs, call).await?;
+                    keyed.store(rows, &encoder.epochs, &mut attempt).await?;
                 }
-                None => drop(table.store(layout, rows, call).await?),
+                None => drop(table.store(layout, rows, &mut attempt).await?),
             }
+            attempt.finish();
             let stored = call.positions().find_map(|position| {
                 let first = rows.of_message(position).next();
                 first.filter(|_| !call.has_failed(position))

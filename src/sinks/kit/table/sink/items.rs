@@ -13,11 +13,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::Database;
+use super::attempt::Attempt;
 use crate::base::clock::Timestamp;
 use crate::base::value::DataType;
 use crate::disposition::{Fault, Refusal};
 use crate::sinks::kit::driver::Call;
 use crate::sinks::kit::table::layout::{DELETED, Layout, time_text};
+use crate::sinks::kit::table::lookup::MAX_CONDITION_BYTES;
 use crate::sinks::kit::table::parents::ParentVersion;
 use crate::sinks::kit::table::rows::Rows;
 use crate::sinks::kit::table::sql::quoted;
@@ -25,8 +27,6 @@ use crate::sinks::kit::table::version::Version;
 
 /// How many parents one statement or transaction names.
 const PARENTS_PER_REQUEST: usize = 200;
-/// No index holds a longer key, and this bounds the statements.
-const MAX_CONDITION_BYTES: usize = 8 << 10;
 
 /// A table of items, and that of their parents.
 pub(super) struct ItemTables<'a, D> {
@@ -55,8 +55,9 @@ impl<D: Database> ItemTables<'_, D> {
         &self,
         item_rows: &Rows,
         parent_rows: &Rows,
-        call: &Call<'_>,
+        attempt: &mut Attempt<'_>,
     ) -> Result<Vec<Version>, Fault> {
+        let call = attempt.call;
         let mut parents = self.parents_of(parent_rows, call).await?;
 
         let newest = self.newest_versions(&parents).await?;
@@ -66,7 +67,7 @@ impl<D: Database> ItemTables<'_, D> {
         });
         let items = item_rows.only_messages(current.map(|parent| parent.position));
         if items.len() > 0 {
-            self.items.store(&Arc::new(items), call).await?;
+            attempt.store(self.items, &Arc::new(items)).await?;
         }
 
         parents.retain(|parent| !call.has_failed(parent.position));

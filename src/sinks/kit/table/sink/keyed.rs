@@ -13,11 +13,11 @@ use std::time::Duration;
 use tokio::time::timeout;
 use tracing::warn;
 
+use super::attempt::Attempt;
 use super::{Database, Stream, TableSink, Target};
 use crate::delivery::{SinkNotice, StreamHistory, StreamUnavailable, WriteBatch};
 use crate::disposition::{Fault, Refusal};
 use crate::message::envelope::Identity;
-use crate::sinks::kit::driver::Call;
 use crate::sinks::kit::table::epochs::{Epoch, EpochQuery, Epochs};
 use crate::sinks::kit::table::history::{History, Message, Outcome};
 use crate::sinks::kit::table::layout::original_of;
@@ -43,8 +43,9 @@ impl<D: Database> KeyedTable<'_, D> {
         &self,
         rows: &Arc<Rows>,
         epochs: &Epochs,
-        call: &Call<'_>,
+        attempt: &mut Attempt<'_>,
     ) -> Result<(), Fault> {
+        let call = attempt.call;
         let mut rows = Arc::clone(rows);
         let mut positions: Vec<_> = call.positions().collect();
         let records = call.messages().iter();
@@ -57,7 +58,7 @@ impl<D: Database> KeyedTable<'_, D> {
                 let created: Vec<_> = positions.iter().copied().zip(created).collect();
                 rows = Arc::new(rows.with_stream_created(&self.sink.layout, &created));
             }
-            let conflicting_versions = self.target.store(&self.sink.layout, &rows, call).await?;
+            let conflicting_versions = self.target.store(&self.sink.layout, &rows, attempt).await?;
             (positions, messages) = positions
                 .into_iter()
                 .zip(messages)

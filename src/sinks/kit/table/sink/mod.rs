@@ -6,6 +6,7 @@
 //! whether the server has lost messages and reused their sequences (a "step back"). A `Call` names
 //! the messages to store by their positions in the batch.
 
+mod attempt;
 mod batch;
 mod items;
 mod keyed;
@@ -20,10 +21,12 @@ use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 use tokio::time::timeout;
 
+use self::attempt::{Attempt, EarlierAttempts};
 use self::batch::BatchWriter;
 use self::items::ItemTables;
 use super::history::History;
 use super::layout::{Layout, Scope};
+use super::lookup::StoredMessage;
 use super::parents::{Literals, ParentVersion};
 use super::routing::Router;
 use super::rows::Rows;
@@ -66,11 +69,16 @@ pub(in crate::sinks) trait Database: Send + Sync {
     /// [`store`](Self::store) returns versions only after such a skip.
     const SKIPS_OLDER_ROWS: bool = true;
 
+    /// Whether a trigger can run for a row that the table has already. Such a database implements
+    /// [`look_up`](Self::look_up).
+    const HAS_TRIGGERS: bool = false;
+
     /// What follows the name of the table in a query that must see only the newest row of a key.
     const ONLY_NEWEST: &'static str = "";
 
     /// Stores the messages at the positions of the call: all rows of a message or none. A row that
-    /// is there already stays as it is.
+    /// is there already stays as it is. A database that fails after it has committed some of the
+    /// messages reports the others as deferred, and returns `Ok`.
     ///
     /// With `key`, it returns the version of each stored row that a message has failed to replace.
     /// It may add the versions of the call's other keys.
@@ -79,6 +87,17 @@ pub(in crate::sinks) trait Database: Send + Sync {
         rows: &'a Arc<Rows>,
         call: &'a Call<'a>,
     ) -> BoxFuture<'a, Result<Vec<Version>, Fault>>;
+
+    /// Which of the messages at these ascending positions the table has. The call only learns of a
+    /// lock conflict.
+    fn look_up<'a>(
+        &'a self,
+        _rows: &'a Arc<Rows>,
+        _positions: &'a [usize],
+        _call: &'a Call<'a>,
+    ) -> BoxFuture<'a, Result<Vec<StoredMessage>, Fault>> {
+        Box::pin(std::future::ready(Ok(Vec::new())))
+    }
 
     /// The name of the table in SQL.
     fn table(&self) -> String;
@@ -165,6 +184,7 @@ struct Target<D> {
     destination: Destination,
     /// A copy of a stored row, with which to test whether the table still accepts rows.
     accepted_row: Mutex<Option<Arc<Rows>>>,
+    earlier_attempts: Mutex<EarlierAttempts>,
 }
 
 impl<D: Database> Target<D> {
@@ -178,12 +198,12 @@ impl<D: Database> Target<D> {
         &self,
         layout: &Layout,
         rows: &Arc<Rows>,
-        call: &Call<'_>,
+        attempt: &mut Attempt<'_>,
     ) -> Result<Vec<Version>, Fault> {
         let (Some(parents), Some(parent_layout), Some(parent_rows)) =
             (&self.parents, &layout.parents, &rows.parents)
         else {
-            return self.database.store(rows, call).await;
+            return attempt.store(&self.database, rows).await;
         };
         let tables = ItemTables {
             items: &self.database,
@@ -191,7 +211,7 @@ impl<D: Database> Target<D> {
             parents,
             parent_layout,
         };
-        Box::pin(tables.store(rows, parent_rows, call)).await
+        Box::pin(tables.store(rows, parent_rows, attempt)).await
     }
 }
 
@@ -234,6 +254,7 @@ impl<D: Database> TableSink<D> {
                 .map(|_| Destination::named(name))
                 .unwrap_or_default(),
             accepted_row: Mutex::default(),
+            earlier_attempts: Mutex::default(),
         };
         Self {
             tables: databases
@@ -253,6 +274,13 @@ impl<D: Database> TableSink<D> {
 
     fn stream(&self) -> Arc<Stream> {
         Arc::clone(&self.stream.lock())
+    }
+
+    /// Notes a bind, after which the durable can deliver stored messages as if they were new.
+    fn expect_replay(&self) {
+        for table in &self.tables {
+            table.earlier_attempts.lock().may_be_replay = true;
+        }
     }
 
     /// The worst result of the tables' test rows, since the caller does not know which table has
@@ -394,6 +422,7 @@ impl<D: Database> Sink for TableSink<D> {
     }
 
     fn note_stream(&self, created: i64) -> BoxFuture<'_, ()> {
+        self.expect_replay();
         let mut stream = self.stream.lock();
         // Keep the histories of an unchanged stream: messages stored before this bind can prove a
         // step back.
@@ -407,6 +436,7 @@ impl<D: Database> Sink for TableSink<D> {
     }
 
     fn note_older_stream(&self, age: StreamAge, end: Arc<dyn StreamEnd>) -> BoxFuture<'_, ()> {
+        self.expect_replay();
         *self.stream.lock() = Arc::new(Stream {
             created: age.created,
             correction: Some((age, end)),
