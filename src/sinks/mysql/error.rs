@@ -15,6 +15,9 @@ pub(super) const UNSUPPORTED_AUTHENTICATION: &str = "the user has an authenticat
     jetsink does not support; use caching_sha2_password or mysql_native_password";
 const DUPLICATE_ENTRY: u16 = 1062;
 const OUT_OF_RANGE: u16 = 1264;
+/// The numbers of a `SIGNAL` that sets no `MYSQL_ERRNO`, for the SQLSTATE class 02 and for others.
+const SIGNAL_NOT_FOUND: u16 = 1643;
+const SIGNAL_EXCEPTION: u16 = 1644;
 
 /// Why a transaction failed. It has stored nothing, unless the connection was lost during its
 /// commit.
@@ -137,9 +140,11 @@ impl Classifier {
         };
         let detail = self.describe(error);
         let fault = match (error.code, error.state.get(..2).unwrap_or_default()) {
-            // A trigger's `SIGNAL` can have any number.
-            (_, "45") => return Verdict::refused(detail),
-            (1216 | 1452, _) => return Verdict::Waits(Fault::MissingReference { detail }),
+            _ if is_refusal_by_trigger(error) => return Verdict::refused(detail),
+            (1216 | 1452, _) | (SIGNAL_EXCEPTION, "23") => {
+                return Verdict::Waits(Fault::MissingReference { detail });
+            }
+            (SIGNAL_EXCEPTION, "40" | "70") => Fault::throttled(detail),
             // All new messages need the partition of their time. If a value of the message decides,
             // one wrong value must not stop the others.
             (1526, _) if !self.is_partitioned_by_time => {
@@ -175,7 +180,7 @@ impl Classifier {
 
     fn describe(&self, error: &ServerError) -> String {
         let (code, table) = (error.code, &self.table);
-        if error.state.starts_with("45") {
+        if is_refusal_by_trigger(error) {
             return format!("a trigger refuses the row (error {code}, table {table})");
         }
         if self.is_conflict(error) {
@@ -216,6 +221,15 @@ impl Classifier {
     }
 }
 
+/// Whether a trigger refuses the row on purpose. With some SQLSTATEs it asks for another try: those
+/// of a missing parent, a lost connection, a rolled-back transaction and a cancelled statement.
+fn is_refusal_by_trigger(error: &ServerError) -> bool {
+    let class = error.state.get(..2).unwrap_or_default();
+    let asks_for_retry = error.state == "23503" || matches!(class, "08" | "40" | "70");
+    // Only a `SIGNAL` has the class 45, whatever its number.
+    class == "45" || (matches!(error.code, SIGNAL_NOT_FOUND | SIGNAL_EXCEPTION) && !asks_for_retry)
+}
+
 const fn meaning(code: u16) -> &'static str {
     match code {
         167 | 1467 => "AUTO_INCREMENT has reached its limit",
@@ -247,6 +261,7 @@ const fn meaning(code: u16) -> &'static str {
         1406 => "a value is too long",
         1449 => "the definer of a trigger does not exist",
         1526 => "the table has no partition for the message: create it",
+        SIGNAL_EXCEPTION => "a trigger asks for another try",
         1820 | 1862 => "the password has expired",
         3118 | 4151 => "the user is locked",
         3140 | 3157 => "a value is not JSON, or is nested too deeply",

@@ -52,12 +52,16 @@ pub(super) struct Classifier {
 }
 
 /// The error of a message that a statement has left out.
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
 pub(super) struct RowError {
     pub(super) line: usize,
     pub(super) code: String,
     pub(super) column: Option<String>,
     pub(super) constraint: Option<String>,
+    /// See [`Diagnosis::is_raised`].
+    pub(super) is_raised: bool,
+    /// See [`Diagnosis::partition_key`].
+    pub(super) partition_key: Option<String>,
 }
 
 /// The parts of a server's error that quote no value.
@@ -68,8 +72,31 @@ struct Diagnosis<'a> {
     line: Option<usize>,
     column: Option<&'a str>,
     constraint: Option<&'a str>,
+    /// A `RAISE` of PL/pgSQL has produced the error, so its code is the choice of the trigger.
+    is_raised: bool,
+    /// For a missing partition: the columns of the partition key, if the server lists them.
+    partition_key: Option<&'a str>,
     is_row_security: bool,
     is_wraparound: bool,
+}
+
+impl Diagnosis<'_> {
+    /// Whether a trigger refuses the row on purpose. With some codes it asks for another try: those
+    /// of a missing parent, a read-only server, a lock, a lost connection, a rolled-back
+    /// transaction, a lack of resources, an operator's intervention and an I/O error.
+    fn is_refusal_by_trigger(&self) -> bool {
+        let asks_for_retry = matches!(self.code, "23503" | "25006" | "55P03")
+            || matches!(self.code.get(..2), Some("08" | "40" | "53" | "57" | "58"));
+        self.is_raised && !asks_for_retry
+    }
+
+    /// The failure of the row, if the server names one, or else of the transaction.
+    const fn failure(&self, fault: Fault) -> Failure {
+        match self.line {
+            Some(line) => Failure::Row(line, fault),
+            None => Failure::Fault(fault),
+        }
+    }
 }
 
 impl RowError {
@@ -77,7 +104,7 @@ impl RowError {
     /// ids, and PL/pgSQL hides the routine that would tell. The batch is then split, and a plain
     /// insert decides.
     pub(super) fn blames_row(&self) -> bool {
-        self.code != "54000" || self.constraint.is_some()
+        self.code != "54000" || self.is_raised || self.constraint.is_some()
     }
 }
 
@@ -122,6 +149,8 @@ impl Classifier {
             line: self.line(error),
             column: error.column().or_else(|| self.unreadable_column(error)),
             constraint: error.constraint(),
+            is_raised: error.routine() == Some("exec_stmt_raise"),
+            partition_key: partition_key(error),
             is_row_security: is_row_security(error),
             is_wraparound: is_wraparound(error),
         };
@@ -135,6 +164,8 @@ impl Classifier {
             line: error.blames_row().then_some(error.line),
             column: error.column.as_deref(),
             constraint: error.constraint.as_deref(),
+            is_raised: error.is_raised,
+            partition_key: error.partition_key.as_deref(),
             ..Diagnosis::default()
         };
         self.classify(&diagnosis, InsertMethod::InParts)
@@ -157,18 +188,16 @@ impl Classifier {
 
     fn classify(&self, error: &Diagnosis<'_>, method: InsertMethod) -> Failure {
         let code = error.code;
-        let of_row = |fault| match error.line {
-            Some(line) => Failure::Row(line, fault),
-            None => Failure::Fault(fault),
-        };
+        let of_row = |fault| error.failure(fault);
         let detail = self.describe(error);
         match (code, code.get(..2).unwrap_or_default()) {
+            ("23505" | "23P01", _) if method == InsertMethod::Rehearsal => Failure::Duplicate,
+            _ if error.is_refusal_by_trigger() => of_row(Fault::Refused(Refusal::by_sink(detail))),
             // The row is there already or breaks another unique index, the table has row-level
             // security, or it is a view.
             ("23505" | "0A000" | "42809", _) if method == InsertMethod::Direct => {
                 Failure::UnsuitableMethod
             }
-            ("23505" | "23P01", _) if method == InsertMethod::Rehearsal => Failure::Duplicate,
             // "no partition of relation found for row" has no constraint.
             ("23514", _) if error.constraint.is_none() => self.no_partition(error),
             ("23503", _) => Failure::Fault(Fault::MissingReference { detail }),
@@ -197,13 +226,16 @@ impl Classifier {
             "table {} has no partition for the message (SQLSTATE 23514): create it",
             self.table
         );
-        match error.line {
-            Some(line) if !self.is_partitioned_by_time => {
-                let place = format!("partition of table {}", self.table);
-                Failure::Row(line, Fault::PlaceDown { place, detail })
-            }
-            _ => Failure::Fault(Fault::sink_down(detail)),
+        // A table can be partitioned by time at one level, and by a value at another.
+        let has_time = |key: &str| {
+            let mut columns = key.split(", ").map(|name| name.trim_matches('"'));
+            columns.any(|name| self.layout.timestamp() == Some(name))
+        };
+        if self.is_partitioned_by_time && error.partition_key.is_none_or(has_time) {
+            return Failure::Fault(Fault::sink_down(detail));
         }
+        let place = format!("partition of table {}", self.table);
+        error.failure(Fault::PlaceDown { place, detail })
     }
 
     /// The line of the row, from 0. The context begins with `COPY orders, line 3, column total:
@@ -249,6 +281,7 @@ impl Classifier {
     fn describe(&self, error: &Diagnosis<'_>) -> String {
         let code = error.code;
         let meaning = match code {
+            _ if error.is_refusal_by_trigger() => "a trigger refuses the row",
             "22001" => "a text is too long",
             "2200H" => "a sequence has reached its limit",
             "22003" => "a number is out of range",
@@ -283,6 +316,12 @@ impl Classifier {
         }
         text + ")"
     }
+}
+
+/// The columns in `Partition key of the failing row contains (a, b) = (…)`, in any language.
+fn partition_key(error: &DbError) -> Option<&str> {
+    let (_, remainder) = error.detail()?.split_once('(')?;
+    Some(remainder.split_once(") = (")?.0)
 }
 
 /// Whether row-level security has refused the row. A missing privilege has the same code, so the

@@ -18,10 +18,11 @@ pub(super) const DROP_PARTS: &str = "DROP TABLE IF EXISTS pg_temp.jetsink_parts"
 /// The limit for one transaction. From 64 on, other sessions and standbys must search `pg_subtrans`
 /// to see a row.
 const MAX_SUBTRANSACTIONS: usize = 60;
-/// The errors that a row can cause. The session decides whether each permits it to leave the row
-/// out.
-const ERRORS_OF_ROWS: &str = "data_exception OR integrity_constraint_violation \
-    OR with_check_option_violation OR program_limit_exceeded OR raise_exception";
+/// A pattern for the SQLSTATEs that a row can cause without a `RAISE`. The session decides whether
+/// each permits it to leave the row out.
+const ERRORS_OF_ROWS: &str = "^(22|23|44|54|P0)";
+/// The errors that end a step at once, since each further attempt could wait again.
+const CONFLICTS: &str = "lock_not_available OR transaction_rollback";
 
 const FIRST_PART_SIZE: usize = 16;
 /// If bad messages are further apart than this, it is cheaper to repeat a `COPY` around each.
@@ -53,6 +54,7 @@ impl Parts {
             table = text_literal(table),
             insert = insert(table, "unnest(jetsink_part)", existing, layout).without_count(),
             errors_of_rows = ERRORS_OF_ROWS,
+            conflicts = CONFLICTS,
             max_subtransactions = MAX_SUBTRANSACTIONS,
         );
         Self {

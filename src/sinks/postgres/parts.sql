@@ -13,6 +13,9 @@ DECLARE
     jetsink_code text;
     jetsink_column text;
     jetsink_constraint text;
+    jetsink_detail text;
+    jetsink_context text;
+    jetsink_is_raised boolean;
 BEGIN
     -- Each part must show its own missing parents. Other constraints stay deferred, since they can
     -- refuse a good row if they are checked early.
@@ -40,8 +43,9 @@ BEGIN
                 {insert};
                 jetsink_next := jetsink_last + 1;
                 CONTINUE;
-            EXCEPTION WHEN {errors_of_rows} THEN
-                NULL;
+            EXCEPTION
+                WHEN {conflicts} THEN RAISE;
+                WHEN OTHERS THEN NULL;
             END;
         END IF;
 
@@ -58,9 +62,16 @@ BEGIN
             BEGIN
                 {insert};
                 CONTINUE;
-            EXCEPTION WHEN {errors_of_rows} THEN
+            EXCEPTION WHEN OTHERS THEN
                 GET STACKED DIAGNOSTICS jetsink_code = RETURNED_SQLSTATE,
-                    jetsink_column = COLUMN_NAME, jetsink_constraint = CONSTRAINT_NAME;
+                    jetsink_column = COLUMN_NAME, jetsink_constraint = CONSTRAINT_NAME,
+                    jetsink_detail = PG_EXCEPTION_DETAIL, jetsink_context = PG_EXCEPTION_CONTEXT;
+                -- The first line names the failed statement, and no translation changes these words.
+                jetsink_context := split_part(jetsink_context, chr(10), 1);
+                jetsink_is_raised := jetsink_context LIKE '%PL/pgSQL%RAISE%';
+                IF NOT jetsink_is_raised AND jetsink_code !~ '{errors_of_rows}' THEN
+                    RAISE;
+                END IF;
             END;
 
             -- A message is judged by one statement with all its rows. This only finds the item to name.
@@ -74,12 +85,15 @@ BEGIN
                         {insert};
                     END LOOP;
                     RAISE 'undo';
-                EXCEPTION WHEN {errors_of_rows} THEN
-                    NULL;
+                EXCEPTION
+                    WHEN {conflicts} THEN RAISE;
+                    WHEN OTHERS THEN NULL;
                 END;
             END IF;
             jetsink_errors := jetsink_errors || json_build_object(
-                'line', jetsink_culprit, 'code', jetsink_code,
+                'line', jetsink_culprit, 'code', jetsink_code, 'is_raised', jetsink_is_raised,
+                'partition_key', CASE WHEN jetsink_code = '23514' AND jetsink_constraint = ''
+                    THEN substring(jetsink_detail FROM '[(](.*?)[)] = [(]') END,
                 'column', nullif(jetsink_column, ''), 'constraint', nullif(jetsink_constraint, ''));
         END LOOP;
     END LOOP;

@@ -47,6 +47,7 @@ pub(super) async fn screen(
             code: code.clone(),
             column: non_empty(column),
             constraint: non_empty(constraint),
+            ..RowError::default()
         })
     };
     let refused = rows(client, &sql).await?;

@@ -17,19 +17,19 @@ use crate::support::{Daemon, Rig, RigPlan, Settings, ensure, eventually};
 
 const IDENTITY: &str = "stream text, stream_sequence bigint, timestamp timestamptz, PRIMARY KEY (stream, stream_sequence, timestamp)";
 
-/// A trigger that raises a code of the user's own, or the code of a lock wait.
+/// A trigger whose lookup finds no row, or that raises the code of a lock wait.
 impl Misbehave for Postgres {
     fn behave(&self, behaviour: Behaviour) -> BoxFuture<'_, ()> {
-        let code = if behaviour == Behaviour::Throttles {
-            "55P03"
+        let failure = if behaviour == Behaviour::Throttles {
+            "RAISE SQLSTATE '55P03'"
         } else {
-            "ZZ999"
+            "SELECT 1 INTO STRICT NEW.stream_sequence WHERE false"
         };
         let condition = condition(behaviour, "(NEW.payload ->> 'n')::int", "random() < 0.33");
         Box::pin(async move {
             self.sql(&format!(
                 "CREATE OR REPLACE FUNCTION fails() RETURNS trigger LANGUAGE plpgsql AS
-                 $$ BEGIN IF {condition} THEN RAISE SQLSTATE '{code}'; END IF; RETURN NULL; END $$"
+                 $$ BEGIN IF {condition} THEN {failure}; END IF; RETURN NULL; END $$"
             ))
             .await;
         })
