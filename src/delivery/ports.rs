@@ -316,6 +316,13 @@ pub trait Sink: Send + Sync {
         Box::pin(std::future::ready(None))
     }
 
+    /// As [`still_accepts`](Self::still_accepts), but `None` if the test has skipped a step of a
+    /// new message, for example after a conflict. jetsink asks this instead if
+    /// `delivery.give_up_after` is `"never"`.
+    fn certainly_accepts(&self) -> BoxFuture<'_, Option<bool>> {
+        self.still_accepts()
+    }
+
     /// Takes a record that the sink has stored before through every step of a new record, and
     /// undoes that. `Some(true)` counts like another stored message when jetsink decides whether a
     /// message is to blame for its failures. `None`: the sink cannot do this, or the result proves

@@ -13,8 +13,8 @@ use crate::base::log_throttle::LogThrottle;
 use crate::delivery::{
     self, Admitted, BatchOrder, InFlight, LookupResult, Order, Sink, SinkLimits, Turn, WriteOutcome,
 };
-use crate::disposition::Fault;
 use crate::disposition::backpressure::{Isolation, Pacer, Pacing};
+use crate::disposition::{Fault, GiveUpAfter};
 use crate::runner::context::Context;
 use crate::runner::freeze::Freeze;
 use crate::runner::settlement::{Ownership, Settler};
@@ -197,7 +197,12 @@ impl Writer {
 
     /// Whether the sink certainly still stores what it has stored before.
     pub(super) async fn still_accepts(&self) -> bool {
-        timeout(self.timeout, self.sink.still_accepts()).await == Ok(Some(true))
+        let accepts = if self.context.settings.give_up_after == Some(GiveUpAfter::Never) {
+            self.sink.certainly_accepts()
+        } else {
+            self.sink.still_accepts()
+        };
+        timeout(self.timeout, accepts).await == Ok(Some(true))
     }
 
     /// Has the sink write a known good record and undo the write. `None`: the result is unknown.

@@ -362,6 +362,10 @@ impl<D: Database> Sink for TableSink<D> {
         Box::pin(async move { Some(self.test_tables().await? != TestRow::Refused) })
     }
 
+    fn certainly_accepts(&self) -> BoxFuture<'_, Option<bool>> {
+        self.rehearse()
+    }
+
     fn rehearse(&self) -> BoxFuture<'_, Option<bool>> {
         Box::pin(async move {
             // With a key the row would update the stored one, which says nothing about new rows.
