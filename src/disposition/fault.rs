@@ -34,6 +34,7 @@ pub enum Fault {
     },
     /// The record refers to something that the destination lacks, such as a parent row. Like
     /// [`Transient`](Self::Transient), but the record waits at least `delivery.retry.max` for it.
+    /// If `delivery.give_up_after` is set, it limits that wait.
     MissingReference {
         /// What is missing, for the log; no payload value.
         detail: String,
@@ -113,6 +114,10 @@ impl Fault {
     /// Whether the sink refuses the record, or one of its batch.
     pub(crate) const fn is_refusal(&self) -> bool {
         matches!(self, Self::Refused(_) | Self::RefusedSomewhere(_))
+    }
+
+    pub(crate) const fn is_missing_reference(&self) -> bool {
+        matches!(self, Self::MissingReference { .. })
     }
 
     /// Whether the destination asks jetsink to slow down.

@@ -11,6 +11,8 @@ use crate::base::value::{Form, duration};
 
 /// The limit where `delivery.give_up_after` is not set, and a limit applies all the same.
 pub(crate) const DEFAULT_LIMIT: Duration = Duration::from_secs(600);
+/// More refusals or missing parents in a row than this have a common cause, and share one wait.
+pub(crate) const MAX_IN_A_ROW: usize = 16;
 
 /// The value of `delivery.give_up_after`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,7 +49,9 @@ pub(crate) struct WaitLimits {
     pub(crate) busy: Option<Duration>,
     /// The limit if the sink refuses nearly every message.
     pub(crate) refused: Option<Duration>,
-    /// Why the last three have no limit, whatever the setting says.
+    /// The limit for rows whose parent rows are missing.
+    pub(crate) missing_parent: Option<Duration>,
+    /// Why the last four have no limit, whatever the setting says.
     pub(crate) exemption: Option<Exemption>,
 }
 
@@ -98,6 +102,7 @@ impl WaitLimits {
             unclear: unclear.filter(|_| exemption.is_none()),
             busy: configured.filter(|_| exemption.is_none()),
             refused: unclear.filter(|_| exemption.is_none()),
+            missing_parent: configured.filter(|_| exemption.is_none()),
             exemption,
         }
     }
@@ -162,6 +167,7 @@ mod tests {
         ] {
             let limits = WaitLimits::new(setting, sink, exemption);
             assert_eq!(limits.refused, limits.unclear);
+            assert_eq!(limits.missing_parent, limits.busy);
             let found = [limits.at_fault, limits.unclear, limits.busy];
             assert_eq!(
                 found.map(|limit| limit.map(|limit| limit.as_secs())),

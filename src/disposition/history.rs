@@ -7,6 +7,7 @@ use tokio::time::Instant;
 
 use super::evidence::Evidence;
 use super::fault::Fault;
+use super::missing_parents::ParentWait;
 
 /// How often one record has failed, and how.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -32,6 +33,8 @@ pub(crate) struct RetryHistory {
     pub(crate) may_be_bad: bool,
     /// The last failure was a refusal, for which the sink got the blame.
     pub(crate) was_refused: bool,
+    /// `None` unless the record has lacked its parent row.
+    pub(crate) parent_wait: Option<ParentWait>,
     /// The largest batch in which the record can be written.
     pub(crate) max_batch_size: usize,
     /// The record shares its next write only with records for the same destination.
@@ -94,6 +97,7 @@ impl Default for RetryHistory {
             failures_alone: 0,
             may_be_bad: false,
             was_refused: false,
+            parent_wait: None,
             max_batch_size: usize::MAX,
             is_split_by_destination: false,
             awaits: Awaits::Witness,
@@ -124,6 +128,11 @@ impl RetryHistory {
     /// writes so far.
     pub(crate) fn has_seen_success(&self, successes: u64) -> bool {
         self.last.is_some_and(|last| successes > last.successes)
+    }
+
+    /// Whether the record waits for its parent row together with many others.
+    pub(crate) const fn is_in_run_without_parents(&self) -> bool {
+        matches!(self.parent_wait, Some(ParentWait::InRun(_)))
     }
 
     pub(crate) const fn has_failed_alone(&self) -> bool {

@@ -10,15 +10,17 @@ mod fault;
 mod give_up;
 mod history;
 mod left_behind;
+mod missing_parents;
 mod next_step;
 
 pub(crate) use destinations::{DestinationState, Destinations, Symptom};
 pub(crate) use evidence::{FirstTries, FirstTryStats};
 pub use fault::{Destination, Fault, Quote, Refusal};
-pub(crate) use give_up::{DEFAULT_LIMIT, Exemption, WaitLimits};
+pub(crate) use give_up::{DEFAULT_LIMIT, Exemption, MAX_IN_A_ROW, WaitLimits};
 pub use give_up::{GiveUpAfter, PartialOutages};
 pub(crate) use history::{Awaits, Cause, RetryClass, RetryHistory};
 pub use left_behind::{Death, LeftBehind};
+pub(crate) use missing_parents::{MissingParents, ParentWait};
 pub(crate) use next_step::{
     FailureScope, Observation, Rules, Step, next_step, step_after_hold_back,
 };

@@ -155,6 +155,7 @@ impl RetryHistory {
 /// Whether chance cannot explain the record's failures of this kind.
 fn is_at_fault(history: &RetryHistory, cause: Cause, rules: &Rules) -> bool {
     match cause {
+        Cause::Unclear if history.is_in_run_without_parents() => false,
         Cause::Unclear => {
             history.evidence.counted() >= rules.max_attempts && history.evidence.is_conclusive()
         }
@@ -167,7 +168,9 @@ fn is_at_fault(history: &RetryHistory, cause: Cause, rules: &Rules) -> bool {
 /// Until when a record waits for a missing parent row, which may be on its way.
 fn grace_end(history: &RetryHistory, fault: &Fault, rules: &Rules) -> Option<Instant> {
     let last = history.last?;
-    matches!(fault, Fault::MissingReference { .. }).then(|| last.waiting_since + rules.max_delay)
+    fault
+        .is_missing_reference()
+        .then(|| last.waiting_since + rules.max_delay)
 }
 
 /// Limits the next batch of a record that can be the cause. Returns whether its batch is halved.
@@ -209,7 +212,8 @@ fn backoff_step(
             history.busy_evidence.counted()
         }
     };
-    if observation.others_pass && counted >= rules.max_attempts && !history.is_at_fault {
+    let needs_evidence = !history.is_at_fault && !history.is_in_run_without_parents();
+    if observation.others_pass && counted >= rules.max_attempts && needs_evidence {
         return Some(EVIDENCE_STEP);
     }
     // While nothing succeeds the trials have the backoff, so that all records are due when an

@@ -42,6 +42,7 @@ pub struct DeliverySettings {
     /// URL or table) keeps failing while other messages are stored, or if the sink refuses nearly
     /// every message. Not set: 10 minutes for refusals and for unclear errors such as 404 or 502,
     /// and no limit if the destination is down or throttles requests, or for Kafka with a `key`.
+    /// A time also limits the wait of rows whose parent rows are missing.
     /// See docs/internals/guarantees.md#giving-up. Example: `"30m"`.
     pub give_up_after: Option<GiveUpAfter>,
     /// To give up on messages that keep failing, list their stream sequences here and send SIGHUP.

@@ -55,6 +55,7 @@ fn failure(fault: Fault) -> Row {
                 unclear: None,
                 busy: None,
                 refused: None,
+                missing_parent: None,
                 exemption: None,
             },
         },

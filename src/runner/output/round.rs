@@ -11,6 +11,7 @@
 use std::cmp::Reverse;
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use tokio::time::Instant;
 
@@ -25,7 +26,7 @@ use crate::runner::context::Context;
 use crate::runner::dead_letters::Parking;
 use crate::runner::queues::{FirstTry, KeyOrder, ReadyBatch};
 use crate::runner::retry::{
-    Assessment, Failed, FailureAttribution, Refusals, RoundRefusals, Write,
+    Assessment, Failed, FailureAttribution, ParentWaits, Refusals, RoundRefusals, Write,
 };
 use crate::runner::settings::TemporaryFailureAction;
 use crate::runner::settlement::{Redelivery, Settler};
@@ -80,6 +81,7 @@ pub(in crate::runner) struct Rounds {
     checker: Checker,
     pub(super) writer: Arc<Writer>,
     pub(super) refusals: Refusals,
+    parent_waits: ParentWaits,
     pub(super) attribution: FailureAttribution,
     pub(super) settler: Arc<Settler>,
     /// `delivery.strict`.
@@ -125,6 +127,7 @@ impl Rounds {
         Self {
             checker,
             refusals: Refusals::new(context, &writer, parking),
+            parent_waits: ParentWaits::new(parking),
             writer,
             attribution,
             settler: Arc::clone(settler),
@@ -410,7 +413,15 @@ impl<'a> Round<'a> {
             failed: unstored,
         } = written;
         let (mut failed, deferred, held_back) = self.split_unstored(unstored);
-        let mut to_bisect = take_refused_together(&mut failed);
+        let mut to_bisect = take_shared(&mut failed, |_, fault| {
+            matches!(fault, Fault::RefusedSomewhere(_))
+        });
+        if self.parent_limit().is_some() {
+            // The limit must not end the wait of a row that only shares a batch with an orphan.
+            to_bisect.extend(take_shared(&mut failed, |record, fault| {
+                fault.is_missing_reference() && !record.failed_individually()
+            }));
+        }
         let mut failed = self.sort_out_refusals(&committed, failed).await;
         to_bisect.extend(self.take_locked(&mut failed));
         if rounds.strict && failed.len() > 1 {
@@ -477,7 +488,14 @@ impl<'a> Round<'a> {
         (failed, deferred, held_back)
     }
 
-    /// Rejects refused records, or lets them wait as in an outage. Returns the remaining failures.
+    /// How long rows wait for their parents. A replay leaves waiting to its caller.
+    fn parent_limit(&self) -> Option<Duration> {
+        let limit = self.rounds.attribution.rules().limits.missing_parent;
+        limit.filter(|_| self.outcome.purpose != Purpose::Replay)
+    }
+
+    /// Rejects refused records and rows without parents, or lets them wait. Returns the remaining
+    /// failures.
     async fn sort_out_refusals(&mut self, committed: &[Committed], failed: Failed) -> Failed {
         let refusals = &self.rounds.refusals;
         let attribution = &self.rounds.attribution;
@@ -485,6 +503,9 @@ impl<'a> Round<'a> {
         let has_response = failed
             .iter()
             .any(|(record, _)| record.failure_origin() == Origin::Response);
+        let parent_limit = self.parent_limit();
+        let parent_waits = &self.rounds.parent_waits;
+        let failed = parent_waits.sort_out(committed, failed, &mut self.histories, parent_limit);
         let mut failed = refusals
             .sort_out(committed, failed, &limits, &mut self.refusals)
             .await;
@@ -610,13 +631,15 @@ impl<'a> Round<'a> {
     }
 }
 
-/// Takes the records among which the sink refuses one without saying which.
-fn take_refused_together(failed: &mut Failed) -> Vec<Admitted> {
-    let is_shared = |fault: &Fault| matches!(fault, Fault::RefusedSomewhere(_));
-    if failed.iter().filter(|(_, fault)| is_shared(fault)).count() < 2 {
+/// Takes the records that share a failure which only some of them have caused.
+fn take_shared(failed: &mut Failed, is_shared: fn(&Admitted, &Fault) -> bool) -> Vec<Admitted> {
+    let shared = failed
+        .iter()
+        .filter(|(record, fault)| is_shared(record, fault));
+    if shared.count() < 2 {
         return Vec::new();
     }
-    let together = failed.extract_if(.., |(_, fault)| is_shared(fault));
+    let together = failed.extract_if(.., |(record, fault)| is_shared(record, fault));
     together.map(|(record, _)| record).collect()
 }
 

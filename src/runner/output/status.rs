@@ -6,7 +6,7 @@ use tokio::time::Instant;
 
 use super::Output;
 use crate::disposition::Cause;
-use crate::runner::retry::HoldReason;
+use crate::runner::retry::{HoldReason, describe_parent_wait};
 
 /// Advice for readiness. Messages with unclear errors can fill the memory, and then no good message
 /// can show that the sink works.
@@ -125,11 +125,23 @@ impl Output {
     /// The texts for readiness.
     pub(in crate::runner) fn problems(&self) -> Problems {
         let past_limit = || self.rounds.refusals.past_limit().map(Arc::from);
+        let waiting = self.wait_report.text();
         Problems {
             sink_down: self.sink_down().or_else(past_limit),
-            waiting_messages: self.wait_report.text(),
+            waiting_messages: waiting.map(|text| self.with_parent_advice(&text).unwrap_or(text)),
             slow_writes: self.rounds.writer.slow_writes(),
         }
+    }
+
+    /// The text with advice, if a record waits for its parent row.
+    fn with_parent_advice(&self, text: &str) -> Option<Arc<str>> {
+        let mut retries = self.queues.pending_retries();
+        retries
+            .any(|retry| retry.history.parent_wait.is_some())
+            .then(|| {
+                let limits = self.rounds.attribution.rules().limits;
+                format!("{text}; {}", describe_parent_wait(&limits)).into()
+            })
     }
 
     /// The text for readiness while the sink is down, or new messages fail and none is stored.
@@ -139,6 +151,9 @@ impl Output {
             // The failed messages may have gone to other daemons.
             let still_fails = seems_down && self.may_fail_again();
             let error = self.scheduler.last_error().filter(|_| still_fails)?;
+            if let Some(text) = self.with_parent_advice(&error) {
+                return Some(text);
+            }
             let mut causes = self.queues.failed().map(|retry| retry.history.cause());
             if causes.any(|cause| cause == Some(Cause::Unclear)) {
                 return Some(format!("{error}; {UNCLEAR_ERRORS_ADVICE}").into());

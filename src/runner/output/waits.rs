@@ -34,7 +34,7 @@ impl Output {
             && self.running.late_requests() == 0;
         let still_waits = self.rounds.refusals.still_waits(now);
         let (given_up, at_fault) = self.with_waiting_records(now, |records| {
-            records.retry_refused(still_waits);
+            records.retry_after_wait(still_waits);
             records.release_recovered();
             records.join_backlogs();
             let given_up = records.take_given_up();

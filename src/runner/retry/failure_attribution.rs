@@ -320,6 +320,7 @@ impl FailureAttribution {
             let history = write.history(record.identity());
             fault.is_unclear()
                 && history.may_be_bad
+                && !history.is_in_run_without_parents()
                 && !self
                     .write_stats
                     .lock()

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::scheduler::MAX_WRITES_PER_ROUND;
 use super::write_stats::{LimitReached, WriteStats};
-use crate::disposition::{Awaits, Cause, RetryHistory, Rules};
+use crate::disposition::{Awaits, Cause, ParentWait, RetryHistory, Rules};
 use crate::runner::delays::Delays;
 use crate::runner::queues::Queues;
 use crate::runner::work::{PendingRetry, Work};
@@ -165,19 +165,31 @@ impl WaitingRecords<'_> {
         self.queues.take_oldest_failed(max_evicted, is_evictable)
     }
 
-    /// Returns the refused records whose wait has ended to their lanes. They are written once more,
-    /// so that a sink that has gone down or was repaired meanwhile causes no dead letter.
-    pub(in crate::runner) fn retry_refused(&mut self, still_waits: impl Fn(u64) -> bool) {
+    /// Returns the records to their lanes whose wait for a repair or for a parent row has ended.
+    /// They are written once more, so that a sink that has gone down or was repaired meanwhile
+    /// causes no dead letter.
+    pub(in crate::runner) fn retry_after_wait(&mut self, refusal_waits: impl Fn(u64) -> bool) {
+        let now = self.now;
+        let has_expired = |retry: &PendingRetry| {
+            retry
+                .history
+                .parent_wait
+                .is_some_and(|wait| wait.has_expired(now))
+        };
         let mut released = self.queues.take_failed_if(|retry| {
-            retry.history.was_refused && !still_waits(retry.record.identity().sequence)
+            has_expired(retry)
+                || (retry.history.was_refused && !refusal_waits(retry.record.identity().sequence))
         });
         for retry in &mut released {
-            // The refusals no longer count against the sink or the destination.
+            // The failures no longer count against the sink or the destination.
             self.write_stats.failures_in_a_row = 0;
             self.write_stats
                 .destinations
                 .forget(retry.record.destination());
-            retry.history = RetryHistory::default();
+            retry.history = RetryHistory {
+                parent_wait: has_expired(retry).then_some(ParentWait::Over),
+                ..RetryHistory::default()
+            };
         }
         self.queues
             .put_back(released.into_iter().map(Work::from).collect());

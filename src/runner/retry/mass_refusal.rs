@@ -8,10 +8,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::disposition::DEFAULT_LIMIT;
-
-/// This many refusals in a row get their dead letters at once. More are a mass refusal.
-const MAX_IN_A_ROW: usize = 16;
+use crate::disposition::{DEFAULT_LIMIT, MAX_IN_A_ROW};
 
 /// The refusals of a sink since it last showed that it works.
 #[derive(Clone, Copy, Debug, Default)]

@@ -11,8 +11,8 @@
 //!
 //! `failure_attribution.rs` decides about each failed record, with the evidence in
 //! `write_stats.rs`. `refusals.rs` and `mass_refusal.rs` do so for the records that the sink
-//! refuses. `give_up.rs` ends waits, `verdicts.rs` makes their dead letters, and `wait_report.rs`
-//! tells the operator.
+//! refuses, and `parent_waits.rs` for rows without their parents. `give_up.rs` ends waits,
+//! `verdicts.rs` makes their dead letters, and `wait_report.rs` tells the operator.
 
 mod breaker;
 mod circuit;
@@ -20,6 +20,7 @@ mod failure_attribution;
 mod give_up;
 mod hold;
 mod mass_refusal;
+mod parent_waits;
 mod refusals;
 mod scheduler;
 mod verdicts;
@@ -30,6 +31,7 @@ pub(super) use self::breaker::{Breaker, TRIAL_SIZE, TrialResult};
 pub(super) use self::failure_attribution::{Assessment, FailureAttribution, Write};
 pub(super) use self::give_up::{WaitingRecords, WitnessDemand, first_deadline, lacks_witness};
 pub(super) use self::hold::{Change, Hold, HoldReason};
+pub(super) use self::parent_waits::{ParentWaits, describe_parent_wait};
 pub(super) use self::refusals::{Failed, Refusals, RoundRefusals};
 pub(super) use self::scheduler::{RetryScheduler, RoundResult};
 pub(super) use self::verdicts::Exhaustion;

@@ -1,0 +1,113 @@
+//! Gives the records without parent rows their waits, and rejects those whose wait is over.
+//! `disposition/missing_parents.rs` decides how long they wait.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use super::refusals::{self, Failed};
+use super::wait_report::describe_no_limit;
+use crate::delivery::Committed;
+use crate::disposition::{Fault, MissingParents, ParentWait, Refusal, RetryHistory, WaitLimits};
+use crate::message::envelope::Identity;
+use crate::runner::dead_letters::Parking;
+
+/// The waits for parent rows. All rounds share it.
+#[derive(Debug)]
+pub(in crate::runner) struct ParentWaits {
+    state: Mutex<MissingParents>,
+    parking: Arc<Parking>,
+}
+
+/// What a write says about the parent of one record.
+enum Event {
+    Stored { has_waited: bool },
+    Missing,
+}
+
+impl ParentWaits {
+    pub(in crate::runner) fn new(parking: &Arc<Parking>) -> Self {
+        Self {
+            state: Mutex::default(),
+            parking: Arc::clone(parking),
+        }
+    }
+
+    /// Notes the wait of each record of a write in its history, and rejects the records whose wait
+    /// is over. Returns all other failures. With a `limit`, each missing parent must be that of its
+    /// own record, and not a failure of the whole batch.
+    pub(in crate::runner) fn sort_out(
+        &self,
+        committed: &[Committed],
+        failed: Failed,
+        histories: &mut HashMap<Identity, RetryHistory>,
+        limit: Option<Duration>,
+    ) -> Failed {
+        let now = Instant::now();
+        if let Some(limit) = limit {
+            let mut state = self.state.lock();
+            for (sequence, event) in events(committed, &failed, histories) {
+                match event {
+                    Event::Stored { has_waited } => state.note_stored(has_waited),
+                    Event::Missing => state.note_missing(sequence, limit, now),
+                }
+            }
+        }
+        let mut others = Vec::new();
+        for (record, fault) in failed {
+            if let Fault::MissingReference { detail } = &fault {
+                let identity = record.identity();
+                let wait = &mut histories.entry(identity).or_default().parent_wait;
+                *wait = Some(limit.map_or(ParentWait::Unlimited, |limit| {
+                    self.state
+                        .lock()
+                        .wait_of(identity.sequence, *wait, limit, now)
+                }));
+                if *wait == Some(ParentWait::Over) {
+                    let detail = format!("{detail}; delivery.give_up_after has ended the wait");
+                    refusals::reject(&self.parking, record, Refusal::by_sink(detail));
+                    continue;
+                }
+            }
+            others.push((record, fault));
+        }
+        others
+    }
+}
+
+/// The advice for readiness while records wait for their parent rows.
+pub(in crate::runner) fn describe_parent_wait(limits: &WaitLimits) -> String {
+    let end = match limits.missing_parent {
+        Some(_) => "until delivery.give_up_after has passed, and then become dead letters",
+        None => describe_no_limit(limits.exemption),
+    };
+    format!(
+        "parent rows are missing: add them, or check the pipeline that writes them. The messages can wait {end}"
+    )
+}
+
+/// The stored records, and those that lack their parents for the first time, in stream order.
+fn events(
+    committed: &[Committed],
+    failed: &Failed,
+    histories: &HashMap<Identity, RetryHistory>,
+) -> Vec<(u64, Event)> {
+    let has_waited = |identity| {
+        let history = histories.get(&identity);
+        history.is_some_and(|history| history.parent_wait.is_some())
+    };
+    let stored = committed.iter().map(Committed::identity).map(|identity| {
+        let has_waited = has_waited(identity);
+        (identity.sequence, Event::Stored { has_waited })
+    });
+    let missing = failed
+        .iter()
+        .filter(|(record, fault)| fault.is_missing_reference() && !has_waited(record.identity()))
+        .map(|(record, _)| (record.identity().sequence, Event::Missing));
+    let mut events: Vec<_> = stored.chain(missing).collect();
+    events.sort_by_key(|(sequence, _)| *sequence);
+    events
+}
