@@ -40,7 +40,9 @@ impl<'a> BulkWriter<'a> {
     async fn send(&self, bulk: &mut Bulk, call: &Call<'_>) -> Result<(), Fault> {
         let mut unsent = self.messages_to_send(bulk, call).await?;
         for resends in 0..=MAX_RESENDS {
-            let failures = self.request(bulk, std::mem::take(&mut unsent)).await?;
+            let failures = self
+                .request(bulk, std::mem::take(&mut unsent), call)
+                .await?;
             for failure in failures {
                 if failure.is_mapping_conflict && resends < MAX_RESENDS {
                     unsent.push(failure.message);
@@ -52,8 +54,14 @@ impl<'a> BulkWriter<'a> {
         Ok(())
     }
 
-    /// Sends one bulk request, unless there are no messages.
-    async fn request(&self, bulk: &mut Bulk, messages: Vec<Unsent>) -> Result<Vec<Failure>, Fault> {
+    /// Sends one bulk request, unless there are no messages. The stored documents are reported at
+    /// once, since a later request can fail.
+    async fn request(
+        &self,
+        bulk: &mut Bulk,
+        messages: Vec<Unsent>,
+        call: &Call<'_>,
+    ) -> Result<Vec<Failure>, Fault> {
         let mut failures = Vec::new();
         if messages.is_empty() {
             return Ok(failures);
@@ -74,6 +82,8 @@ impl<'a> BulkWriter<'a> {
                     fault,
                     is_mapping_conflict,
                 });
+            } else {
+                call.report(message.position, Ok(()));
             }
         }
         Ok(failures)

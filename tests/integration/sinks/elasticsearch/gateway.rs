@@ -34,6 +34,8 @@ pub(crate) struct Rules {
     pub(super) max_request_bytes: Option<usize>,
     /// This many of the next bulk requests get 429 for every third item.
     pub(super) busy_requests: usize,
+    /// The first item of the next bulk request has a mapping conflict. Later requests get 401.
+    pub(super) fails_after_conflict: bool,
     behaviour: Option<Behaviour>,
     /// The state of a generator of pseudo-random numbers.
     random: u64,
@@ -220,6 +222,11 @@ impl Rules {
             } else {
                 fails.then(|| item(500, "null_pointer_exception"))
             });
+        }
+        if std::mem::take(&mut self.fails_after_conflict) {
+            let error = json!({ "type": "illegal_argument_exception", "reason": "mapper [n] cannot be changed" });
+            failures[0] = Some(json!({ "create": { "status": 400, "error": error } }));
+            self.authorization = Some("another".into());
         }
         failures
     }

@@ -77,6 +77,12 @@ pub(super) async fn limits_of_a_proxy(api: &Api) {
     let failed = write_now(&*sink, messages(3..=5)).await;
     assert_faults(&failed, &[(3, "Throttled", "rejected_execution")]);
     assert_eq!(api.sequences("proxied").await, [4, 5]);
+
+    // A failed retry of one document does not undo the results of the first request.
+    gateway.rules().fails_after_conflict = true;
+    let failed = write_now(&*sink, messages(6..=8)).await;
+    assert_faults(&failed, &[(6, "SinkDown", "")]);
+    assert_eq!(api.sequences("proxied").await, [4, 5, 7, 8]);
 }
 
 pub(super) async fn hosted_services(api: &Api) {
