@@ -27,6 +27,11 @@ enum Mode {
     WithoutAnswers(usize),
     /// After this many more bytes of a client, its connection is closed. New ones work.
     CutAfter(usize),
+    /// All connections are closed after every `period` pieces of a client that contain `COMMIT`,
+    /// until `left` more of those have passed.
+    CutAfterCommits { period: usize, left: usize },
+    /// The last six bytes of each response, where PostgreSQL says that it is ready, arrive late.
+    LateEnds,
     /// Every connection is closed, and so is every new one.
     Refused,
 }
@@ -130,6 +135,18 @@ impl Proxy {
         self.set(Mode::CutAfter(bytes));
     }
 
+    /// Closes all connections after every `period` commits, so that the server commits and the
+    /// client gets no response. New connections work.
+    pub(crate) fn cut_after_commits(&self, period: usize, times: usize) {
+        let left = period * times;
+        self.set(Mode::CutAfterCommits { period, left });
+    }
+
+    /// From now on PostgreSQL's `ReadyForQuery` arrives after the rest of its response.
+    pub(crate) fn delay_ends_of_responses(&self) {
+        self.set(Mode::LateEnds);
+    }
+
     /// Closes every connection, and every new one at once.
     pub(crate) fn refuse(&self) {
         self.set(Mode::Refused);
@@ -161,6 +178,7 @@ async fn accept(listener: TcpListener, target: u16, network: Arc<watch::Sender<N
         };
         // Without it each small response would wait for the acknowledgement of the last one.
         drop(near.set_nodelay(true));
+        drop(far.set_nodelay(true));
         network.send_modify(|network| network.connections += 1);
         let ((near_read, near_write), (far_read, far_write)) =
             (near.into_split(), far.into_split());
@@ -195,7 +213,12 @@ async fn carry(
             Mode::Refused => return,
             Mode::Silent => true,
             Mode::WithoutAnswers(left) => way == Way::ToClient && left == 0,
-            Mode::Open | Mode::Slow(_) | Mode::Limited(_) | Mode::CutAfter(_) => false,
+            Mode::Open
+            | Mode::Slow(_)
+            | Mode::Limited(_)
+            | Mode::CutAfter(_)
+            | Mode::CutAfterCommits { .. }
+            | Mode::LateEnds => false,
         };
         if now.cuts > cuts {
             return;
@@ -237,11 +260,18 @@ async fn carry(
         } else {
             count
         };
-        if to.write_all(&bytes[..passing]).await.is_err() {
+        let mut unsent = &bytes[..passing];
+        if (now.mode, way) == (Mode::LateEnds, Way::ToClient) {
+            let start = unsent.split_off(..passing.saturating_sub(6)).unwrap();
+            drop(to.write_all(start).await);
+            sleep(Duration::from_millis(20)).await;
+        }
+        if to.write_all(unsent).await.is_err() {
             return;
         }
         match way {
-            Way::ToServer => network.send_if_modified(|network| network.count(passing)),
+            Way::ToServer => network
+                .send_if_modified(|network| network.count(passing) || network.count_commit(unsent)),
             Way::ToClient => network.send_if_modified(|network| network.count_answer(passing)),
         };
     }
@@ -261,6 +291,20 @@ impl Network {
         };
         *left = left.saturating_sub(1);
         *left == 0
+    }
+
+    /// Counts a commit in these bytes of a client. Returns true if all connections must be closed.
+    fn count_commit(&mut self, bytes: &[u8]) -> bool {
+        let Mode::CutAfterCommits { period, left } = &mut self.mode else {
+            return false;
+        };
+        if *left == 0 || memchr::memmem::find(bytes, b"COMMIT").is_none() {
+            return false;
+        }
+        *left -= 1;
+        let is_due = left.is_multiple_of(*period);
+        self.cuts += usize::from(is_due);
+        is_due
     }
 
     /// Counts bytes of a client. Returns true if all connections must be closed now.

@@ -168,13 +168,17 @@ pub(crate) struct Pooler {
 
 impl Pooler {
     pub(crate) async fn start(server: &Postgres) -> Self {
+        Self::for_port(server.port).await
+    }
+
+    /// A pooler for the server, or its proxy, on this port.
+    pub(crate) async fn for_port(server_port: u16) -> Self {
         let (directory, port) = (tempfile::tempdir().unwrap(), free_port());
         let folder = directory.path().display();
         let settings = format!(
-            "[databases]\n* = host=127.0.0.1 port={}\n[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\n\
+            "[databases]\n* = host=127.0.0.1 port={server_port}\n[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\n\
              unix_socket_dir =\nauth_type = scram-sha-256\nauth_file = {folder}/users\npool_mode = transaction\n\
-             default_pool_size = 1\nlogfile = {folder}/log\n",
-            server.port
+             default_pool_size = 1\nlogfile = {folder}/log\n"
         );
         fs::write(directory.path().join("settings.ini"), settings).unwrap();
         fs::write(

@@ -54,6 +54,11 @@ fn each_error_has_its_verdict_and_passes_on_no_value() {
         (1062, "45000", "refused"),
         (1366, "HY000", "refused"),
         (1644, "45000", "refused"),
+        (1644, "42000", "refused"),
+        (1644, "23000", "refused"),
+        (1643, "02000", "refused"),
+        (1644, "23503", "waits for a parent row"),
+        (1644, "40001", "throttled"),
         // A trigger can signal the number of a lock timeout.
         (1205, "45000", "refused"),
         (1452, "23000", "waits for a parent row"),

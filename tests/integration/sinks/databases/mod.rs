@@ -6,6 +6,7 @@ mod lost_writes;
 mod missing_parents;
 mod schema_changes;
 mod test_row;
+mod triggers;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -105,6 +106,16 @@ impl Database {
             }
         }
         rows
+    }
+
+    /// Runs statements that can have semicolons within them, as a trigger has.
+    async fn run_script(&self, script: &str) {
+        if let Self::Sqlite(path) = self {
+            let file = rusqlite::Connection::open(path).unwrap();
+            file.execute_batch(script).unwrap();
+        } else {
+            self.sql(script).await;
+        }
     }
 
     /// The column `state` of each key of a table, in the order of the column `id`.

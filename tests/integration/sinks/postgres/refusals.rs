@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use super::{open, order};
 use crate::servers::{Pooler, Postgres};
+use crate::support::Proxy;
 
 const IDENTITY: &str = "stream text, stream_sequence bigint, timestamp timestamptz, UNIQUE (stream, stream_sequence, timestamp)";
 const COLUMNS: &str = "table = 't'\ncolumns = { n = 'payload.n', found = 'payload.name' }";
@@ -185,4 +186,44 @@ async fn a_bad_item_is_named_and_keeps_its_whole_message_out() {
         assert_eq!(server.sql("SELECT count(*) FROM t").await, ["300"]);
         assert_few_statements_failed(&server);
     }
+}
+
+#[tokio::test]
+async fn a_failed_commit_does_not_hang_behind_a_pooler() {
+    let server = server_with_table().await;
+    let foreign_key = "CREATE TABLE parents (n int PRIMARY KEY); INSERT INTO parents VALUES (1);
+        ALTER TABLE t ADD FOREIGN KEY (n) REFERENCES parents DEFERRABLE INITIALLY DEFERRED";
+    server.sql(foreign_key).await;
+    let proxy = Proxy::start(server.port()).await;
+    let pooler = Pooler::for_port(proxy.port()).await;
+    let url = server
+        .url()
+        .replace(&server.port().to_string(), &pooler.port().to_string());
+    let sink = open(&url, COLUMNS).await.unwrap();
+    proxy.delay_ends_of_responses();
+    write(&sink, 1..=3, |n| {
+        (json!({ "n": n }), (n > 1).then_some("23503"))
+    })
+    .await;
+    assert_eq!(server.sql("SELECT n FROM t").await, ["1"]);
+}
+
+#[tokio::test]
+async fn a_domain_that_forbids_null_gets_its_default() {
+    let server = Postgres::start().await;
+    let table = format!(
+        "CREATE DOMAIN amount AS int NOT NULL DEFAULT 7 CHECK (VALUE > 0); CREATE DOMAIN tags AS text[] NOT NULL;
+         CREATE TABLE t (n amount, tags tags DEFAULT '{{new}}', {IDENTITY})"
+    );
+    server.sql(&table).await;
+    let columns = "table = 't'
+        columns.n = { from = 'payload.n', use_default = true }
+        columns.tags = { from = 'payload.tags', use_default = true }";
+    let sink = open(&server.url(), columns).await.unwrap();
+    write(&sink, 1..=3, |sequence| match sequence {
+        2 => (json!({ "n": -1 }), Some("23514")),
+        _ => (json!({}), None),
+    })
+    .await;
+    assert_eq!(server.sql("SELECT n, tags FROM t").await, ["7|{new}"; 2]);
 }

@@ -138,3 +138,29 @@ async fn a_table_that_is_not_strict_changes_no_value() {
         ["18446744073709551614", "18446744073709551615"]
     );
 }
+
+#[tokio::test]
+async fn the_advice_for_a_uuid_key_without_hyphens_keeps_one_row() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("shop.db");
+    let database = rusqlite::Connection::open(&path).unwrap();
+    let table = "CREATE TABLE t (id char(32) NOT NULL UNIQUE, stream_created text, stream_sequence integer);
+        INSERT INTO t (id) VALUES ('abcdef12345641238123456789abc001')";
+    database.execute_batch(table).unwrap();
+    let settings = |from: &str| -> SqliteSettings {
+        let column = format!("columns.id = {{ from = {from}, type = 'uuid' }}");
+        toml::from_str(&format!(
+            "path = {path:?}\ntable = 't'\nkey = ['id']\n{column}"
+        ))
+        .unwrap()
+    };
+    let remedy = finding(&settings("'payload.id'"), "without hyphens")
+        .await
+        .remedy;
+    let advised = settings(remedy.split_once("from = ").unwrap().1);
+    assert_eq!(findings(&advised).await, []);
+    let body = r#"{"id":"ABCDEF12-3456-4123-8123-456789abc001"}"#;
+    assert_eq!(write(&*open(&advised).await, 1, &[body]).await, []);
+    let rows = database.query_row("SELECT count(*) FROM t", [], |row| row.get::<_, i64>(0));
+    assert_eq!(rows.unwrap(), 1);
+}
