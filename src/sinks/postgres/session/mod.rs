@@ -5,6 +5,8 @@
 //! either splits the batch, or is told to repeat it with a search method (`Screened` or `InParts`),
 //! which finds all bad messages within the server.
 
+mod steps;
+
 use std::ops::Range;
 use std::pin::pin;
 
@@ -14,11 +16,12 @@ use tokio_postgres::error::SqlState;
 use tokio_postgres::{Client, Error};
 use tokio_util::task::AbortOnDropHandle;
 
+pub(super) use self::steps::Progress;
 use super::connect::connect;
 use super::copy_text::{LengthLimit, Lines, sql_literal};
 use super::error::{Classifier, Failure, RowError};
 use super::inspection::Inspection;
-use super::parts::{DROP_PARTS, FailureRate, PARTS_TABLE, Parts, Step};
+use super::parts::{DROP_PARTS, FailureRate, PARTS_TABLE, Parts};
 use super::query::{Responses, query};
 use super::schema::{DIALECT, version_query};
 use super::screen::screen;
@@ -71,40 +74,6 @@ enum Abort {
 impl From<Error> for Abort {
     fn from(error: Error) -> Self {
         Self::Server(error)
-    }
-}
-
-/// What a write has achieved so far, whatever fails later.
-pub(super) struct Progress<'a> {
-    /// Takes the position of a message that is left out, and the reason.
-    report: &'a (dyn Fn(usize, Fault) + Sync),
-    /// How many messages the server has left out.
-    failed: usize,
-    /// The position up to which the steps of [`InsertMethod::InParts`] have committed.
-    pub(super) committed_until: Option<usize>,
-}
-
-impl<'a> Progress<'a> {
-    pub(super) const fn new(report: &'a (dyn Fn(usize, Fault) + Sync)) -> Self {
-        Self {
-            report,
-            failed: 0,
-            committed_until: None,
-        }
-    }
-
-    fn leave_out(&mut self, failed: Vec<(usize, Fault)>) {
-        self.failed += failed.len();
-        for (position, fault) in failed {
-            (self.report)(position, fault);
-        }
-    }
-
-    /// Reports the messages whose values jetsink could not convert.
-    fn leave_out_unsent(&self, lines: &mut Lines<'_>) {
-        for (position, refusal) in lines.refused.drain(..) {
-            (self.report)(position, Fault::Refused(refusal));
-        }
     }
 }
 
@@ -419,54 +388,6 @@ impl Session {
         let responses = query(&self.client, &self.stage.insert).await?;
         let changed = responses.row_counts().next().unwrap_or_default();
         Ok(usize::try_from(changed).unwrap_or_default())
-    }
-
-    /// Inserts the good messages, and commits all steps but the last.
-    async fn insert_in_parts(
-        &self,
-        parts: &Parts,
-        rows: &Rows,
-        lines: &mut Lines<'_>,
-        progress: &mut Progress<'_>,
-    ) -> Result<(), Abort> {
-        self.client.batch_execute(&parts.create).await?;
-        self.copy(PARTS_TABLE, lines).await?;
-        progress.leave_out_unsent(lines);
-        let mut failure_rate = self.failure_rate;
-        let mut next = 0;
-        while next < lines.messages {
-            let sql = parts.step(next, failure_rate.part_size());
-            let responses = if next == 0 {
-                query(&self.client, &sql).await?
-            } else {
-                let responses = self.commit_and_run(&sql).await?;
-                progress.committed_until = lines.position_of(next);
-                responses?
-            };
-            self.check_version(&responses).map_err(Abort::Classified)?;
-            let [step] = responses.texts::<1>().pop().unwrap_or_default();
-            let step = serde_json::from_str::<Step>(&step).ok();
-            let step = step.filter(|step| step.next > next);
-            let step = step.ok_or(Abort::Classified(Failure::UnsuitableMethod))?;
-            // The commit can succeed without a response, so the faults are reported before it.
-            progress.leave_out(self.faults_of_left_out(&step.errors, rows, lines)?);
-            failure_rate.note(step.next - next, step.errors.len());
-            next = step.next;
-        }
-        Ok(())
-    }
-
-    /// Commits, and runs statements in a new transaction. The outer result is that of the commit.
-    /// Within one request, a pooler cannot give the session to another client.
-    async fn commit_and_run(&self, sql: &str) -> Result<Result<Responses, Error>, Abort> {
-        let sql = format!("COMMIT; {}; {sql}", self.begin());
-        let mut responses = Responses::default();
-        let result = responses.receive(&self.client, &sql).await;
-        let has_committed = responses.row_counts().next().is_some();
-        match result {
-            Err(error) if !has_committed => Err(self.failed_commit(error, InsertMethod::InParts)),
-            result => Ok(result.map(|()| responses)),
-        }
     }
 
     /// The faults of the messages that a statement has left out, by their positions.
