@@ -64,7 +64,8 @@ server=$(python3 "$top/tests/nats_server.py")
 
 say "1. Build jetsink (about eight minutes on two cores, the first time)"
 # With a test among the targets, Cargo chooses the features of `cargo test`, which can then reuse this build.
-cargo build --locked --bin jetsink --test tidy --manifest-path "$top/Cargo.toml" --message-format json-render-diagnostics >"$folder/build.json"
+# The incremental cache would only slow this one build.
+CARGO_INCREMENTAL=0 cargo build --locked --bin jetsink --test tidy --manifest-path "$top/Cargo.toml" --message-format json-render-diagnostics >"$folder/build.json"
 jetsink=$(python3 - "$folder/build.json" <<'PYTHON'
 import json, sys
 built = [json.loads(line) for line in open(sys.argv[1]) if line.startswith("{")]

@@ -2,6 +2,7 @@
 # The test command. Exit 0 only if every test passed.
 #
 #   tests/run.sh                     `cargo test`; needs Rust, a C compiler and python3, and fetches a nats-server
+#   tests/run.sh unit [FILTER…]      the unit tests whose names contain a FILTER, with one compilation
 #   tests/run.sh quick               only the tests that need no server
 #   tests/run.sh full [--install]    the full suite; with --install, it installs missing system packages
 #   tests/run.sh SINK [--install]    the tests of one sink, apart from those of timing, with only its servers
@@ -16,6 +17,7 @@ export RUST_TEST_THREADS=${RUST_TEST_THREADS:-$((5 * $(getconf _NPROCESSORS_ONLN
 
 case ${1:-} in
     "") ;;
+    unit) shift && exec cargo test --locked --lib -- "$@" ;;
     quick) exec cargo test --locked --no-fail-fast --lib --test tidy --test compile_fail --test fuzz ;;
     *) exec tests/full.sh "$@" ;;
 esac
@@ -28,7 +30,8 @@ done
 
 server=$(python3 tests/nats_server.py)
 "$server" --version
-cargo test --locked --no-fail-fast
+# As in the demo, whose build this reuses.
+CARGO_INCREMENTAL=0 cargo test --locked --no-fail-fast
 
 cat <<TEXT
 
