@@ -36,7 +36,7 @@ JETSINK_MESSAGES=40000 long --test integration sinks::mqtt::a_broker_that_is_kil
 JETSINK_TEN_KINDS=10 long --test integration poison::
 JETSINK_KILLS=200 long --test integration sinks::object_store::three_daemons
 tests/tools.sh spark
-JETSINK_KILLS=50 JETSINK_SPARK=1 long --test integration sinks::iceberg::a_rest_catalog
+JETSINK_KILLS=50 JETSINK_SPARK=1 long --test integration jvm::iceberg
 JETSINK_COLUMN_SEEDS=10 long --test integration sinks::column_types
 JETSINK_PART=kills JETSINK_KILLS=100 JETSINK_DESTINATION_KILLS=10 long --test integration jvm::kafka
 JETSINK_PART="key order" JETSINK_MESSAGES=100000 JETSINK_KILLS=10 JETSINK_DESTINATION_KILLS=10 long --test integration jvm::kafka

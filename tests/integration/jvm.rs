@@ -1,5 +1,5 @@
-//! The tests at Kafka and OpenSearch. These servers need much CPU time, so `tests/run.sh full` runs
-//! this module apart from the other tests.
+//! The tests at Kafka, OpenSearch and Iceberg's REST catalog. These servers need much CPU time, so
+//! `tests/run.sh full` runs this module apart from the other tests.
 
 use crate::sinks;
 
@@ -11,4 +11,9 @@ async fn kafka() {
 #[tokio::test(flavor = "multi_thread")]
 async fn opensearch() {
     Box::pin(sinks::elasticsearch::at_opensearch()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn iceberg_rest_catalog() {
+    Box::pin(sinks::iceberg::a_rest_catalog_gets_each_message_once()).await;
 }

@@ -7,7 +7,7 @@ pub(crate) mod elasticsearch;
 pub(crate) mod exec;
 mod file;
 pub(crate) mod http;
-mod iceberg;
+pub(crate) mod iceberg;
 pub(crate) mod kafka;
 pub(crate) mod mqtt;
 pub(crate) mod mysql;

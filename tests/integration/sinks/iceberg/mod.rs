@@ -83,8 +83,7 @@ async fn assert_each_message_once(preparation: &[String], tables: &[Expected]) {
 }
 
 /// The parts share one catalog and one reader, which take long to start.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_rest_catalog_gets_each_message_once() {
+pub(crate) async fn a_rest_catalog_gets_each_message_once() {
     let catalog = IcebergCatalog::start().await;
     let tables = [
         Box::pin(commits::no_outcome_of_a_commit_doubles_or_loses(&catalog)).await,
