@@ -146,7 +146,7 @@ bring_from_conda() {
 bring_nats_server() {
     local path
     path=$("$top/tests/nats_server.py" "$2")
-    [ "$path" -ef "$tools/$1" ] || ln -sfn "$path" "$tools/$1"
+    [ "$path" -ef "$tools/$1" ] || ln -sfn "${path#"$tools/"}" "$tools/$1"
 }
 
 bring_cargo_deny() {
