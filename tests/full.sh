@@ -3,6 +3,8 @@
 set -uo pipefail
 
 cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit 1
+# shellcheck source=/dev/null
+source tests/stages.sh
 
 LIMIT=60m
 # Some tests mount a small file system. A user who is not root may do so in a new namespace (unshare).
@@ -11,9 +13,10 @@ mounter=()
 failed=()
 failures=target/failures.log
 rm -f "$failures"
+programs=target/test-programs
+# Cargo would pass this variable to the test programs.
+export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED:-$(sed -n 's/^PROPTEST_RNG_SEED = "\(.*\)"/\1/p' .cargo/config.toml)}
 session=
-
-banner() { printf '\n=== %s (%s) ===\n' "$1" "$(date -u +%H:%M:%SZ)"; }
 
 # Prints the ids of the session's processes. The session is field 6 of /proc/PID/stat: the fourth one after the name in brackets.
 members() {
@@ -34,7 +37,12 @@ alone() {
     wait "$session"
     status=$?
     [ "$status" = 124 ] && printf 'not done within %s\n' "$LIMIT"
-    left=$(members)
+    # The children of a killed server end a moment after it.
+    for _ in {1..20}; do
+        left=$(members)
+        [ -n "$left" ] || break
+        sleep 0.5
+    done
     for pid in $left; do
         printf 'left behind: %s %s\n' "$pid" "$(tr '\0' ' ' <"/proc/$pid/cmdline" 2>/dev/null)"
         kill -KILL "$pid" 2>/dev/null
@@ -76,8 +84,7 @@ trap interrupted INT TERM
 stage() {
     local name=$1 began=$SECONDS
     shift
-    banner "$name"
-    if "$@"; then printf '=== %s passed in %d s ===\n' "$name" $((SECONDS - began))
+    if timed "$name" "$@"; then printf '=== %s passed in %d s ===\n' "$name" $((SECONDS - began))
     else failed+=("$name"); printf '=== %s FAILED after %d s ===\n' "$name" $((SECONDS - began)); fi
 }
 
@@ -102,40 +109,78 @@ choose_sink() {
     esac
 }
 
-run_tests() {
+# Builds all test programs, and lists the name and the path of each in $programs. The stages then
+# start the programs without Cargo, so they never wait for its lock.
+build() {
+    cargo test --locked --features _full-tests --no-run --message-format json-render-diagnostics |
+        jq --raw-output 'select(.profile.test and .executable) | "\(.target.name) \(.executable)"' |
+        sort >"$programs" && [ -s "$programs" ]
+}
+
+# Runs test programs one after the other. Arguments: a pattern for their names, and the arguments
+# for each.
+run_programs() {
+    local pattern=$1 name path status=0
+    shift
+    while read -r name path; do
+        # shellcheck disable=SC2053 # The right side is a pattern.
+        [[ $name == $pattern ]] || continue
+        printf '\nRunning %s\n' "$name"
+        # The variable is not exported, because Cargo would then rebuild some dependencies.
+        CARGO_MANIFEST_DIR=$PWD recorded alone "$path" "$@" </dev/null || status=1
+    done <"$programs"
+    return "$status"
+}
+
+cargo_test() {
     recorded alone cargo test --locked --features _full-tests --no-fail-fast "$@"
 }
 
 test_sink() {
     tests/tools.sh "${install[@]}" kafka-build nats-server nats-server-2.9 "${servers[@]}" &&
-        run_tests --lib --test end_to_end --test integration -- --skip timing:: "${filters[@]}"
+        cargo_test --lib --test end_to_end --test integration -- --skip timing:: "${filters[@]}"
 }
 
 # The filters of the next three stages put each test into exactly one of them.
 test_timing() {
-    run_tests -- --test-threads "$(nproc)" timing::
+    run_programs '*' --test-threads "$(nproc)" timing::
 }
 
 test_jvm() {
-    run_tests -- jvm:: --skip timing::
+    run_programs '*' jvm:: --skip timing::
 }
 
 test_ordinary() {
     local new old status=0
     new=$(tests/nats_server.py new) && old=$(tests/nats_server.py old) || return
-    JETSINK_NATS_SERVER=$new run_tests -- --skip timing:: --skip jvm:: || status=1
-    JETSINK_NATS_SERVER=$old run_tests --test end_to_end || status=1
+    JETSINK_NATS_SERVER=$new run_programs '*' --skip timing:: --skip jvm:: || status=1
+    JETSINK_NATS_SERVER=$old run_programs end_to_end || status=1
     return "$status"
 }
 
+# Repeats scenarios of the ordinary stage with more seeds.
+test_nightly() {
+    local status=0
+    JETSINK_NIGHTLY=1 run_programs simulation seeds::seeded_runs || status=1
+    JETSINK_TRIGGER_SEEDS=200 run_programs integration triggers::seeded || status=1
+    return "$status"
+}
+
+ensure_built() {
+    [ -n "$is_built" ] || timed build build || exit 1
+    is_built=yes
+}
+
+is_built=
 install=()
 stages=()
 for word in "$@"; do
     case $word in
         --install) install=(--install) ;;
-        full) stages+=(tools manifests release timing jvm ordinary) ;;
-        tests) stages+=(timing jvm ordinary) ;;
-        tools | manifests | release | timing | jvm | ordinary) stages+=("$word") ;;
+        --built) is_built=yes ;;
+        full) stages+=(tools manifests release build doctests timing jvm ordinary) ;;
+        tests) stages+=(build doctests timing jvm ordinary) ;;
+        tools | manifests | release | build | doctests | timing | jvm | ordinary | nightly) stages+=("$word") ;;
         *)
             choose_sink "$word" || { printf 'no such stage or sink: %s\n' "$word" >&2; exit 2; }
             stages+=("$word")
@@ -149,9 +194,12 @@ for name in "${stages[@]}"; do
         tools) tests/tools.sh "${install[@]}" || exit 1 ;;
         manifests) stage manifests tests/manifests.sh ;;
         release) stage release python3 tests/release/version.py ;;
-        timing) stage timing test_timing ;;
-        jvm) stage jvm test_jvm ;;
-        ordinary) stage ordinary test_ordinary ;;
+        build) ensure_built ;;
+        doctests) stage doctests cargo_test --doc ;;
+        timing) ensure_built && stage timing test_timing ;;
+        jvm) ensure_built && stage jvm test_jvm ;;
+        ordinary) ensure_built && stage ordinary test_ordinary ;;
+        nightly) ensure_built && stage nightly test_nightly ;;
         *) choose_sink "$name" && stage "$name" test_sink ;;
     esac
 done

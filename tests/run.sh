@@ -2,11 +2,13 @@
 # The test command. Exit 0 only if every test passed.
 #
 #   tests/run.sh                     `cargo test`; needs Rust, a C compiler and python3, and fetches a nats-server
-#   tests/run.sh unit [FILTER…]      the unit tests whose names contain a FILTER, with one compilation
+#   tests/run.sh unit [FILTER]       the unit tests whose names contain FILTER, with one compilation
 #   tests/run.sh quick               only the tests that need no server
 #   tests/run.sh full [--install]    the full suite; with --install, it installs missing system packages
 #   tests/run.sh SINK [--install]    the tests of one sink, apart from those of timing, with only its servers
-#   tests/run.sh STAGE…              stages of the full suite: tools manifests release timing jvm ordinary
+#   tests/run.sh STAGE… [--built]    stages of the full suite: tools manifests release build doctests timing jvm ordinary;
+#                                    with --built, they run the programs of the last build
+#   tests/run.sh nightly             scenarios of the full suite with more seeds
 set -euo pipefail
 
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -17,7 +19,7 @@ export RUST_TEST_THREADS=${RUST_TEST_THREADS:-$((5 * $(getconf _NPROCESSORS_ONLN
 
 case ${1:-} in
     "") ;;
-    unit) shift && exec cargo test --locked --lib -- "$@" ;;
+    unit) shift && exec tests/unit.sh "$@" ;;
     quick) exec cargo test --locked --no-fail-fast --lib --test tidy --test compile_fail --test fuzz ;;
     *) exec tests/full.sh "$@" ;;
 esac
@@ -37,5 +39,5 @@ cat <<TEXT
 
 All passed in $SECONDS s. Only \`tests/run.sh full\` covers the sinks that need a server, other NATS
 versions and clusters, authentication, most commands and guides, full disks, promises about time,
-compatibility with earlier releases, the Helm chart, and all seeds of the simulation.
+compatibility with earlier releases, the Helm chart, and more seeds of the simulation.
 TEXT

@@ -1,10 +1,13 @@
-# Runs .ci/run, which holds every check, and the README's commands on macOS.
+# Runs .ci/run, which holds every check, and the README's commands on macOS. Each night it also runs
+# the stage `nightly`.
 name: CI
 
 on:
   push:
     branches: [main]
   pull_request:
+  schedule:
+    - cron: "17 2 * * *"
   # release.yml publishes only what has passed these checks.
   workflow_call:
 
@@ -18,7 +21,7 @@ concurrency:
 jobs:
   checks:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: ${{ github.event_name == 'schedule' && 120 || 90 }}
     container:
       # Debian 12 has nats-server 2.9, the oldest server that the tests cover.
       image: rust:1.95-bookworm
@@ -50,7 +53,16 @@ jobs:
           rustup component add clippy rustfmt
           cargo install --locked --version 0.19.0 cargo-deny
           GOBIN=/usr/local/bin go install github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
+      # A release and the nightly run start from nothing, since a cache can hide a missing prerequisite.
+      - uses: actions/cache@v4
+        if: github.ref_type != 'tag' && github.event_name != 'schedule'
+        with:
+          path: ~/.cache/jetsink-ci
+          key: ci-${{ hashFiles('Cargo.*', '.github/workflows/ci.yml', 'tests/tools.sh', 'tests/nats_server.py', 'tests/support/servers/*.java') }}
+          restore-keys: ci-
       - run: .ci/run
+      - run: tests/run.sh --built nightly
+        if: github.event_name == 'schedule'
 
   macos:
     runs-on: macos-15

@@ -122,12 +122,15 @@ mod seeds {
             .unwrap_or(otherwise)
     }
 
-    /// The full suite runs this many seeds, and `cargo test` a twentieth of them.
-    fn seeds(full: u64) -> Vec<u64> {
-        let usual = if cfg!(feature = "_full-tests") {
-            full
+    /// The nightly stage runs this many seeds, the full suite a fifth of them, and `cargo test` a
+    /// twentieth.
+    fn seeds(nightly: u64) -> Vec<u64> {
+        let usual = if std::env::var_os("JETSINK_NIGHTLY").is_some() {
+            nightly
+        } else if cfg!(feature = "_full-tests") {
+            nightly.div_ceil(5)
         } else {
-            full.div_ceil(20)
+            nightly.div_ceil(20)
         };
         let start = number("JETSINK_SIM_START", 1);
         (start..start + number("JETSINK_SIM_SEEDS", usual)).collect()

@@ -69,7 +69,7 @@ async fn poll<T>(
 }
 
 /// Checks a promise about time. A busy machine can break it, so only a module named `timing` may
-/// call this: `tests/run.sh full` runs those modules when nothing else runs.
+/// call this: `tests/run.sh full` runs those modules when no other test runs.
 pub(crate) async fn within<T>(limit: Duration, what: &str, work: impl Future<Output = T>) -> T {
     let outcome = timeout(limit, work).await;
     outcome.unwrap_or_else(|_| panic!("not within {limit:?}: {what}"))
