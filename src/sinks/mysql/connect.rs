@@ -66,6 +66,7 @@ impl Connection {
         let connect = async {
             let mut client = authenticate(options).await?;
             let facts = query(&mut client, SET_UP).await?.pop();
+            avoid_dirty_reads(&mut client).await?;
             if let Some(zone) = &settings.time_zone {
                 query(&mut client, &format!("SET time_zone = {}", literal(zone))).await?;
             }
@@ -95,6 +96,21 @@ impl Connection {
     pub(super) async fn close(self) {
         drop(timeout(CONNECT_TIMEOUT, self.client.disconnect()).await);
     }
+}
+
+/// jetsink acknowledges a message whose row it finds, so it must see only committed rows. Other
+/// isolation levels stay, since the user's triggers run in them.
+async fn avoid_dirty_reads(client: &mut Conn) -> Result<(), Error> {
+    // The name of the variable depends on the server.
+    let levels = query(client, "SHOW SESSION VARIABLES LIKE 't%_isolation'").await?;
+    if levels.iter().any(|row| cell(row, 1) == "READ-UNCOMMITTED") {
+        query(
+            client,
+            "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED",
+        )
+        .await?;
+    }
+    Ok(())
 }
 
 /// Tries the password as it is, and then without a final line break. The container images of MySQL

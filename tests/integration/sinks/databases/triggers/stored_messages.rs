@@ -3,6 +3,7 @@
 use jetsink::delivery::Sink;
 use jetsink::testing::builders;
 use jetsink::testing::conformance::write_now;
+use mysql_async::prelude::Queryable as _;
 
 use super::bookings::{Bookings, good_order, ids};
 use crate::servers::{Mysql, Postgres};
@@ -118,4 +119,15 @@ async fn a_similar_key_in_mysql_does_not_count_as_stored() {
         write_keys(&database, &[(1, "A"), (2, "😀"), (3, "a")]).await,
         [1, 2]
     );
+}
+
+#[tokio::test]
+async fn an_uncommitted_row_in_mysql_does_not_count_as_stored() {
+    let server = Mysql::start().await;
+    let mut other = server.root().await;
+    let script = "SET GLOBAL TRANSACTION ISOLATION LEVEL READ UNCOMMITTED;
+        CREATE TABLE orders (id varbinary(9) PRIMARY KEY, stream_created datetime(6), stream_sequence bigint);
+        BEGIN; INSERT INTO orders VALUES ('a', '2000-01-01', 9)";
+    other.query_drop(script).await.unwrap();
+    assert_eq!(write_keys(&Database::Mysql(server), &[(1, "a")]).await, [1]);
 }
