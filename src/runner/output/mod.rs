@@ -510,6 +510,7 @@ impl Output {
     /// `sending_ends`.
     pub(super) fn begin_stop(&mut self, sending_ends: Instant) {
         self.rounds.stop_sending_at(sending_ends);
+        self.hold.begin_stop(Instant::now());
         if self.phase == Phase::Running {
             self.phase = Phase::Stopping;
         }

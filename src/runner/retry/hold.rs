@@ -2,6 +2,7 @@
 //! back, and probes the sink until it works (docs/internals/guarantees.md#hold).
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::time::Instant;
 use tracing::{info, warn};
@@ -10,6 +11,10 @@ use super::circuit::Circuit;
 use crate::disposition::Fault;
 use crate::runner::context::Context;
 use crate::runner::writer::Writer;
+
+/// The longest delay between probes during a stop. The usual backoff can outlast the stop, which
+/// would lose the messages that the stream has removed, although the sink works again.
+const MAX_DELAY_DURING_STOP: Duration = Duration::from_secs(1);
 
 /// Whether the output is on hold, and when it probes the sink.
 #[derive(Debug)]
@@ -21,6 +26,8 @@ pub(in crate::runner) struct Hold {
     reason: HoldReason,
     /// The last error of a sink that is down. It stays until a write shows that the sink works.
     sink_down: Option<Arc<str>>,
+    /// The longest delay between probes, whatever `delivery.retry` says.
+    max_delay: Duration,
     writer: Arc<Writer>,
     context: Arc<Context>,
 }
@@ -51,6 +58,7 @@ impl Hold {
             circuit: Circuit::default(),
             reason: HoldReason::RoutineProbe,
             sink_down: None,
+            max_delay: Duration::MAX,
             writer: Arc::clone(writer),
             context: Arc::clone(context),
         }
@@ -102,6 +110,14 @@ impl Hold {
         }
     }
 
+    /// Probes often from now on, since little time is left.
+    pub(in crate::runner) fn begin_stop(&mut self, now: Instant) {
+        self.max_delay = MAX_DELAY_DURING_STOP;
+        if let Some(due) = self.next_probe() {
+            self.circuit.open_until(due.min(now + self.max_delay));
+        }
+    }
+
     /// Whether a probe is due. The caller must start it, and pass on its result.
     pub(in crate::runner) fn take_due_probe(&mut self, now: Instant) -> bool {
         self.circuit.begin_trial(now)
@@ -139,7 +155,7 @@ impl Hold {
     fn pause(&mut self, detail: &str) {
         self.sink_down = Some(detail.into());
         self.circuit.open(Instant::now(), |failures| {
-            self.context.delays.retry(failures)
+            self.context.delays.retry(failures).min(self.max_delay)
         });
     }
 

@@ -131,6 +131,9 @@ async fn a_stop_on_a_full_disk_keeps_what_the_stream_has_removed_and_names_what_
         settings
             .set("sink.file.directory", directory.to_str().unwrap())
             .linger("10s")
+            // The stop must not wait this long for its next probe.
+            .set("delivery.retry.initial", "1m")
+            .set("delivery.retry.max", "1m")
             .set(
                 "delivery.shutdown_timeout",
                 if is_mended { "25s" } else { "16s" },
