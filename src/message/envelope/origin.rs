@@ -1,6 +1,6 @@
 //! The original place of a message that jetsink has published again. Records repeat it.
 
-use super::{COPY_ID, Headers, REDRIVE_ID};
+use super::{COPY_ID, Headers, REDRIVE_COUNT_HEADER, REDRIVE_ID};
 use crate::base::clock::Timestamp;
 
 /// The headers with the stream, sequence and time of the original.
@@ -45,10 +45,40 @@ impl<'a> Origin<'a> {
     /// message of its own.
     #[must_use]
     pub fn of_redriven(headers: &'a Headers, stream: &str) -> Option<Self> {
-        headers
-            .get("Nats-Msg-Id")
-            .filter(|id| id.starts_with(REDRIVE_ID.as_bytes()))?;
-        Self::of(headers).filter(|origin| origin.stream == stream)
+        let id = headers.get("Nats-Msg-Id")?;
+        // With `--keep-message-id`, only the count marks a copy.
+        let has_kept_id =
+            || headers.get(REDRIVE_COUNT_HEADER).is_some() && !id.starts_with(COPY_ID.as_bytes());
+        if !id.starts_with(REDRIVE_ID.as_bytes()) && !has_kept_id() {
+            return None;
+        }
+        let origin =
+            Self::of(headers).or_else(|| Self::of_redrive_id(std::str::from_utf8(id).ok()?));
+        origin.filter(|origin| origin.stream == stream)
+    }
+
+    /// The first original of a message that was redriven, restored, or both.
+    #[cfg(feature = "_table")]
+    pub(crate) fn of_repeated(headers: &'a Headers, stream: &str) -> Option<Self> {
+        let Some(restored) = Self::of_restored(headers, stream) else {
+            return Self::of_redriven(headers, stream);
+        };
+        let redriven = headers
+            .get(REDRIVE_COUNT_HEADER)
+            .and_then(|_| Self::of(headers));
+        redriven
+            .filter(|origin| origin.stream == stream)
+            .or(Some(restored))
+    }
+
+    /// A copy near `max_payload` has no room for the headers of its origin, but its id has the same.
+    fn of_redrive_id(id: &'a str) -> Option<Self> {
+        let mut parts = id.strip_prefix(REDRIVE_ID)?.split('.');
+        Some(Self {
+            stream: parts.next()?,
+            sequence: parts.next()?.parse().ok()?,
+            stored_at: Timestamp(parts.next()?.parse().ok()?),
+        })
     }
 
     /// The original of a message that `jetsink restore` has put back into a stream of its name.
