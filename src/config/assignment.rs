@@ -73,6 +73,10 @@ impl Assignment {
             Kind::List(member) if !matches!(**member, Kind::Table(_)) => {
                 match structure(text).filter(|parsed| parsed.value.is_array()) {
                     Some(parsed) => parsed,
+                    // The commas of an SQL statement separate no members.
+                    None if matches!(**member, Kind::ShortOrLong { .. }) => {
+                        plain(vec![text].into())
+                    }
                     None => plain(members(text)?.into()),
                 }
             }

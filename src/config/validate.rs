@@ -75,6 +75,10 @@ pub(super) fn validate(
     if transform.makes_deletes() {
         sections.sink.chosen_mut().expect_deletes();
     }
+    sections
+        .sink
+        .chosen_mut()
+        .note_durable(&sections.consumer.durable);
     let sink = if sections.consumer.watches() {
         validator.section(ROOT, watcher::check);
         Box::new(SinkTable::absent())

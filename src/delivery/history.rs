@@ -2,6 +2,7 @@
 
 use super::ports::BoxFuture;
 use crate::base::clock::Timestamp;
+use crate::message::envelope::Identity;
 
 /// Reads what a stream has now.
 pub trait StreamHistory: Send + Sync {
@@ -24,6 +25,17 @@ pub trait StreamHistory: Send + Sync {
         &self,
         sequence: u64,
     ) -> BoxFuture<'_, Result<Option<Timestamp>, StreamUnavailable>>;
+
+    /// The stream's first message with this sequence or a higher one. `None`: there certainly is
+    /// no such message.
+    fn first_from(
+        &self,
+        _sequence: u64,
+    ) -> BoxFuture<'_, Result<Option<Identity>, StreamUnavailable>> {
+        Box::pin(std::future::ready(Err(StreamUnavailable::new(
+            "the stream cannot be searched",
+        ))))
+    }
 }
 
 /// The stream cannot be read now. A later request can succeed.

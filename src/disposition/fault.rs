@@ -102,6 +102,22 @@ impl Fault {
         }
     }
 
+    /// The same fault, whose text begins with the step that has failed.
+    #[cfg(feature = "_table")]
+    pub(crate) fn with_prefix(mut self, step: &str) -> Self {
+        match &mut self {
+            Self::Refused(Refusal { detail, .. })
+            | Self::RefusedSomewhere(Refusal { detail, .. })
+            | Self::Transient { detail, .. }
+            | Self::Throttled { detail, .. }
+            | Self::MissingReference { detail }
+            | Self::PlaceDown { detail, .. }
+            | Self::SinkDown { detail } => *detail = format!("{step}: {detail}"),
+            Self::Deferred => {}
+        }
+        self
+    }
+
     /// The pause that the destination asked for.
     pub(crate) const fn retry_after(&self) -> Option<Duration> {
         if let Self::Transient { retry_after, .. } | Self::Throttled { retry_after, .. } = self {

@@ -36,6 +36,9 @@ pub struct PartialOutages {
     /// Readers rely on the order of each key, which a retry out of turn or a later redrive would
     /// break. See [`Sink::order_key`](crate::delivery::Sink::order_key).
     pub needs_key_order: bool,
+    /// A statement has `must_match`. With `delivery.strict`, the row that a message lacks could be
+    /// in a later message, so the wait must end.
+    pub requires_matches: bool,
 }
 
 /// How long a message waits after each kind of failure. `None`: without limit.
@@ -51,7 +54,7 @@ pub(crate) struct WaitLimits {
     pub(crate) refused: Option<Duration>,
     /// The limit for rows whose parent rows are missing.
     pub(crate) missing_parent: Option<Duration>,
-    /// Why the last four have no limit, whatever the setting says.
+    /// Why the last four do not follow the setting.
     pub(crate) exemption: Option<Exemption>,
 }
 
@@ -104,6 +107,14 @@ impl WaitLimits {
             refused: unclear.filter(|_| exemption.is_none()),
             missing_parent: configured.filter(|_| exemption.is_none()),
             exemption,
+        }
+    }
+
+    /// The setting that gives `missing_parent` its value.
+    pub(crate) const fn missing_parent_setting(&self) -> &'static str {
+        match self.exemption {
+            Some(Exemption::Strict) => "delivery.retry.max",
+            Some(Exemption::WouldLosePayload) | None => "delivery.give_up_after",
         }
     }
 }

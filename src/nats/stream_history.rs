@@ -4,6 +4,7 @@ use super::{ApiError, Connection, StreamReader};
 use crate::base::clock::Timestamp;
 use crate::delivery::{BoxFuture, StreamHistory, StreamUnavailable};
 use crate::jetstream::api::ConsumerInfo;
+use crate::message::envelope::Identity;
 
 /// A stream on a server.
 pub(super) struct ServerHistory {
@@ -55,6 +56,22 @@ impl StreamHistory for ServerHistory {
                 return Err(StreamUnavailable::new("the stream has no leader"));
             }
             Ok(Some(info.state.last_seq))
+        })
+    }
+
+    fn first_from(
+        &self,
+        sequence: u64,
+    ) -> BoxFuture<'_, Result<Option<Identity>, StreamUnavailable>> {
+        Box::pin(async move {
+            match self.reader.next(sequence, ">").await {
+                Ok(message) => Ok(Some(Identity {
+                    sequence: message.sequence,
+                    stored_at: message.stored_at,
+                })),
+                Err(ApiError::MessageNotFound) => Ok(None),
+                Err(error) => Err(StreamUnavailable::new(error.to_string())),
+            }
         })
     }
 

@@ -121,6 +121,10 @@ pub trait SinkSettings: Send + Sync {
     /// Learns that the transform can mark messages as deletes. Called before `check_values`.
     fn expect_deletes(&mut self) {}
 
+    /// Learns `consumer.durable`, which all partitions of the pipeline share. Called before
+    /// `check_values`.
+    fn note_durable(&mut self, _durable: &str) {}
+
     /// For a sink that writes into a table: the first row of this message, if the table has the
     /// types that the configuration declares. It opens and writes nothing.
     ///

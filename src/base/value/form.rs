@@ -66,6 +66,8 @@ closed_set! {
         /// A value that is passed on to a library, in one or more lines. It can be a secret, so it
         /// is never shown. A number or a boolean counts as its text.
         SecretText = "jetsink-secret-text",
+        /// An SQL statement in one or more lines. The sink checks it.
+        Sql = "jetsink-sql",
     }
 }
 
@@ -101,6 +103,7 @@ impl Form {
                 | Self::Expression
                 | Self::RowExpression
                 | Self::SecretText
+                | Self::Sql
         );
         if !may_have_lines && text.contains(char::is_control) {
             return Err(InvalidValue::new(
@@ -124,6 +127,7 @@ impl Form {
             | Self::RowExpression
             | Self::Url
             | Self::SecretText
+            | Self::Sql
             | Self::FilePath => return Ok(()),
             Self::JsonTexts => (
                 serde_json::from_str::<BTreeMap<String, String>>(text)
@@ -303,6 +307,7 @@ forms! {
     CredentialName,
     DataTypeName,
     SecretText,
+    Sql,
 }
 
 has_form! {

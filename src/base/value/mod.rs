@@ -20,7 +20,7 @@ pub use defaulted::Defaulted;
 pub use duration::ConfigDuration;
 pub use form::{
     Address, CredentialName, DataTypeName, FilePath, Form, HeaderName, InvalidValue, JsonObject,
-    JsonTexts, Name, SecretText, Server, TextOrNothing, VariableName,
+    JsonTexts, Name, SecretText, Server, Sql, TextOrNothing, VariableName,
 };
 pub use secret::Password;
 pub use size::ByteSize;

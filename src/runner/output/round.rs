@@ -505,7 +505,13 @@ impl<'a> Round<'a> {
             .any(|(record, _)| record.failure_origin() == Origin::Response);
         let parent_limit = self.parent_limit();
         let parent_waits = &self.rounds.parent_waits;
-        let failed = parent_waits.sort_out(committed, failed, &mut self.histories, parent_limit);
+        let failed = parent_waits.sort_out(
+            committed,
+            failed,
+            &mut self.histories,
+            parent_limit,
+            limits.missing_parent_setting(),
+        );
         let mut failed = refusals
             .sort_out(committed, failed, &limits, &mut self.refusals)
             .await;

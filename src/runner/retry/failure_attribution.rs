@@ -151,11 +151,16 @@ impl FailureAttribution {
         } else {
             (!self.settler.dead_letters_preserve_messages()).then_some(Exemption::WouldLosePayload)
         };
+        let mut limits =
+            WaitLimits::new(settings.give_up_after, settings.partial_outages, exemption);
+        if settings.strict && settings.partial_outages.requires_matches {
+            limits.missing_parent = Some(settings.retry.max);
+        }
         Rules {
             max_attempts: settings.max_attempts,
             max_delay: settings.retry.max,
             strict: settings.strict,
-            limits: WaitLimits::new(settings.give_up_after, settings.partial_outages, exemption),
+            limits,
         }
     }
 

@@ -38,13 +38,14 @@ impl ParentWaits {
 
     /// Notes the wait of each record of a write in its history, and rejects the records whose wait
     /// is over. Returns all other failures. With a `limit`, each missing parent must be that of its
-    /// own record, and not a failure of the whole batch.
+    /// own record, and not a failure of the whole batch. `setting` names the limit.
     pub(in crate::runner) fn sort_out(
         &self,
         committed: &[Committed],
         failed: Failed,
         histories: &mut HashMap<Identity, RetryHistory>,
         limit: Option<Duration>,
+        setting: &str,
     ) -> Failed {
         let now = Instant::now();
         if let Some(limit) = limit {
@@ -67,7 +68,7 @@ impl ParentWaits {
                         .wait_of(identity.sequence, *wait, limit, now)
                 }));
                 if *wait == Some(ParentWait::Over) {
-                    let detail = format!("{detail}; delivery.give_up_after has ended the wait");
+                    let detail = format!("{detail}; {setting} has ended the wait");
                     refusals::reject(&self.parking, record, Refusal::by_sink(detail));
                     continue;
                 }
@@ -81,7 +82,10 @@ impl ParentWaits {
 /// The advice for readiness while records wait for their parent rows.
 pub(in crate::runner) fn describe_parent_wait(limits: &WaitLimits) -> String {
     let end = match limits.missing_parent {
-        Some(_) => "until delivery.give_up_after has passed, and then become dead letters",
+        Some(_) => &format!(
+            "until {} has passed, and then become dead letters",
+            limits.missing_parent_setting()
+        ),
         None => describe_no_limit(limits.exemption),
     };
     format!(

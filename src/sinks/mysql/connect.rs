@@ -14,6 +14,7 @@ use super::server::Server;
 use super::{MysqlSettings, tls};
 use crate::base::error::chain;
 use crate::base::variable::without_final_line_break;
+use crate::diagnostics::{Code, Finding};
 use crate::disposition::Fault;
 use crate::sinks::kit::table::literal;
 use crate::sinks::kit::url::UrlSettings as _;
@@ -52,7 +53,7 @@ pub(super) struct Connection {
     /// `max_allowed_packet`. Far above it the server closes the connection without an error.
     pub(super) max_packet: usize,
     /// A commit waits for the disk.
-    pub(super) is_durable: bool,
+    is_durable: bool,
 }
 
 impl Connection {
@@ -84,6 +85,16 @@ impl Connection {
             account: cell(&facts, 1).to_owned(),
             max_packet: cell(&facts, 2).parse().unwrap_or(usize::MAX),
             is_durable: !matches!(cell(&facts, 3), "0" | "2"),
+        })
+    }
+
+    pub(super) fn durability_warning(&self) -> Option<Finding> {
+        (!self.is_durable).then(|| {
+            Finding::warning(
+                Code::SinkTable,
+                "the server does not sync each commit: a power cut loses rows that jetsink has acknowledged",
+                "set innodb_flush_log_at_trx_commit = 1 at the server",
+            )
         })
     }
 
@@ -150,6 +161,8 @@ fn options(settings: &MysqlSettings, server: Server) -> Result<OptsBuilder, Stri
         .socket(server.socket)
         // The library would otherwise move to a socket that the server names.
         .prefer_socket(false)
+        // An update that changes no value has still found its row.
+        .client_found_rows(settings.table.requires_matches())
         .tcp_keepalive(Some(KEEPALIVE_INTERVAL))
         .ssl_opts(tls.transpose()?)
         .user(Some(server.user))

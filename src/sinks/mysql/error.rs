@@ -47,8 +47,9 @@ pub(super) enum Verdict {
 }
 
 /// What jetsink needs to know about the table to classify an error.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Classifier {
+    /// Empty for a statement that can change any table.
     table: String,
     columns: Vec<String>,
     /// The column of the stream sequence. The insert overflows it on purpose, to fail on a conflict
@@ -122,6 +123,38 @@ impl Classifier {
         }
     }
 
+    /// Classifies the error of a statement that can change any table, as with the setting `ledger`.
+    /// The error may name one of `columns`.
+    pub(super) fn verdict_of_statement(columns: Vec<String>, error: &Error) -> Verdict {
+        let mut classifier = Self {
+            columns,
+            ..Self::default()
+        };
+        if let Error::Server(error) = error {
+            match error.code {
+                // The name of the index follows the value.
+                DUPLICATE_ENTRY => {
+                    let index = error
+                        .message
+                        .rsplit_once(" for key '")
+                        .unwrap_or_default()
+                        .1;
+                    classifier
+                        .other_indexes
+                        .push(index.trim_end_matches('\'').to_owned());
+                }
+                // The deletes of the referring rows can still be on their way.
+                1217 | 1451 => {
+                    return Verdict::Waits(Fault::MissingReference {
+                        detail: classifier.describe(error),
+                    });
+                }
+                _ => {}
+            }
+        }
+        classifier.verdict(error)
+    }
+
     /// Classifies the error of a statement that inserts no rows.
     pub(super) fn failure(&self, error: &Error) -> Failure {
         match self.verdict(error) {
@@ -155,6 +188,7 @@ impl Classifier {
             (1021 | 1030 | 1114, _)
             | (1036 | 1290 | 1792 | 1836 | 1874 | 1881, _)
             | (1044 | 1049 | 1054 | 1142 | 1143 | NO_SUCH_TABLE | 1364 | 1449 | 1526, _)
+            | (1305 | 1318 | 1370 | 1399, _)
             | (167 | 1467, _) => Fault::sink_down(detail),
             // The SQLSTATE classes for invalid data and violated constraints.
             (_, "22" | "23") if self.is_conflict(error) => {
@@ -179,14 +213,20 @@ impl Classifier {
     }
 
     fn describe(&self, error: &ServerError) -> String {
-        let (code, table) = (error.code, &self.table);
+        let code = error.code;
+        let table = if self.table.is_empty() {
+            String::new()
+        } else {
+            format!(", table {}", self.table)
+        };
         if is_refusal_by_trigger(error) {
-            return format!("a trigger refuses the row (error {code}, table {table})");
+            return format!("a trigger refuses the row (error {code}{table})");
         }
         if self.is_conflict(error) {
+            let names = format!("{table}, index {}", self.other_indexes.join(" or "));
             return format!(
-                "another row has the same value in a unique index (table {table}, index {})",
-                self.other_indexes.join(" or ")
+                "another row has the same value in a unique index ({})",
+                names.trim_start_matches(", ")
             );
         }
         let subject = match (code, self.column(&error.message)) {
@@ -198,7 +238,7 @@ impl Classifier {
             (_, Some(column)) => format!(", column {column}"),
             (_, None) => String::new(),
         };
-        format!("{} (error {code}, table {table}{subject})", meaning(code))
+        format!("{} (error {code}{table}{subject})", meaning(code))
     }
 
     /// The column that an error names after any value: `column 'a'`, `Field 'a'`, or `a` with the
@@ -248,16 +288,19 @@ const fn meaning(code: u16) -> &'static str {
         1118 => "the row is too large",
         1129 => "the server has blocked this host after too many connection errors",
         1130 => "no user of the server may connect from this host",
-        1142 | 1143 => "the user lacks a privilege",
+        1142 | 1143 | 1370 => "the user lacks a privilege",
         NO_SUCH_TABLE => "the table does not exist",
         1205 => "another session holds a lock on the table or the row",
         1213 | 3101 => "the transaction conflicts with that of another session",
         1216 | 1452 => "a row in another table is missing",
+        1217 | 1451 => "a row in another table still refers to this row",
         OUT_OF_RANGE => "a number is out of range",
         1265 | 1292 | 1411 => "a value does not fit the type of its column",
         1298 => "the server does not know the time zone in sink.mysql.time_zone",
+        1305 | 1318 => "a procedure or function does not exist with these arguments",
         1317 | 1969 | 3024 => "the server has cancelled the statement",
         1366 => "a value does not fit the type or the character set of its column",
+        1399 => "a procedure must not commit, roll back or define tables",
         1406 => "a value is too long",
         1449 => "the definer of a trigger does not exist",
         1526 => "the table has no partition for the message: create it",

@@ -163,7 +163,7 @@ impl Spelling {
 }
 
 /// A quote is doubled, not escaped, so no text can end the literal in any `sql_mode`.
-fn write_quoted(text: &[u8], out: &mut Vec<u8>) {
+pub(super) fn write_quoted(text: &[u8], out: &mut Vec<u8>) {
     out.push(b'\'');
     let mut start = 0;
     for special in memchr::memchr2_iter(b'\'', b'\\', text) {

@@ -10,6 +10,7 @@ mod dialect;
 mod error;
 mod fill;
 mod insert;
+mod ledger;
 mod literal;
 mod read_back;
 mod requirements;
@@ -44,7 +45,7 @@ use crate::sinks::kit::table::{
 };
 
 /// One connection, and the settings to open another one.
-struct Mysql {
+pub(in crate::sinks) struct Mysql {
     settings: MysqlSettings,
     /// The open session. A request takes it out, so a cancelled request drops the session, whose
     /// late responses would confuse the next request.

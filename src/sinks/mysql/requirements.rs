@@ -10,7 +10,7 @@ use super::error::{cannot_use, is_denied};
 use super::schema::{Column, Schema};
 use super::time_zone;
 use super::types::TypeName;
-use crate::diagnostics::{Code, Finding, Level};
+use crate::diagnostics::{Finding, Level};
 use crate::disposition::Fault;
 use crate::sinks::kit::table::lifecycle::{Inspect, in_time};
 use crate::sinks::kit::table::{
@@ -340,14 +340,7 @@ impl Inspect for Inspection<'_> {
         } else {
             Vec::new()
         };
-        let mut warnings = Vec::new();
-        if !self.connection.is_durable {
-            warnings.push(Finding::warning(
-                Code::SinkTable,
-                "the server does not sync each commit: a power cut loses rows that jetsink has acknowledged",
-                "set innodb_flush_log_at_trx_commit = 1 at the server",
-            ));
-        }
+        let mut warnings = Vec::from_iter(self.connection.durability_warning());
         if let Some(schema) = &self.schema {
             warnings.extend(self.nullable_in_index(schema));
             let narrow = self.retyping_advice(&self.narrow_columns(schema), &foreign_keys);

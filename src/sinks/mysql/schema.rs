@@ -192,6 +192,19 @@ impl Schema {
         columns.find(|column| column.name.eq_ignore_ascii_case(name))
     }
 
+    /// The table with defaults that a statement can contain. `SHOW COLUMNS` does not quote them.
+    pub(super) fn into_table_with_sql_defaults(mut self) -> Table {
+        for (column, details) in self.table.columns.iter_mut().zip(&self.columns) {
+            if let Some(default) = &mut column.default {
+                // NULL asks an `AUTO_INCREMENT` column for its next number.
+                *default = default_expression(&details.attributes)
+                    .unwrap_or("NULL")
+                    .to_owned();
+            }
+        }
+        self.table
+    }
+
     /// `None` for a view.
     pub(super) fn engine(&self) -> Option<&str> {
         let (_, options) = self.definition.split_once("\n) ")?;
@@ -224,6 +237,29 @@ impl Schema {
         }
         columns
     }
+}
+
+/// The default in a column's attributes. It ends at a space outside of quotes and brackets.
+fn default_expression(attributes: &str) -> Option<&str> {
+    let (before, expression) = attributes.split_once("DEFAULT ")?;
+    let mut is_quoted = false;
+    let mut is_escaped = false;
+    let mut depth = 0;
+    let ends_expression = |character| {
+        match character {
+            _ if std::mem::take(&mut is_escaped) => {}
+            '\\' => is_escaped = true,
+            '\'' => is_quoted = !is_quoted,
+            '(' if !is_quoted => depth += 1,
+            ')' if !is_quoted => depth -= 1,
+            _ => {}
+        }
+        character == ' ' && !is_quoted && depth == 0
+    };
+    expression
+        .split(ends_expression)
+        .next()
+        .filter(|_| !before.contains("COMMENT"))
 }
 
 /// Whether a clause such as ``RANGE (year(`day`))`` or `LIST COLUMNS(a,b)` reads this column.

@@ -20,7 +20,7 @@ use crate::sinks::kit::table::{
 };
 
 /// A statement has about this size. Larger ones are no faster, and cost more to repeat.
-const STATEMENT_BYTES: usize = 256 << 10;
+pub(super) const STATEMENT_BYTES: usize = 256 << 10;
 
 /// Takes the position of a message that is left out, and the reason.
 pub(super) type LeaveOut<'a> = &'a (dyn Fn(usize, Verdict) + Sync);
@@ -87,14 +87,9 @@ impl Session {
     /// Begins a transaction, unless the table has changed. After a failure the session must be
     /// dropped.
     pub(super) async fn begin(&mut self, waits_for_locks: bool) -> Result<(), Failure> {
-        let seconds = match self.connection.flavor {
-            _ if waits_for_locks => LOCK_TIMEOUT.as_secs(),
-            Flavor::Mariadb => 0,
-            // The shortest timeout that MySQL has.
-            Flavor::Mysql => 1,
-        };
         let begin = format!(
-            "SET SESSION lock_wait_timeout = {seconds}, innodb_lock_wait_timeout = {seconds}; {}",
+            "{}; {}",
+            set_lock_timeout(self.connection.flavor, waits_for_locks),
             self.begin
         );
         let rows = self.connection.query(&begin).await;
@@ -276,6 +271,16 @@ impl Session {
     pub(super) async fn close(self) {
         self.connection.close().await;
     }
+}
+
+pub(super) fn set_lock_timeout(flavor: Flavor, waits_for_locks: bool) -> String {
+    let seconds = match flavor {
+        _ if waits_for_locks => LOCK_TIMEOUT.as_secs(),
+        Flavor::Mariadb => 0,
+        // The shortest timeout that MySQL has.
+        Flavor::Mysql => 1,
+    };
+    format!("SET SESSION lock_wait_timeout = {seconds}, innodb_lock_wait_timeout = {seconds}")
 }
 
 fn as_integers(rows: Vec<Vec<Option<String>>>) -> IntegerRows {

@@ -15,6 +15,7 @@ use crate::base::value::{Checks, Password, Url};
 use crate::base::variable;
 use crate::disposition::Fault;
 use crate::message::envelope::SourceNames;
+use crate::sinks::kit::table::ledger::LedgerSetup;
 use crate::sinks::kit::table::{
     Database, Dialect, Layout, SqlSettings, TableSettings, Updater, lifecycle,
 };
@@ -98,6 +99,10 @@ impl SqlSettings for MysqlSettings {
         }
     }
 
+    fn ledger_setup(&self) -> Option<&dyn LedgerSetup> {
+        Some(self)
+    }
+
     fn table(&self) -> &TableSettings {
         &self.table
     }
@@ -113,7 +118,7 @@ impl SqlSettings for MysqlSettings {
     }
 
     fn shown_table(&self) -> String {
-        format!("{} of {}", self.table.table, self.shown_url())
+        format!("{} of {}", self.table.shown_name(), self.shown_url())
     }
 
     async fn check_table(self, source: &Arc<SourceNames>) -> Result<DestinationCheck, Fault> {

@@ -168,6 +168,11 @@ fn write_literal(value: &Value<'_>, out: &mut Vec<u8>) {
 /// A string that takes the type of its column, whatever `standard_conforming_strings` is. Poolers
 /// lose prepared statements, so the value is no parameter.
 pub(super) fn sql_literal(value: &Value<'_>) -> String {
+    text_literal(&String::from_utf8_lossy(&input_text(value)))
+}
+
+/// The text that a type's input function takes for the value.
+pub(super) fn input_text(value: &Value<'_>) -> Vec<u8> {
     let mut text = Vec::new();
     if let Value::Boolean(value) = value {
         // As in `COPY`: integer columns take these too.
@@ -175,7 +180,7 @@ pub(super) fn sql_literal(value: &Value<'_>) -> String {
     } else {
         write_literal(value, &mut text);
     }
-    text_literal(&String::from_utf8_lossy(&text))
+    text
 }
 
 pub(super) fn text_literal(text: &str) -> String {

@@ -42,9 +42,9 @@ pub(super) enum Failure {
 }
 
 /// Classifies the errors of one table.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Classifier {
-    /// The table as the server names it in errors.
+    /// The table as the server names it in errors; empty if it is unknown.
     pub(super) table: String,
     pub(super) layout: Layout,
     /// The partitions depend on the time at which the stream stored a message.
@@ -203,7 +203,11 @@ impl Classifier {
             ("23503", _) => Failure::Fault(Fault::MissingReference { detail }),
             // A policy can be wrong for all rows as well as for this one.
             ("42501", _) if error.is_row_security => Failure::Fault(Fault::transient(detail)),
-            ("2200H" | "25006" | "3F000" | "42501" | "42703" | "42P01" | "42P10" | "53100", _)
+            (
+                "2200H" | "25006" | "2D000" | "3F000" | "42501" | "42703" | "42P01" | "42P10"
+                | "53100",
+                _,
+            )
             | (_, "58") => Failure::Fault(Fault::sink_down(detail)),
             ("54000", _) if error.is_wraparound => Failure::Fault(Fault::sink_down(detail)),
             ("44000" | "54000" | "P0001", _) | (_, "22" | "23") => {
@@ -289,12 +293,15 @@ impl Classifier {
                 "a value is not a date or time that the server can read; if it is a Unix time, set \
                  the column's unit"
             }
+            "22012" => "a number is divided by zero",
+            "22023" => "a function refuses a value",
             "22P02" => "a value does not have the type of its column",
             "23502" => "a value is missing",
-            "23503" => "a row in another table is missing",
+            "23503" => "a row in another table is missing, or still refers to this row",
             "23505" => "a unique value is there already",
             "23514" => "a CHECK refuses the row",
             "25006" => "the server is read-only",
+            "2D000" => "a procedure must not commit or roll back",
             "40001" | "40P01" => "the transaction conflicts with that of another session",
             "42501" if error.is_row_security => "row-level security refuses the row",
             "42501" => "the user lacks a privilege",
@@ -308,14 +315,29 @@ impl Classifier {
             "57014" => "the server has cancelled the statement",
             _ => "the server refuses",
         };
-        let mut text = format!("{meaning} (SQLSTATE {code}, table {}", self.table);
-        for (name, value) in [("column", error.column), ("constraint", error.constraint)] {
+        let mut text = format!("{meaning} (SQLSTATE {code}");
+        let table = Some(self.table.as_str()).filter(|table| !table.is_empty());
+        for (name, value) in [
+            ("table", table),
+            ("column", error.column),
+            ("constraint", error.constraint),
+        ] {
             if let Some(value) = value {
                 text.push_str(&format!(", {name} {value}"));
             }
         }
         text + ")"
     }
+}
+
+/// The fault for an error of a statement that can change any table, as with the setting `ledger`.
+pub(super) fn fault_of_statement(error: &Error) -> Fault {
+    let table = error.as_db_error().and_then(DbError::table);
+    let classifier = Classifier {
+        table: table.unwrap_or_default().to_owned(),
+        ..Classifier::default()
+    };
+    classifier.failure(error, InsertMethod::Staged).into_fault()
 }
 
 /// The columns in `Partition key of the failing row contains (a, b) = (…)`, in any language.

@@ -12,6 +12,7 @@ mod error;
 mod fill;
 mod ignored_variables;
 mod inspection;
+mod ledger;
 mod options;
 mod parts;
 mod password;
@@ -58,7 +59,7 @@ const STAGE_LIFETIME: Duration = Duration::from_secs(3600);
 const DROP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One connection, and the settings to open another one.
-struct Postgres {
+pub(in crate::sinks) struct Postgres {
     settings: PostgresSettings,
     /// The open session. A write takes it out, so a cancelled write drops the session, whose late
     /// responses would confuse the next write.

@@ -51,7 +51,7 @@ pub(super) struct Schema {
     pub(super) may_use_plpgsql: bool,
     /// The problem, if the table's PostgreSQL schema is missing or forbidden. The other fields are
     /// then empty.
-    namespace: Option<Missing>,
+    pub(super) namespace: Option<Missing>,
     /// The name belongs to a view or a foreign table, which cannot have a unique index.
     is_view_or_foreign: bool,
     /// The table, or those of its partitions, that a crash empties.
@@ -63,7 +63,7 @@ pub(super) struct Schema {
     /// The SQL that gives the user the privileges that it lacks.
     grants: Vec<String>,
     /// The SQL that lets the user create the table; empty if it may do so.
-    grant_to_create: String,
+    pub(super) grant_to_create: String,
     /// The server does not sync its writes to disk.
     is_fsync_off: bool,
 }
@@ -147,8 +147,8 @@ impl Schema {
         Ok(schema)
     }
 
-    /// What can lose or double rows later, although jetsink can write.
-    pub(super) fn warnings(&self, name: &str, layout: &Layout) -> Vec<Finding> {
+    /// What can lose rows in a crash.
+    pub(super) fn durability_warnings(&self) -> Vec<Finding> {
         let mut warnings = Vec::new();
         if self.is_fsync_off {
             let description = "fsync is off at the PostgreSQL server: a power cut loses rows that jetsink has acknowledged";
@@ -176,6 +176,12 @@ impl Schema {
                 .finding("run"),
             );
         }
+        warnings
+    }
+
+    /// What can lose or double rows later, although jetsink can write.
+    pub(super) fn warnings(&self, name: &str, layout: &Layout) -> Vec<Finding> {
+        let mut warnings = self.durability_warnings();
         if let Some(column) = self
             .table
             .as_ref()

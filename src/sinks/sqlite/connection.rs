@@ -116,7 +116,7 @@ impl Connection {
         }
         drop(insert);
         transaction.commit().map_err(fault_of)?;
-        self.check_is_in_place()?;
+        check_is_in_place(&self.settings.path, self.file)?;
         Ok(Stored::Except {
             failed,
             conflicting_versions,
@@ -143,7 +143,7 @@ impl Connection {
                 Err(fault) => return Err(fault),
             }
         }
-        self.check_is_in_place()?;
+        check_is_in_place(&self.settings.path, self.file)?;
         Ok(queries.finish())
     }
 
@@ -186,20 +186,6 @@ impl Connection {
         }
     }
 
-    /// Fails if somebody has deleted or replaced the file, into which SQLite would go on writing.
-    fn check_is_in_place(&self) -> Result<(), Fault> {
-        let shown_path = self.settings.path.display();
-        match file_id(&self.settings.path) {
-            found if found == self.file => Ok(()),
-            Some(_) => Err(Fault::sink_down(format!(
-                "{shown_path} was replaced while jetsink had it open"
-            ))),
-            None => Err(Fault::sink_down(format!(
-                "{shown_path} was removed: put it back; or, to begin a new database, move {shown_path}-wal to where the old file is now and restart jetsink"
-            ))),
-        }
-    }
-
     /// Runs statements in one transaction. They are safe on the disk when this returns.
     pub(super) fn change(&mut self, sql: &str) -> Result<(), Fault> {
         let transaction = self
@@ -208,7 +194,7 @@ impl Connection {
             .map_err(fault_of)?;
         transaction.execute_batch(sql).map_err(fault_of)?;
         transaction.commit().map_err(fault_of)?;
-        self.check_is_in_place()
+        check_is_in_place(&self.settings.path, self.file)
     }
 
     pub(super) fn literals(&mut self, rows: &Rows) -> Result<Literals, Fault> {
@@ -240,7 +226,7 @@ impl Connection {
                 .map_err(fault_of)?;
             self.is_writable = true;
         }
-        self.check_is_in_place()
+        check_is_in_place(&self.settings.path, self.file)
     }
 }
 
@@ -259,10 +245,24 @@ pub(super) fn check_orphaned_wal(path: &Path) -> Result<(), Fault> {
     )))
 }
 
-/// Device and inode.
-type FileId = (u64, u64);
+/// Fails if somebody has deleted or replaced the file, into which SQLite would go on writing.
+pub(super) fn check_is_in_place(path: &Path, opened: Option<FileId>) -> Result<(), Fault> {
+    let shown_path = path.display();
+    match file_id(path) {
+        found if found == opened => Ok(()),
+        Some(_) => Err(Fault::sink_down(format!(
+            "{shown_path} was replaced while jetsink had it open"
+        ))),
+        None => Err(Fault::sink_down(format!(
+            "{shown_path} was removed: put it back; or, to begin a new database, move {shown_path}-wal to where the old file is now and restart jetsink"
+        ))),
+    }
+}
 
-fn file_id(path: &Path) -> Option<FileId> {
+/// Device and inode.
+pub(super) type FileId = (u64, u64);
+
+pub(super) fn file_id(path: &Path) -> Option<FileId> {
     std::fs::metadata(path)
         .ok()
         .map(|file| (file.dev(), file.ino()))

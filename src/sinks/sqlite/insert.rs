@@ -119,7 +119,7 @@ pub(super) fn execute(insert: &mut Statement<'_>, values: &[Value<'_>]) -> rusql
     insert.raw_execute()
 }
 
-fn bind<'a>(
+pub(super) fn bind<'a>(
     statement: &mut Statement<'_>,
     values: impl Iterator<Item = &'a Value<'a>>,
 ) -> rusqlite::Result<()> {

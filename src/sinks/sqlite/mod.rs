@@ -6,6 +6,7 @@ mod error;
 mod fill;
 mod insert;
 mod inspection;
+mod ledger;
 mod read_back;
 mod settings;
 mod shorthand;
@@ -26,7 +27,7 @@ use crate::sinks::kit::table::{
 };
 
 /// The database file. One thread uses it at a time.
-struct Sqlite {
+pub(in crate::sinks) struct Sqlite {
     settings: SqliteSettings,
     /// The open connection. `None` after a failure: the next use opens the file again.
     connection: Arc<Mutex<Option<Connection>>>,

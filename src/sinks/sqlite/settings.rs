@@ -13,6 +13,7 @@ use crate::base::value::{Checks, is_not_set};
 use crate::diagnostics::Finding;
 use crate::disposition::Fault;
 use crate::message::envelope::SourceNames;
+use crate::sinks::kit::table::ledger::LedgerSetup;
 use crate::sinks::kit::table::{
     Database, Dialect, KeySyntax, Layout, Repertoire, Replacement, SqlSettings, Syntax, Table,
     TableSettings, TextRules, Updater, quoted,
@@ -87,6 +88,10 @@ impl SqlSettings for SqliteSettings {
         DIALECT
     }
 
+    fn ledger_setup(&self) -> Option<&dyn LedgerSetup> {
+        Some(self)
+    }
+
     fn table(&self) -> &TableSettings {
         &self.table
     }
@@ -113,7 +118,7 @@ impl SqlSettings for SqliteSettings {
     }
 
     fn shown_table(&self) -> String {
-        format!("{} of {}", self.table.table, self.path.display())
+        format!("{} of {}", self.table.shown_name(), self.path.display())
     }
 
     async fn check_table(self, source: &Arc<SourceNames>) -> Result<DestinationCheck, Fault> {

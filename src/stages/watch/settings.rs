@@ -20,7 +20,7 @@ pub struct RuleContext {
 impl RuleContext {
     /// Notes a text in the settings of the chosen sink, if it is an expression or a template.
     pub(crate) fn add_sink_text(&mut self, key: &str, text: &str, form: Form) {
-        self.has_table |= key_within_sink(key) == Some("table");
+        self.has_table |= matches!(key_within_sink(key), Some("table" | "ledger"));
         let outline = if matches!(form, Form::Template | Form::Url) {
             Template::parse(text)
                 .map(|template| Outline::of_paths(template.paths()))

@@ -55,6 +55,7 @@ impl DeclaredColumn {
     fn check(&self, checks: &mut Checks<'_>) {
         let name = &self.name;
         self.options.check(name, false, checks);
+        self.options.refuse_insert_only(name, checks);
         checks.require(
             !self.from.reads_item(),
             &[&format!("columns.{name}")],

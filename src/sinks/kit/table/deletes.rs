@@ -230,7 +230,7 @@ impl Dialect<'_> {
 }
 
 /// Warns if the table's key cannot mirror the deletes of a key-value bucket.
-fn bucket_key_finding(layout: &Layout) -> Option<Finding> {
+pub(super) fn bucket_key_finding(layout: &Layout) -> Option<Finding> {
     if !layout.is_of_bucket || layout.key.is_empty() {
         return None;
     }

@@ -33,14 +33,14 @@ pub(super) const BUILTIN: [&str; 7] = [
 const IDENTITY: [&str; 3] = ["stream", "stream_sequence", "timestamp"];
 /// With `key`, this column says when the stream of the row was created: messages of a newer stream
 /// replace those of an older one.
-const STREAM_CREATED: &str = "stream_created";
+pub(super) const STREAM_CREATED: &str = "stream_created";
 /// With `rows`, this column tells the rows of one message apart.
 pub(in crate::sinks) const ITEM_INDEX: &str = "item_index";
 /// In a table with deletes, this column is true for a deleted key.
 pub(super) const DELETED: &str = "deleted";
 
 /// The columns that jetsink writes.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(in crate::sinks) struct Layout {
     /// No columns are configured, so the table has the [`BUILTIN`] columns.
     pub(super) is_builtin: bool,
@@ -58,6 +58,8 @@ pub(in crate::sinks) struct Layout {
     /// With the setting `parent_key`: the layout of a second table, which has a row for each parent
     /// of items, such as the order of order lines.
     pub(super) parents: Option<Box<Self>>,
+    /// With the setting `ledger`: the layout of the ledger.
+    pub(super) ledger: Option<Box<Self>>,
 }
 
 /// A column that jetsink writes.
@@ -125,7 +127,7 @@ impl Source {
 
 impl Column {
     /// A column that jetsink adds.
-    fn added(name: &str, source: Source, data_type: Option<DataType>) -> Self {
+    pub(super) fn added(name: &str, source: Source, data_type: Option<DataType>) -> Self {
         Self {
             name: name.to_owned(),
             source,
@@ -175,6 +177,9 @@ impl Column {
 
 impl Layout {
     pub(in crate::sinks) fn new(settings: &TableSettings) -> Self {
+        if settings.ledger().is_some() {
+            return Self::with_ledger(settings);
+        }
         let parents = settings.of_parents();
         let parents = parents.map(|parents| Box::new(Self::without_parents(&parents)));
         Self {
@@ -226,6 +231,7 @@ impl Layout {
             delete_when: mapping.delete_when.clone(),
             is_of_bucket: mapping.is_bucket,
             parents: None,
+            ledger: None,
         };
         if layout.has_items() && layout.column_of(&Source::ItemIndex).is_none() {
             let column = Column::added(ITEM_INDEX, Source::ItemIndex, None);
@@ -248,7 +254,6 @@ impl Layout {
     }
 
     /// Only these columns, each with its name. None of them identifies the message.
-    #[cfg(feature = "object_store")]
     pub(super) fn of_values<'a>(
         values: impl Iterator<Item = (&'a str, RowExpression, ColumnOptions)>,
     ) -> Self {
@@ -261,14 +266,8 @@ impl Layout {
             column
         });
         Self {
-            is_builtin: false,
             columns: columns.collect(),
-            key: Vec::new(),
-            rows: None,
-            has_deletes: false,
-            delete_when: None,
-            is_of_bucket: false,
-            parents: None,
+            ..Self::default()
         }
     }
 

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use super::layout::{DELETED, ITEM_INDEX, Layout};
+use super::ledger::LedgerKeys;
 use crate::base::value::Checks;
 use crate::message::expression::RowExpression;
 
-/// The keys `rows`, `parent_key`, `tables` and `delete_when`, and the columns whose value is no
-/// bare field path.
+/// The keys `rows`, `parent_key`, `tables`, `delete_when`, `ledger` and `sql`, and the columns
+/// whose value is no bare field path.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RowMapping {
@@ -20,6 +21,7 @@ pub struct RowMapping {
     pub(super) delete_when: Option<RowExpression>,
     /// The columns that identify the parent of the items.
     pub(super) parent_key: Vec<String>,
+    pub(super) ledger: LedgerKeys,
     /// The transform can mark messages as deletes.
     pub(super) expects_deletes: bool,
     /// The stream is a key-value bucket. Set by `TableSettings::for_stream`.

@@ -4,7 +4,7 @@
 //! table. For each batch, `sink` lets the `encoder` fill `rows`, and passes them to a `Database`,
 //! which uses `convert` for its types. With `key`, `version`, `epochs` and `history` decide which
 //! message is newer. `lookup` finds the messages that a table has already. `read_back` and `fill`
-//! serve `jetsink audit`.
+//! serve `jetsink audit`. `ledger` writes into tables that have no columns of jetsink.
 
 #![cfg_attr(
     not(all(
@@ -28,8 +28,8 @@ mod existing;
 mod fill;
 mod history;
 mod layout;
+pub(in crate::sinks) mod ledger;
 pub(in crate::sinks) mod lifecycle;
-#[cfg(any(feature = "mysql", feature = "postgres"))]
 pub(in crate::sinks) mod locks;
 mod lookup;
 mod mapping;

@@ -48,6 +48,9 @@ pub struct ColumnOptions {
     pub(super) empty_is_null: bool,
     /// A missing value gets the column's `DEFAULT` instead of NULL.
     pub(super) use_default: bool,
+    /// With `ledger` and `key`: only an insert writes the column, and updates keep its value.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) insert_only: bool,
 }
 
 impl ColumnOptions {
@@ -77,6 +80,16 @@ impl ColumnOptions {
             .clone()
             .or_else(|| self.describes_time().then_some(DataType::Timestamp))
             .or_else(|| self.is_base64().then_some(DataType::Bytes))
+    }
+
+    /// Refuses `insert_only` for a destination in which jetsink runs no `UPDATE`.
+    pub(super) fn refuse_insert_only(&self, column: &str, checks: &mut Checks<'_>) {
+        checks.require(
+            !self.insert_only,
+            &[&format!("columns.{column}.insert_only")],
+            "works only in a table with ledger and key",
+            "remove it",
+        );
     }
 
     /// Finds options that contradict each other.

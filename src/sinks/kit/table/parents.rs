@@ -18,7 +18,7 @@ use crate::disposition::Refusal;
 
 const SUFFIX: &str = "_parents";
 /// PostgreSQL cuts longer names, which could make the two tables one.
-const MAX_NAME_BYTES: usize = 63;
+pub(super) const MAX_NAME_BYTES: usize = 63;
 
 /// For each row, its values as SQL literals, or why one does not fit its column.
 pub(in crate::sinks) type Literals = Vec<Result<Vec<String>, Refusal>>;

@@ -58,6 +58,7 @@ impl Dialect<'_> {
         let name = settings.table_of(record)?;
         let layout = Layout::new(&settings.for_stream(&record.source.stream));
         let rows = settings.rows(&layout, record)?;
+        let layout = layout.into_parameters();
         let table = self.declared_table(&layout);
         let converter = Converter::new(&layout, &table, self.text);
         let preview = |row| {

@@ -92,7 +92,7 @@ impl<D: Select> TableReader<D> {
         Ok(Self {
             database,
             settings: settings.clone(),
-            layout,
+            layout: layout.of_versions().clone(),
             stream: stream.to_owned(),
             key_makers: Vec::new(),
         })
@@ -163,7 +163,7 @@ impl<D: Select> ReadBack for TableReader<D> {
         } else if self.layout.key.is_empty() {
             RecordShape::OnePerMessage
         } else {
-            RecordShape::OnePerKey(self.layout.key.clone())
+            RecordShape::OnePerKey(self.settings.key.clone())
         }
     }
 
@@ -206,7 +206,8 @@ impl<D: Select> ReadBack for TableReader<D> {
                     visitor.record(record);
                 }
             };
-            for table in self.settings.table_names() {
+            let ledger = self.settings.ledger().map(std::slice::from_ref);
+            for table in ledger.unwrap_or_else(|| self.settings.table_names()) {
                 let steps = self.steps(table, scope).await?;
                 let sql = self.query(&D::table(table), scope, &steps);
                 self.database.select(table, sql, &mut visit).await?;

@@ -4,10 +4,14 @@
 
 use super::column_type::ColumnType;
 use super::convert::target_type;
+use super::deletes::Replacement;
 use super::existing::{Table, TableColumn};
 use super::layout::{ITEM_INDEX, Layout, Source};
 use super::sql::{Dialect, Syntax, list, quoted};
 use crate::diagnostics::{Code, Finding};
+
+const LEDGER_OFFER: &str = ". To leave the table as it is, set ledger (docs/guides/own-tables.md). \
+    Otherwise the table must change";
 
 /// What a table lacks, and the SQL for it. The SQL is empty if the settings must change instead.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -105,7 +109,12 @@ impl Dialect<'_> {
                         None => (*column).to_owned(),
                     });
                 let names: Vec<_> = names.collect();
-                format!("table {name} has no column {}", names.join(", "))
+                let offer = if self.suggests_ledger(table, layout) {
+                    LEDGER_OFFER
+                } else {
+                    ""
+                };
+                format!("table {name} has no column {}{offer}", names.join(", "))
             }
         };
         Some(Missing {
@@ -114,8 +123,21 @@ impl Dialect<'_> {
         })
     }
 
+    /// Whether the table looks like an application's own, and a ledger would work for it.
+    fn suggests_ledger(&self, table: &Table, layout: &Layout) -> bool {
+        let sequence = layout.column_of(&Source::StreamSequence);
+        matches!(self.replacement, Replacement::Immediate)
+            && !layout.has_items()
+            && sequence.is_some_and(|name| table.column(name).is_none())
+    }
+
     /// A configured column whose name has another letter case in the table.
-    fn wrong_letter_case(&self, name: &str, table: &Table, layout: &Layout) -> Option<Missing> {
+    pub(super) fn wrong_letter_case(
+        &self,
+        name: &str,
+        table: &Table,
+        layout: &Layout,
+    ) -> Option<Missing> {
         let misspelt = layout.names().find_map(|wanted| {
             let existing = &table.column(wanted)?.name;
             (self.is_case_sensitive && existing != wanted).then_some((wanted, existing))
@@ -184,7 +206,11 @@ fn is_whole_number(type_name: &str) -> bool {
 }
 
 /// A column that needs a value in each row, and that jetsink does not write.
-fn unwritten_required_column(name: &str, table: &Table, layout: &Layout) -> Option<Missing> {
+pub(super) fn unwritten_required_column(
+    name: &str,
+    table: &Table,
+    layout: &Layout,
+) -> Option<Missing> {
     let is_written = |column: &TableColumn| {
         layout
             .names()
@@ -226,7 +252,7 @@ fn index_without_item(name: &str, table: &Table, layout: &Layout) -> Option<Miss
 }
 
 /// An option that would have no effect on its column, or would double rows.
-fn unfit_option(name: &str, table: &Table, layout: &Layout) -> Option<Missing> {
+pub(super) fn unfit_option(name: &str, table: &Table, layout: &Layout) -> Option<Missing> {
     let description = layout.columns.iter().find_map(|column| {
         let existing = table.column(&column.name)?;
         let options = &column.options;
@@ -236,10 +262,11 @@ fn unfit_option(name: &str, table: &Table, layout: &Layout) -> Option<Missing> {
             ColumnType::Timestamp(_) | ColumnType::Date(_)
         );
         let is_duration = matches!(target.innermost(), ColumnType::Duration(_));
-        let is_indexed = table
-            .index_for(layout)
-            .unwrap_or_default()
-            .contains(&existing.name);
+        let is_indexed = layout.ledger.is_none()
+            && table
+                .index_for(layout)
+                .unwrap_or_default()
+                .contains(&existing.name);
         let problem = if is_duration && options.time_format().is_some() {
             format!(
                 "has the type {}, which has no date: remove format",

@@ -29,14 +29,9 @@ impl Dialect<'_> {
         let Some(table) = table else {
             return self.add_row_check(&self.declared_table(&layout), layout, settings, check);
         };
-        let narrow = layout
-            .columns
-            .iter()
-            .filter_map(|column| self.narrow_column(name, table, column));
-        check.findings.extend(narrow);
-        let key = layout.key_columns();
-        let short_uuids = key.filter_map(|column| short_uuid_key(name, table, column));
-        check.findings.extend(short_uuids);
+        check
+            .findings
+            .extend(self.type_findings(name, table, &layout));
         check.has_builtin_columns = BUILTIN
             .iter()
             .all(|builtin| table.column(builtin).is_some());
@@ -45,6 +40,15 @@ impl Dialect<'_> {
         }
 
         self.add_row_check(table, layout, settings, check);
+    }
+
+    /// Warns of columns whose types do not hold what the configuration declares.
+    pub(super) fn type_findings(&self, name: &str, table: &Table, layout: &Layout) -> Vec<Finding> {
+        let columns = layout.columns.iter();
+        let narrow = columns.filter_map(|column| self.narrow_column(name, table, column));
+        let key = layout.key_columns();
+        let short_uuids = key.filter_map(|column| short_uuid_key(name, table, column));
+        narrow.chain(short_uuids).collect()
     }
 
     fn add_row_check(

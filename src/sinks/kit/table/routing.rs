@@ -57,10 +57,17 @@ impl TableSettings {
         format!("table {}", self.table)
     }
 
+    /// The table, or with `sql` the ledger, which is then the only table that jetsink knows.
+    pub(in crate::sinks) fn shown_name(&self) -> &String {
+        self.ledger()
+            .filter(|_| self.has_sql())
+            .unwrap_or(&self.table)
+    }
+
     /// The name of each table, in the order of [`Router::route`].
     pub(in crate::sinks) fn table_names(&self) -> &[String] {
         match self.mapping.tables.as_slice() {
-            [] => std::slice::from_ref(&self.table),
+            [] => std::slice::from_ref(self.shown_name()),
             tables => tables,
         }
     }

@@ -83,8 +83,8 @@ fn append(key: &mut Vec<u8>, part: &[u8]) {
 }
 
 /// One spelling for all values that the column holds as the same. `None`: only the database can
-/// read this value.
-fn comparable(
+/// read this value. Ledgers store hashes of these spellings, so they must not change.
+pub(super) fn comparable(
     value: &Value<'_>,
     column: &TableColumn,
     precision: TimePrecision,

@@ -30,7 +30,12 @@ impl Search {
     }
 
     pub(in crate::sinks) fn note_stored(&mut self) {
-        self.remaining.start = self.remaining.start.saturating_add(self.part_size);
+        self.note_first_stored(self.part_size);
+    }
+
+    /// Notes that a write has ended after this many messages of the part.
+    pub(super) fn note_first_stored(&mut self, count: usize) {
+        self.remaining.start = self.remaining.start.saturating_add(count);
         self.part_size = self.part_size.saturating_add(self.part_size.div_ceil(4));
     }
 

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::encoder::RowEncoder;
 use super::epochs::Epochs;
 use super::layout::{ITEM_INDEX, Layout};
+use super::ledger::{LedgerKeys, SqlSetting};
 use super::mapping::RowMapping;
 use super::options::{ColumnOptions, ColumnSetting};
 use super::routing::Router;
@@ -45,8 +46,8 @@ pub struct TableSettings {
 #[derive(Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 struct TableKeys {
-    /// The name of the table. jetsink creates a missing table, unless `columns` is set and no
-    /// column has a `type`. Required. Example: `"orders"`.
+    /// The name of the table. jetsink creates a missing table, unless `ledger` is set, or `columns`
+    /// is set and no column has a `type`. Required, unless `sql` is set. Example: `"orders"`.
     #[serde(skip_serializing_if = "String::is_empty")]
     table: String,
     /// The names of all tables, if messages go to several. `table` is then a template such as
@@ -81,7 +82,8 @@ struct TableKeys {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     parent_key: Vec<String>,
     /// With `key`: if this condition is true for a message, jetsink marks the row with the
-    /// message's key as deleted. The deletes of a key-value bucket and of Debezium are recognized
+    /// message's key as deleted, or with `ledger` removes it.
+    /// The deletes of a key-value bucket and of Debezium are recognized
     /// without this setting. See docs/guides/tables.md#deletes.
     /// Example: `'payload.op == "d"'`.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -90,6 +92,20 @@ struct TableKeys {
     /// With the default, a text or bytes column in `columns` gets the payload unchanged, if the column
     /// can hold it. See docs/reference/formats.md#payloads.
     payload_mode: PayloadMode,
+    /// A table in which jetsink records the messages that it has applied. `table` then needs no
+    /// column or index of jetsink, and deletes remove rows. Not for ClickHouse.
+    /// See docs/guides/own-tables.md. Example: `"jetsink.orders"`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ledger: Option<String>,
+    /// With `ledger`, and instead of `table`: the statements that run for each message. `columns`
+    /// defines their parameters. The long form of a statement is `{ run = …, must_match = true }`.
+    /// See docs/guides/own-tables.md#your-own-statements.
+    /// Example: `["UPDATE stock SET units = units - :units WHERE sku = :sku"]`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    sql: Vec<SqlSetting>,
+    /// With `ledger`: apply a message even if the ledger may have pruned its entry, so that its
+    /// effect can repeat. See docs/guides/own-tables.md#pruning.
+    apply_pruned: bool,
 }
 
 impl From<TableKeys> for TableSettings {
@@ -104,6 +120,12 @@ impl From<TableKeys> for TableSettings {
                 parent_key: keys.parent_key,
                 tables: keys.tables,
                 delete_when: keys.delete_when,
+                ledger: LedgerKeys {
+                    name: keys.ledger,
+                    sql: keys.sql,
+                    apply_pruned: keys.apply_pruned,
+                    durable: None,
+                },
                 ..RowMapping::default()
             },
             ..Self::default()
@@ -145,6 +167,9 @@ impl From<TableSettings> for TableKeys {
             parent_key: settings.mapping.parent_key,
             delete_when: settings.mapping.delete_when,
             payload_mode: settings.payload_mode,
+            ledger: settings.mapping.ledger.name,
+            sql: settings.mapping.ledger.sql,
+            apply_pruned: settings.mapping.ledger.apply_pruned,
         }
     }
 }
@@ -170,7 +195,7 @@ impl TableSettings {
 
     /// Checks the values, and notes the order in which the columns are written.
     pub(in crate::sinks) fn check(&mut self, checks: &mut Checks<'_>) {
-        if self.table.is_empty() {
+        if self.table.is_empty() && !self.has_sql() {
             checks.missing("table", "write the name of the table");
         }
         self.check_routing(checks);
@@ -185,6 +210,9 @@ impl TableSettings {
             .collect();
         for (name, options) in &self.column_options {
             options.check(name, self.key.contains(name), checks);
+            if self.ledger().is_none() || self.key.is_empty() {
+                options.refuse_insert_only(name, checks);
+            }
         }
         let layout = Layout::new(self);
         self.mapping.check(&layout, checks);

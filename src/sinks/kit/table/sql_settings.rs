@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::fill::TableFill;
+use super::ledger::LedgerSetup;
 use super::routing::check_tables;
 use super::{Database, Dialect, Layout, Select, TableReader, TableSettings, TableSink, Updater};
 use crate::base::value::Checks;
@@ -26,6 +27,11 @@ pub(in crate::sinks) trait SqlSettings: Select + Clone + 'static {
     /// The batch size and linger time that apply unless they are configured.
     fn preferred_batches() -> BatchDefaults {
         BatchDefaults::default()
+    }
+
+    /// `None` for a database that does not support the setting `ledger`.
+    fn ledger_setup(&self) -> Option<&dyn LedgerSetup> {
+        None
     }
 
     fn table(&self) -> &TableSettings;
@@ -54,6 +60,14 @@ pub(in crate::sinks) trait SqlSettings: Select + Clone + 'static {
     ) -> impl Future<Output = Result<Box<dyn Updater>, ReadBackError>> + Send;
 }
 
+/// `None` unless `ledger` is set.
+fn ledger<S: SqlSettings>(settings: &S) -> Option<&dyn LedgerSetup> {
+    settings
+        .table()
+        .ledger()
+        .and_then(|_| settings.ledger_setup())
+}
+
 /// For each table, the settings of a sink that writes only there.
 fn each_table<S: SqlSettings>(settings: &S, source: &SourceNames) -> Vec<S> {
     let single_table = |table| {
@@ -80,6 +94,8 @@ impl<S: SqlSettings> SinkSettings for S {
     fn check_values(&mut self, checks: &mut Checks<'_>) {
         self.check_database_values(checks);
         self.table_mut().check(checks);
+        let grammar = self.ledger_setup().map(LedgerSetup::grammar);
+        self.table().check_ledger(grammar, checks);
     }
 
     fn batch_defaults(&self) -> BatchDefaults {
@@ -93,7 +109,7 @@ impl<S: SqlSettings> SinkSettings for S {
     fn table_outline(&self) -> Option<TableOutline> {
         Some(TableOutline {
             rows: self.table().mapping.rows.clone(),
-            supports_rows: true,
+            supports_rows: self.table().ledger().is_none(),
             key: self.table().key.clone(),
             limits: S::COLUMN_LIMITS,
             reserved: Vec::new(),
@@ -104,11 +120,17 @@ impl<S: SqlSettings> SinkSettings for S {
     }
 
     fn destination(&self) -> String {
+        if self.table().has_sql() {
+            return format!("through sql, with ledger {}", self.shown_table());
+        }
         format!("into table {}", self.shown_table())
     }
 
     fn partial_outages(&self) -> PartialOutages {
-        PartialOutages::of_template(self.table().table_names().len() > 1)
+        PartialOutages {
+            requires_matches: self.table().requires_matches(),
+            ..PartialOutages::of_template(self.table().table_names().len() > 1)
+        }
     }
 
     fn keys_reading_body(&self) -> Vec<String> {
@@ -131,6 +153,10 @@ impl<S: SqlSettings> SinkSettings for S {
         self.table_mut().expect_deletes();
     }
 
+    fn note_durable(&mut self, durable: &str) {
+        self.table_mut().note_durable(durable);
+    }
+
     fn row(&self, record: &Record) -> Result<Vec<RowValue>, Refusal> {
         S::dialect()
             .preview(self.table(), record)
@@ -149,6 +175,9 @@ impl<S: SqlSettings> SinkSettings for S {
         &'a self,
         source: &'a Arc<SourceNames>,
     ) -> BoxFuture<'a, DestinationCheck> {
+        if let Some(ledger) = ledger(self) {
+            return ledger.check(source);
+        }
         let check = |settings: S| async move {
             let check = settings.check_table(source).await;
             check.unwrap_or_else(|fault| DestinationCheck::down(fault.detail()))
@@ -173,6 +202,11 @@ impl<S: SqlSettings> SinkSettings for S {
         scope: &'a ReadScope,
     ) -> BoxFuture<'a, Result<Box<dyn ColumnFill>, ReadBackError>> {
         Box::pin(async move {
+            if ledger(self).is_some() {
+                let problem =
+                    "--fill does not work with ledger, since no row says which message it is from";
+                return Err(ReadBackError::Refused(problem.into()));
+            }
             let tables = each_table(self, source);
             let fill = TableFill::open(self.clone(), tables, column, scope, &source.stream).await?;
             Ok(Box::new(fill) as _)
@@ -183,6 +217,9 @@ impl<S: SqlSettings> SinkSettings for S {
         &'a self,
         source: &'a Arc<SourceNames>,
     ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
+        if let Some(ledger) = ledger(self) {
+            return ledger.open(source);
+        }
         Box::pin(async move {
             let mut databases = Vec::new();
             let tables = each_table(self, source).into_iter();

@@ -42,7 +42,7 @@ const MIN_MESSAGES_TO_SEARCH: usize = 8;
 /// The settings of each transaction. If jetsink or its machine dies, the server must notice, since
 /// the transaction locks its rows for all others. A COMMIT must wait for the disk, also if the
 /// database says otherwise.
-const SET_UP: &str = "SET LOCAL tcp_keepalives_idle = 15; \
+pub(super) const SET_UP: &str = "SET LOCAL tcp_keepalives_idle = 15; \
     SET LOCAL tcp_keepalives_interval = 5; SET LOCAL tcp_keepalives_count = 3; \
     SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'";
 
@@ -351,19 +351,9 @@ impl Session {
     fn begin(&self) -> String {
         format!(
             "BEGIN; {}; {SET_UP}; {}",
-            self.set_lock_timeout(),
+            set_lock_timeout(self.waits_for_locks),
             self.version_sql
         )
-    }
-
-    fn set_lock_timeout(&self) -> String {
-        // A timeout of 0 would mean no timeout.
-        let milliseconds = if self.waits_for_locks {
-            LOCK_TIMEOUT.as_millis()
-        } else {
-            1
-        };
-        format!("SET LOCAL lock_timeout = {milliseconds}")
     }
 
     /// Checks the table's version, if the responses have it.
@@ -465,7 +455,11 @@ impl Session {
                 });
         while let Some(sql) = queries.next_query() {
             // The statements of one request are one transaction.
-            let sql = format!("{}; {}; {sql}", self.set_lock_timeout(), self.version_sql);
+            let sql = format!(
+                "{}; {}; {sql}",
+                set_lock_timeout(self.waits_for_locks),
+                self.version_sql
+            );
             let mut responses = Responses::default();
             let result = responses.receive(&self.client, &sql).await;
             self.check_version(&responses)?;
@@ -506,4 +500,14 @@ impl Session {
     async fn integers(&self, sql: &str) -> Result<IntegerRows, Error> {
         Ok(query(&self.client, sql).await?.integers())
     }
+}
+
+pub(super) fn set_lock_timeout(waits_for_locks: bool) -> String {
+    // A timeout of 0 would mean no timeout.
+    let milliseconds = if waits_for_locks {
+        LOCK_TIMEOUT.as_millis()
+    } else {
+        1
+    };
+    format!("SET LOCAL lock_timeout = {milliseconds}")
 }

@@ -177,7 +177,11 @@ impl<D: Database> TableSink<D> {
     }
 
     async fn scan(&self, database: &D) -> Result<Vec<Epoch>, Fault> {
-        let query = EpochQuery::new(&self.layout, &self.source.stream, D::microseconds);
+        let query = EpochQuery::new(
+            self.layout.of_versions(),
+            &self.source.stream,
+            D::microseconds,
+        );
         let rows = database
             .select_positions(query.sql(&database.table()))
             .await?;
@@ -218,6 +222,13 @@ impl<D: Database> TableSink<D> {
         }
         let stream = &self.source.stream;
         let table = target.database.table();
+        if self.layout.ledger.is_some() {
+            let detail = format!(
+                "ledger {table} has keys of an earlier bucket: stream {stream} was created again, and \
+                 keys that the new bucket lacks keep their rows until you delete them"
+            );
+            return self.notices.add(SinkNotice::NeedsAttention { detail });
+        }
         let condition = self.layout.of_earlier_streams(stream, created, D::time);
         let tables = std::iter::once(&target.database).chain(&target.parents);
         let statements =
@@ -279,7 +290,8 @@ impl<D: Database> TableSink<D> {
     /// Whether a row with the sequence of this message proves that the message is stored.
     pub(super) async fn can_recognize(&self, message: Identity) -> Option<bool> {
         let followed = self.followed_stream();
-        let Some(history) = followed.filter(|_| self.layout.timestamp().is_none()) else {
+        let Some(history) = followed.filter(|_| self.layout.of_versions().timestamp().is_none())
+        else {
             return Some(true);
         };
         let stream = self.stream();

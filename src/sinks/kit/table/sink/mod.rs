@@ -155,6 +155,11 @@ pub(in crate::sinks) trait Database: Send + Sync {
         layout.delete_items_by_update(table, parents, deleted)
     }
 
+    /// Does the upkeep that is due. A daemon calls this every few seconds, beside its writes.
+    fn maintain(&self, _stream: Arc<dyn StreamHistory>) -> BoxFuture<'_, ()> {
+        Box::pin(std::future::ready(()))
+    }
+
     /// Checks that the table is there and that jetsink can write.
     fn probe(&self) -> BoxFuture<'_, Result<(), Fault>>;
 
@@ -242,7 +247,10 @@ impl<D: Database> TableSink<D> {
         let notices = SinkNotices::default();
         for (database, name) in databases.iter().zip(settings.table_names()) {
             if database.is_new() {
-                let name = format!("table {name}");
+                let name = settings.ledger().map_or_else(
+                    || format!("table {name}"),
+                    |ledger| format!("ledger {ledger}"),
+                );
                 notices.add(SinkNotice::NewDestination { name });
             }
         }
@@ -414,9 +422,9 @@ impl<D: Database> Sink for TableSink<D> {
                     sequences: sequences.clone(),
                     stored_at: stored_at.clone(),
                 };
-                let condition = self.layout.condition(&scope, D::time);
+                let layout = self.layout.of_versions();
+                let condition = layout.condition(&scope, D::time);
                 let database = table.versions();
-                let layout = self.layout.parents.as_deref().unwrap_or(&self.layout);
                 let sql = layout.count_messages(&database.table(), &condition);
                 let rows = database.select_positions(sql).await.ok()?;
                 count += rows.into_iter().flatten().flatten().next()?.unsigned_abs();
@@ -452,6 +460,17 @@ impl<D: Database> Sink for TableSink<D> {
     fn note_history(&self, history: Arc<dyn StreamHistory>) -> BoxFuture<'_, ()> {
         *self.stream_history.lock() = Some(history);
         Box::pin(self.compare_with_stream())
+    }
+
+    fn note_ack_floor(&self, _sequence: u64) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let Some(stream) = self.stream_history.lock().clone() else {
+                return;
+            };
+            for table in &self.tables {
+                table.database.maintain(Arc::clone(&stream)).await;
+            }
+        })
     }
 
     fn take_notices(&self) -> Vec<SinkNotice> {

@@ -1,0 +1,144 @@
+//! What a database implements to support a ledger.
+
+use std::time::Duration;
+
+use super::parameters::Parameter;
+use super::parse::Grammar;
+use super::statements::Statement;
+use crate::diagnostics::Finding;
+use crate::disposition::Fault;
+use crate::sinks::kit::table::{Database, Dialect, Layout, SqlSettings, Table, Value};
+
+/// How long a transaction waits for the ledger, at which all daemons and partitions take turns.
+pub(in crate::sinks) const LEDGER_LOCK_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The result of a query. `None` is NULL.
+pub(in crate::sinks) type TextRows = Vec<Vec<Option<String>>>;
+
+/// The settings of a database that supports a ledger.
+pub(in crate::sinks) trait Connect: SqlSettings {
+    const GRAMMAR: Grammar;
+
+    /// The same database without a ledger, which knows its name and its SQL for times.
+    type Plain: Database;
+    type Connection: LedgerConnection;
+
+    fn connect(
+        &self,
+        access: Access,
+    ) -> impl Future<Output = Result<Self::Connection, Fault>> + Send;
+}
+
+/// What a connection is opened for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::sinks) enum Access {
+    Check,
+    Write,
+}
+
+/// A table as the catalog has it.
+#[derive(Default)]
+pub(in crate::sinks) struct Description {
+    /// `None` if the table does not exist. Its defaults are SQL expressions.
+    pub(in crate::sinks) table: Option<Table>,
+    pub(in crate::sinks) warnings: Vec<Finding>,
+    /// The statement that the user needs before it may create the table, if that is known.
+    pub(in crate::sinks) grant_to_create: Option<String>,
+}
+
+/// One statement with the values of one message.
+pub(in crate::sinks) struct Execution<'a> {
+    /// The index of the statement among the prepared statements.
+    pub(in crate::sinks) number: usize,
+    pub(in crate::sinks) statement: &'a Statement,
+    /// The value of each placeholder.
+    pub(in crate::sinks) arguments: Vec<(&'a Parameter, &'a Value<'a>)>,
+}
+
+/// The first failure in a part of a transaction.
+#[derive(Debug)]
+pub(in crate::sinks) struct PartFailure {
+    /// The index of the execution that has failed.
+    pub(in crate::sinks) execution: usize,
+    pub(in crate::sinks) fault: Fault,
+    /// Another row has the same value in a unique index.
+    pub(in crate::sinks) is_conflict: bool,
+    /// The part is undone, and the rest of the transaction is intact.
+    pub(in crate::sinks) is_undone: bool,
+}
+
+impl PartFailure {
+    pub(in crate::sinks) const fn new(execution: usize, fault: Fault) -> Self {
+        Self {
+            execution,
+            fault,
+            is_conflict: false,
+            is_undone: false,
+        }
+    }
+
+    /// The failure of a statement with `must_match`.
+    pub(in crate::sinks) fn no_match(execution: usize) -> Self {
+        let detail = "no row matches, and must_match is set".to_owned();
+        Self::new(execution, Fault::MissingReference { detail })
+    }
+}
+
+/// One connection. Dropping it rolls its transaction back. Only [`run`](Self::run) and
+/// [`commit`](Self::commit) may return a fault that blames a message.
+pub(in crate::sinks) trait LedgerConnection: Send + Sync + 'static {
+    fn dialect(&self) -> Dialect<'static>;
+
+    /// Runs one statement of jetsink, which has no value of a message.
+    fn query(&mut self, sql: &str) -> impl Future<Output = Result<TextRows, Fault>> + Send;
+
+    /// Begins a transaction that changes no rows.
+    fn begin(&mut self) -> impl Future<Output = Result<(), Fault>> + Send;
+
+    /// Begins a transaction, and locks and returns the rows of a query. Later queries see all that
+    /// the previous holder of that lock has committed. `waits_for_locks` applies to other locks.
+    fn begin_locked(
+        &mut self,
+        select: &str,
+        waits_for_locks: bool,
+    ) -> impl Future<Output = Result<TextRows, Fault>> + Send;
+
+    /// Reads a table into which jetsink writes the columns of `layout`. Fails if that is unsafe.
+    fn describe(
+        &mut self,
+        name: &str,
+        layout: &Layout,
+    ) -> impl Future<Output = Result<Description, Fault>> + Send;
+
+    /// A text that changes whenever a column of the table changes.
+    fn table_version(&mut self, name: &str) -> impl Future<Output = Result<String, Fault>> + Send;
+
+    /// Prepares statements for this transaction. Returns the type names of each statement's
+    /// placeholders, or nothing if the database infers none.
+    fn prepare(
+        &mut self,
+        statements: &[Statement],
+    ) -> impl Future<Output = Result<Vec<Vec<String>>, Fault>> + Send;
+
+    /// Finds the mistakes and missing privileges that [`prepare`](Self::prepare) has not found in
+    /// these statements, without running them.
+    fn verify(
+        &mut self,
+        _prepared: &[Statement],
+    ) -> impl Future<Output = Result<(), Fault>> + Send {
+        std::future::ready(Ok(()))
+    }
+
+    /// Runs a part of the transaction in order, under a savepoint.
+    fn run(
+        &mut self,
+        part: &[Execution<'_>],
+    ) -> impl Future<Output = Result<(), PartFailure>> + Send;
+
+    fn commit(&mut self) -> impl Future<Output = Result<(), Fault>> + Send;
+
+    /// Also succeeds if the transaction has ended already.
+    fn roll_back(&mut self) -> impl Future<Output = Result<(), Fault>> + Send;
+
+    fn close(self) -> impl Future<Output = ()> + Send;
+}

@@ -1,0 +1,303 @@
+//! [`Ledger`], which the table sink uses like a database with a single table. Messages go through
+//! the statements, and queries about stored messages go to the ledger.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::Mutex;
+use tokio::time::Instant;
+
+use super::connection::{Access, Connect, LedgerConnection as _, TextRows};
+use super::prune::Pruning;
+use super::session::{Plan, Session};
+use super::tables::integers;
+use super::transaction::{Message, Outcome};
+use crate::base::clock::Timestamp;
+use crate::delivery::{BoxFuture, StreamHistory};
+use crate::disposition::Fault;
+use crate::sinks::kit::driver::Call;
+use crate::sinks::kit::table::locks::Locks;
+use crate::sinks::kit::table::{Database, IntegerRows, Literals, Rows, Search, TestRow, Version};
+
+/// After this time a call leaves its other messages to the next call, so that slow statements never
+/// reach the write timeout.
+const MAX_CALL_DURATION: Duration = Duration::from_secs(1);
+
+pub(super) struct Ledger<S: Connect> {
+    pub(super) plan: Plan<S>,
+    /// The open session. Each use takes it out, so a cancelled or failed use drops the session and
+    /// with it the transaction.
+    pub(super) session: Mutex<Option<Session<S>>>,
+    pruning: Mutex<Pruning>,
+    locks: Locks,
+    /// jetsink has just created the ledger.
+    is_new: bool,
+}
+
+impl<S: Connect> Ledger<S> {
+    pub(super) fn new(plan: Plan<S>, session: Session<S>, is_new: bool) -> Self {
+        Self {
+            plan,
+            session: Mutex::new(Some(session)),
+            pruning: Mutex::default(),
+            locks: Locks::default(),
+            is_new,
+        }
+    }
+
+    fn connect(&self) -> BoxFuture<'_, Result<Session<S>, Fault>> {
+        Box::pin(async {
+            let mut session = Session::new(self.plan.settings.connect(Access::Write).await?);
+            session.verify(&self.plan).await?;
+            session.verify_ledger(&self.plan.tables).await?;
+            Ok(session)
+        })
+    }
+
+    /// Locks the ledger in the open session, or else in a new one, since an idle connection can be
+    /// dead. Also returns the mark of pruning.
+    pub(super) async fn lock(
+        &self,
+        slot: &mut Option<Session<S>>,
+    ) -> Result<(Session<S>, Option<Timestamp>), Fault> {
+        let waits_for_locks = !self.locks.are_contended();
+        if let Some(mut session) = slot.take() {
+            match session.lock(&self.plan.tables, waits_for_locks).await {
+                Ok(mark) => return Ok((session, mark)),
+                Err(fault) if fault.is_throttling() => return Err(fault),
+                Err(_) => {}
+            }
+        }
+        let mut session = self.connect().await?;
+        let mark = session.lock(&self.plan.tables, waits_for_locks).await?;
+        Ok((session, mark))
+    }
+
+    /// Runs a query in the open session, or else in a new one.
+    pub(super) async fn select(&self, sql: &str) -> Result<TextRows, Fault> {
+        let mut slot = self.session.lock().await;
+        if let Some(mut session) = slot.take()
+            && let Ok(rows) = session.select(sql).await
+        {
+            *slot = Some(session);
+            return Ok(rows);
+        }
+        let mut session = self.connect().await?;
+        let rows = session.select(sql).await?;
+        *slot = Some(session);
+        Ok(rows)
+    }
+
+    /// Applies the first of these messages, and perhaps more.
+    async fn transaction(
+        &self,
+        rows: &Rows,
+        messages: &[Message<'_>],
+        call: &Call<'_>,
+    ) -> Result<Outcome, Fault> {
+        let mut slot = self.session.lock().await;
+        let (mut session, mark) = self.lock(&mut slot).await?;
+        let began = Instant::now();
+        let fault = match session.apply(&self.plan, rows, messages, mark).await {
+            Ok(outcome) => match session.connection.commit().await {
+                Ok(()) => {
+                    *slot = Some(session);
+                    if let Some((_, fault)) = outcome.faults.last() {
+                        self.locks.note_failure(call, fault, began);
+                    }
+                    return Ok(outcome);
+                }
+                Err(fault) if blames_message(&fault) => fault.with_prefix("the commit"),
+                // The commit may have succeeded, and a refused message must not get another try
+                // behind newer messages.
+                Err(fault) => {
+                    for (position, refusal) in outcome
+                        .faults
+                        .into_iter()
+                        .filter(|(_, fault)| fault.is_refusal())
+                    {
+                        call.report(position, Err(refusal));
+                    }
+                    fault
+                }
+            },
+            Err(fault) => fault,
+        };
+        // After an outage, a new session checks everything again and names what is missing.
+        if !matches!(fault, Fault::SinkDown { .. }) && session.connection.roll_back().await.is_ok()
+        {
+            *slot = Some(session);
+        }
+        Err(fault)
+    }
+
+    /// Runs transactions until each message has a result or is deferred. A deferred constraint
+    /// fails a whole transaction, so smaller transactions search for its message.
+    async fn apply(&self, rows: &Rows, call: &Call<'_>) -> Result<Vec<Version>, Fault> {
+        let mut messages: Vec<_> = call
+            .positions()
+            .zip(call.messages().iter().copied())
+            .collect();
+        messages.retain(|(position, _)| {
+            !rows.of_message(*position).is_empty() && !call.has_failed(*position)
+        });
+        let deadline = Instant::now() + MAX_CALL_DURATION;
+        let mut search = Search::new(0..messages.len(), messages.len());
+        let mut superseding = Vec::new();
+        let mut handled = 0;
+        while let Some(part) = search.part().and_then(|part| messages.get(part)) {
+            let outcome = match self.transaction(rows, part, call).await {
+                Ok(outcome) => {
+                    search.note_first_stored(outcome.handled);
+                    outcome
+                }
+                Err(fault) if blames_message(&fault) => {
+                    let Some((position, _)) =
+                        search.note_failed().and_then(|index| messages.get(index))
+                    else {
+                        continue;
+                    };
+                    Outcome {
+                        handled: 1,
+                        faults: vec![(*position, fault)],
+                        ..Outcome::default()
+                    }
+                }
+                Err(fault) if handled == 0 => return Err(fault),
+                // The next call meets the failure again, without the committed messages.
+                Err(_) => break,
+            };
+            let is_blocked = outcome.is_blocked(rows);
+            handled += outcome.handled;
+            superseding.extend(outcome.superseding);
+            for (position, fault) in outcome.faults {
+                call.report(position, Err(fault));
+            }
+            if is_blocked || Instant::now() >= deadline {
+                break;
+            }
+        }
+        for (position, _) in messages.iter().skip(handled) {
+            call.report(*position, Err(Fault::Deferred));
+        }
+        Ok(superseding)
+    }
+
+    /// Runs the statements of a message that was applied before, and rolls back.
+    async fn rehearse(&self, row: &Rows) -> Result<Option<TestRow>, Fault> {
+        let mut slot = self.session.lock().await;
+        let (mut session, _) = self.lock(&mut slot).await?;
+        let program = session.prepare(&self.plan).await?;
+        let mut result = Some(TestRow::Refused);
+        if let Ok(values) = program.convert(row, 0) {
+            let executions: Vec<_> = program.executions(&values, false).collect();
+            result = match session.connection.run(&executions).await {
+                Ok(()) => Some(TestRow::Accepted),
+                // The first run can have removed the row that the message needs.
+                Err(failure) if failure.is_conflict || failure.fault.is_missing_reference() => {
+                    Some(TestRow::Duplicate)
+                }
+                Err(failure) => (failure.fault.is_refusal() || failure.fault.is_unclear())
+                    .then_some(TestRow::Refused),
+            };
+        }
+        session.connection.roll_back().await?;
+        *slot = Some(session);
+        Ok(result)
+    }
+}
+
+impl<S: Connect> Database for Ledger<S> {
+    const NAME: &'static str = S::Plain::NAME;
+
+    fn store<'a>(
+        &'a self,
+        rows: &'a Arc<Rows>,
+        call: &'a Call<'a>,
+    ) -> BoxFuture<'a, Result<Vec<Version>, Fault>> {
+        Box::pin(self.apply(rows, call))
+    }
+
+    fn table(&self) -> String {
+        self.plan.tables.entries.clone()
+    }
+
+    fn is_new(&self) -> bool {
+        self.is_new
+    }
+
+    fn test_row<'a>(&'a self, row: &'a Arc<Rows>) -> BoxFuture<'a, Option<TestRow>> {
+        Box::pin(async move {
+            // A delete says nothing about the rows that the table accepts.
+            if self.plan.layout.is_delete(row, 0) {
+                return None;
+            }
+            self.rehearse(row).await.ok().flatten()
+        })
+    }
+
+    fn time(text: &str) -> String {
+        S::Plain::time(text)
+    }
+
+    fn microseconds(time: &str) -> String {
+        S::microseconds(time)
+    }
+
+    fn select_integers(&self, sql: String) -> BoxFuture<'_, Result<IntegerRows, Fault>> {
+        Box::pin(async move {
+            Ok(self
+                .select(&sql)
+                .await?
+                .iter()
+                .map(|row| integers(row))
+                .collect())
+        })
+    }
+
+    fn change(&self, _sql: String) -> BoxFuture<'_, Result<(), Fault>> {
+        Box::pin(std::future::ready(Err(no_parent_key())))
+    }
+
+    fn literals<'a>(&'a self, _rows: &'a Arc<Rows>) -> BoxFuture<'a, Result<Literals, Fault>> {
+        Box::pin(std::future::ready(Err(no_parent_key())))
+    }
+
+    fn maintain(&self, stream: Arc<dyn StreamHistory>) -> BoxFuture<'_, ()> {
+        Box::pin(async move { self.pruning.lock().await.run_if_due(self, &*stream).await })
+    }
+
+    fn probe(&self) -> BoxFuture<'_, Result<(), Fault>> {
+        Box::pin(async move {
+            let tables = &self.plan.tables;
+            let state = self.select(&tables.select_state()).await?;
+            tables
+                .read_state(&state)
+                .map_err(|refusal| Fault::sink_down(refusal.text()))?;
+            let mut slot = self.session.lock().await;
+            if let Some(mut session) = slot.take() {
+                session.verify(&self.plan).await?;
+                *slot = Some(session);
+            }
+            Ok(())
+        })
+    }
+
+    fn close(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let session = self.session.lock().await.take();
+            if let Some(session) = session {
+                session.connection.close().await;
+            }
+        })
+    }
+}
+
+const fn blames_message(fault: &Fault) -> bool {
+    fault.is_refusal() || fault.is_missing_reference()
+}
+
+/// Only `parent_key` needs the methods that return this, and the settings refuse it.
+fn no_parent_key() -> Fault {
+    Fault::sink_down("parent_key does not work with ledger")
+}

@@ -1,0 +1,233 @@
+//! Converts the values of a message for the placeholders of its statements.
+//!
+//! The types are those of the target table, those that PostgreSQL infers for the user's statements,
+//! or else the declared ones. PostgreSQL can infer several types for one column. Each further type
+//! gets a further converter, and the values of all converters form one list.
+
+use sha2::{Digest as _, Sha256};
+
+use super::connection::Execution;
+use super::statements::Statement;
+use crate::base::value::DataType;
+use crate::diagnostics::Finding;
+use crate::disposition::Refusal;
+use crate::sinks::kit::table::layout::{Column, Source};
+use crate::sinks::kit::table::row_key::comparable;
+use crate::sinks::kit::table::{
+    ColumnType, Converter, Dialect, Field, Layout, Rows, Table, TableColumn, TimePrecision, Value,
+    WarnedColumns,
+};
+
+/// One member of the list of values.
+#[derive(Debug)]
+pub(in crate::sinks) struct Parameter {
+    /// The name and the type. The type has no name if it is unknown.
+    pub(in crate::sinks) column: TableColumn,
+    /// The type to which the value is converted.
+    pub(in crate::sinks) value_type: ColumnType,
+    pub(in crate::sinks) is_key: bool,
+}
+
+/// The statements, and the conversions for their placeholders.
+#[derive(Debug)]
+pub(super) struct Program {
+    pub(super) statements: Vec<Statement>,
+    parameters: Vec<Parameter>,
+    /// For each statement, the index in `parameters` of each placeholder.
+    bindings: Vec<Vec<usize>>,
+    converters: Vec<Converter>,
+}
+
+/// Where the types of the parameters come from.
+pub(super) enum Types<'a> {
+    Target(&'a Table),
+    /// For each statement, the type names that the database has inferred, if it does so.
+    Inferred(&'a [Vec<String>]),
+}
+
+impl Program {
+    /// `layout` has only the configured columns.
+    pub(super) fn new(
+        statements: Vec<Statement>,
+        layout: &Layout,
+        types: &Types<'_>,
+        dialect: &Dialect<'_>,
+        warned: &WarnedColumns,
+    ) -> Self {
+        let mut bindings: Vec<_> = statements
+            .iter()
+            .map(|statement| statement.columns.clone())
+            .collect();
+        let tables = match types {
+            Types::Target(table) => vec![Table::clone(table)],
+            Types::Inferred(inferred) => inferred_tables(inferred, layout, dialect, &mut bindings),
+        };
+        let mut parameters = Vec::new();
+        let mut converters = Vec::new();
+        for table in &tables {
+            let converter = Converter::new(layout, table, dialect.text).with_warned(warned.clone());
+            for (column, value_type) in layout.columns.iter().zip(converter.value_types()) {
+                let existing = table.column(&column.name).cloned();
+                parameters.push(Parameter {
+                    column: existing.unwrap_or_else(|| typed(column, None, dialect)),
+                    value_type: value_type.clone(),
+                    is_key: layout.key.contains(&column.name),
+                });
+            }
+            converters.push(converter);
+        }
+        Self {
+            statements,
+            parameters,
+            bindings,
+            converters,
+        }
+    }
+
+    /// The value of each parameter for a row.
+    pub(super) fn convert<'a>(
+        &self,
+        rows: &'a Rows,
+        row: usize,
+    ) -> Result<Vec<Value<'a>>, Refusal> {
+        let mut values = Vec::new();
+        let mut converted = Vec::new();
+        for converter in &self.converters {
+            converter.convert(rows, row, &mut converted)?;
+            values.append(&mut converted);
+        }
+        for ((value, field), parameter) in
+            values.iter_mut().zip(rows.row(row)).zip(&self.parameters)
+        {
+            let is_untyped =
+                parameter.column.type_name.is_empty() && parameter.value_type == ColumnType::Other;
+            if is_untyped && let Field::Json(json) = field {
+                *value = with_json_type(json);
+            }
+        }
+        Ok(values)
+    }
+
+    /// Converts a sample, and returns the warnings about its values.
+    pub(super) fn try_row(&self, rows: &Rows) -> Result<Vec<Finding>, Refusal> {
+        let values = self.convert(rows, 0)?;
+        let first = self.converters.iter().take(1);
+        Ok(first
+            .flat_map(|converter| converter.time_warnings(rows, 0, &values))
+            .collect())
+    }
+
+    /// The statements of a message with these values.
+    pub(super) fn executions<'a>(
+        &'a self,
+        values: &'a [Value<'a>],
+        is_delete: bool,
+    ) -> impl Iterator<Item = Execution<'a>> {
+        let statements = self.statements.iter().zip(&self.bindings).enumerate();
+        let argument = |index: &usize| self.parameters.get(*index).zip(values.get(*index));
+        statements
+            .filter(move |(_, (statement, _))| statement.is_for_deletes == is_delete)
+            .map(move |(number, (statement, binding))| Execution {
+                number,
+                statement,
+                arguments: binding.iter().filter_map(argument).collect(),
+            })
+    }
+
+    /// The ledger's `key_hash` for these values. This is a stored format
+    /// (docs/reference/formats.md#ledger).
+    pub(super) fn key_hash(&self, values: &[Value<'_>], precision: TimePrecision) -> u128 {
+        let mut key: Vec<_> = self
+            .parameters
+            .iter()
+            .zip(values)
+            .filter(|(parameter, _)| parameter.is_key)
+            .collect();
+        key.sort_by_key(|(parameter, _)| &parameter.column.name);
+        let mut hash = Sha256::new();
+        for (parameter, value) in key {
+            let bytes = match (value, &parameter.value_type) {
+                (Value::Text(uuid), ColumnType::Uuid) => {
+                    uuid.replace('-', "").to_ascii_lowercase().into()
+                }
+                _ => comparable(value, &parameter.column, precision)
+                    .unwrap_or_else(|| value.to_json()),
+            };
+            hash.update(format!("{}:", bytes.len()));
+            hash.update(bytes);
+        }
+        u128::from_be_bytes(hash.finalize().first_chunk().copied().unwrap_or_default())
+    }
+}
+
+/// As many tables as a column has types. Points each binding to the table with its type.
+fn inferred_tables(
+    inferred: &[Vec<String>],
+    layout: &Layout,
+    dialect: &Dialect<'_>,
+    bindings: &mut [Vec<usize>],
+) -> Vec<Table> {
+    let width = layout.columns.len();
+    let mut types_of_columns = vec![Vec::new(); width];
+    for (index, type_name) in bindings.iter_mut().flatten().zip(inferred.iter().flatten()) {
+        if let Some(types) = types_of_columns.get_mut(*index) {
+            if !types.contains(&type_name) {
+                types.push(type_name);
+            }
+            *index += width
+                * types
+                    .iter()
+                    .take_while(|other| **other != type_name)
+                    .count();
+        }
+    }
+    let table = |number: usize| {
+        let columns = layout.columns.iter().zip(&types_of_columns);
+        let columns = columns.map(|(column, types)| {
+            typed(
+                column,
+                types.get(number).or_else(|| types.first()).copied(),
+                dialect,
+            )
+        });
+        Table {
+            columns: columns.collect(),
+            ..Table::default()
+        }
+    };
+    let count = types_of_columns.iter().map(Vec::len).fold(1, usize::max);
+    (0..count).map(table).collect()
+}
+
+/// A parameter of the user's statements, described as the column of a table.
+fn typed(column: &Column, inferred: Option<&String>, dialect: &Dialect<'_>) -> TableColumn {
+    let is_time = matches!(&column.source, Source::Path(path) if path.to_string() == "timestamp");
+    let declared = column
+        .options
+        .declared_type()
+        .or_else(|| is_time.then_some(DataType::Timestamp));
+    let (type_name, column_type) = match (inferred, declared) {
+        (Some(name), _) => (name.clone(), (dialect.column_type)(name)),
+        (None, Some(declared)) => (
+            (dialect.sql_type)(&declared, true),
+            ColumnType::declared(&declared),
+        ),
+        (None, None) => (String::new(), ColumnType::Other),
+    };
+    TableColumn {
+        name: column.name.clone(),
+        type_name,
+        column_type,
+        default: None,
+        needs_value: false,
+    }
+}
+
+/// A JSON value other than a string, for a parameter whose type nobody knows.
+fn with_json_type(json: &str) -> Value<'_> {
+    match json.parse() {
+        Ok(boolean) => Value::Boolean(boolean),
+        Err(_) if json.starts_with(['{', '[', '"']) => Value::Json(json.into()),
+        Err(_) => Value::Number(json.into()),
+    }
+}

@@ -1,0 +1,165 @@
+//! A pipeline's settings for the ledger, and one connection with what it has read.
+
+use super::connection::{Connect, LedgerConnection as _, TextRows};
+use super::parameters::{Program, Types};
+use super::statements::{Generator, Statement};
+use super::tables::LedgerTables;
+use super::target;
+use crate::base::clock::Timestamp;
+use crate::diagnostics::Finding;
+use crate::disposition::Fault;
+use crate::message::envelope::SourceNames;
+use crate::sinks::kit::table::{Layout, Select, Table, WarnedColumns};
+
+/// What stays the same for all connections of a sink.
+pub(super) struct Plan<S> {
+    pub(super) settings: S,
+    /// The columns of the encoded rows.
+    pub(super) layout: Layout,
+    /// The configured columns, with which each row begins.
+    parameters: Layout,
+    pub(super) tables: LedgerTables,
+    warned: WarnedColumns,
+}
+
+pub(super) struct Session<S: Connect> {
+    pub(super) connection: S::Connection,
+    /// The version of the target table, and the table.
+    target: Option<(String, Table)>,
+    /// The warnings about the target table.
+    pub(super) findings: Vec<Finding>,
+    /// How many messages the next part of a transaction has.
+    pub(super) part_size: usize,
+}
+
+impl<S: Connect> Plan<S> {
+    pub(super) fn new(settings: &S, source: &SourceNames) -> Self {
+        let layout = Layout::new(&settings.table().for_stream(&source.stream));
+        Self {
+            settings: settings.clone(),
+            parameters: layout.clone().into_parameters(),
+            layout,
+            tables: LedgerTables::new(settings, source),
+            warned: WarnedColumns::default(),
+        }
+    }
+
+    fn user_statements(&self) -> Result<Vec<Statement>, Fault> {
+        let settings = self.settings.table().mapping.ledger.sql.iter().enumerate();
+        let statement = |(index, setting)| {
+            let parsed = Statement::of_user(index, setting, &self.parameters, S::GRAMMAR);
+            parsed.map_err(|error| Fault::sink_down(format!("statement {} {error}", index + 1)))
+        };
+        settings.map(statement).collect()
+    }
+}
+
+impl<S: Connect> Session<S> {
+    pub(super) const fn new(connection: S::Connection) -> Self {
+        Self {
+            connection,
+            target: None,
+            findings: Vec::new(),
+            part_size: 1,
+        }
+    }
+
+    /// Checks that the statements for a message can run.
+    pub(super) async fn verify(&mut self, plan: &Plan<S>) -> Result<Program, Fault> {
+        self.connection.begin().await?;
+        let program = self.prepare(plan).await?;
+        self.connection.verify(&program.statements).await?;
+        self.connection.roll_back().await?;
+        Ok(program)
+    }
+
+    /// Begins a transaction that has the ledger to itself. Returns the mark of pruning.
+    pub(super) async fn lock(
+        &mut self,
+        tables: &LedgerTables,
+        waits_for_locks: bool,
+    ) -> Result<Option<Timestamp>, Fault> {
+        let state = self
+            .connection
+            .begin_locked(&tables.select_state(), waits_for_locks)
+            .await?;
+        tables
+            .read_state(&state)
+            .map_err(|refusal| Fault::sink_down(refusal.text()))
+    }
+
+    /// Prepares the statements in the open transaction. Each transaction does so, since a pooler
+    /// can change the server's session, and a migration can change the types.
+    pub(super) async fn prepare(&mut self, plan: &Plan<S>) -> Result<Program, Fault> {
+        let settings = plan.settings.table();
+        if !settings.has_sql() {
+            self.refresh_target(&settings.table, &plan.parameters)
+                .await?;
+        }
+        let target = self.target.as_ref().map(|(_, table)| table);
+        let statements = match target {
+            Some(table) => {
+                let generator = Generator {
+                    name: <S as Select>::table(&settings.table),
+                    table,
+                    layout: &plan.parameters,
+                    grammar: S::GRAMMAR,
+                };
+                generator.statements()
+            }
+            None => plan.user_statements()?,
+        };
+        let inferred = self.connection.prepare(&statements).await?;
+        let types = target.map_or(Types::Inferred(inferred.as_slice()), Types::Target);
+        Ok(Program::new(
+            statements,
+            &plan.parameters,
+            &types,
+            &self.connection.dialect(),
+            &plan.warned,
+        ))
+    }
+
+    async fn refresh_target(&mut self, name: &str, layout: &Layout) -> Result<(), Fault> {
+        let version = self.connection.table_version(name).await?;
+        if self
+            .target
+            .as_ref()
+            .is_some_and(|(known, _)| *known == version)
+        {
+            return Ok(());
+        }
+        let description = self.connection.describe(name, layout).await?;
+        let table = description.table.ok_or_else(|| {
+            Fault::sink_down(format!(
+                "table {name} does not exist, and with ledger jetsink does not create it"
+            ))
+        })?;
+        let dialect = self.connection.dialect();
+        if let Some(problem) = target::problem(name, &table, layout, &dialect) {
+            return Err(Fault::sink_down(problem));
+        }
+        self.findings = description.warnings;
+        self.findings
+            .extend(target::findings(name, &table, layout, &dialect));
+        self.target = Some((version, table));
+        Ok(())
+    }
+
+    /// Checks the privileges for the ledger.
+    pub(super) async fn verify_ledger(&mut self, tables: &LedgerTables) -> Result<(), Fault> {
+        let tests = tables.privilege_tests();
+        self.connection.begin().await?;
+        self.connection.prepare(&tests).await?;
+        self.connection.verify(&tests).await?;
+        self.connection.roll_back().await
+    }
+
+    /// Runs a query in a transaction of its own, which limits the wait for locks.
+    pub(super) async fn select(&mut self, sql: &str) -> Result<TextRows, Fault> {
+        self.connection.begin().await?;
+        let rows = self.connection.query(sql).await?;
+        self.connection.roll_back().await?;
+        Ok(rows)
+    }
+}

@@ -1,0 +1,254 @@
+//! The keys `ledger`, `sql` and `apply_pruned`, and their checks.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::parse::Grammar;
+use super::statements::Statement;
+use super::tables::STATE_SUFFIX;
+use crate::base::value::{Checks, Sql};
+use crate::sinks::kit::table::parents::MAX_NAME_BYTES;
+use crate::sinks::kit::table::{Layout, TableSettings};
+
+/// The keys as they are written.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(in crate::sinks::kit::table) struct LedgerKeys {
+    pub(in crate::sinks::kit::table) name: Option<String>,
+    pub(in crate::sinks::kit::table) sql: Vec<SqlSetting>,
+    pub(in crate::sinks::kit::table) apply_pruned: bool,
+    /// `consumer.durable`, which has no partition number.
+    pub(in crate::sinks::kit::table) durable: Option<String>,
+}
+
+/// A statement as the configuration has it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(untagged)]
+pub(in crate::sinks::kit::table) enum SqlSetting {
+    Short(#[schemars(with = "Sql")] String),
+    Long {
+        /// The statement.
+        #[schemars(with = "Sql")]
+        run: String,
+        /// If the statement finds no row, the message waits for that row.
+        #[serde(default)]
+        must_match: bool,
+    },
+}
+
+impl SqlSetting {
+    pub(super) fn text(&self) -> &str {
+        let (Self::Short(text) | Self::Long { run: text, .. }) = self;
+        text
+    }
+
+    pub(super) const fn must_match(&self) -> bool {
+        matches!(
+            self,
+            Self::Long {
+                must_match: true,
+                ..
+            }
+        )
+    }
+}
+
+impl TableSettings {
+    /// The name of the ledger, if there is one.
+    pub(in crate::sinks::kit::table) const fn ledger(&self) -> Option<&String> {
+        self.mapping.ledger.name.as_ref()
+    }
+
+    pub(in crate::sinks::kit::table) const fn has_sql(&self) -> bool {
+        !self.mapping.ledger.sql.is_empty()
+    }
+
+    pub(in crate::sinks) fn requires_matches(&self) -> bool {
+        self.mapping.ledger.sql.iter().any(SqlSetting::must_match)
+    }
+
+    pub(in crate::sinks::kit::table) fn note_durable(&mut self, durable: &str) {
+        self.mapping.ledger.durable = self.ledger().map(|_| durable.to_owned());
+    }
+
+    /// `grammar` is `None` for a database that cannot have a ledger.
+    pub(in crate::sinks::kit::table) fn check_ledger(
+        &self,
+        grammar: Option<Grammar>,
+        checks: &mut Checks<'_>,
+    ) {
+        match (self.ledger(), grammar) {
+            (Some(name), Some(grammar)) => {
+                self.check_ledger_name(name, checks);
+                self.check_ledger_conflicts(checks);
+                if self.has_sql() {
+                    self.check_sql_conflicts(checks);
+                    self.check_statements(grammar, checks);
+                }
+            }
+            (Some(_), None) => checks.refuse(
+                "ledger",
+                "needs the transactions of PostgreSQL, MySQL or SQLite",
+                "remove it; a materialized view can fill other tables",
+            ),
+            (None, _) => checks.require(
+                !self.has_sql() && !self.mapping.ledger.apply_pruned,
+                &["sql", "apply_pruned"],
+                "needs a ledger, which records the applied messages",
+                "name a new table, like ledger = \"jetsink_orders\"",
+            ),
+        }
+    }
+
+    fn check_ledger_name(&self, name: &str, checks: &mut Checks<'_>) {
+        let max_bytes = MAX_NAME_BYTES - STATE_SUFFIX.len();
+        checks.require(
+            name.rsplit('.').next().unwrap_or(name).len() <= max_bytes,
+            &["ledger"],
+            &format!("is too long to append {STATE_SUFFIX}"),
+            &format!("use a name of at most {max_bytes} bytes"),
+        );
+        checks.require(
+            !name.contains('{'),
+            &["ledger"],
+            "cannot be a template, since all daemons and partitions of a pipeline share its ledger",
+            "write a plain name",
+        );
+        checks.require(
+            name != self.table,
+            &["ledger"],
+            "is the name of the target table",
+            "name a new table, which jetsink creates",
+        );
+    }
+
+    fn check_ledger_conflicts(&self, checks: &mut Checks<'_>) {
+        let conflicts = [
+            (
+                "rows",
+                self.mapping.rows.is_some(),
+                "pass the array to a statement in sql",
+            ),
+            (
+                "tables",
+                !self.mapping.tables.is_empty(),
+                "use sql, or a pipeline for each table",
+            ),
+            (
+                "add_columns",
+                self.add_columns,
+                "add columns with the application's migrations",
+            ),
+        ];
+        for (key, is_set, remedy) in conflicts {
+            checks.require(!is_set, &[key], "does not work with ledger", remedy);
+        }
+        if !self.has_sql() && self.values().is_empty() {
+            checks.missing("columns", "with ledger, name the columns to write");
+        }
+    }
+
+    fn check_sql_conflicts(&self, checks: &mut Checks<'_>) {
+        checks.require(
+            self.key.is_empty(),
+            &["key"],
+            "does not work with sql, since a late message would be skipped as old",
+            "remove key; if the order matters, set delivery.strict = true",
+        );
+        checks.require(
+            self.table.is_empty(),
+            &["table"],
+            "has no effect with sql, whose statements name their tables",
+            "remove it",
+        );
+        for (name, options) in &self.column_options {
+            checks.require(
+                !options.use_default,
+                &[&format!("columns.{name}.use_default")],
+                "has no effect with sql",
+                &format!("write coalesce(:{name}, …) in the statement"),
+            );
+        }
+    }
+
+    fn check_statements(&self, grammar: Grammar, checks: &mut Checks<'_>) {
+        let layout = Layout::new(self).into_parameters();
+        let mut used = Vec::new();
+        for (index, setting) in self.mapping.ledger.sql.iter().enumerate() {
+            match Statement::of_user(index, setting, &layout, grammar) {
+                Ok(statement) => used.extend(statement.columns),
+                Err(error) => {
+                    let problem = format!("statement {} {error}", index + 1);
+                    return checks.refuse("sql", problem, error.remedy());
+                }
+            }
+        }
+        for (position, name) in layout.names().enumerate() {
+            if !used.contains(&position) {
+                let key = checks.path_of(&format!("columns.{name}"));
+                checks.warn(format!(
+                    "{key} is not stored, since no statement in sql has :{name}"
+                ));
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn findings(lines: &str, grammar: Option<Grammar>) -> String {
+        let mut settings: TableSettings =
+            toml::from_str(&format!("columns.id = 'payload.id'\n{lines}")).unwrap();
+        let mut checks = Checks::new("sink.sqlite", Vec::new());
+        settings.check(&mut checks);
+        settings.check_ledger(grammar, &mut checks);
+        let (mistakes, warnings) = checks.into_findings();
+        mistakes
+            .into_iter()
+            .map(|mistake| mistake.wrong.what)
+            .chain(warnings)
+            .collect()
+    }
+
+    #[test]
+    fn settings_that_contradict_a_ledger_are_refused() {
+        let table = "ledger = 'l'\ntable = 't'";
+        let sql = "ledger = 'l'\nsql = ['SELECT :id']";
+        for valid in [table, sql] {
+            assert_eq!(findings(valid, Some(Grammar::Sqlite)), "");
+            assert!(findings(valid, None).contains("needs the transactions"));
+        }
+        for (base, line, words) in [
+            (sql, "key = ['id']", "skipped as old"),
+            (sql, "table = 't'", "no effect with sql"),
+            (
+                sql,
+                "columns.other = 'subject'",
+                "no statement in sql has :other",
+            ),
+            (table, "add_columns = true", "does not work with ledger"),
+            (table, "rows = 'payload.items'", "does not work with ledger"),
+            (
+                table,
+                "columns.at = { from = 'timestamp', insert_only = true }",
+                "with ledger and key",
+            ),
+            ("", "sql = ['SELECT :id']", "needs a ledger"),
+            ("ledger = 't'", "table = 't'", "the target table"),
+            (
+                "ledger = 'l'",
+                "sql = ['SELECT :id', 'SELECT :di']",
+                "statement 2 has the parameter :di",
+            ),
+            (
+                "ledger = 'l'",
+                "sql = [{ run = 'CALL p(:id)', must_match = true }]",
+                "no number of rows",
+            ),
+        ] {
+            let found = findings(&format!("{base}\n{line}"), Some(Grammar::Sqlite));
+            assert!(found.contains(words), "{line}: {found}");
+        }
+    }
+}

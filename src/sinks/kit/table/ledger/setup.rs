@@ -1,0 +1,181 @@
+//! Checks a database for a pipeline with a ledger, and opens its sink.
+
+use std::sync::Arc;
+
+use super::connection::{Access, Connect, LedgerConnection as _};
+use super::database::Ledger;
+use super::parse::Grammar;
+use super::session::{Plan, Session};
+use super::tables::{Definition, LedgerTables};
+use crate::delivery::{BoxFuture, Sink};
+use crate::diagnostics::{Code, Finding};
+use crate::disposition::Fault;
+use crate::jetstream::preflight::DestinationHistory;
+use crate::message::envelope::SourceNames;
+use crate::message::record::Record;
+use crate::sinks::kit::table::lifecycle::in_time;
+use crate::sinks::kit::table::{Database as _, TableSink};
+use crate::sinks::{DestinationCheck, OpenError};
+
+/// What replaces the usual steps of a table sink if `ledger` is set.
+pub(in crate::sinks) trait LedgerSetup: Sync {
+    fn grammar(&self) -> Grammar;
+
+    /// Inspects the statements and the ledger, and changes nothing.
+    fn check<'a>(&'a self, source: &'a SourceNames) -> BoxFuture<'a, DestinationCheck>;
+
+    /// Creates the ledger if necessary, and opens the sink.
+    fn open<'a>(
+        &'a self,
+        source: &'a Arc<SourceNames>,
+    ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>>;
+}
+
+impl<S: Connect> LedgerSetup for S {
+    fn grammar(&self) -> Grammar {
+        S::GRAMMAR
+    }
+
+    fn check<'a>(&'a self, source: &'a SourceNames) -> BoxFuture<'a, DestinationCheck> {
+        Box::pin(async move {
+            let plan = Plan::new(self, source);
+            let mut session = match self.connect(Access::Check).await {
+                Ok(connection) => Session::new(connection),
+                Err(fault) => return DestinationCheck::down(fault.detail()),
+            };
+            let mut check = DestinationCheck::default();
+            let inspected = in_time(self.shown_table(), session.inspect(&plan, &mut check)).await;
+            for finding in session.findings {
+                if !check.findings.contains(&finding) {
+                    check.findings.push(finding);
+                }
+            }
+            match inspected {
+                Ok(()) => session.connection.close().await,
+                Err(fault) => {
+                    check
+                        .findings
+                        .push(Finding::warning(Code::SinkTable, fault.detail(), ""))
+                }
+            }
+            check
+        })
+    }
+
+    fn open<'a>(
+        &'a self,
+        source: &'a Arc<SourceNames>,
+    ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
+        Box::pin(async move {
+            let down = |fault: Fault| OpenError::Down(fault.detail().to_owned());
+            let plan = Plan::new(self, source);
+            let mut session = Session::new(self.connect(Access::Write).await.map_err(down)?);
+            let prepared = in_time(self.shown_table(), async {
+                session.verify(&plan).await?;
+                let is_new = session.create(&plan.tables).await?;
+                session.verify_ledger(&plan.tables).await?;
+                Ok((is_new, session.select(&plan.tables.select_state()).await?))
+            });
+            let (is_new, state) = prepared.await.map_err(down)?;
+            if let Err(refusal) = plan.tables.read_state(&state) {
+                return Err(OpenError::Refused(refusal.text().into()));
+            }
+            let ledger = Ledger::new(plan, session, is_new);
+            Ok(Arc::new(TableSink::new(vec![ledger], self.table(), source)) as _)
+        })
+    }
+}
+
+impl<S: Connect> Session<S> {
+    async fn inspect(&mut self, plan: &Plan<S>, check: &mut DestinationCheck) -> Result<(), Fault> {
+        let program = self.verify(plan).await?;
+        let settings = plan.settings.table().clone();
+        let layout = plan.layout.clone();
+        let try_record = move |record: &Record| program.try_row(&settings.rows(&layout, record)?);
+        check
+            .rows
+            .add(plan.settings.table().shown_name(), Arc::new(try_record));
+
+        let tables = &plan.tables;
+        let [entries, state] = tables.definitions(&self.connection.dialect());
+        let has_entries = self.exists(&entries, tables).await?;
+        let has_state = self.exists(&state, tables).await?;
+        if !has_entries {
+            check.past = DestinationHistory::New {
+                empty_directory: None,
+            };
+            check.to_be_created.push(format!("ledger {}", tables.name));
+        } else if has_state {
+            self.verify_ledger(tables).await?;
+        }
+        if has_state {
+            let state = self.select(&tables.select_state()).await?;
+            let refusal = tables.read_state(&state).err();
+            check.findings.extend(refusal.filter(|_| !state.is_empty()));
+        }
+        Ok(())
+    }
+
+    /// Whether a table of the ledger exists. Fails if another table has its name, or if jetsink
+    /// could not create it.
+    async fn exists(
+        &mut self,
+        definition: &Definition,
+        tables: &LedgerTables,
+    ) -> Result<bool, Fault> {
+        let name = &definition.name;
+        self.connection.begin().await?;
+        let description = self.connection.describe(name, &tables.layout).await?;
+        self.connection.roll_back().await?;
+        self.findings.extend(description.warnings);
+        match (description.table, description.grant_to_create) {
+            (Some(table), _) if definition.matches(&table) => Ok(true),
+            (Some(_), _) => Err(Fault::sink_down(format!(
+                "table {name} does not have exactly the columns of a ledger ({}): it is another table, or the \
+                 setting key was added or removed",
+                definition.columns.join(", ")
+            ))),
+            (None, Some(grant)) => Err(Fault::sink_down(format!(
+                "table {name} of the ledger does not exist, and the user may not create it; run: {grant}"
+            ))),
+            (None, None) => Ok(false),
+        }
+    }
+
+    /// Creates what the ledger lacks. Another daemon can do the same at any time. Returns whether
+    /// this call has created the table of entries.
+    async fn create(&mut self, tables: &LedgerTables) -> Result<bool, Fault> {
+        let [entries, state] = tables.definitions(&self.connection.dialect());
+        let is_new = self.create_table(&entries, tables).await?;
+        self.create_table(&state, tables).await?;
+        let select_state = tables.select_state();
+        if self.select(&select_state).await?.is_empty()
+            && let Err(fault) = self.connection.query(&tables.insert_state()).await
+            && self.select(&select_state).await?.is_empty()
+        {
+            return Err(fault);
+        }
+        Ok(is_new)
+    }
+
+    async fn create_table(
+        &mut self,
+        definition: &Definition,
+        tables: &LedgerTables,
+    ) -> Result<bool, Fault> {
+        if self.exists(definition, tables).await? {
+            return Ok(false);
+        }
+        let Err(fault) = self.connection.query(&definition.create).await else {
+            return Ok(true);
+        };
+        if self.exists(definition, tables).await? {
+            return Ok(false);
+        }
+        let sql = S::Plain::for_operator(definition.create.clone());
+        Err(Fault::sink_down(format!(
+            "{}; jetsink has tried: {sql}",
+            fault.detail()
+        )))
+    }
+}

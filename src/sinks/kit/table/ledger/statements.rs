@@ -1,0 +1,164 @@
+//! The statements that run for a message: the user's, or those for a target table.
+
+use super::parse::{Grammar, SqlError};
+use super::settings::SqlSetting;
+use crate::disposition::Fault;
+use crate::sinks::kit::table::layout::Column;
+use crate::sinks::kit::table::{Layout, Table, quoted};
+
+/// A statement with the database's own placeholders.
+#[derive(Clone, Debug, Default)]
+pub(in crate::sinks) struct Statement {
+    /// How errors name the statement, such as `statement 2 (UPDATE)`.
+    pub(in crate::sinks) name: String,
+    pub(in crate::sinks) text: String,
+    pub(in crate::sinks) is_call: bool,
+    /// The message fails unless the statement finds a row.
+    pub(in crate::sinks) must_match: bool,
+    /// For each placeholder, the position of its column in the layout.
+    pub(super) columns: Vec<usize>,
+    /// The statement runs for the messages that delete their key, and for no others.
+    pub(super) is_for_deletes: bool,
+}
+
+impl Statement {
+    /// The member of `sql` with this index.
+    pub(super) fn of_user(
+        index: usize,
+        setting: &SqlSetting,
+        layout: &Layout,
+        grammar: Grammar,
+    ) -> Result<Self, SqlError> {
+        let names: Vec<_> = layout.names().collect();
+        let parsed = grammar.parse(setting.text(), &names)?;
+        let is_call = parsed.command == "CALL";
+        if is_call && setting.must_match() {
+            return Err(SqlError::MatchOfCall);
+        }
+        Ok(Self {
+            name: format!("statement {} ({})", index + 1, parsed.command),
+            text: parsed.text,
+            is_call,
+            must_match: setting.must_match(),
+            columns: parsed.columns,
+            is_for_deletes: false,
+        })
+    }
+
+    /// The fault for a statement that the database refuses whatever its values are.
+    pub(in crate::sinks) fn unusable(&self, cause: &str) -> Fault {
+        Fault::sink_down(format!("{} cannot run: {cause}", self.name))
+    }
+}
+
+/// Generates the statements for a target table.
+pub(super) struct Generator<'a> {
+    /// The name of the table in SQL.
+    pub(super) name: String,
+    pub(super) table: &'a Table,
+    /// The configured columns.
+    pub(super) layout: &'a Layout,
+    pub(super) grammar: Grammar,
+}
+
+impl Generator<'_> {
+    /// With `key`, an `UPDATE` and a conditional `INSERT` replace an upsert. They need no unique
+    /// index, and an update uses up no serial number and runs no insert trigger.
+    pub(super) fn statements(&self) -> Vec<Statement> {
+        if self.layout.key.is_empty() {
+            return vec![self.insert()];
+        }
+        let delete = self.layout.has_deletes.then(|| self.delete());
+        [self.update(), Some(self.insert()), delete]
+            .into_iter()
+            .flatten()
+            .collect()
+    }
+
+    fn insert(&self) -> Statement {
+        let mut statement = self.begin("INSERT");
+        let table = &self.name;
+        let head = format!("INSERT INTO {table} ({})", self.layout.columns_in_sql());
+        let columns = self.layout.columns.iter().enumerate();
+        let values: Vec<_> = columns
+            .map(|(position, column)| self.value(position, column, &mut statement))
+            .collect();
+        let values = values.join(", ");
+        statement.text = if self.layout.key.is_empty() {
+            format!("{head} VALUES ({values})")
+        } else {
+            let from = if self.grammar == Grammar::Mysql {
+                " FROM DUAL"
+            } else {
+                ""
+            };
+            let has_key = self.has_key(&mut statement);
+            format!(
+                "{head} SELECT {values}{from} WHERE NOT EXISTS (SELECT 1 FROM {table} WHERE {has_key})"
+            )
+        };
+        statement
+    }
+
+    /// `None` if no column can change.
+    fn update(&self) -> Option<Statement> {
+        let mut statement = self.begin("UPDATE");
+        let can_change = |column: &Column| {
+            !self.layout.key.contains(&column.name) && !column.options.insert_only
+        };
+        let changes = self.equations(can_change, &mut statement).join(", ");
+        let has_key = self.has_key(&mut statement);
+        statement.text = format!("UPDATE {} SET {changes} WHERE {has_key}", self.name);
+        (!changes.is_empty()).then_some(statement)
+    }
+
+    fn delete(&self) -> Statement {
+        let mut statement = self.begin("DELETE");
+        statement.is_for_deletes = true;
+        statement.text = format!(
+            "DELETE FROM {} WHERE {}",
+            self.name,
+            self.has_key(&mut statement)
+        );
+        statement
+    }
+
+    fn begin(&self, command: &str) -> Statement {
+        Statement {
+            name: format!("the {command} for table {}", self.name),
+            ..Statement::default()
+        }
+    }
+
+    fn has_key(&self, statement: &mut Statement) -> String {
+        let is_key = |column: &Column| self.layout.key.contains(&column.name);
+        self.equations(is_key, statement).join(" AND ")
+    }
+
+    /// `column = value` for each chosen column.
+    fn equations(
+        &self,
+        is_chosen: impl Fn(&Column) -> bool,
+        statement: &mut Statement,
+    ) -> Vec<String> {
+        let columns = self.layout.columns.iter().enumerate();
+        columns
+            .filter(|(_, column)| is_chosen(column))
+            .map(|(position, column)| {
+                format!(
+                    "{} = {}",
+                    quoted(&column.name),
+                    self.value(position, column, statement)
+                )
+            })
+            .collect()
+    }
+
+    /// Adds the statement's next placeholder, and returns the SQL for the value.
+    fn value(&self, position: usize, column: &Column, statement: &mut Statement) -> String {
+        statement.columns.push(position);
+        let placeholder = self.grammar.placeholder(statement.columns.len());
+        self.table
+            .value_or_default(self.layout, &column.name, &placeholder)
+    }
+}

@@ -1,0 +1,387 @@
+//! The SQL for the ledger's two tables, which are a stored format
+//! (docs/reference/formats.md#ledger). The first table has the entries. The second has a single
+//! row with the owner and the mark of pruning, and that row is also the ledger's lock.
+
+use super::connection::{Connect, TextRows};
+use super::entries::{EntryId, recorded};
+use super::parse::Grammar;
+use super::statements::Statement;
+use crate::base::clock::Timestamp;
+use crate::diagnostics::{Code, Finding};
+use crate::message::envelope::{Identity, SourceNames};
+use crate::sinks::kit::table::layout::time_text;
+use crate::sinks::kit::table::{
+    Database, Dialect, Layout, Select, Table, Version, list, literal, quoted,
+};
+
+pub(super) const STATE_SUFFIX: &str = "_state";
+/// How many entries one statement reads, writes or deletes.
+pub(super) const ENTRIES_PER_STATEMENT: usize = 2000;
+
+const FORMAT: i64 = 1;
+const MESSAGE_COLUMNS: [&str; 3] = ["stream_sequence", "timestamp", "applied_at"];
+const KEY_COLUMNS: [&str; 4] = ["key_hash", "stream_created", "stream_sequence", "timestamp"];
+const STATE_COLUMNS: [&str; 4] = ["format", "stream", "durable", "pruned_until"];
+
+/// The tables of one pipeline's ledger.
+#[derive(Debug)]
+pub(super) struct LedgerTables {
+    /// The value of the setting `ledger`.
+    pub(super) name: String,
+    /// The names of the tables in SQL.
+    pub(super) entries: String,
+    state: String,
+    pub(super) layout: Layout,
+    stream: String,
+    durable: String,
+    grammar: Grammar,
+    time: fn(&str) -> String,
+    microseconds: fn(&str) -> String,
+}
+
+/// One of the two tables.
+pub(super) struct Definition {
+    /// The name as a setting would have it.
+    pub(super) name: String,
+    pub(super) columns: &'static [&'static str],
+    pub(super) create: String,
+}
+
+/// An entry that pruning considers.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct AppliedMessage {
+    pub(super) identity: Identity,
+    pub(super) applied_at: Timestamp,
+}
+
+impl Definition {
+    /// Pruning deletes rows, so no other table may pass for a ledger.
+    pub(super) fn matches(&self, table: &Table) -> bool {
+        table.columns.len() == self.columns.len()
+            && self.columns.iter().all(|name| table.column(name).is_some())
+    }
+}
+
+impl LedgerTables {
+    pub(super) fn new<S: Connect>(settings: &S, source: &SourceNames) -> Self {
+        let settings = settings.table();
+        let name = settings.ledger().cloned().unwrap_or_default();
+        let durable = settings.mapping.ledger.durable.as_ref();
+        Self {
+            entries: <S as Select>::table(&name),
+            state: <S as Select>::table(&format!("{name}{STATE_SUFFIX}")),
+            name,
+            layout: Layout::of_ledger(!settings.key.is_empty()),
+            stream: source.stream.clone(),
+            durable: durable.unwrap_or(&source.consumer).clone(),
+            grammar: S::GRAMMAR,
+            time: <S::Plain as Database>::time,
+            microseconds: S::microseconds,
+        }
+    }
+
+    pub(super) const fn has_key(&self) -> bool {
+        !self.layout.key.is_empty()
+    }
+
+    const fn entry_columns(&self) -> &'static [&'static str] {
+        if self.has_key() {
+            &KEY_COLUMNS
+        } else {
+            &MESSAGE_COLUMNS
+        }
+    }
+
+    /// The table of entries, and that of the state.
+    pub(super) fn definitions(&self, dialect: &Dialect<'_>) -> [Definition; 2] {
+        let text = (dialect.syntax.key_type)(dialect.syntax.text.to_owned(), 1);
+        let column = |name: &&str| {
+            let definition = match *name {
+                "format" | "stream_sequence" => format!("{} NOT NULL", dialect.number),
+                "key_hash" | "stream" | "durable" => format!("{text} NOT NULL"),
+                "pruned_until" => dialect.time.to_owned(),
+                _ => format!("{} NOT NULL", dialect.time),
+            };
+            format!("{} {definition}, ", quoted(name))
+        };
+        let definition = |suffix: &str,
+                          table: &str,
+                          columns: &'static [&'static str],
+                          key: Vec<&str>| Definition {
+            name: format!("{}{suffix}", self.name),
+            columns,
+            create: format!(
+                "CREATE TABLE {table} ({}PRIMARY KEY ({})){};",
+                columns.iter().map(column).collect::<String>(),
+                list(key),
+                dialect.ending
+            ),
+        };
+        [
+            definition(
+                "",
+                &self.entries,
+                self.entry_columns(),
+                self.layout.unique(),
+            ),
+            definition(STATE_SUFFIX, &self.state, &STATE_COLUMNS, vec!["format"]),
+        ]
+    }
+
+    /// Statements that need each privilege which jetsink uses on the tables. They never run.
+    pub(super) fn privilege_tests(&self) -> Vec<Statement> {
+        let Self { entries, state, .. } = self;
+        let change = if self.has_key() {
+            format!("UPDATE {entries} SET stream_sequence = 0 WHERE stream_sequence = 0")
+        } else {
+            format!("DELETE FROM {entries} WHERE stream_sequence = 0")
+        };
+        let texts = [
+            format!("INSERT INTO {entries} SELECT * FROM {entries}"),
+            change,
+            format!("UPDATE {state} SET pruned_until = pruned_until"),
+        ];
+        let statement = |text: String| Statement {
+            name: format!(
+                "the {} for ledger {}",
+                text.split(' ').next().unwrap_or_default(),
+                self.name
+            ),
+            text,
+            ..Statement::default()
+        };
+        texts.map(statement).into()
+    }
+
+    /// Makes this pipeline the owner. The primary key refuses a second owner.
+    pub(super) fn insert_state(&self) -> String {
+        format!(
+            "INSERT INTO {} (format, stream, durable) VALUES ({FORMAT}, {}, {})",
+            self.state,
+            literal(&self.stream),
+            literal(&self.durable)
+        )
+    }
+
+    pub(super) fn select_state(&self) -> String {
+        let mark = (self.microseconds)("pruned_until");
+        format!("SELECT format, stream, durable, {mark} FROM {}", self.state)
+    }
+
+    /// Reads the result of [`select_state`](Self::select_state), and returns the mark of pruning.
+    ///
+    /// # Errors
+    /// This pipeline may not use the ledger.
+    pub(super) fn read_state(&self, rows: &TextRows) -> Result<Option<Timestamp>, Finding> {
+        let refusal = |problem: &str, remedy: &str| {
+            Err(Finding::refusal(
+                Code::CannotStart,
+                format!("ledger {} {problem}", self.name),
+                remedy,
+            ))
+        };
+        let Some([format, Some(stream), Some(durable), mark]) = rows.last().map(Vec::as_slice)
+        else {
+            return refusal(
+                &format!("has no row in table {}", self.state),
+                "restore that row from a backup",
+            );
+        };
+        if integer(format.as_ref()) != Some(FORMAT) {
+            return refusal(
+                "has a format that this version does not know",
+                "upgrade jetsink",
+            );
+        }
+        if *stream != self.stream {
+            return refusal(
+                &format!(
+                    "belongs to durable {durable} of stream {stream}, and cannot recognize the messages of stream {}",
+                    self.stream
+                ),
+                "check consumer.stream and ledger",
+            );
+        }
+        if *durable != self.durable {
+            // An operator's client for MySQL takes double quotes for a string.
+            let quote = if self.grammar == Grammar::Mysql {
+                "`"
+            } else {
+                "\""
+            };
+            let remedy = format!(
+                "if {} takes over that work, stop the daemons of {durable} and run: UPDATE {} SET durable = {};",
+                self.durable,
+                self.state.replace('"', quote),
+                literal(&self.durable)
+            );
+            return refusal(
+                &format!(
+                    "belongs to durable {durable}, and this pipeline has durable {}",
+                    self.durable
+                ),
+                &remedy,
+            );
+        }
+        Ok(time(mark.as_ref()))
+    }
+
+    /// The query for these entries, which are in ascending order. It can return others too.
+    pub(super) fn select_entries(&self, ids: &[EntryId]) -> String {
+        let first_column = |id: &EntryId| match id {
+            EntryId::Message(identity) => identity.sequence.to_string(),
+            EntryId::KeyHash(hash) => format!("'{hash:032x}'"),
+        };
+        let values = || ids.iter().map(first_column).collect::<Vec<_>>().join(",");
+        let columns = self.layout.version_in_sql(self.microseconds);
+        let table = &self.entries;
+        let (Some(EntryId::Message(first)), Some(EntryId::Message(last))) =
+            (ids.first(), ids.last())
+        else {
+            return format!(
+                "SELECT key_hash, {columns} FROM {table} WHERE key_hash IN ({})",
+                values()
+            );
+        };
+        let in_range = format!(
+            "SELECT {columns} FROM {table} WHERE stream_sequence BETWEEN {} AND {}",
+            first.sequence, last.sequence
+        );
+        let is_dense =
+            usize::try_from(last.sequence - first.sequence).is_ok_and(|span| span < 2 * ids.len());
+        if is_dense {
+            in_range
+        } else {
+            format!("{in_range} AND stream_sequence IN ({})", values())
+        }
+    }
+
+    /// Reads a row of [`select_entries`](Self::select_entries).
+    pub(super) fn read_entry(&self, row: &[Option<String>]) -> Option<(EntryId, Option<Version>)> {
+        if !self.has_key() {
+            return Some((EntryId::Message(identity(row)?), None));
+        }
+        let (hash, version) = row.split_first()?;
+        let hash = u128::from_str_radix(hash.as_deref()?, 16).ok()?;
+        Some((
+            EntryId::KeyHash(hash),
+            Some(Version::read(&integers(version))?),
+        ))
+    }
+
+    /// Without `key` this is a plain insert, so the primary key is a second guard against a repeat.
+    pub(super) fn write_entries(
+        &self,
+        entries: &[(EntryId, Option<Version>)],
+        now: Timestamp,
+    ) -> String {
+        let now = self.time_literal(now);
+        let row = |(id, version): &(EntryId, Option<Version>)| match id {
+            EntryId::Message(identity) => Some(format!(
+                "({},{},{now})",
+                identity.sequence,
+                self.time_literal(identity.stored_at)
+            )),
+            EntryId::KeyHash(hash) => version.map(|version| {
+                let created = self.time_literal(version.created);
+                let stored_at = self.time_literal(version.stored_at.unwrap_or_default());
+                format!("('{hash:032x}',{created},{},{stored_at})", version.sequence)
+            }),
+        };
+        let rows: Vec<_> = entries.iter().filter_map(row).collect();
+        let columns = list(self.entry_columns().iter().copied());
+        format!(
+            "INSERT INTO {} ({columns}) VALUES {} {}",
+            self.entries,
+            rows.join(","),
+            self.on_conflict()
+        )
+    }
+
+    fn on_conflict(&self) -> String {
+        match self.grammar {
+            _ if !self.has_key() => String::new(),
+            Grammar::Postgres | Grammar::Sqlite => {
+                self.layout.on_conflict(&self.entries, &self.layout.key)
+            }
+            Grammar::Mysql => {
+                let changes = self
+                    .layout
+                    .names()
+                    .map(|name| format!("{0} = VALUES({0})", quoted(name)));
+                format!(
+                    "ON DUPLICATE KEY UPDATE {}",
+                    changes.collect::<Vec<_>>().join(", ")
+                )
+            }
+        }
+    }
+
+    /// The query for the entries from this sequence on, for [`read_applied`].
+    pub(super) fn select_applied(&self, from: u64, limit: usize) -> String {
+        format!(
+            "SELECT {}, {} FROM {} WHERE stream_sequence >= {from} ORDER BY stream_sequence LIMIT {limit}",
+            self.layout.version_in_sql(self.microseconds),
+            (self.microseconds)("applied_at"),
+            self.entries
+        )
+    }
+
+    /// The statements that delete the entries of these messages and move the mark past them.
+    pub(super) fn prune(&self, messages: &[Identity]) -> [String; 2] {
+        let sequences: Vec<_> = messages
+            .iter()
+            .map(|message| message.sequence.to_string())
+            .collect();
+        let times = messages.iter().map(|message| message.stored_at);
+        let newest = self.time_literal(times.clone().max().unwrap_or_default());
+        // A stream that was created again has other messages with the same sequences.
+        let times: Vec<_> = times.map(|time| self.time_literal(time)).collect();
+        [
+            format!(
+                "DELETE FROM {} WHERE stream_sequence IN ({}) AND {} IN ({})",
+                self.entries,
+                sequences.join(","),
+                // A bare column would make the database try each pair of the two lists in the index.
+                "coalesce(\"timestamp\", NULL)",
+                times.join(",")
+            ),
+            format!(
+                "UPDATE {} SET pruned_until = {newest} WHERE pruned_until IS NULL OR pruned_until < {newest}",
+                self.state
+            ),
+        ]
+    }
+
+    fn time_literal(&self, time: Timestamp) -> String {
+        (self.time)(&time_text(time))
+    }
+}
+
+pub(super) fn read_applied(row: &[Option<String>]) -> Option<AppliedMessage> {
+    Some(AppliedMessage {
+        identity: identity(row)?,
+        applied_at: time(row.get(2)?.as_ref())?,
+    })
+}
+
+/// The values of a row. Any value other than an integer counts as NULL.
+pub(super) fn integers(row: &[Option<String>]) -> Vec<Option<i64>> {
+    row.iter().map(|value| integer(value.as_ref())).collect()
+}
+
+fn identity(row: &[Option<String>]) -> Option<Identity> {
+    let [sequence, stored_at] = row.first_chunk()?;
+    Some(recorded(
+        sequence.as_ref()?.parse().ok()?,
+        time(stored_at.as_ref())?,
+    ))
+}
+
+fn integer(value: Option<&String>) -> Option<i64> {
+    value?.parse().ok()
+}
+
+fn time(microseconds: Option<&String>) -> Option<Timestamp> {
+    integer(microseconds)?.checked_mul(1000).map(Timestamp)
+}

@@ -1,0 +1,64 @@
+//! Compares the application's table with the configured columns. The application owns the table, so
+//! each remedy changes the settings where that is possible.
+
+use crate::diagnostics::{Code, Finding};
+use crate::sinks::kit::table::deletes::bucket_key_finding;
+use crate::sinks::kit::table::requirements::{unfit_option, unwritten_required_column};
+use crate::sinks::kit::table::{Dialect, Layout, Table};
+
+/// Why no message could be written into the table.
+pub(super) fn problem(
+    name: &str,
+    table: &Table,
+    layout: &Layout,
+    dialect: &Dialect<'_>,
+) -> Option<String> {
+    if let Some(absent) = layout.names().find(|column| table.column(column).is_none()) {
+        let similar = table
+            .similar(absent)
+            .map(|similar| format!(" (did you mean {similar}?)"));
+        return Some(format!(
+            "table {name} has no column {absent}{}",
+            similar.unwrap_or_default()
+        ));
+    }
+    if let Some(required) = unwritten_required_column(name, table, layout) {
+        let hint = if layout.key.is_empty() {
+            ""
+        } else {
+            "; with insert_only = true, updates keep the column's value"
+        };
+        return Some(required.description + hint);
+    }
+    let unfit = dialect
+        .wrong_letter_case(name, table, layout)
+        .or_else(|| unfit_option(name, table, layout));
+    unfit.map(|unfit| unfit.description)
+}
+
+/// What works, but perhaps not as the user expects.
+pub(super) fn findings(
+    name: &str,
+    table: &Table,
+    layout: &Layout,
+    dialect: &Dialect<'_>,
+) -> Vec<Finding> {
+    let mut findings = dialect.type_findings(name, table, layout);
+    let is_in_key = |column: &String| {
+        layout
+            .key
+            .iter()
+            .any(|key| key.eq_ignore_ascii_case(column))
+    };
+    let mut indexes = table.unique.iter().filter(|index| !index.is_empty());
+    if !layout.key.is_empty() && !indexes.any(|index| index.iter().all(is_in_key)) {
+        let description = format!(
+            "table {name} has no unique index on {}: a message changes every row with its key, and \
+             without any index it reads the whole table",
+            layout.key.join(", ")
+        );
+        findings.push(Finding::info(Code::SinkTable, description));
+    }
+    findings.extend(bucket_key_finding(layout));
+    findings
+}

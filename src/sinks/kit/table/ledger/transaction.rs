@@ -1,0 +1,286 @@
+//! One transaction under the ledger's lock: read the entries of some messages, run the statements
+//! of the new messages in order, and add their entries.
+//!
+//! The statements go to the database in parts, each with one round trip and one savepoint. If a
+//! message fails, its part is undone, and the messages before it run again as a part of their own.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::connection::{Connect, Execution, LedgerConnection as _};
+use super::entries::{Claim, Decision, View, recorded};
+use super::parameters::Program;
+use super::session::{Plan, Session};
+use super::tables::ENTRIES_PER_STATEMENT;
+use crate::base::clock::{Clock as _, SystemClock, Timestamp};
+use crate::disposition::{Fault, Refusal};
+use crate::message::record::Record;
+use crate::sinks::kit::table::{Rows, Value, Version};
+
+/// With more than 64 savepoints, a transaction slows down all sessions of PostgreSQL.
+const MAX_PARTS: usize = 50;
+/// PostgreSQL logs an error for each statement behind a failed one, so parts stay small.
+const MAX_PART_SIZE: usize = 256;
+/// No part begins after this time, since the application waits for the rows that are locked.
+const MAX_DURATION: Duration = Duration::from_millis(500);
+
+/// A message of the call, and its position there.
+pub(super) type Message<'a> = (usize, &'a Record);
+
+/// What a transaction has done, if its commit succeeds.
+#[derive(Debug, Default)]
+pub(super) struct Outcome {
+    /// How many messages have a result.
+    pub(super) handled: usize,
+    /// The messages that are left out, by position. Only the last can have a fault that no later
+    /// message may overtake.
+    pub(super) faults: Vec<(usize, Fault)>,
+    /// The versions of the keys that are at least as new as one of their messages.
+    pub(super) superseding: Vec<Version>,
+}
+
+/// A message whose values are converted.
+struct Candidate<'a> {
+    position: usize,
+    /// `None` with `key` if the values are refused.
+    claim: Option<Claim>,
+    values: Result<Vec<Value<'a>>, Refusal>,
+    is_delete: bool,
+}
+
+/// The statements of some messages.
+#[derive(Default)]
+struct Part<'a> {
+    executions: Vec<Execution<'a>>,
+    /// For each execution, the index of its message.
+    messages: Vec<usize>,
+    refused: Vec<(usize, Fault)>,
+    superseding: Vec<Version>,
+}
+
+impl<S: Connect> Session<S> {
+    /// Applies at least the first message in the open transaction, and leaves the commit to the
+    /// caller.
+    pub(super) async fn apply(
+        &mut self,
+        plan: &Plan<S>,
+        rows: &Rows,
+        messages: &[Message<'_>],
+        pruned_until: Option<Timestamp>,
+    ) -> Result<Outcome, Fault> {
+        let program = self.prepare(plan).await?;
+        let reachable = messages.iter().take(self.part_size * MAX_PARTS);
+        let candidates: Vec<_> = reachable
+            .map(|message| Candidate::new(plan, &program, rows, *message))
+            .collect();
+        let mut view = self.read_entries(plan, &candidates).await?;
+        view.pruned_until =
+            pruned_until.filter(|_| !plan.settings.table().mapping.ledger.apply_pruned);
+        let outcome = self
+            .run_parts(&program, rows, &candidates, &mut view)
+            .await?;
+        for entries in Vec::from_iter(view.added).chunks(ENTRIES_PER_STATEMENT) {
+            self.connection
+                .query(&plan.tables.write_entries(entries, SystemClock.now()))
+                .await?;
+        }
+        Ok(outcome)
+    }
+
+    async fn read_entries(
+        &mut self,
+        plan: &Plan<S>,
+        candidates: &[Candidate<'_>],
+    ) -> Result<View, Fault> {
+        let claims = candidates.iter().filter_map(|candidate| candidate.claim);
+        let mut ids: Vec<_> = claims.flat_map(Claim::entry_ids).collect();
+        ids.sort_unstable();
+        ids.dedup();
+        let mut view = View::default();
+        let unreadable = || {
+            Fault::sink_down(format!(
+                "ledger {} has a row that jetsink has not written",
+                plan.tables.name
+            ))
+        };
+        for ids in ids.chunks(ENTRIES_PER_STATEMENT) {
+            for row in self
+                .connection
+                .query(&plan.tables.select_entries(ids))
+                .await?
+            {
+                let (id, version) = plan.tables.read_entry(&row).ok_or_else(unreadable)?;
+                view.stored.insert(id, version);
+            }
+        }
+        Ok(view)
+    }
+
+    async fn run_parts(
+        &mut self,
+        program: &Program,
+        rows: &Rows,
+        candidates: &[Candidate<'_>],
+        view: &mut View,
+    ) -> Result<Outcome, Fault> {
+        let deadline = Instant::now() + MAX_DURATION;
+        let mut outcome = Outcome::default();
+        for _ in 0..MAX_PARTS {
+            self.run_next_part(program, candidates, view, &mut outcome)
+                .await?;
+            if outcome.handled == candidates.len()
+                || outcome.is_blocked(rows)
+                || Instant::now() >= deadline
+            {
+                break;
+            }
+        }
+        Ok(outcome)
+    }
+
+    /// Runs the next messages, up to and including the first that fails.
+    async fn run_next_part(
+        &mut self,
+        program: &Program,
+        candidates: &[Candidate<'_>],
+        view: &mut View,
+        outcome: &mut Outcome,
+    ) -> Result<(), Fault> {
+        let began = Instant::now();
+        let mut range = outcome.handled..candidates.len().min(outcome.handled + self.part_size);
+        // The fault of the message that follows `range`.
+        let mut next_fault = None;
+        let part = loop {
+            let part = Part::new(program, candidates, range.clone(), view);
+            if part.executions.is_empty() {
+                break part;
+            }
+            let Err(failure) = self.connection.run(&part.executions).await else {
+                break part;
+            };
+            let Some((execution, index)) = part
+                .executions
+                .iter()
+                .zip(&part.messages)
+                .nth(failure.execution)
+            else {
+                return Err(failure.fault);
+            };
+            let fault = failure.fault.with_prefix(&execution.statement.name);
+            if !failure.is_undone || matches!(fault, Fault::SinkDown { .. }) {
+                return Err(fault);
+            }
+            range.end = *index;
+            next_fault = Some(fault);
+        };
+        let is_too_large = next_fault.is_some() || began.elapsed() > MAX_DURATION;
+        self.part_size = if is_too_large {
+            self.part_size.div_ceil(2)
+        } else {
+            self.part_size.max(2 * range.len()).min(MAX_PART_SIZE)
+        };
+        view.added.extend(std::mem::take(&mut view.tentative));
+        outcome.faults.extend(part.refused);
+        outcome.superseding.extend(part.superseding);
+        outcome.handled = range.end;
+        if let Some((candidate, fault)) = candidates.get(range.end).zip(next_fault) {
+            outcome.faults.push((candidate.position, fault));
+            outcome.handled += 1;
+        }
+        Ok(())
+    }
+}
+
+impl Outcome {
+    /// Whether the later messages must wait for the next write.
+    pub(super) fn is_blocked(&self, rows: &Rows) -> bool {
+        self.faults
+            .last()
+            .is_some_and(|(_, fault)| !rows.can_leave_out(fault))
+    }
+}
+
+impl<'a> Candidate<'a> {
+    fn new<S: Connect>(
+        plan: &Plan<S>,
+        program: &Program,
+        rows: &'a Rows,
+        (position, record): Message<'_>,
+    ) -> Self {
+        let row = rows.of_message(position).start;
+        let values = program.convert(rows, row);
+        let claim = match plan.layout.rank_of(rows, row) {
+            None => Some(Claim::of_message(record)),
+            Some((created, sequence)) => values.as_ref().ok().map(|values| Claim::Key {
+                hash: program.key_hash(values, S::TIME_PRECISION),
+                version: Version {
+                    created,
+                    sequence,
+                    stored_at: Some(recorded(sequence, record.stored_at).stored_at),
+                },
+            }),
+        };
+        Self {
+            position,
+            claim,
+            values,
+            is_delete: plan.layout.is_delete(rows, row),
+        }
+    }
+}
+
+impl<'a> Part<'a> {
+    /// Decides about the messages in the range, and makes their entries the tentative ones.
+    fn new(
+        program: &'a Program,
+        candidates: &'a [Candidate<'_>],
+        range: Range<usize>,
+        view: &mut View,
+    ) -> Self {
+        view.tentative.clear();
+        let mut part = Self::default();
+        for (index, candidate) in candidates
+            .iter()
+            .enumerate()
+            .take(range.end)
+            .skip(range.start)
+        {
+            let decision = candidate
+                .claim
+                .map_or(Decision::Apply, |claim| view.decide(claim));
+            let mut refuse = |refusal| {
+                part.refused
+                    .push((candidate.position, Fault::Refused(refusal)))
+            };
+            let mut record = || {
+                candidate
+                    .claim
+                    .into_iter()
+                    .for_each(|claim| view.record(claim))
+            };
+            match (decision, &candidate.values) {
+                (Decision::Apply, Ok(values)) => {
+                    part.executions
+                        .extend(program.executions(values, candidate.is_delete));
+                    part.messages.resize(part.executions.len(), index);
+                    record();
+                }
+                (Decision::Apply, Err(refusal)) => refuse(refusal.clone()),
+                (Decision::Applied, _) => record(),
+                (Decision::Superseded(version), _) => part.superseding.push(version),
+                (Decision::Unknown(mark), _) => refuse(pruned(mark)),
+            }
+        }
+        part
+    }
+}
+
+fn pruned(mark: Timestamp) -> Refusal {
+    Refusal::by_sink(format!(
+        "the ledger has pruned messages up to {}, so jetsink cannot tell whether this one was applied; \
+         to apply it anyway, set apply_pruned = true in the sink",
+        mark.rfc3339_seconds()
+    ))
+}

@@ -1,0 +1,241 @@
+//! The connection for the setting `ledger`.
+
+mod request;
+
+use mysql_async::Error;
+
+use self::request::Request;
+use super::connect::Connection;
+use super::error::{Classifier, Failure, NO_SUCH_TABLE, Verdict, code_of};
+use super::schema::{Schema, definition};
+use super::session::{STATEMENT_BYTES, set_lock_timeout};
+use super::{Mysql, MysqlSettings, time_zone};
+use crate::disposition::Fault;
+use crate::sinks::kit::table::ledger::{
+    Access, Connect, Description, Execution, Grammar, LEDGER_LOCK_TIMEOUT, LedgerConnection,
+    PartFailure, Statement, TextRows,
+};
+use crate::sinks::kit::table::{Dialect, Layout, qualified};
+
+pub(in crate::sinks) struct MysqlLedger {
+    connection: Connection,
+    time_zone: Option<String>,
+    /// A statement calls a procedure, whose `COMMIT` or DDL would silently end an ordinary
+    /// transaction. In an XA transaction they fail. Galera has no XA, so others do without.
+    needs_xa: bool,
+    /// The id of the open XA transaction, in SQL.
+    xid: Option<String>,
+    /// How many parts have begun. Each has its own savepoint, so no rollback undoes an earlier part.
+    parts: u64,
+}
+
+impl Connect for MysqlSettings {
+    const GRAMMAR: Grammar = Grammar::Mysql;
+
+    type Plain = Mysql;
+    type Connection = MysqlLedger;
+
+    async fn connect(&self, _access: Access) -> Result<MysqlLedger, Fault> {
+        Ok(MysqlLedger {
+            connection: Connection::open(self).await?,
+            time_zone: self.time_zone.clone(),
+            needs_xa: false,
+            xid: None,
+            parts: 0,
+        })
+    }
+}
+
+impl MysqlLedger {
+    /// Sends the executions in requests of a limited size.
+    async fn execute(
+        &mut self,
+        savepoint: &str,
+        part: &[Execution<'_>],
+    ) -> Result<(), PartFailure> {
+        let mut request = Request::savepoint(savepoint);
+        for (index, execution) in part.iter().enumerate() {
+            let max_packet = self.connection.max_packet;
+            let next = Request::execute(index, execution, max_packet);
+            if !next
+                .as_ref()
+                .is_ok_and(|next| request.len() + next.len() < STATEMENT_BYTES.min(max_packet - 1))
+            {
+                self.send(std::mem::take(&mut request), part).await?;
+            }
+            request.append(next.map_err(|fault| PartFailure::new(index, fault))?);
+        }
+        self.send(request, part).await
+    }
+
+    async fn send(&mut self, request: Request, part: &[Execution<'_>]) -> Result<(), PartFailure> {
+        let Err((index, error)) = request.send(&mut self.connection.client).await else {
+            return Ok(());
+        };
+        let Some(error) = error else {
+            return Err(PartFailure::no_match(index));
+        };
+        let arguments = part
+            .get(index)
+            .into_iter()
+            .flat_map(|execution| &execution.arguments);
+        let columns = arguments.map(|(parameter, _)| parameter.column.name.clone());
+        let verdict = Classifier::verdict_of_statement(columns.collect(), &error);
+        Err(PartFailure {
+            is_conflict: matches!(verdict, Verdict::Conflict(_)),
+            ..PartFailure::new(index, verdict.into_fault())
+        })
+    }
+
+    async fn end(&mut self, command: &str, xa_suffix: &str) -> Result<(), Fault> {
+        let sql = match self.xid.take() {
+            Some(xid) => format!("XA END {xid}; XA {command} {xid}{xa_suffix}"),
+            None => format!("{command} AND NO CHAIN NO RELEASE"),
+        };
+        self.query(&format!("{sql}; SET SESSION wait_timeout = DEFAULT"))
+            .await
+            .map(drop)
+    }
+}
+
+impl LedgerConnection for MysqlLedger {
+    fn dialect(&self) -> Dialect<'static> {
+        self.connection.flavor.dialect()
+    }
+
+    async fn query(&mut self, sql: &str) -> Result<TextRows, Fault> {
+        self.connection
+            .query(sql)
+            .await
+            .map_err(|error| own_fault(&error))
+    }
+
+    async fn begin(&mut self) -> Result<(), Fault> {
+        let sql = format!(
+            "{}; START TRANSACTION",
+            set_lock_timeout(self.connection.flavor, true)
+        );
+        self.query(&sql).await.map(drop)
+    }
+
+    async fn begin_locked(
+        &mut self,
+        select: &str,
+        waits_for_locks: bool,
+    ) -> Result<TextRows, Fault> {
+        self.xid = self
+            .needs_xa
+            .then(|| format!("'jetsink-{:016x}'", getrandom::u64().unwrap_or_default()));
+        let start = self.xid.as_ref().map_or_else(
+            || "START TRANSACTION".to_owned(),
+            |xid| format!("XA START {xid}"),
+        );
+        // `wait_timeout` frees the ledger if this process freezes. A locking read takes no
+        // snapshot, so the transaction gets its snapshot after the lock.
+        let sql = format!(
+            "SET SESSION wait_timeout = 60, innodb_lock_wait_timeout = {}; {start}; {select} FOR UPDATE; {}",
+            LEDGER_LOCK_TIMEOUT.as_secs(),
+            set_lock_timeout(self.connection.flavor, waits_for_locks)
+        );
+        self.query(&sql).await
+    }
+
+    async fn describe(&mut self, name: &str, layout: &Layout) -> Result<Description, Fault> {
+        let mut description = Description {
+            warnings: Vec::from_iter(self.connection.durability_warning()),
+            ..Description::default()
+        };
+        let schema = Schema::read(&mut self.connection, &qualified(name)).await;
+        let Some(schema) = schema.map_err(|error| own_fault(&error))? else {
+            return Ok(description);
+        };
+        if let Some(engine) = schema.engine().filter(|engine| *engine != "InnoDB") {
+            return Err(Fault::sink_down(format!(
+                "table {name} has the engine {engine}, and jetsink needs the transactions of InnoDB"
+            )));
+        }
+        if let Some(conflict) =
+            time_zone::conflict(self.time_zone.as_deref(), name, &schema, layout)
+        {
+            return Err(Fault::sink_down(conflict.description));
+        }
+        if self.time_zone.is_none() {
+            description
+                .warnings
+                .extend(time_zone::warning(&mut self.connection, name, &schema, layout).await);
+        }
+        description.table = Some(schema.into_table_with_sql_defaults());
+        Ok(description)
+    }
+
+    async fn table_version(&mut self, name: &str) -> Result<String, Fault> {
+        match self
+            .connection
+            .query(&format!("SHOW CREATE TABLE {}", qualified(name)))
+            .await
+        {
+            Ok(rows) => Ok(definition(&rows)),
+            Err(error) if code_of(&error) == Some(NO_SUCH_TABLE) => Ok(String::new()),
+            Err(error) => Err(own_fault(&error)),
+        }
+    }
+
+    async fn prepare(&mut self, statements: &[Statement]) -> Result<Vec<Vec<String>>, Fault> {
+        self.needs_xa |= statements.iter().any(|statement| statement.is_call);
+        if let Err((index, Some(error))) = Request::prepare(statements)
+            .send(&mut self.connection.client)
+            .await
+        {
+            return Err(match (lasting_cause(&error), statements.get(index)) {
+                (Ok(cause), Some(statement)) => statement.unusable(&cause),
+                _ => own_fault(&error),
+            });
+        }
+        Ok(Vec::new())
+    }
+
+    async fn run(&mut self, part: &[Execution<'_>]) -> Result<(), PartFailure> {
+        self.parts += 1;
+        let savepoint = format!("jetsink_{}", self.parts);
+        let Err(mut failure) = self.execute(&savepoint, part).await else {
+            return Ok(());
+        };
+        // A deadlock has ended the whole transaction, and this then fails.
+        failure.is_undone = self
+            .query(&format!("ROLLBACK TO SAVEPOINT {savepoint}"))
+            .await
+            .is_ok();
+        Err(failure)
+    }
+
+    async fn commit(&mut self) -> Result<(), Fault> {
+        self.end("COMMIT", " ONE PHASE").await
+    }
+
+    async fn roll_back(&mut self) -> Result<(), Fault> {
+        self.end("ROLLBACK", "").await
+    }
+
+    async fn close(self) {
+        self.connection.close().await;
+    }
+}
+
+/// The server's text for an error that will not go away by itself, or else the fault. The statement
+/// had no value of a message, so the text can be shown.
+fn lasting_cause(error: &Error) -> Result<String, Fault> {
+    match (Classifier::default().failure(error), error) {
+        (Failure::Fault(fault), Error::Server(error)) if !fault.is_throttling() => {
+            Ok(format!("{} (error {})", error.message, error.code))
+        }
+        (failure, _) => Err(failure.into_fault()),
+    }
+}
+
+/// The fault for an error of jetsink's own SQL.
+fn own_fault(error: &Error) -> Fault {
+    match lasting_cause(error) {
+        Ok(cause) => Fault::sink_down(format!("the server refuses: {cause}")),
+        Err(fault) => fault,
+    }
+}

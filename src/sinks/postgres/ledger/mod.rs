@@ -1,0 +1,338 @@
+//! The connection for the setting `ledger`. Statements are prepared within each transaction, so
+//! they work behind a pooler, and the executions of a part are pipelined.
+
+mod parameter;
+
+use futures_util::FutureExt as _;
+use tokio_postgres::error::SqlState;
+use tokio_postgres::{Client, Error};
+use tokio_util::task::AbortOnDropHandle;
+
+use self::parameter::{TextParameter, type_name};
+use super::connect::connect;
+use super::copy_text::text_literal;
+use super::error::fault_of_statement;
+use super::query::{query, rows};
+use super::schema::{DIALECT, Schema, version_query};
+use super::session::{SET_UP, set_lock_timeout};
+use super::{MAX_NAME_COLLISIONS, Postgres, PostgresSettings};
+use crate::diagnostics::{Code, Finding};
+use crate::disposition::Fault;
+use crate::sinks::kit::table::ledger::{
+    Access, Connect, Description, Execution, Grammar, LEDGER_LOCK_TIMEOUT, LedgerConnection,
+    PartFailure, Statement, TextRows,
+};
+use crate::sinks::kit::table::{Dialect, Layout, Value, qualified};
+
+/// A stricter isolation would hide the entries that the previous holder of the lock has added. The
+/// timeout frees the ledger if this process freezes.
+const BEGIN: &str =
+    "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL idle_in_transaction_session_timeout = '60s'";
+
+pub(in crate::sinks) struct PostgresLedger {
+    client: Client,
+    _connection: AbortOnDropHandle<()>,
+    /// The statements of the open transaction. Dropping one closes it at the server.
+    prepared: Vec<tokio_postgres::Statement>,
+}
+
+impl Connect for PostgresSettings {
+    const GRAMMAR: Grammar = Grammar::Postgres;
+
+    type Plain = Postgres;
+    type Connection = PostgresLedger;
+
+    async fn connect(&self, _access: Access) -> Result<PostgresLedger, Fault> {
+        let (client, connection) = connect(self).await?;
+        Ok(PostgresLedger {
+            client,
+            _connection: connection,
+            prepared: Vec::new(),
+        })
+    }
+}
+
+impl PostgresLedger {
+    /// Behind a pooler, another program can have left a statement with the name that the client
+    /// chooses. Each try has a new name.
+    async fn prepare_one(&self, sql: &str) -> Result<tokio_postgres::Statement, Error> {
+        for _ in 0..MAX_NAME_COLLISIONS {
+            match self.client.prepare(sql).await {
+                Err(error) if error.code() == Some(&SqlState::DUPLICATE_PSTATEMENT) => {
+                    self.client
+                        .batch_execute("ROLLBACK TO jetsink_begin")
+                        .await?;
+                }
+                prepared => return prepared,
+            }
+        }
+        self.client.prepare(sql).await
+    }
+
+    /// Plans a statement, which checks privileges and conflict targets. Returns the `GRANT`
+    /// statements for the sequences of the plan, whose privileges only an execution would check.
+    async fn explain(
+        &self,
+        statement: &Statement,
+        prepared: &tokio_postgres::Statement,
+    ) -> Result<Vec<String>, Error> {
+        let null = TextParameter(&Value::Null);
+        let nulls: Vec<_> = prepared
+            .params()
+            .iter()
+            .map(|data_type| (&null as _, data_type.clone()))
+            .collect();
+        let plan = self
+            .client
+            .query_typed(&format!("EXPLAIN (VERBOSE) {}", statement.text), &nulls)
+            .await?;
+        let plan: String = plan
+            .iter()
+            .filter_map(|line| line.try_get::<_, &str>(0).ok())
+            .collect();
+        let mut grants = Vec::new();
+        for call in plan.split("nextval('").skip(1) {
+            // The sequence of an identity column has no cast, and needs no privilege.
+            let Some((sequence, _)) = call
+                .split_once('\'')
+                .filter(|(_, rest)| rest.starts_with("::regclass"))
+            else {
+                continue;
+            };
+            let sql = format!(
+                "SELECT format('GRANT USAGE ON SEQUENCE %s TO %I;', name, current_user) \
+                 FROM to_regclass({}) name WHERE NOT has_sequence_privilege(name, 'USAGE, UPDATE')",
+                text_literal(sequence)
+            );
+            grants.extend(rows::<1>(&self.client, &sql).await?.into_iter().flatten());
+        }
+        Ok(grants)
+    }
+
+    /// Warns of written columns whose sequence would later give the application the same numbers.
+    async fn bypassed_sequences(&self, name: &str, layout: &Layout) -> Result<Vec<Finding>, Error> {
+        let sql = format!(
+            "SELECT attname, seqrelid::regclass FROM pg_sequence \
+             JOIN pg_depend ON classid = 'pg_class'::regclass AND objid = seqrelid AND refclassid = classid \
+             JOIN pg_attribute ON attrelid = refobjid AND attnum = refobjsubid \
+             WHERE attrelid = to_regclass({}) AND seqstart = 1",
+            text_literal(&qualified(name))
+        );
+        let mut sequences = rows::<2>(&self.client, &sql).await?;
+        sequences.retain(|[column, _]| layout.names().any(|written| written == column));
+        let warning = |[column, sequence]: [String; 2]| {
+            Finding::warning(
+                Code::SinkTable,
+                format!(
+                    "the messages supply column {column} of table {name}, which does not advance its sequence: \
+                     the application's own inserts can get numbers that are taken"
+                ),
+                format!(
+                    "leave {column} out of columns, or give the application numbers above all others, like: \
+                     ALTER SEQUENCE {sequence} START 1000000000 RESTART;"
+                ),
+            )
+        };
+        Ok(sequences.into_iter().map(warning).collect())
+    }
+
+    /// Sends all executions before it reads the first response.
+    async fn pipeline(&self, part: &[Execution<'_>]) -> Result<(), PartFailure> {
+        let mut pending = Vec::new();
+        for execution in part {
+            let prepared = self.prepared.get(execution.number);
+            let prepared = prepared.ok_or_else(|| {
+                PartFailure::new(0, execution.statement.unusable("it is not prepared"))
+            })?;
+            let values: Vec<_> = execution
+                .arguments
+                .iter()
+                .map(|(_, value)| TextParameter(value))
+                .collect();
+            pending.push(send_now(self.client.execute_raw(prepared, values)));
+        }
+        for (index, (execution, response)) in part.iter().zip(pending).enumerate() {
+            let rows = response.await.map_err(|error| PartFailure {
+                is_conflict: matches!(error.code().map(SqlState::code), Some("23505" | "23P01")),
+                ..PartFailure::new(index, fault_of_statement(&error))
+            })?;
+            if rows == 0 && execution.statement.must_match {
+                return Err(PartFailure::no_match(index));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl LedgerConnection for PostgresLedger {
+    fn dialect(&self) -> Dialect<'static> {
+        DIALECT
+    }
+
+    async fn query(&mut self, sql: &str) -> Result<TextRows, Fault> {
+        let responses = query(&self.client, sql)
+            .await
+            .map_err(|error| own_fault(&error))?;
+        Ok(responses
+            .rows()
+            .map(|row| row.map(|value| value.map(str::to_owned)).collect())
+            .collect())
+    }
+
+    async fn begin(&mut self) -> Result<(), Fault> {
+        let sql = format!(
+            "{BEGIN}; {}; SAVEPOINT jetsink_begin",
+            set_lock_timeout(true)
+        );
+        self.query(&sql).await.map(drop)
+    }
+
+    async fn begin_locked(
+        &mut self,
+        select: &str,
+        waits_for_locks: bool,
+    ) -> Result<TextRows, Fault> {
+        let sql = format!(
+            "{BEGIN}; {SET_UP}; SET LOCAL lock_timeout = {}; {select} FOR UPDATE; {}; SAVEPOINT jetsink_begin",
+            LEDGER_LOCK_TIMEOUT.as_millis(),
+            set_lock_timeout(waits_for_locks)
+        );
+        self.query(&sql).await
+    }
+
+    async fn describe(&mut self, name: &str, layout: &Layout) -> Result<Description, Fault> {
+        let schema = Schema::read(&self.client, name, layout)
+            .await
+            .map_err(|error| own_fault(&error))?;
+        let mut warnings = schema.durability_warnings();
+        if let Some(missing) = schema.namespace {
+            return Err(Fault::sink_down(missing.finding("run").text()));
+        }
+        warnings.extend(
+            self.bypassed_sequences(name, layout)
+                .await
+                .map_err(|error| own_fault(&error))?,
+        );
+        Ok(Description {
+            table: schema.table,
+            warnings,
+            grant_to_create: Some(schema.grant_to_create).filter(|grant| !grant.is_empty()),
+        })
+    }
+
+    async fn table_version(&mut self, name: &str) -> Result<String, Fault> {
+        let rows = self.query(&version_query(name)).await?;
+        Ok(rows.into_iter().flatten().flatten().collect())
+    }
+
+    async fn prepare(&mut self, statements: &[Statement]) -> Result<Vec<Vec<String>>, Fault> {
+        let mut types = Vec::new();
+        for statement in statements {
+            let prepared = self
+                .prepare_one(&statement.text)
+                .await
+                .map_err(|error| unusable(statement, &error))?;
+            types.push(prepared.params().iter().map(type_name).collect());
+            self.prepared.push(prepared);
+        }
+        Ok(types)
+    }
+
+    async fn verify(&mut self, statements: &[Statement]) -> Result<(), Fault> {
+        for (statement, prepared) in statements.iter().zip(&self.prepared) {
+            if statement.is_call {
+                continue;
+            }
+            match self.explain(statement, prepared).await {
+                Ok(grants) if grants.is_empty() => {}
+                Ok(grants) => {
+                    return Err(statement.unusable(&format!(
+                        "the user lacks a privilege; run: {}",
+                        grants.join(" ")
+                    )));
+                }
+                // A domain or a function can refuse the NULL that stands for each value.
+                Err(error) if fault_of_statement(&error).is_refusal() => {
+                    query(&self.client, "ROLLBACK TO jetsink_begin")
+                        .await
+                        .map_err(|error| own_fault(&error))?;
+                }
+                Err(error) => return Err(unusable(statement, &error)),
+            }
+        }
+        Ok(())
+    }
+
+    async fn run(&mut self, part: &[Execution<'_>]) -> Result<(), PartFailure> {
+        let savepoint = send_now(self.client.batch_execute("SAVEPOINT jetsink_part"));
+        let (saved, result) = tokio::join!(savepoint, self.pipeline(part));
+        // Without its own savepoint, a rollback would also undo the previous part.
+        saved.map_err(|error| PartFailure::new(0, own_fault(&error)))?;
+        let Err(mut failure) = result else {
+            return Ok(());
+        };
+        failure.is_undone = self
+            .query("ROLLBACK TO jetsink_part; RELEASE jetsink_part")
+            .await
+            .is_ok();
+        Err(failure)
+    }
+
+    async fn commit(&mut self) -> Result<(), Fault> {
+        self.prepared.clear();
+        // In a failed transaction, a bare COMMIT would roll back and report no error.
+        let committed = query(&self.client, "RELEASE jetsink_begin; COMMIT").await;
+        committed
+            .map(drop)
+            .map_err(|error| fault_of_statement(&error))
+    }
+
+    async fn roll_back(&mut self) -> Result<(), Fault> {
+        self.prepared.clear();
+        self.query("ROLLBACK").await.map(drop)
+    }
+
+    async fn close(self) {}
+}
+
+/// The client queues a request when its future is first polled. Polling here fixes the order of the
+/// requests, which no combinator promises.
+fn send_now<F: Future<Output: Send> + Send>(request: F) -> impl Future<Output = F::Output> + Send {
+    let mut request = Box::pin(request);
+    let early = request.as_mut().now_or_never();
+    async move {
+        match early {
+            Some(response) => response,
+            None => request.await,
+        }
+    }
+}
+
+/// The server's text for an error that will not go away by itself. The statement had no value of a
+/// message, so the text can be shown.
+fn lasting_cause(error: &Error) -> Option<String> {
+    let error = error.as_db_error()?;
+    let code = error.code().code();
+    let is_temporary = code == "55P03" || matches!(code.get(..2), Some("08" | "40" | "57"));
+    let hint = if matches!(code, "42P18" | "42725") {
+        "; give the parameter a type, like :name::integer"
+    } else {
+        ""
+    };
+    (!is_temporary).then(|| format!("{} (SQLSTATE {code}){hint}", error.message()))
+}
+
+fn unusable(statement: &Statement, error: &Error) -> Fault {
+    lasting_cause(error).map_or_else(
+        || fault_of_statement(error),
+        |cause| statement.unusable(&cause),
+    )
+}
+
+/// The fault for an error of jetsink's own SQL.
+fn own_fault(error: &Error) -> Fault {
+    lasting_cause(error).map_or_else(
+        || fault_of_statement(error),
+        |cause| Fault::sink_down(format!("PostgreSQL refuses: {cause}")),
+    )
+}
