@@ -4,7 +4,7 @@
 use std::borrow::Cow;
 
 use super::probe::{Probe, Reading, Role, Sampler, Weight};
-use super::settings::RuleContext;
+use super::settings::{RuleContext, key_within_sink};
 use super::unmapped::UnmappedFields;
 use crate::base::json::{self, Members};
 use crate::delivery::Effect;
@@ -33,10 +33,10 @@ impl PathProbes {
 
     /// Tries each path on the message. `rows` gives the items.
     pub(crate) fn examine(&self, record: &Record, rows: Option<&RowExpression>, weight: Weight) {
-        // Deletes and lost messages are expected to have no values.
-        if record.is_delete() || record.ends_key() || record.body == Body::Lost {
+        if record.body == Body::Lost {
             return;
         }
+        let is_delete = record.is_delete() || record.ends_key();
         let body = record.json_body().skipping_byte_order_mark();
         let array = rows.and_then(|rows| row_array(rows, record, &body));
         for (operand, probe) in &self.0 {
@@ -49,7 +49,10 @@ impl PathProbes {
                 }
                 (Operand::Item(_), None) => continue,
             };
-            probe.note(values, Some(weight));
+            // A delete is expected to have no values, except for what marks it as a delete.
+            if !is_delete || (values > 0 && key_within_sink(probe.key()) == Some("delete_when")) {
+                probe.note(values, Some(weight));
+            }
         }
     }
 

@@ -98,6 +98,11 @@ pub(crate) enum Horizon {
 }
 
 impl Probe {
+    /// The key of its setting.
+    pub(super) fn key(&self) -> &str {
+        &self.key
+    }
+
     pub(crate) fn new(role: Role, key: String, target: String) -> Self {
         Self {
             role,
