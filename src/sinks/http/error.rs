@@ -46,6 +46,7 @@ pub enum Meaning {
 pub(super) struct Classifier<'a> {
     pub(super) settings: &'a HttpSettings,
     pub(super) has_url_per_message: bool,
+    pub(super) is_delete: bool,
 }
 
 impl Classifier<'_> {
@@ -91,6 +92,8 @@ impl Classifier<'_> {
             (None | Some(Meaning::Retry), 429 | 503) => Meaning::SlowDown,
             (Some(meaning), _) => *meaning,
             (None, 200..=299) => Meaning::Stored,
+            // The document is gone, as the message asks.
+            (None, 404 | 410) if self.is_delete => Meaning::Stored,
             (None, 400..) if asks_for_pause => Meaning::SlowDown,
             // These statuses blame the content, the size or the headers of the request.
             (None, 400 | 406 | 411 | 413..=417 | 422 | 431) => Meaning::Refused,
@@ -246,6 +249,7 @@ mod tests {
         let classifier = Classifier {
             settings: &settings,
             has_url_per_message: false,
+            is_delete: false,
         };
         for (status, meaning) in [
             (200, Meaning::Stored),
@@ -275,6 +279,20 @@ mod tests {
             }
             .meaning(404, false),
             Meaning::Retry
+        );
+    }
+
+    #[test]
+    fn a_delete_of_an_absent_document_is_stored_unless_statuses_names_the_status() {
+        let settings = toml::from_str("statuses = { 410 = 'refused' }").unwrap();
+        let classifier = Classifier {
+            settings: &settings,
+            has_url_per_message: true,
+            is_delete: true,
+        };
+        assert_eq!(
+            [404, 410].map(|status| classifier.meaning(status, false)),
+            [Meaning::Stored, Meaning::Refused]
         );
     }
 

@@ -112,6 +112,7 @@ impl Writer for Sender<'_> {
                 let classifier = Classifier {
                     settings: &settings,
                     has_url_per_message,
+                    is_delete: request.method == Method::DELETE,
                 };
                 let result = match client.send(request.build(&client), &auth, None).await {
                     Ok(exchange) => classifier.classify(exchange.response, &call).await,

@@ -42,7 +42,7 @@ pub(super) struct Draft {
 
 /// A request that is ready to be sent.
 pub(super) struct Request {
-    method: Method,
+    pub(super) method: Method,
     url: Url,
     headers: HeaderMap,
     body: Bytes,
