@@ -50,6 +50,7 @@ pub struct Record {
     cache: ParseCache,
     is_transformed: bool,
     is_encrypted: bool,
+    has_new_payload: bool,
     /// Whether the body is the value of a rule's `payload` expression.
     is_computed: bool,
     change: Option<Box<Change>>,
@@ -64,6 +65,7 @@ impl Record {
             cache: ParseCache::default(),
             is_transformed: false,
             is_encrypted: false,
+            has_new_payload: false,
             is_computed: false,
             change: None,
         }
@@ -93,6 +95,15 @@ impl Record {
         self.is_encrypted
     }
 
+    /// Whether a transform or encryption has replaced the body.
+    #[cfg_attr(
+        not(feature = "http"),
+        expect(dead_code, reason = "sinks are optional")
+    )]
+    pub(crate) const fn has_new_payload(&self) -> bool {
+        self.has_new_payload
+    }
+
     /// What the transform knows about the message as the change of a row.
     pub(crate) fn change(&self) -> Option<&Change> {
         self.change.as_deref()
@@ -106,6 +117,7 @@ impl Record {
     /// Takes the new content, and leaves the parts that it replaces in `content`.
     pub(crate) fn transform(&mut self, content: &mut Content) {
         if content.payload.is_some() {
+            self.has_new_payload = true;
             self.cache = if content.is_json {
                 ParseCache::of_json()
             } else {

@@ -3,6 +3,7 @@
 //! A message counts as stored when the endpoint responds to its request with a 2xx status.
 
 mod body_rule;
+mod content;
 mod echo;
 mod error;
 mod probe;

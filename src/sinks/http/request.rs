@@ -7,26 +7,22 @@ use std::io::Write as _;
 use bytes::Bytes;
 use flate2::write::GzEncoder;
 use reqwest::header::{
-    AUTHORIZATION, CONTENT_ENCODING, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue,
+    AUTHORIZATION, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, HeaderName,
+    HeaderValue,
 };
 use reqwest::{Method, RequestBuilder, Url};
-use serde::de::IgnoredAny;
 use sha2::{Digest as _, Sha256};
 
+use super::content::{Content, JSON, TEXT};
 use super::secrets::Secrets;
 use super::settings::{self, Batching, Compression, HttpSettings};
 use super::url::UrlTemplate;
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::disposition::{Destination, Fault, Refusal};
 use crate::message::envelope::{Envelope, TRACEPARENT, TraceParent};
-use crate::message::record::{
-    BrokerRecord, PLAIN_TEXT, Record, RecordContent, RecordEncoder, Template,
-};
+use crate::message::record::{Record, RecordContent, RecordEncoder, Template};
 use crate::sinks::kit::web_client::WebClient;
 
-const JSON: HeaderValue = HeaderValue::from_static("application/json");
-const TEXT: HeaderValue = HeaderValue::from_static(PLAIN_TEXT);
-const BYTES: HeaderValue = HeaderValue::from_static("application/octet-stream");
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 /// A larger body is compressed on another thread, so that it does not delay other tasks.
 const LARGE_BODY_BYTES: usize = 32 << 10;
@@ -38,6 +34,8 @@ pub(super) struct Draft {
     /// URL and headers; `None` before the first message.
     head: Option<(Url, HeaderMap)>,
     is_delete: bool,
+    /// The publisher has compressed the payload.
+    is_compressed: bool,
 }
 
 /// A request that is ready to be sent.
@@ -55,6 +53,7 @@ impl Draft {
             body: Vec::new(),
             head: None,
             is_delete: false,
+            is_compressed: false,
         }
     }
 
@@ -106,7 +105,14 @@ impl Draft {
         }
         let mut headers = HeaderMap::new();
         if !self.is_delete {
-            headers.insert(CONTENT_TYPE, self.write_body(settings, record)?);
+            let content = self.write_body(settings, record)?;
+            self.is_compressed = content.encoding.is_some();
+            headers.insert(CONTENT_TYPE, content.media_type);
+            headers.extend(
+                content
+                    .encoding
+                    .map(|encoding| (CONTENT_ENCODING, encoding)),
+            );
         }
         if let Some(trace) = TraceParent::of(&record.headers)
             .and_then(|trace| HeaderValue::from_str(trace.as_str()).ok())
@@ -123,27 +129,18 @@ impl Draft {
         Ok(destination)
     }
 
-    /// Writes the body for a single message, and returns its content type.
-    fn write_body(
-        &mut self,
-        settings: &HttpSettings,
-        record: &Record,
-    ) -> Result<HeaderValue, Refusal> {
+    /// Writes the body for a single message.
+    fn write_body(&mut self, settings: &HttpSettings, record: &Record) -> Result<Content, Refusal> {
         if let Some(expression) = &settings.body {
             let json = expression
                 .json(record)
                 .map_err(|failure| Refusal::by_sink(format!("sink.http.body: {failure}")))?
                 .ok_or_else(|| Refusal::by_sink("the message has no value for sink.http.body"))?;
             self.body.extend_from_slice(json.as_bytes());
-            return Ok(JSON);
+            return Ok(Content::json());
         }
         self.encoder.write_alone(record, &mut self.body)?;
-        Ok(match settings.record {
-            RecordContent::Full => JSON,
-            RecordContent::Payload if is_json(&self.body, record) => JSON,
-            RecordContent::Payload => declared_content_type(record).unwrap_or(BYTES),
-            RecordContent::Raw => raw_type(record),
-        })
+        Ok(Content::of(record, settings.record, &self.body))
     }
 
     /// Completes the request for these messages, right before it is sent: a signature has the time.
@@ -186,9 +183,13 @@ impl Draft {
                 insert(&mut headers, HeaderName::from_static(name), &value);
             }
         }
-        if settings.compression == Compression::Gzip && !self.is_delete {
+        if settings.compression == Compression::Gzip && !self.is_delete && !self.is_compressed {
             headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
             body = compress(body).await?;
+        }
+        // The HTTP library omits a length of 0, which some servers refuse with 411.
+        if body.is_empty() && !self.is_delete {
+            headers.insert(CONTENT_LENGTH, HeaderValue::from_static("0"));
         }
         let method = match settings.method {
             _ if self.is_delete => Method::DELETE,
@@ -212,31 +213,6 @@ impl Request {
             .headers(self.headers)
             .body(self.body)
     }
-}
-
-/// A payload that is JSON always gets that content type, since most endpoints insist on it.
-fn is_json(body: &[u8], record: &Record) -> bool {
-    // More than strict JSON counts here, so only a positive result of the record's parse decides.
-    let is_strict = record.json_body().validity() == Some(true);
-    is_strict || serde_json::from_slice::<IgnoredAny>(body).is_ok()
-}
-
-fn declared_content_type(message: &Envelope) -> Option<HeaderValue> {
-    let stated = message.headers.all_ignoring_case("Content-Type").next()?;
-    HeaderValue::from_bytes(stated).ok()
-}
-
-/// The content type of a raw payload. A bare number or string counts as text.
-fn raw_type(record: &Record) -> HeaderValue {
-    if record
-        .json()
-        .is_some_and(|json| json.starts_with(['{', '[']))
-    {
-        return JSON;
-    }
-    let message = BrokerRecord::Raw.message(record);
-    let is_text = std::str::from_utf8(&message.payload).is_ok();
-    declared_content_type(&message).unwrap_or(if is_text { TEXT } else { BYTES })
 }
 
 /// Adds the headers of the settings. A header whose value the message lacks is left out.
@@ -361,6 +337,41 @@ mod tests {
         assert!(delete.body.is_empty() && !delete.headers.contains_key(CONTENT_ENCODING));
         let refusal = request(lines, &messages([2])).await.err().unwrap();
         assert!(refusal.detail.contains("sink.http.body"), "{refusal:?}");
+    }
+
+    #[tokio::test]
+    async fn an_unchanged_payload_keeps_its_kind_of_json_and_its_compression() {
+        let event = "application/cloudevents+json; charset=utf-8";
+        let json = "application/json";
+        for (lines, payload, stated, expected) in [
+            ("", &b"{}"[..], [event, "gzip"], (event, None)),
+            ("record = 'raw'", b"{}", [event, "utf-8"], (event, None)),
+            ("", b"{}", ["text/plain", "utf-8"], (json, None)),
+            ("body = '{}'", b"{}", [event, "gzip"], (json, None)),
+            ("", b"text", ["text/plain", "utf-8"], ("text/plain", None)),
+            ("", b"\x1f\x8b", [json, "gzip"], (json, Some("gzip"))),
+            (
+                "compression = 'gzip'",
+                b"\x28\xb5",
+                [json, "zstd"],
+                (json, Some("zstd")),
+            ),
+        ] {
+            let mut message = Envelope {
+                payload: payload.into(),
+                ..message(1)
+            };
+            message.headers.append("content-type", stated[0]);
+            message.headers.append("Content-Encoding", stated[1]);
+            let sent = request(lines, &[message]).await.unwrap();
+            let header = |name| sent.headers.get(name).map(|value| value.to_str().unwrap());
+            assert_eq!(
+                (header(CONTENT_TYPE).unwrap(), header(CONTENT_ENCODING)),
+                expected,
+                "{lines} {stated:?}"
+            );
+            assert_eq!(sent.body, payload);
+        }
     }
 
     #[tokio::test]
