@@ -11,6 +11,7 @@ mod request;
 mod secrets;
 mod settings;
 mod shorthand;
+mod signature;
 mod url;
 
 use std::sync::Arc;

@@ -61,7 +61,8 @@ impl HttpSink {
         let warning = |observation: String, remedy: &str| {
             Some(Finding::warning(Code::SinkDown, observation, remedy))
         };
-        let is_signed = self.settings.signing_secret.source().is_some();
+        let is_signed = self.settings.signing_secret.source().is_some()
+            || self.settings.signature.secret.source().is_some();
         match status {
             _ if status.is_redirection() => warning(
                 format!("{observation}, {}", redirect(response)),

@@ -187,6 +187,11 @@ impl Draft {
             headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
             body = compress(body).await?;
         }
+        if let Some(key) = &secrets.signature_key
+            && let Some((name, value)) = settings.signature.sign(key, &body)
+        {
+            headers.insert(name, value);
+        }
         // The HTTP library omits a length of 0, which some servers refuse with 411.
         if body.is_empty() && !self.is_delete {
             headers.insert(CONTENT_LENGTH, HeaderValue::from_static("0"));

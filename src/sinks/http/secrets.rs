@@ -22,6 +22,8 @@ pub(super) struct Secrets {
     pub(super) headers: HeaderMap,
     /// More than one during a rotation.
     signing_keys: Vec<Hmac<Sha256>>,
+    /// The key of `[sink.http.signature]`.
+    pub(super) signature_key: Option<Hmac<Sha256>>,
 }
 
 /// Why the secrets cannot be used. The texts show nothing of them.
@@ -33,6 +35,8 @@ pub(super) enum SecretsError {
     Header(String),
     #[error("{0} must contain a secret of the form whsec_… (base64) that is not empty")]
     SigningSecret(String),
+    #[error("{0} is empty, and must contain the key of the signature")]
+    EmptyKey(String),
 }
 
 impl Secrets {
@@ -52,6 +56,13 @@ impl Secrets {
                 .map(signing_keys)
                 .transpose()?
                 .unwrap_or_default(),
+            signature_key: settings
+                .signature
+                .secret
+                .source()
+                .as_ref()
+                .map(signature_key)
+                .transpose()?,
         })
     }
 
@@ -95,6 +106,13 @@ fn signing_keys(source: &SecretSource) -> Result<Vec<Hmac<Sha256>>, SecretsError
     parse_keys(source.read()?.expose()).ok_or_else(|| SecretsError::SigningSecret(source.place()))
 }
 
+fn signature_key(source: &SecretSource) -> Result<Hmac<Sha256>, SecretsError> {
+    let secret = source.read()?;
+    let key = Hmac::new_from_slice(secret.expose().as_bytes()).ok();
+    key.filter(|_| !secret.expose().is_empty())
+        .ok_or_else(|| SecretsError::EmptyKey(source.place()))
+}
+
 /// Secrets between white space.
 fn parse_keys(text: &str) -> Option<Vec<Hmac<Sha256>>> {
     let key = |secret: &str| {
@@ -120,8 +138,8 @@ mod tests {
 
     fn signatures(secrets: &str) -> Option<String> {
         let secrets = Secrets {
-            headers: HeaderMap::new(),
             signing_keys: parse_keys(secrets)?,
+            ..Secrets::default()
         };
         Some(secrets.signatures(
             "msg_p5jXN8AQM9LWM0D4loKWxJek",

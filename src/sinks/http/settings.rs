@@ -11,6 +11,7 @@ use super::HttpSink;
 use super::body_rule::BodyRule;
 use super::error::Meaning;
 use super::request::Draft;
+use super::signature::SignatureSettings;
 use super::url::UrlTemplate;
 use crate::base::value::secret::secret_setting;
 use crate::base::value::{Checks, Url};
@@ -60,6 +61,8 @@ pub struct HttpSettings {
     pub(super) secret_headers: SecretHeaders,
     #[serde(flatten)]
     pub(super) signing_secret: SigningSecret,
+    /// The HMAC-SHA256 of the body as it is sent, in a header.
+    pub(super) signature: SignatureSettings,
     /// Access tokens from the OAuth 2.0 client credentials flow.
     pub(super) oauth2: OAuth2Settings,
     /// The compression of request bodies.
@@ -147,6 +150,7 @@ impl Default for HttpSettings {
             headers: BTreeMap::new(),
             secret_headers: SecretHeaders::default(),
             signing_secret: SigningSecret::default(),
+            signature: SignatureSettings::default(),
             oauth2: OAuth2Settings::default(),
             compression: Compression::default(),
             http2: false,
@@ -207,6 +211,7 @@ impl SinkSettings for HttpSettings {
         self.tls.check(checks);
         self.oauth2.check("http", &self.tls, checks);
         self.response.check(checks);
+        self.signature.check(checks);
         for (name, template) in &self.headers {
             if HeaderName::try_from(name).is_err() {
                 checks.refuse(
