@@ -1,7 +1,11 @@
-//! Responses can repeat the URL of their request, as in `Cannot POST /hook/…`. Its path and query can be secret.
+//! Responses can repeat the URL or the headers of their request, as in `Cannot POST /hook/…`. Both
+//! can be secret.
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use percent_encoding::percent_decode_str;
 use reqwest::Url;
+use reqwest::header::HeaderValue;
 
 use crate::base::secret::REDACTED;
 
@@ -32,9 +36,58 @@ pub(super) fn without_secrets_of(url: &Url, text: &str) -> String {
     text
 }
 
+/// The text without the values of these headers. A response can escape their punctuation, so their
+/// longer words are removed too.
+pub(super) fn without_values<'a>(
+    values: impl Iterator<Item = &'a HeaderValue>,
+    text: &str,
+) -> String {
+    const MIN_WORD: usize = 4;
+    let mut secrets = Vec::new();
+    for value in values {
+        let value = String::from_utf8_lossy(value.as_bytes());
+        let basic = value
+            .strip_prefix("Basic ")
+            .and_then(|encoded| STANDARD.decode(encoded).ok());
+        let value = format!(
+            "{value} {}",
+            String::from_utf8_lossy(&basic.unwrap_or_default())
+        );
+        let parts = value.split([' ', ':']).filter(|part| !part.is_empty());
+        let words = value.split(|character: char| !character.is_ascii_alphanumeric());
+        secrets.extend(
+            parts
+                .chain(words.filter(|word| word.len() >= MIN_WORD))
+                .map(regex::escape),
+        );
+    }
+    if secrets.is_empty() {
+        return text.to_owned();
+    }
+    secrets.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
+    let pattern = regex::Regex::new(&secrets.join("|"));
+    pattern.map_or_else(
+        |_| REDACTED.to_owned(),
+        |pattern| pattern.replace_all(text, REDACTED).into_owned(),
+    )
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn header_values_go_also_if_they_are_escaped_or_decoded() {
+        let values =
+            ["Bearer CANARY/SECOND", "Basic YWRhOmh1bnRlcjI="].map(HeaderValue::from_static);
+        assert_eq!(
+            without_values(
+                values.iter(),
+                r"CANARY/SECOND or CANARY\/SECOND has expired; wrong password hunter2"
+            ),
+            r"[redacted] or [redacted]\/[redacted] has expired; wrong password [redacted]"
+        );
+    }
 
     #[test]
     fn an_explanation_stays_and_the_url_goes() {

@@ -3,42 +3,85 @@
 
 use std::time::Duration;
 
+use reqwest::header::HeaderMap;
 use reqwest::{Method, Response, StatusCode};
 
+use super::echo::{without_secrets_of, without_values};
 use super::error::{redirect, tls_mistake};
+use super::secrets::Secrets;
 use super::{HttpSink, Sender};
+use crate::base::text::on_one_line;
 use crate::diagnostics::{Code, Finding};
-use crate::disposition::Fault;
+use crate::disposition::{Fault, Quote};
 use crate::sinks::DestinationCheck;
 use crate::sinks::kit::web;
-use crate::sinks::kit::web_client::SendError;
+use crate::sinks::kit::web_client::{Exchange, SendError};
 
 /// Longer than it can take to connect.
 const TIMEOUT: Duration = web::CONNECT_TIMEOUT.saturating_add(Duration::from_secs(1));
 
 impl HttpSink {
     /// Sends a request without a body. `None`: the server can be reached, but does not respond to it.
-    pub(super) async fn send_probe(&self, method: Method) -> Result<Option<Response>, Fault> {
+    pub(super) async fn send_probe(&self, method: Method) -> Result<Option<Exchange>, Fault> {
         let Sender { url, secrets, .. } = self.sender()?;
         let url = url
             .shared()
             .map_err(|error| Fault::sink_down(format!("sink.http.url {error}")))?;
-        let request = self.client.request(method, url).headers(secrets.headers);
+        let request = self
+            .client
+            .request(method, url)
+            .headers(self.probe_headers(secrets));
         match self
             .client
             .send_once(request, &self.auth, Some(TIMEOUT))
             .await
         {
-            Ok(exchange) => Ok(Some(exchange.response)),
+            Ok(exchange) => Ok(Some(exchange)),
             Err(SendError::Transport(Fault::Transient { .. })) => Ok(None),
             Err(error) => Err(error.into()),
         }
     }
 
+    /// The headers that every message has, since any of them can be a credential.
+    fn probe_headers(&self, secrets: Secrets) -> HeaderMap {
+        let fixed = self
+            .settings
+            .headers
+            .iter()
+            .filter(|(_, value)| value.is_fixed());
+        let mut headers: HeaderMap = fixed
+            .filter_map(|(name, value)| {
+                Some((name.try_into().ok()?, value.example().try_into().ok()?))
+            })
+            .collect();
+        headers.extend(secrets.headers);
+        headers
+    }
+
+    /// The start of the body with which the endpoint refuses a probe. The response to HEAD has no
+    /// body, so this repeats the probe as a GET.
+    async fn explanation(&self, refusal: StatusCode) -> Option<Quote> {
+        let headers = self.probe_headers(self.sender().ok()?.secrets);
+        let Exchange {
+            response,
+            authorization,
+        } = self.send_probe(Method::GET).await.ok()??;
+        if response.status() != refusal {
+            return None;
+        }
+        let url = response.url().clone();
+        let body = web::body(response).await.ok()?;
+        let text = without_values(
+            headers.values().chain(&authorization),
+            &String::from_utf8_lossy(&body),
+        );
+        Quote::new(without_secrets_of(&url, &text).as_bytes())
+    }
+
     /// For `jetsink check --connect`.
     pub(super) async fn check(&self) -> DestinationCheck {
         let finding = match self.send_probe(Method::HEAD).await {
-            Ok(Some(response)) => self.finding(&response).await,
+            Ok(Some(exchange)) => self.finding(&exchange.response).await,
             Ok(None) => Some(Finding::info(
                 Code::SinkDown,
                 "the endpoint does not respond to HEAD, so jetsink cannot test it before the \
@@ -54,10 +97,18 @@ impl HttpSink {
 
     async fn finding(&self, response: &Response) -> Option<Finding> {
         let status = response.status();
-        let observation = format!(
+        let mut observation = format!(
             "the endpoint responds to HEAD with status {}",
             status.as_u16()
         );
+        if matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN)
+            && let Some(explanation) = self.explanation(status).await
+        {
+            observation += &format!(
+                " (its response to GET: {})",
+                on_one_line(explanation.expose())
+            );
+        }
         let warning = |observation: String, remedy: &str| {
             Some(Finding::warning(Code::SinkDown, observation, remedy))
         };
@@ -87,7 +138,7 @@ impl HttpSink {
             StatusCode::BAD_REQUEST => {
                 // The response to HEAD has no body that could say why.
                 let explained = self.send_probe(Method::OPTIONS).await.ok()??;
-                let body = web::body(explained).await.ok()?;
+                let body = web::body(explained.response).await.ok()?;
                 warning(observation, tls_mistake(&body)?)
             }
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN | StatusCode::NOT_FOUND => {
