@@ -12,7 +12,7 @@ use crate::base::value::Checks;
 #[serde(default, deny_unknown_fields)]
 pub(super) struct BodyRule {
     /// A field that reports an error unless it is absent, false, 0 or empty. Dots select nested
-    /// fields. Example: `"errors"`.
+    /// fields. In an array response, it applies to each element. Example: `"errors"`.
     error_field: Option<String>,
     /// A field that must equal `success_value`. Example: `"ok"`.
     success_field: Option<String>,
@@ -20,6 +20,14 @@ pub(super) struct BodyRule {
     success_value: String,
     /// What such an error means, as in `statuses`.
     pub(super) meaning: Meaning,
+}
+
+/// What a body reports, in words without its values.
+#[cfg_attr(test, derive(Debug))]
+pub(super) enum BodyErrors {
+    Request(String),
+    /// Only the messages with these indexes have failed. Each has its element of the response.
+    Messages(String, Vec<(usize, Value)>),
 }
 
 impl Default for BodyRule {
@@ -47,23 +55,44 @@ impl BodyRule {
         self.error_field.is_some() || self.success_field.is_some()
     }
 
-    /// What is wrong with a body, in words without its values.
-    pub(super) fn error_in(&self, body: &[u8]) -> Option<String> {
+    /// Judges the response to a request with this many messages.
+    pub(super) fn errors_in(&self, body: &[u8], messages: usize) -> Option<BodyErrors> {
         let parsed = if body.trim_ascii().is_empty() {
             Ok(Value::Null)
         } else {
             serde_json::from_slice(body)
         };
         let Ok(body) = parsed else {
-            return Some("its body is not JSON".into());
+            return Some(BodyErrors::Request("its body is not JSON".into()));
         };
+        if let Some(error) = self.error_of_request(&body) {
+            return Some(BodyErrors::Request(error));
+        }
+        let (Some(path), Value::Array(elements)) = (&self.error_field, body) else {
+            return None;
+        };
+        let has_one_per_message = elements.len() == messages;
+        let mut failed: Vec<_> = elements.into_iter().enumerate().collect();
+        failed.retain(|(_, element)| field(element, path).is_some_and(is_truthy));
+        if failed.is_empty() {
+            return None;
+        }
+        let error = format!("the field {path} of an element of its body reports an error");
+        Some(if has_one_per_message {
+            BodyErrors::Messages(error, failed)
+        } else {
+            BodyErrors::Request(error)
+        })
+    }
+
+    fn error_of_request(&self, body: &Value) -> Option<String> {
         if let Some(path) = &self.error_field
-            && field(&body, path).is_some_and(is_truthy)
+            && field(body, path).is_some_and(is_truthy)
         {
             return Some(format!("the field {path} of its body reports an error"));
         }
         let path = self.success_field.as_ref()?;
-        let found = field(&body, path).map(|value| {
+        let found = field(body, path).map(|value| {
             value
                 .as_str()
                 .map_or_else(|| value.to_string(), str::to_owned)
@@ -98,7 +127,7 @@ mod tests {
 
     fn errors<const N: usize>(rule: &str, bodies: [&str; N]) -> [bool; N] {
         let rule: BodyRule = toml::from_str(rule).unwrap();
-        bodies.map(|body| rule.error_in(body.as_bytes()).is_some())
+        bodies.map(|body| rule.errors_in(body.as_bytes(), 1).is_some())
     }
 
     #[test]
@@ -118,6 +147,21 @@ mod tests {
             "<html>",
         ];
         assert_eq!(errors("error_field = 'errors'", wrong), [true; 3]);
+    }
+
+    #[test]
+    fn an_element_fails_its_message_or_the_request_if_the_counts_differ() {
+        let rule: BodyRule = toml::from_str("error_field = 'error'").unwrap();
+        let body = br#"[{"ok":true},{"error":"conflict"},7]"#;
+        let Some(BodyErrors::Messages(_, failed)) = rule.errors_in(body, 3) else {
+            panic!("no results of single messages");
+        };
+        assert_eq!(failed, [(1, serde_json::json!({ "error": "conflict" }))]);
+        assert!(matches!(
+            rule.errors_in(body, 4),
+            Some(BodyErrors::Request(_))
+        ));
+        assert!(rule.errors_in(b"[]", 4).is_none());
     }
 
     #[test]

@@ -8,6 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
+use super::body_rule::BodyErrors;
 use super::echo::without_secrets_of;
 use super::settings::HttpSettings;
 use crate::disposition::{Fault, Quote, Refusal};
@@ -78,12 +79,30 @@ impl Classifier<'_> {
         let retry_after = web::retry_after(response.headers());
         let url = response.url().clone();
         let body = web::body_up_to(response, MAX_RESULT_BYTES).await?;
-        let Some(error) = rule.error_in(&body) else {
-            return Ok(());
+        let result = |error: &str| {
+            result_of(
+                rule.meaning,
+                format!("{}, but {error}", describe_status(status)),
+                retry_after,
+            )
         };
-        quote_body(&body, &url, call);
-        let detail = format!("{}, but {error}", describe_status(status));
-        result_of(rule.meaning, detail, retry_after)
+        match rule.errors_in(&body, call.positions().len()) {
+            None => Ok(()),
+            Some(BodyErrors::Request(error)) => {
+                quote_body(&body, &url, call);
+                result(&error)
+            }
+            Some(BodyErrors::Messages(error, failed)) => {
+                for (index, element) in failed {
+                    let position = call.positions().start + index;
+                    if let Some(quote) = quote_of(element.to_string().as_bytes(), &url) {
+                        call.quote_for(position, quote);
+                    }
+                    call.report(position, result(&error));
+                }
+                Ok(())
+            }
+        }
     }
 
     fn meaning(self, status: u16, asks_for_pause: bool) -> Meaning {
@@ -164,12 +183,17 @@ fn describe_status(status: u16) -> String {
     format!("the endpoint responds with status {status}")
 }
 
-/// Attaches the start of the body to the call's failure, without the secrets of the request's URL.
+/// Attaches the start of the body to the call's failure.
 fn quote_body(body: &[u8], url: &Url, call: &Call<'_>) {
-    let start = String::from_utf8_lossy(body.get(..MAX_QUOTABLE_BYTES).unwrap_or(body));
-    if let Some(quote) = Quote::new(without_secrets_of(url, &start).as_bytes()) {
+    if let Some(quote) = quote_of(body, url) {
         call.quote(quote);
     }
+}
+
+/// The start of a body, without the secrets of the request's URL.
+fn quote_of(body: &[u8], url: &Url) -> Option<Quote> {
+    let start = String::from_utf8_lossy(body.get(..MAX_QUOTABLE_BYTES).unwrap_or(body));
+    Quote::new(without_secrets_of(url, &start).as_bytes())
 }
 
 fn result_of(meaning: Meaning, detail: String, retry_after: Option<Duration>) -> Result<(), Fault> {

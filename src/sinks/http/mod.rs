@@ -23,7 +23,7 @@ pub use error::Meaning;
 pub use settings::{Batching, HttpSettings};
 
 use self::error::Classifier;
-use self::request::Draft;
+use self::request::{Draft, destination_name};
 use self::secrets::Secrets;
 use self::url::UrlTemplate;
 use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
@@ -44,6 +44,8 @@ struct Sender<'a> {
     sink: &'a HttpSink,
     url: UrlTemplate,
     secrets: Secrets,
+    /// `delivery.strict`.
+    is_strict: bool,
 }
 
 impl HttpSink {
@@ -71,6 +73,7 @@ impl HttpSink {
             sink: self,
             url: self.settings.url_template()?,
             secrets,
+            is_strict: false,
         })
     }
 }
@@ -81,8 +84,25 @@ impl Writer for Sender<'_> {
     fn grouping(&self) -> Grouping {
         match self.sink.settings.batch {
             Batching::None => Grouping::Message,
+            _ if self.sink.settings.has_destinations(&self.url) => Grouping::Partition,
             Batching::Ndjson | Batching::Lines | Batching::JsonArray => Grouping::Batch,
         }
+    }
+
+    fn partition(&self, record: &Record) -> Result<Arc<str>, Refusal> {
+        let name = destination_name(&self.sink.settings, &self.url, record)?;
+        // With `strict` no message may overtake another, so only neighbours share a request.
+        Ok(if self.is_strict {
+            record.stream_sequence.to_string() + &name
+        } else {
+            name
+        }
+        .into())
+    }
+
+    fn have_same_partition(&self, previous: &Record, next: &Record) -> bool {
+        let name = |record| destination_name(&self.sink.settings, &self.url, record);
+        self.is_strict && name(previous) == name(next)
     }
 
     fn concurrency(&self) -> usize {
@@ -143,7 +163,10 @@ impl Sink for HttpSink {
     fn write<'a>(&'a self, batch: &'a WriteBatch, turn: Turn) -> BoxFuture<'a, WriteReport> {
         Box::pin(async move {
             match self.sender() {
-                Ok(sender) => driver::write(&sender, batch, turn).await,
+                Ok(mut sender) => {
+                    sender.is_strict = batch.stops_at_first_failure();
+                    driver::write(&sender, batch, turn).await
+                }
                 Err(fault) => WriteReport::all(batch, &fault),
             }
         })

@@ -1,5 +1,6 @@
 //! Builds a request: its URL, its headers and its body.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io::Write as _;
@@ -18,8 +19,10 @@ use super::secrets::Secrets;
 use super::settings::{self, Batching, Compression, HttpSettings};
 use super::url::UrlTemplate;
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
+use crate::base::json;
 use crate::disposition::{Destination, Fault, Refusal};
 use crate::message::envelope::{Envelope, TRACEPARENT, TraceParent};
+use crate::message::expression::Expression;
 use crate::message::record::{Record, RecordContent, RecordEncoder, Template};
 use crate::sinks::kit::web_client::WebClient;
 
@@ -33,6 +36,8 @@ pub(super) struct Draft {
     body: Vec<u8>,
     /// URL and headers; `None` before the first message.
     head: Option<(Url, HeaderMap)>,
+    /// The destination that the messages of a batch share.
+    destination: Destination,
     is_delete: bool,
     /// The publisher has compressed the payload.
     is_compressed: bool,
@@ -52,6 +57,7 @@ impl Draft {
             encoder: RecordEncoder::new(settings.record, settings.payload_mode),
             body: Vec::new(),
             head: None,
+            destination: Destination::default(),
             is_delete: false,
             is_compressed: false,
         }
@@ -80,15 +86,21 @@ impl Draft {
             };
             let mut headers = HeaderMap::from_iter([(CONTENT_TYPE, content_type)]);
             add_configured_headers(&mut headers, &settings.headers, record)?;
+            self.destination = destination(settings, url, record)?;
             self.head = Some((url.of(record)?, headers));
         }
-        self.encoder.write_record(record, &mut self.body)?;
+        if let Some(expression) = &settings.body {
+            json::write_on_one_line(&evaluate_body(expression, record)?, &mut self.body);
+            self.body.push(b'\n');
+        } else {
+            self.encoder.write_record(record, &mut self.body)?;
+        }
         if settings.batch == Batching::JsonArray {
             // A comma replaces the record's line feed. `finish` replaces the last comma.
             self.body.pop();
             self.body.push(b',');
         }
-        Ok(Destination::default())
+        Ok(self.destination)
     }
 
     fn add_only_message(
@@ -132,11 +144,8 @@ impl Draft {
     /// Writes the body for a single message.
     fn write_body(&mut self, settings: &HttpSettings, record: &Record) -> Result<Content, Refusal> {
         if let Some(expression) = &settings.body {
-            let json = expression
-                .json(record)
-                .map_err(|failure| Refusal::by_sink(format!("sink.http.body: {failure}")))?
-                .ok_or_else(|| Refusal::by_sink("the message has no value for sink.http.body"))?;
-            self.body.extend_from_slice(json.as_bytes());
+            self.body
+                .extend_from_slice(evaluate_body(expression, record)?.as_bytes());
             return Ok(Content::json());
         }
         self.encoder.write_alone(record, &mut self.body)?;
@@ -157,8 +166,10 @@ impl Draft {
         let mut body = std::mem::take(&mut self.body);
         if settings.batch == Batching::JsonArray {
             body.pop();
-            body.insert(0, b'[');
+            let (before, after) = settings.wrapper_parts().unwrap_or_default();
+            body.splice(..0, before.bytes().chain([b'[']));
             body.push(b']');
+            body.extend_from_slice(after.as_bytes());
         }
         headers.extend(secrets.headers.clone());
         if settings.oauth2.is_set() {
@@ -218,6 +229,50 @@ impl Request {
             .headers(self.headers)
             .body(self.body)
     }
+}
+
+/// A text that is equal for the messages of one destination. Only those can share a batch.
+pub(super) fn destination_name(
+    settings: &HttpSettings,
+    url: &UrlTemplate,
+    record: &Record,
+) -> Result<String, Refusal> {
+    let mut name = String::from(url.of(record)?);
+    if settings.batch != Batching::None {
+        let mut headers = HeaderMap::new();
+        add_configured_headers(&mut headers, &settings.headers, record)?;
+        for (header, value) in &headers {
+            let _written = write!(
+                name,
+                "\n{header}:{}",
+                String::from_utf8_lossy(value.as_bytes())
+            );
+        }
+    }
+    Ok(name)
+}
+
+pub(super) fn destination(
+    settings: &HttpSettings,
+    url: &UrlTemplate,
+    record: &Record,
+) -> Result<Destination, Refusal> {
+    if !settings.has_destinations(url) {
+        return Ok(Destination::default());
+    }
+    Ok(Destination::named(&destination_name(
+        settings, url, record,
+    )?))
+}
+
+fn evaluate_body<'a>(
+    expression: &'a Expression,
+    record: &'a Record,
+) -> Result<Cow<'a, str>, Refusal> {
+    expression
+        .json(record)
+        .map_err(|failure| Refusal::by_sink(format!("sink.http.body: {failure}")))?
+        .ok_or_else(|| Refusal::by_sink("the message has no value for sink.http.body"))
 }
 
 /// Adds the headers of the settings. A header whose value the message lacks is left out.
@@ -400,6 +455,23 @@ mod tests {
             ndjson.headers[IDEMPOTENCY_KEY],
             array.headers[IDEMPOTENCY_KEY]
         );
+    }
+
+    #[tokio::test]
+    async fn body_shapes_each_message_of_a_batch_and_the_wrapper_encloses_them() {
+        let pretty = Envelope {
+            payload: "{\"n\":[1,\n2]}".into(),
+            ..message(1)
+        };
+        let messages = [pretty, message(2)];
+        let lines = request("batch = 'ndjson'\nbody = 'payload.n'", &messages)
+            .await
+            .unwrap();
+        assert_eq!(lines.body, "[1, 2]\n2\n");
+        let settings =
+            "batch = 'json_array'\nbody = 'payload.n'\nwrapper = '{\"items\":{batch},\"v\":1}'";
+        let wrapped = request(settings, &messages).await.unwrap();
+        assert_eq!(wrapped.body, r#"{"items":[[1, 2],2],"v":1}"#);
     }
 
     #[tokio::test]

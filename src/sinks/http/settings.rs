@@ -13,8 +13,9 @@ use super::error::Meaning;
 use super::request::Draft;
 use super::signature::SignatureSettings;
 use super::url::UrlTemplate;
+use crate::base::json;
 use crate::base::value::secret::secret_setting;
-use crate::base::value::{Checks, Url};
+use crate::base::value::{Checks, JsonObject, Url};
 use crate::delivery::{BoxFuture, Order, Sink};
 use crate::disposition::{Fault, PartialOutages, Refusal};
 use crate::message::envelope::{Envelope, SourceNames};
@@ -42,12 +43,16 @@ pub struct HttpSettings {
     /// on by default.
     /// Example: `'payload.op == "remove"'`.
     pub(super) delete_when: Option<Expression>,
-    /// An expression whose result is sent as JSON instead of the payload. The URL and the headers
-    /// still read the whole payload. Example: `"payload.document"`.
+    /// An expression whose result is sent as JSON instead of the payload, also within a batch. The
+    /// URL and the headers still read the whole payload. Example: `"payload.document"`.
     pub(super) body: Option<Expression>,
     /// What one request contains: one message (`none`), or a batch as `lines` (also called
-    /// `ndjson`) or as a `json_array`.
+    /// `ndjson`) or as a `json_array`. The messages of a batch have the same URL and headers.
     pub batch: Batching,
+    /// With `json_array`: the JSON around the array, in which `{batch}` stands for the array.
+    /// Example: `'{"items": {batch}}'`.
+    #[schemars(with = "Option<JsonObject>")]
+    pub(super) wrapper: Option<String>,
     /// What is written for a message: the `full` record with subject, headers and payload, only the
     /// `payload`, or its `raw` bytes, as for lines of text. See docs/reference/formats.md#records.
     pub record: RecordContent,
@@ -145,6 +150,7 @@ impl Default for HttpSettings {
             delete_when: None,
             body: None,
             batch: Batching::default(),
+            wrapper: None,
             record: RecordContent::Payload,
             payload_mode: PayloadMode::default(),
             headers: BTreeMap::new(),
@@ -171,6 +177,43 @@ impl HttpSettings {
             .filter_map(|(key, expression)| Some((key, expression.as_ref()?)))
     }
 
+    /// The texts before and after a JSON array.
+    pub(super) fn wrapper_parts(&self) -> Option<(&str, &str)> {
+        self.wrapper.as_ref()?.split_once("{batch}")
+    }
+
+    fn check_wrapper(&self, checks: &mut Checks<'_>) {
+        if self
+            .wrapper
+            .as_ref()
+            .is_none_or(|text| text.trim().is_empty())
+        {
+            return;
+        }
+        checks.require(
+            self.batch == Batching::JsonArray,
+            &["wrapper"],
+            "encloses a JSON array, and batch gives none",
+            "set sink.http.batch = \"json_array\", or shape a single message with body",
+        );
+        // The quotes of this array would break a string around the placeholder.
+        let sample = self
+            .wrapper_parts()
+            .map(|(before, after)| format!("{before}[\"\"]{after}"));
+        checks.require(
+            sample.is_some_and(|sample| json::strict(sample.as_bytes()).is_some()),
+            &["wrapper"],
+            "must be JSON that has {batch} once, without quotes",
+            "write it like '{\"items\": {batch}}'",
+        );
+    }
+
+    /// Whether messages can have different destinations: URLs, and in batches also headers.
+    pub(super) fn has_destinations(&self, url: &UrlTemplate) -> bool {
+        url.is_per_message()
+            || (self.batch != Batching::None && !self.headers.values().all(Template::is_fixed))
+    }
+
     /// The URL now, as a template.
     pub(super) fn url_template(&self) -> Result<UrlTemplate, Fault> {
         let url = self.current_url().map_err(Fault::sink_down)?;
@@ -188,15 +231,9 @@ impl UrlSettings for HttpSettings {
     }
 
     fn check_url(&self, url: &Url, checks: &mut Checks<'_>) {
-        match UrlTemplate::parse(url.expose()) {
-            Ok(url) => checks.require(
-                self.batch == Batching::None || !url.is_per_message(),
-                &["url", "batch"],
-                "uses a value from the message, but a batch request contains several messages",
-                "remove the braces, or set sink.http.batch = \"none\"",
-            ),
-            Err(error) => return checks.refuse("url", error.to_string(), error.remedy()),
-        };
+        if let Err(error) = UrlTemplate::parse(url.expose()) {
+            return checks.refuse("url", error.to_string(), error.remedy());
+        }
         self.tls.check_scheme(
             url.expose().starts_with("https://"),
             "write the URL with https://",
@@ -212,29 +249,21 @@ impl SinkSettings for HttpSettings {
         self.oauth2.check("http", &self.tls, checks);
         self.response.check(checks);
         self.signature.check(checks);
-        for (name, template) in &self.headers {
-            if HeaderName::try_from(name).is_err() {
-                checks.refuse(
-                    "headers",
-                    "has an invalid header name",
-                    "use only letters, digits and -",
-                );
-            }
-            checks.require(
-                self.batch == Batching::None || template.is_fixed(),
-                &["headers", "batch"],
-                "uses a value from the message, but a batch request contains several messages",
-                "remove the braces, or set sink.http.batch = \"none\"",
-            );
-        }
-        for (key, _) in self.expressions() {
-            checks.require(
-                self.batch == Batching::None,
-                &[key, "batch"],
-                "applies to one message, but a batch request contains several messages",
-                "remove it, or set sink.http.batch = \"none\"",
-            );
-        }
+        self.check_wrapper(checks);
+        checks.require(
+            self.headers
+                .keys()
+                .all(|name| HeaderName::try_from(name).is_ok()),
+            &["headers"],
+            "has an invalid header name",
+            "use only letters, digits and -",
+        );
+        checks.require(
+            self.batch == Batching::None || self.delete_when.is_none(),
+            &["delete_when", "batch"],
+            "applies to one message, but a batch request contains several messages",
+            "remove it, or set sink.http.batch = \"none\"",
+        );
         checks.require(
             self.body.is_none() || self.record == RecordContent::Payload,
             &["body", "record"],
@@ -290,7 +319,9 @@ impl SinkSettings for HttpSettings {
 
     fn partial_outages(&self) -> PartialOutages {
         PartialOutages {
-            has_template: self.url_template().is_ok_and(|url| url.is_per_message()),
+            has_template: self
+                .url_template()
+                .is_ok_and(|url| self.has_destinations(&url)),
             looks_like_bad_messages: true,
             ..PartialOutages::default()
         }
