@@ -14,6 +14,7 @@ use crate::base::subject::SubjectPattern;
 use crate::base::value::{ByteSize, Checks, Mistake};
 use crate::dead_letter::{Format, Redaction};
 use crate::nats::{AckPolicy, HeadersOnly, PublisherSettings};
+use crate::runner::TemporaryFailureAction;
 use crate::sinks::SinkTable;
 use crate::stages::GateSettings;
 use crate::stages::authenticity::{Authenticity, SignedField};
@@ -117,6 +118,10 @@ pub(super) fn validate(
     delivery.ack_term_after_publish = sections.dead_letter.rejections.ack_term_after_publish;
     delivery.breaker = sections.dead_letter.rejections.breaker;
     delivery.partial_outages = sink.chosen().partial_outages();
+    delivery.keeps_destination_order = sink.chosen().overwrites_destinations()
+        && !places.contains_key("delivery.order")
+        && !delivery.strict
+        && delivery.temporary_failure_action == TemporaryFailureAction::HoldBatch;
     // A file that limits the attempts, and not the time, asks for the dead letter after them.
     if places.contains_key("delivery.max_attempts") && delivery.give_up_after.is_none() {
         delivery.partial_outages.looks_like_bad_messages = false;

@@ -120,6 +120,11 @@ impl Admitted {
         Arc::downgrade(self.claimed_key.get_or_insert_with(|| Arc::new(key)))
     }
 
+    /// A guard that prolongs the [claim](Self::claim_key) beyond the life of the record.
+    pub(crate) fn claim_guard(&self) -> Option<Arc<u64>> {
+        self.claimed_key.clone()
+    }
+
     /// See [`claim_key`](Self::claim_key).
     pub(crate) fn claimed_key(&self) -> Option<u64> {
         self.claimed_key.as_deref().copied()

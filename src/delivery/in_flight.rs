@@ -29,6 +29,10 @@ impl InFlight {
         self.record.identity()
     }
 
+    pub(crate) const fn record(&self) -> &Admitted {
+        &self.record
+    }
+
     /// Waits for the response. The request has its own deadline.
     pub(crate) async fn finish(self) -> WriteOutcome {
         let late = match self.request.await.map_err(|error| error.try_into_panic()) {

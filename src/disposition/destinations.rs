@@ -69,6 +69,8 @@ struct Entry {
     counted_without_response: usize,
     /// The last failure that confirmed [`DestinationState::PastLimit`].
     given_up_at: Option<Instant>,
+    /// A further message has failed since then, so the cause was not one bad message.
+    is_confirmed: bool,
     trials: u32,
     /// When the next trial is due if it can add evidence.
     early_trial: Instant,
@@ -233,6 +235,36 @@ impl Destinations {
         self.entries.get(&destination)?.given_up_at
     }
 
+    /// Notes the first failure of a message that has queued behind others of its destination since
+    /// this time. Returns whether its wait is over, because jetsink has given up meanwhile.
+    pub(crate) fn confirm_given_up(
+        &mut self,
+        destination: Destination,
+        queued_since: Instant,
+    ) -> bool {
+        let Some(entry) = self.entries.get_mut(&destination) else {
+            return false;
+        };
+        let is_over = entry.given_up_at.is_some_and(|time| queued_since <= time);
+        entry.is_confirmed |= is_over;
+        is_over
+    }
+
+    /// The last error of each [confirmed](Self::confirm_given_up) destination, by its order key.
+    pub(crate) fn confirmed(&self) -> BTreeMap<u64, Arc<str>> {
+        let confirmed = self.failing.iter().filter_map(|destination| {
+            let entry = self
+                .entries
+                .get(destination)
+                .filter(|entry| entry.is_confirmed)?;
+            Some((
+                destination.as_order_key()?,
+                entry.last_error.clone().unwrap_or_default(),
+            ))
+        });
+        confirmed.collect()
+    }
+
     /// Begins a trial of the destination, and returns `Ok`; or returns when to ask again.
     pub(crate) fn begin_trial(
         &mut self,
@@ -274,6 +306,7 @@ impl Entry {
             evidence: Evidence::default(),
             counted_without_response: 0,
             given_up_at: None,
+            is_confirmed: false,
             trials: 0,
             early_trial: now,
             next_trial: now,

@@ -197,6 +197,11 @@ impl Destination {
         name.hash(&mut hasher);
         Self(hasher.finish().max(1))
     }
+
+    /// The key with which the messages of this destination keep their order.
+    pub(crate) fn as_order_key(self) -> Option<u64> {
+        (self != Self::UNNAMED).then_some(self.0)
+    }
 }
 
 /// The start of a destination's own explanation of a failure. It can quote the payload, so it goes

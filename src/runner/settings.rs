@@ -120,6 +120,9 @@ pub struct DeliverySettings {
     /// What the settings of the sink say.
     #[serde(skip)]
     pub partial_outages: PartialOutages,
+    /// The messages of each destination keep their order, even if `order` is `any`.
+    #[serde(skip)]
+    pub keeps_destination_order: bool,
 }
 
 /// Confirmation of acknowledgements.
@@ -196,6 +199,7 @@ impl Default for DeliverySettings {
             ack_term_after_publish: false,
             breaker: None,
             partial_outages: PartialOutages::default(),
+            keeps_destination_order: false,
         }
     }
 }

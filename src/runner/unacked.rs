@@ -108,9 +108,8 @@ struct Contents {
     partitions: BTreeMap<Arc<str>, Partition>,
     bounds: Load,
     waiting_room: WaitingLimit,
-    /// Whether untried messages may fill the waiting room. That is allowed while nothing is stored,
-    /// since one of them can be good.
-    waiting_room_takes_new_messages: bool,
+    /// How many messages may use the waiting room although they have not failed.
+    untried_in_waiting_room: usize,
     /// Whether a stored message releases its permit before its ack. With the ack policy `all`, the
     /// ack can come much later than the write, so only `max_ack_pending` limits these messages.
     /// After a new binding they must be pulled again.
@@ -160,8 +159,8 @@ impl UnackedMessages {
         self.lock().waiting_room = room;
     }
 
-    pub(super) fn allow_new_messages_in_waiting_room(&self, is_allowed: bool) {
-        self.lock().waiting_room_takes_new_messages = is_allowed;
+    pub(super) fn allow_untried_in_waiting_room(&self, count: usize) {
+        self.lock().untried_in_waiting_room = count;
     }
 
     /// How many messages may be in memory beyond the permits of the batches now.
@@ -578,11 +577,10 @@ impl Entry {
 
 impl Contents {
     fn waiting_room_in_use(&self) -> usize {
-        let wanted = if self.waiting_room_takes_new_messages {
-            usize::MAX
-        } else {
-            self.waiting.len()
-        };
+        let wanted = self
+            .waiting
+            .len()
+            .saturating_add(self.untried_in_waiting_room);
         wanted.min(self.waiting_room.messages)
     }
 

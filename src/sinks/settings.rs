@@ -67,6 +67,12 @@ pub trait SinkSettings: Send + Sync {
         PartialOutages::default()
     }
 
+    /// Whether the last write to each destination wins. Unless `[delivery]` chooses an order,
+    /// jetsink then keeps that of each [`Sink::order_key`].
+    fn overwrites_destinations(&self) -> bool {
+        false
+    }
+
     /// Whether the open sink has
     /// [`Guarantee::OnceWithOneWriter`](crate::delivery::Guarantee::OnceWithOneWriter). jetsink
     /// then warns of `delivery.in_progress = false`.

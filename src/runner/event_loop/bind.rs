@@ -31,7 +31,8 @@ impl Runner {
             .bind(source, &durable, permits, crash_limit, &mut self.output);
         self.output.bind(batch_size, durable.ack_wait, now);
         let keeps_order = self.intake.catch_up().keeps_order();
-        let waiting_blocks_others = keeps_order || durable.settles_together;
+        let waiting_blocks_others = (keeps_order && !self.context.settings.keeps_destination_order)
+            || durable.settles_together;
         // The waiting room is extra memory for failed messages, so that newer messages can pass.
         self.context.unacked.set_waiting_room(fit_waiting_room(
             bounds,

@@ -307,11 +307,16 @@ impl Runner {
 
     /// Updates readiness, and returns how much can be pulled.
     fn update_flow(&mut self) -> Budget {
-        // While every write fails, trials need new messages to choose from. These may use the
-        // waiting room, the memory that is otherwise reserved for failed messages.
-        self.context
-            .unacked
-            .allow_new_messages_in_waiting_room(self.output.status().is_trials_only);
+        // The waiting room is the memory for failed messages. While every write fails, trials need
+        // new messages to choose from, and a catch-up must hold all that an earlier process had.
+        let needs_whole_room =
+            self.output.status().is_trials_only || self.intake.catch_up().is_waiting();
+        let untried = if needs_whole_room {
+            usize::MAX
+        } else {
+            self.output.followers_in_waiting_room()
+        };
+        self.context.unacked.allow_untried_in_waiting_room(untried);
         let budget = self.flow_control.update(&View {
             intake: &self.intake,
             output: &self.output,

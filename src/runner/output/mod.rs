@@ -528,6 +528,7 @@ impl Output {
             || self.scheduler.health().is_trials_only
             || self.queues.lanes.is_blocked()
             || (self.queues.key_order.is_some() && self.queues.has_failed())
+            || (!self.queues.followers.is_empty() && self.rounds.is_out_of_time())
             || self.phase == Phase::OutOfTime
     }
 

@@ -97,6 +97,9 @@ struct Round<'a> {
     rounds: &'a Rounds,
     /// The claims on keys. `None` unless each key keeps its order; a replay has no order to keep.
     key_order: Option<&'a KeyOrder>,
+    /// With concurrent requests, these keep the claims of written records until the round has
+    /// acknowledged them. After a crash, a record would otherwise return behind a newer one.
+    claim_guards: Vec<Arc<u64>>,
     began: Instant,
     histories: HashMap<Identity, RetryHistory>,
     /// The records of the next writes.
@@ -142,7 +145,7 @@ impl Rounds {
         let ReadyBatch {
             work,
             turn,
-            first_try,
+            mut first_try,
             ..
         } = batch;
         let work = self.settler.keep_owned(work).await;
@@ -159,6 +162,10 @@ impl Rounds {
             round.choose_for_trial(&mut admission);
         }
         round.queue(admission);
+        // The keys of postponed messages are not known yet, so the next batch must wait for them.
+        if round.key_order.is_some_and(KeyOrder::is_concurrent) && round.postponed.is_empty() {
+            first_try.end_turn();
+        }
         while let Some(group) = round.next_group().await {
             let (turn, batches_ahead) = first_turn.take().unwrap_or((Turn::now(), 0));
             round.store(group, turn, batches_ahead).await;
@@ -183,6 +190,7 @@ impl Rounds {
         round
             .histories
             .extend(history.map(|history| (identity, history)));
+        round.claim_guards.extend(request.record().claim_guard());
         let written = self.writer.finish(request).await;
         let is_single = false;
         round.decide(written, is_single).await;
@@ -220,7 +228,7 @@ impl Rounds {
         self.sending_ends.get_or_init(|| end);
     }
 
-    fn is_out_of_time(&self) -> bool {
+    pub(super) fn is_out_of_time(&self) -> bool {
         self.sending_ends
             .get()
             .is_some_and(|end| *end <= Instant::now())
@@ -277,6 +285,7 @@ impl<'a> Round<'a> {
         Self {
             rounds,
             key_order: key_order.filter(|_| purpose != Purpose::Replay),
+            claim_guards: Vec::new(),
             began: Instant::now(),
             groups: VecDeque::new(),
             postponed: Vec::new(),
@@ -298,6 +307,12 @@ impl<'a> Round<'a> {
         self.outcome.skipped.append(&mut admission.skipped);
         self.postponed = admission.postponed;
         self.histories = admission.histories;
+        if let Some(key_order) = self.key_order.filter(|key_order| key_order.is_concurrent()) {
+            admission
+                .records
+                .iter_mut()
+                .for_each(|record| key_order.claim(record));
+        }
         if !admission.records.is_empty() {
             self.groups = split_into_writes(
                 admission.records,
@@ -360,6 +375,10 @@ impl<'a> Round<'a> {
     async fn store(&mut self, group: Vec<Admitted>, turn: Turn, batches_ahead: u32) {
         let is_single = group.len() == 1;
         let isolation = self.isolation(&group);
+        if self.key_order.is_some_and(KeyOrder::is_concurrent) {
+            self.claim_guards
+                .extend(group.iter().filter_map(Admitted::claim_guard));
+        }
         let writer = &self.rounds.writer;
         match writer.write(group, turn, batches_ahead, isolation).await {
             WriteEnd::Reported(written, in_flight) => {

@@ -100,6 +100,16 @@ impl Output {
         self.queues.pending_retries().count() + self.running.late_requests()
     }
 
+    /// How many records use the waiting room while they wait for an older record of their
+    /// destination. One slow or failing destination must not take the permits of all others.
+    pub(in crate::runner) fn followers_in_waiting_room(&self) -> usize {
+        if self.context.settings.keeps_destination_order {
+            self.queues.followers.len()
+        } else {
+            0
+        }
+    }
+
     /// The subject whose lane holds more than its share of `permits`, if one does.
     pub(in crate::runner) fn subject_over_share(&self, permits: usize) -> Option<&str> {
         self.queues.lanes.subject_over_share(permits)

@@ -23,6 +23,7 @@ const OTHER_MESSAGES_DIVISOR: usize = 16;
 impl Output {
     /// Gives up on the records whose wait has ended, and releases those whose destination works.
     pub(in crate::runner) fn update_failed_records(&mut self, limits: RoundLimits, now: Instant) {
+        self.evict_followers();
         if !self.queues.has_failed() {
             return;
         }
@@ -54,6 +55,40 @@ impl Output {
                 .destination_failed(retry.record);
         }
         self.exhaust(exhausted);
+    }
+
+    /// Gives up on the oldest records that queue for a failed destination, if their memory is
+    /// needed. At a destination that hangs, a try for each would take hours.
+    fn evict_followers(&mut self) {
+        let may_give_up = self.phase == Phase::Running
+            && self.followers_in_waiting_room() > 0
+            && !self.scheduler.health().seems_down;
+        // The dead letters of an earlier eviction have yet to free their room at the server.
+        if !may_give_up
+            || !self.is_filled_by(self.queues.followers.len())
+            || self.context.unacked.usage().parked.messages > 0
+        {
+            return;
+        }
+        let attribution = &self.rounds.attribution;
+        let errors = attribution.write_stats.lock().destinations.confirmed();
+        if errors.is_empty() {
+            return;
+        }
+        let followers = &mut self.queues.followers;
+        let doomed = followers.iter().filter_map(|(identity, retry)| {
+            Some((*identity, errors.get(&retry.record.claimed_key()?)?))
+        });
+        for (identity, error) in doomed
+            .take(self.queues.lanes.batch_size())
+            .collect::<Vec<_>>()
+        {
+            if let Some(retry) = followers.remove(&identity) {
+                attribution
+                    .verdicts
+                    .destination_failed_with(retry.record, error);
+            }
+        }
     }
 
     /// Takes the records for the trials of failing destinations, if any is due.
@@ -133,10 +168,10 @@ impl Output {
     /// Whether no batch can be pulled, because the records that wait have used up the memory.
     fn is_filled_by_waiting(&self) -> bool {
         let waiting = self.context.unacked.with_waiting(|waiting| waiting.len());
-        if waiting == 0 {
-            return false;
-        }
-        let waiting = waiting + self.queues.followers.len();
+        waiting > 0 && self.is_filled_by(waiting + self.queues.followers.len())
+    }
+
+    fn is_filled_by(&self, waiting: usize) -> bool {
         let free = self.context.unacked.free();
         let in_memory = self.context.unacked.usage().batches.messages;
         let others = in_memory.saturating_sub(waiting + self.running.late_requests());

@@ -3,6 +3,9 @@
 //! The batches of a lane (an ordered queue) are stored one after another, which keeps the order as
 //! long as every write succeeds. A record that a write has not stored gets a *claim* on its key,
 //! and no newer record of that key is sent before it. While there is no claim, no key is computed.
+//!
+//! With concurrent requests, every record claims its key before it is sent, and only the oldest
+//! claim of a key may be sent. Batches then take turns only to make their claims.
 
 use std::collections::{BTreeMap, HashMap};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -11,6 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
 use parking_lot::{Mutex, MutexGuard};
+use tokio::time::Instant;
 
 use crate::delivery::{Admitted, Order, Sink};
 use crate::message::envelope::Identity;
@@ -30,6 +34,7 @@ pub(in crate::runner) struct KeyOrder {
     /// Whether a key has its order only within a subject, because the lanes of `order = "subject"`
     /// are independent.
     is_per_subject: bool,
+    is_concurrent: bool,
     claims: Mutex<Claims>,
     is_interrupted: AtomicBool,
 }
@@ -41,6 +46,8 @@ struct Claim {
     record_liveness: Weak<u64>,
     /// The record is back in its lane, so newer ones can line up behind it.
     is_in_lane: bool,
+    /// When the record first claimed its key.
+    since: Instant,
 }
 
 impl Claim {
@@ -58,12 +65,18 @@ impl KeyOrder {
         let is_needed = settings.partial_outages.needs_key_order
             && !settings.strict
             && settings.order != Order::Any;
-        is_needed.then(|| Self {
+        (is_needed || settings.keeps_destination_order).then(|| Self {
+            is_concurrent: settings.order == Order::Any,
             sink: Arc::clone(sink),
             is_per_subject: settings.order == Order::Subject,
             claims: Mutex::default(),
             is_interrupted: AtomicBool::new(false),
         })
+    }
+
+    /// Whether the sink sends the records of a write, and several writes, at the same time.
+    pub(in crate::runner) const fn is_concurrent(&self) -> bool {
+        self.is_concurrent
     }
 
     fn key_of(&self, record: &Admitted) -> Option<u64> {
@@ -84,7 +97,17 @@ impl KeyOrder {
         let mut claims = self.claims.lock();
         if !claims.is_empty() {
             claims.retain(|_, key_claims| {
-                key_claims.retain(|_, claim| claim.is_alive());
+                if self.is_concurrent {
+                    // Only the oldest claim matters, and thousands can follow it.
+                    while key_claims
+                        .first_key_value()
+                        .is_some_and(|(_, claim)| !claim.is_alive())
+                    {
+                        key_claims.pop_first();
+                    }
+                } else {
+                    key_claims.retain(|_, claim| claim.is_alive());
+                }
                 !key_claims.is_empty()
             });
         }
@@ -96,15 +119,26 @@ impl KeyOrder {
         let Some(key) = self.key_of(record) else {
             return;
         };
+        let mut claims = self.claims.lock();
+        let key_claims = claims.entry(key).or_default();
+        let earlier = key_claims.get(&record.identity());
         let claim = Claim {
+            since: earlier.map_or_else(Instant::now, |claim| claim.since),
             record_liveness: record.claim_key(key),
             is_in_lane: false,
         };
-        let mut claims = self.claims.lock();
-        claims
-            .entry(key)
-            .or_default()
-            .insert(record.identity(), claim);
+        key_claims.insert(record.identity(), claim);
+    }
+
+    /// Since when the record has claimed its key.
+    pub(in crate::runner) fn claimed_since(&self, record: &Admitted) -> Option<Instant> {
+        let claims = self.claims.lock();
+        Some(
+            claims
+                .get(&record.claimed_key()?)?
+                .get(&record.identity())?
+                .since,
+        )
     }
 
     /// Whether this record has a claim, and an older record has one on the same key.
@@ -118,7 +152,7 @@ impl KeyOrder {
     }
 
     /// Removes and returns each record of `write` whose key is claimed by an older record, unless
-    /// that older record precedes it in the same write.
+    /// that older record precedes it in the same write and is sent first.
     pub(in crate::runner) fn take_overtaking(&self, write: &mut Vec<Admitted>) -> Vec<Admitted> {
         let claims = self.current_claims();
         if claims.is_empty() {
@@ -139,7 +173,7 @@ impl KeyOrder {
                 .map_or(Unbounded, |last| Excluded(*last));
             let next_claim = key_claims.range((start, Unbounded)).next();
             let overtakes = next_claim.is_some_and(|(claimed, _)| *claimed < record.identity());
-            if !overtakes {
+            if !overtakes && !self.is_concurrent {
                 newest_in_write.insert(*key, record.identity());
             }
             overtakes
@@ -160,8 +194,9 @@ impl KeyOrder {
         if followers.is_empty() {
             return unblocked;
         }
+        let max_per_key = if self.is_concurrent { 1 } else { usize::MAX };
         for key_claims in self.current_claims().values_mut() {
-            for (index, (identity, claim)) in key_claims.iter_mut().enumerate() {
+            for (index, (identity, claim)) in key_claims.iter_mut().take(max_per_key).enumerate() {
                 if claim.is_in_lane {
                     continue;
                 }

@@ -34,6 +34,8 @@ pub(in crate::runner) struct Lanes {
     max_records: usize,
     order: Order,
     strict: bool,
+    /// Whether a batch waits for the earlier batches of its lane.
+    takes_turns: bool,
 }
 
 #[derive(Debug, Default)]
@@ -86,11 +88,18 @@ impl ReadyBatch {
 /// of the lane.
 #[derive(Debug, Default)]
 pub(in crate::runner) struct FirstTry {
-    _turn_guard: Option<TurnOver>,
+    turn_guard: Option<TurnOver>,
     _first_tries: Option<Arc<()>>,
     /// How many earlier batches of the lane were still in their first try when this batch began. It
     /// waits for them.
     pub(in crate::runner) batches_ahead: u32,
+}
+
+impl FirstTry {
+    /// Lets the next batch begin while this batch is still being written.
+    pub(in crate::runner) fn end_turn(&mut self) {
+        drop(self.turn_guard.take());
+    }
 }
 
 impl Lanes {
@@ -109,6 +118,7 @@ impl Lanes {
             max_records: limits.max_records,
             order: settings.order,
             strict: settings.strict,
+            takes_turns: settings.order != Order::Any || settings.keeps_destination_order,
         }
     }
 
@@ -220,14 +230,13 @@ impl Lanes {
             _first_tries: Some(Arc::clone(&lane.first_tries)),
             ..FirstTry::default()
         };
-        let turn = match order {
-            Order::Any => Turn::now(),
-            Order::Stream | Order::Subject => {
-                let (turn, turn_guard) = lane.turns.take();
-                first_try._turn_guard = Some(turn_guard);
-                first_try.batches_ahead = u32::try_from(first_tries).unwrap_or(u32::MAX);
-                turn
-            }
+        let turn = if self.takes_turns {
+            let (turn, turn_guard) = lane.turns.take();
+            first_try.turn_guard = Some(turn_guard);
+            first_try.batches_ahead = u32::try_from(first_tries).unwrap_or(u32::MAX);
+            turn
+        } else {
+            Turn::now()
         };
         Some(ReadyBatch {
             work,

@@ -428,6 +428,13 @@ impl FailureAttribution {
             .unacked
             .note_waiting(identity, wait.for_destination(is_destination_down));
 
+        let is_own_failure = failure.is_reachable && !matches!(scope, FailureScope::Shared(_));
+        if is_own_failure
+            && history.failures == 1
+            && self.has_queued_past_limit(record, cause, &write_context.rules)
+        {
+            return Step::DestinationFailed;
+        }
         let delays = &mut write_context.delays;
         let delay_of = |step| {
             *delays
@@ -435,6 +442,23 @@ impl FailureAttribution {
                 .or_insert_with(|| self.context.delays.retry(step))
         };
         next_step(history, fault, &observation, &write_context.rules, delay_of)
+    }
+
+    /// Whether jetsink has given up on the record's destination while the record was queued behind
+    /// older ones. Such a record gets a single try, so that the limit does not begin again for each.
+    fn has_queued_past_limit(&self, record: &Admitted, cause: Cause, rules: &Rules) -> bool {
+        let has_limit = cause == Cause::Unclear || rules.limits.busy.is_some();
+        let key_order = self
+            .key_order
+            .as_ref()
+            .filter(|_| has_limit && self.context.settings.keeps_destination_order);
+        let queued_since = key_order.and_then(|key_order| key_order.claimed_since(record));
+        queued_since.is_some_and(|since| {
+            self.write_stats
+                .lock()
+                .destinations
+                .confirm_given_up(record.destination(), since)
+        })
     }
 
     async fn carry_out(

@@ -72,9 +72,14 @@ impl Verdicts {
     /// Rejects a record whose wait for its destination has ended. The sink is not asked whether it
     /// has the record, since a destination that fails would not respond.
     pub(in crate::runner) fn destination_failed(&self, record: Admitted) {
+        let error = self.take_error(&record);
+        self.destination_failed_with(record, &error);
+    }
+
+    /// The same for a record that has no error of its own.
+    pub(in crate::runner) fn destination_failed_with(&self, record: Admitted, error: &str) {
         let detail = format!(
-            "its destination kept failing for longer than delivery.give_up_after; the last error: {}",
-            self.take_error(&record)
+            "its destination kept failing for longer than delivery.give_up_after; the last error: {error}"
         );
         let rejected = record.reject(rejection(ReasonCode::DestinationFailed, detail));
         self.parking.log_and_reject(Event::Rejected, rejected);

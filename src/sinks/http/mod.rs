@@ -23,7 +23,7 @@ pub use error::Meaning;
 pub use settings::{Batching, HttpSettings};
 
 use self::error::Classifier;
-use self::request::{Draft, destination_name};
+use self::request::{Draft, destination, destination_name};
 use self::secrets::Secrets;
 use self::url::UrlTemplate;
 use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
@@ -37,6 +37,8 @@ struct HttpSink {
     settings: Arc<HttpSettings>,
     client: Arc<WebClient>,
     auth: Arc<Auth>,
+    /// The URL when the sink was opened, so that a rotated secret in it changes no order key.
+    first_url: UrlTemplate,
 }
 
 /// The sink with the URL and the secrets for one batch. jetsink reads them each time, so new ones need no restart.
@@ -61,6 +63,7 @@ impl HttpSink {
             client: Arc::new(client),
             auth: Arc::new(tokens.map_or(Auth::None, Auth::OAuth2)),
             settings: Arc::new(settings.clone()),
+            first_url: settings.url_template()?,
         };
         sink.sender()?;
         Ok(sink)
@@ -158,6 +161,12 @@ impl Sink for HttpSink {
 
     fn guarantee(&self) -> Guarantee {
         Guarantee::AtLeastOnce
+    }
+
+    fn order_key(&self, record: &Record) -> Option<u64> {
+        destination(&self.settings, &self.first_url, record)
+            .ok()?
+            .as_order_key()
     }
 
     fn write<'a>(&'a self, batch: &'a WriteBatch, turn: Turn) -> BoxFuture<'a, WriteReport> {

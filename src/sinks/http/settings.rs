@@ -37,7 +37,8 @@ pub struct HttpSettings {
     pub url: Url,
     #[serde(flatten)]
     pub(super) url_source: UrlSource,
-    /// The request method.
+    /// The request method. PUT and PATCH to a URL template keep the order of each URL, unless
+    /// `delivery.order` is set.
     pub method: Method,
     /// If this condition is true, the request is a DELETE without a body. `delivery.strict` is then
     /// on by default.
@@ -291,7 +292,7 @@ impl SinkSettings for HttpSettings {
         }
     }
 
-    /// With one message in a request, jetsink sends many requests at the same time and so cannot keep their order.
+    /// With one message in a request, jetsink sends many requests at the same time.
     fn batch_defaults(&self) -> BatchDefaults {
         match self.batch {
             // A delete must not overtake the request that creates its resource.
@@ -325,6 +326,12 @@ impl SinkSettings for HttpSettings {
             looks_like_bad_messages: true,
             ..PartialOutages::default()
         }
+    }
+
+    fn overwrites_destinations(&self) -> bool {
+        // A URL in a secret can be unreadable now. If it is no template, its messages get no keys.
+        let may_be_template = !matches!(self.url_template(), Ok(UrlTemplate::Fixed(_)));
+        self.method != Method::Post && self.delete_when.is_none() && may_be_template
     }
 
     fn keys_reading_body(&self) -> Vec<String> {

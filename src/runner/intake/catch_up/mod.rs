@@ -6,6 +6,9 @@
 //! arrivals are collected instead of written. When the server counts no unsettled message that is
 //! not in memory, they go to the sink, sorted.
 //!
+//! Where only destinations keep their order, several daemons may share an unpinned durable. A daemon
+//! then catches up only at its start, and only until it sees another client.
+//!
 //! This file has the states and the requests. `wait.rs` decides what to pull and when to give up.
 
 mod wait;
@@ -35,6 +38,8 @@ pub(in crate::runner) struct CatchUp {
     /// The durable that is bound, or was last. `None`: its order is not kept across deliveries.
     durable: Option<(Incarnation, Rules)>,
     state: State,
+    /// `None` unless the present wait is the one at startup on a durable that may be shared.
+    startup: Option<Startup>,
     /// The consumer sequence of the last delivery. `None`: the next delivery counts as a gap.
     last_delivery: Option<u64>,
     /// Messages that are held back, in the order of their arrival.
@@ -53,6 +58,15 @@ enum State {
     Suspended {
         until: Instant,
     },
+}
+
+/// What a wait at startup knows about other clients of the durable.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Startup {
+    BeforeFirstPull,
+    Alone,
+    /// Another client has pulled, so the unsettled messages may never come.
+    Shared,
 }
 
 /// The state of the durable, and the unsettled messages in memory before it was requested.
@@ -79,6 +93,7 @@ impl CatchUp {
             strict: settings.strict,
             durable: None,
             state: State::Flowing,
+            startup: None,
             last_delivery: Some(0),
             collected: Vec::new(),
             requests: JoinSet::new(),
@@ -88,9 +103,10 @@ impl CatchUp {
 
     /// Continues with a new binding. A wait goes on if the durable is the same.
     pub(super) fn bind(&mut self, durable: &Durable, crash_limit: u64, output: &mut Output) {
+        let has_destination_order = self.context.settings.keeps_destination_order;
         // A durable with the ack policy `all` is reset after a gap, which restores the order.
         let keeps_order = (self.strict || durable.is_pinned)
-            && self.order != Order::Any
+            && (self.order != Order::Any || has_destination_order)
             && !durable.settles_together;
         let rules = Rules::new(durable, crash_limit, self.context.unacked.capacity());
         let next = keeps_order.then_some((durable.incarnation, rules));
@@ -99,8 +115,17 @@ impl CatchUp {
             self.forget_durable(output);
         }
         self.durable = next;
-        output.keep_suspects_in_order(keeps_order);
+        output.keep_suspects_in_order(keeps_order || has_destination_order);
         self.note_interruption();
+        if has_destination_order
+            && !keeps_order
+            && !durable.settles_together
+            && durable.left_behind.is_some()
+        {
+            self.last_delivery = None;
+            self.startup = Some(Startup::BeforeFirstPull);
+            self.begin_wait(rules, Instant::now());
+        }
     }
 
     /// The durable is gone, so nothing that is missing will come.
@@ -115,7 +140,8 @@ impl CatchUp {
 
     /// Checks the numbers of deliveries. Call it before any of them is [held](Self::hold).
     pub(in crate::runner) fn observe(&mut self, deliveries: &[Received], now: Instant) {
-        let Some((_, rules)) = self.durable else {
+        let of_durable = self.durable.map(|(_, rules)| rules);
+        let Some(rules) = of_durable.or_else(|| self.wait().map(Wait::rules)) else {
             return;
         };
         // Messages without a consumer sequence were read from the stream, not delivered.
@@ -124,6 +150,9 @@ impl CatchUp {
             let last = self.last_delivery.replace(envelope.consumer_sequence);
             let is_gap = last != Some(envelope.consumer_sequence - 1);
             let is_redelivery = envelope.delivery_count > 1;
+            if is_gap && last.is_some() {
+                self.startup = self.startup.map(|_| Startup::Shared);
+            }
             if is_gap || is_redelivery {
                 self.begin_wait(rules, now);
             }
@@ -224,6 +253,13 @@ impl CatchUp {
         is_standing_by: bool,
         output: &mut Output,
     ) -> Option<LeftBehind> {
+        if self.is_shared_at_startup(&response.facts) {
+            warn!(
+                "another client pulls from the durable, so the messages of a URL can overtake each other; run one daemon, or set consumer.priority_group on a new durable"
+            );
+            output.put_back(self.end_wait());
+            return None;
+        }
         let now = Instant::now();
         let unsettled_count = self.unsettled_count(response, pull_conditions, is_standing_by);
         let State::Waiting(wait) = &mut self.state else {
@@ -263,6 +299,17 @@ impl CatchUp {
             }
         }
         None
+    }
+
+    fn is_shared_at_startup(&mut self, facts: &ConsumerFacts) -> bool {
+        if self.startup == Some(Startup::BeforeFirstPull) {
+            self.startup = Some(if facts.waiting_pulls == 0 {
+                Startup::Alone
+            } else {
+                Startup::Shared
+            });
+        }
+        self.startup == Some(Startup::Shared)
     }
 
     /// Compares the server's count with the memory. In doubt a message counts as missing, which
@@ -327,6 +374,7 @@ impl CatchUp {
     /// Returns the collected messages in the order of the stream.
     fn end_wait(&mut self) -> Vec<Work> {
         self.state = State::Flowing;
+        self.startup = None;
         self.requests = JoinSet::new();
         let mut messages = std::mem::take(&mut self.collected);
         messages.sort_by_key(|received| received.identity().sequence);

@@ -116,6 +116,10 @@ impl Sink for SimulatedHttp {
         Guarantee::AtLeastOnce
     }
 
+    fn order_key(&self, record: &Record) -> Option<u64> {
+        self.encode(&mut (), record).ok()?.as_order_key()
+    }
+
     fn write<'a>(&'a self, batch: &'a WriteBatch, turn: Turn) -> BoxFuture<'a, WriteReport> {
         Box::pin(write(self, batch, turn))
     }
