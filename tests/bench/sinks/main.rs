@@ -25,6 +25,7 @@ mod export;
 mod http;
 mod iceberg;
 mod kafka;
+mod ledger;
 mod mqtt;
 mod mysql;
 mod nats;
@@ -36,7 +37,8 @@ mod restore;
 #[expect(dead_code, unused_imports, reason = "other targets use more")]
 mod servers;
 #[path = "../shared/mod.rs"]
-#[expect(dead_code, unused_imports, reason = "the other benches measure more")]
+#[allow(dead_code, reason = "the other benches measure more")]
+#[expect(unused_imports, reason = "the other benches measure more")]
 mod shared;
 mod sqlite;
 #[path = "../../support/mod.rs"]
@@ -118,6 +120,9 @@ fn main() {
         if is_wanted("mysql") {
             mysql::compare(&options).await;
         }
+        if is_wanted("ledger") {
+            Box::pin(ledger::compare(&options)).await;
+        }
         if is_wanted("restore") {
             Box::pin(restore::compare(&options)).await;
         }
@@ -141,8 +146,12 @@ struct Rates {
 }
 
 impl Rates {
-    /// The ratio is the median of the rounds: the speed of a machine changes between rounds, and less within one.
     fn print(&self, name: &str) {
+        self.print_beside(name, "bare loop");
+    }
+
+    /// The ratio is the median of the rounds: the speed of a machine changes between rounds, and less within one.
+    fn print_beside(&self, name: &str, baseline: &str) {
         let ratios = self
             .sink
             .iter()
@@ -151,7 +160,7 @@ impl Rates {
             .collect();
         let [sink, bare, ratio] =
             [self.sink.clone(), self.bare.clone(), ratios].map(|all| median(all).unwrap());
-        println!("{name:<20} {sink:>10.0} messages/s, bare loop {bare:>10.0}, ratio {ratio:.2}");
+        println!("{name:<20} {sink:>10.0} messages/s, {baseline} {bare:>10.0}, ratio {ratio:.2}");
     }
 }
 
