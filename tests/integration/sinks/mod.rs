@@ -9,6 +9,7 @@ mod file;
 pub(crate) mod http;
 pub(crate) mod iceberg;
 pub(crate) mod kafka;
+mod ledger;
 pub(crate) mod mqtt;
 pub(crate) mod mysql;
 mod networked;

@@ -137,10 +137,24 @@ pub(crate) fn messages(first: u64, bodies: &[&str]) -> Vec<Envelope> {
     (first..).zip(bodies).map(message).collect()
 }
 
+/// Writes a batch, and then what the sink has deferred. Returns the failures in order.
+pub(crate) async fn write_all(sink: &dyn Sink, mut batch: Vec<Envelope>) -> Vec<(u64, Fault)> {
+    let mut failed = Vec::new();
+    while !batch.is_empty() {
+        let mut results = write_now(sink, batch.clone()).await;
+        let count = batch.len();
+        batch.retain(|message| results.contains(&(message.stream_sequence, Fault::Deferred)));
+        assert!(batch.len() < count, "the sink defers everything");
+        results.retain(|(_, fault)| *fault != Fault::Deferred);
+        failed.extend(results);
+    }
+    failed.sort_by_key(|(sequence, _)| *sequence);
+    failed
+}
+
 /// Writes a batch, and asserts that exactly these messages are refused, each with these words.
 pub(crate) async fn write(sink: &dyn Sink, batch: Vec<Envelope>, refused: &[(u64, &str)]) {
-    let mut failed = write_now(sink, batch).await;
-    failed.sort_by_key(|(sequence, _)| *sequence);
+    let failed = write_all(sink, batch).await;
     let matches = |((sequence, fault), (wanted, words)): (&(u64, Fault), &(u64, &str))| {
         sequence == wanted && matches!(fault, Fault::Refused(_)) && fault.detail().contains(words)
     };

@@ -1,0 +1,10 @@
+CREATE TABLE "of_messages" ("stream_sequence" integer NOT NULL, "timestamp" text NOT NULL, "applied_at" text NOT NULL, PRIMARY KEY ("stream_sequence", "timestamp")) WITHOUT ROWID;
+CREATE TABLE "of_messages_state" ("format" integer NOT NULL, "stream" text NOT NULL, "durable" text NOT NULL, "pruned_until" text, PRIMARY KEY ("format")) WITHOUT ROWID;
+INSERT INTO of_messages_state VALUES (1, 'ORDERS', 'sink', NULL);
+INSERT INTO of_messages VALUES (1, '2026-11-30T22:36:27.322561Z', '2026-11-30T22:36:28.322511Z');
+INSERT INTO of_messages VALUES (2, '2026-11-30T22:36:27.322611Z', '2026-11-30T22:36:28.322511Z');
+CREATE TABLE "of_keys" ("key_hash" text NOT NULL, "stream_created" text NOT NULL, "stream_sequence" integer NOT NULL, "timestamp" text NOT NULL, PRIMARY KEY ("key_hash")) WITHOUT ROWID;
+CREATE TABLE "of_keys_state" ("format" integer NOT NULL, "stream" text NOT NULL, "durable" text NOT NULL, "pruned_until" text, PRIMARY KEY ("format")) WITHOUT ROWID;
+INSERT INTO of_keys_state VALUES (1, 'ORDERS', 'sink', NULL);
+INSERT INTO of_keys VALUES ('543422785086c567b59ba411b0bb93ea', '1970-01-01T00:00:00.000000Z', 1, '2026-11-30T22:36:27.322561Z');
+INSERT INTO of_keys VALUES ('8183267101cc0a144327b81736874c90', '1970-01-01T00:00:00.000000Z', 2, '2026-11-30T22:36:27.322611Z');
