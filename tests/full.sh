@@ -95,7 +95,7 @@ choose_sink() {
         elasticsearch) servers=(opensearch) filters=(elasticsearch opensearch) ;;
         exec) servers=() filters=(sinks::exec) ;;
         file | files) servers=(strace) filters=(sinks::file) ;;
-        http) servers=(nginx) filters=(sinks::http:: networked::http blame::{back_pressure,endpoints,waiting}) ;;
+        http) servers=(nginx) filters=(sinks::http networked::http blame::{back_pressure,endpoints,waiting}) ;;
         iceberg) servers=(iceberg-catalog iceberg-readers clickhouse versitygw) filters=(iceberg) ;;
         kafka) servers=(kafka) filters=(kafka) ;;
         mqtt) servers=(mosquitto) filters=(sinks::mqtt networked::mqtt) ;;
@@ -158,10 +158,11 @@ test_ordinary() {
     return "$status"
 }
 
-# Repeats scenarios of the ordinary stage with more seeds.
+# Repeats scenarios of the ordinary stage with more seeds or messages.
 test_nightly() {
     local status=0
-    JETSINK_NIGHTLY=1 run_programs simulation seeds::seeded_runs || status=1
+    JETSINK_NIGHTLY=1 run_programs simulation seeds::seeded_runs url_order::the_order || status=1
+    JETSINK_LEDGER_MESSAGES=20000 JETSINK_KILLS=10 run_programs integration ledger::crashes || status=1
     JETSINK_TRIGGER_SEEDS=200 run_programs integration triggers::seeded || status=1
     return "$status"
 }

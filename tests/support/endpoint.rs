@@ -31,6 +31,7 @@ struct Memory {
     accepted: Mutex<Vec<Request>>,
     judge: Mutex<Judge>,
     delay: Mutex<Duration>,
+    head_status: Mutex<StatusCode>,
 }
 
 /// An endpoint on a loopback port that it keeps over restarts.
@@ -49,6 +50,7 @@ impl Endpoint {
             accepted: Mutex::default(),
             judge: Mutex::new(accepts),
             delay: Mutex::new(Duration::ZERO),
+            head_status: Mutex::new(StatusCode::METHOD_NOT_ALLOWED),
         };
         let mut endpoint = Self {
             port: free_port(),
@@ -97,6 +99,11 @@ impl Endpoint {
         *self.memory.judge.lock().unwrap() = Arc::new(judge);
     }
 
+    /// From now on HEAD requests get this status.
+    pub(crate) fn respond_to_probes(&self, status: StatusCode) {
+        *self.memory.head_status.lock().unwrap() = status;
+    }
+
     /// From now on each response takes this long.
     pub(crate) fn slow_down(&self, delay: Duration) {
         *self.memory.delay.lock().unwrap() = delay;
@@ -134,7 +141,7 @@ async fn receive(
     body: Bytes,
 ) -> Response {
     if method == axum::http::Method::HEAD {
-        return StatusCode::METHOD_NOT_ALLOWED.into_response();
+        return memory.head_status.lock().unwrap().into_response();
     }
     let request = Request {
         method,

@@ -7,6 +7,7 @@ pub(crate) mod elasticsearch;
 pub(crate) mod exec;
 mod file;
 pub(crate) mod http;
+mod http_apis;
 pub(crate) mod iceberg;
 pub(crate) mod kafka;
 mod ledger;

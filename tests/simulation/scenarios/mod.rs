@@ -23,6 +23,8 @@ mod throttled_batches;
 mod too_many_rejections;
 mod transform;
 #[cfg(feature = "_full-tests")]
+mod url_order;
+#[cfg(feature = "_full-tests")]
 mod waiting_room;
 
 use std::collections::HashSet;
