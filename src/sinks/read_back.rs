@@ -23,6 +23,12 @@ pub trait ReadBack: Send + Sync {
         false
     }
 
+    /// Whether the records are the entries of a ledger. Old entries are pruned, and a copy has an
+    /// entry even if it had no effect.
+    fn is_ledger(&self) -> bool {
+        false
+    }
+
     /// Finds out how the destination compares keys. The audit calls it before [`key`](Self::key).
     ///
     /// # Errors

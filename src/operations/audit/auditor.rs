@@ -274,6 +274,7 @@ impl<'a> Auditor<'a> {
             && self.expectations.all_leave_a_trace()
             && self.doubt(tally).is_none()
             && !has_own_gaps
+            && !self.destinations.has_ledger()
         {
             let first = match durable.start {
                 Start::Sequence(first) => first,

@@ -72,6 +72,14 @@ impl Destinations {
         })
     }
 
+    /// See [`ReadBack::is_ledger`].
+    pub(super) fn has_ledger(&self) -> bool {
+        self.readers
+            .iter()
+            .flatten()
+            .any(|reader| reader.is_ledger())
+    }
+
     /// Gives the records of these sequences to the visitor.
     pub(super) async fn read(
         &mut self,

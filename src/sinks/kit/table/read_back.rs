@@ -167,6 +167,10 @@ impl<D: Select> ReadBack for TableReader<D> {
         }
     }
 
+    fn is_ledger(&self) -> bool {
+        self.settings.ledger().is_some()
+    }
+
     fn is_local(&self) -> bool {
         D::IS_LOCAL
     }
