@@ -229,6 +229,26 @@ impl Destinations {
             .is_some_and(|entry| !first_tries.has_witness(&entry.evidence, Destination::default()))
     }
 
+    /// Whether the verdict about some destination can only advance if another message is stored.
+    pub(crate) fn any_awaits_witness(
+        &self,
+        first_tries: &FirstTryStats,
+        rules: &Rules,
+        now: Instant,
+    ) -> bool {
+        self.entries.values().any(|entry| {
+            entry.wants_evidence(rules, self.clock_start, now)
+                && !first_tries.has_witness(&entry.evidence, Destination::default())
+        })
+    }
+
+    /// Notes that a message of the destination has become a dead letter to free its memory.
+    pub(crate) fn note_given_up(&mut self, destination: Destination, now: Instant) {
+        if let Some(entry) = self.entries.get_mut(&destination) {
+            entry.given_up_at = Some(now);
+        }
+    }
+
     /// When jetsink last gave up on the destination. The messages that were waiting for it then
     /// become dead letters.
     pub(crate) fn given_up_at(&self, destination: Destination) -> Option<Instant> {
@@ -277,9 +297,7 @@ impl Destinations {
         let Some(entry) = self.entries.get_mut(&destination) else {
             return Ok(());
         };
-        let wants_evidence = entry
-            .deadline(rules, self.clock_start)
-            .is_some_and(|deadline| deadline <= now || !entry.evidence.is_conclusive());
+        let wants_evidence = entry.wants_evidence(rules, self.clock_start, now);
         let has_witness = first_tries.has_witness(&entry.evidence, Destination::default());
         let due = if wants_evidence && has_witness {
             entry.early_trial.min(entry.next_trial)
@@ -342,6 +360,11 @@ impl Entry {
             self.counted_without_response += 1;
         }
         first_tries.assess(&mut self.evidence, whole_sink)
+    }
+
+    fn wants_evidence(&self, rules: &Rules, clock_start: Instant, now: Instant) -> bool {
+        self.deadline(rules, clock_start)
+            .is_some_and(|deadline| deadline <= now || !self.evidence.is_conclusive())
     }
 
     fn deadline(&self, rules: &Rules, clock_start: Instant) -> Option<Instant> {

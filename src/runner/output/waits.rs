@@ -34,12 +34,21 @@ impl Output {
             && !self.status().has_batches
             && self.running.late_requests() == 0;
         let still_waits = self.rounds.refusals.still_waits(now);
+        let has_followers = self.followers_in_waiting_room() > 0;
         let (given_up, at_fault) = self.with_waiting_records(now, |records| {
             records.retry_after_wait(still_waits);
             records.release_recovered();
             records.join_backlogs();
             let given_up = records.take_given_up();
             let mut at_fault = records.make_room(is_room_needed);
+            if has_followers {
+                for retry in &at_fault {
+                    records
+                        .write_stats
+                        .destinations
+                        .note_given_up(retry.record.destination(), now);
+                }
+            }
             if is_backfill_blocked {
                 at_fault.extend(records.take_if_all_are_at_fault());
             }
@@ -211,6 +220,9 @@ impl Output {
         if self.running.is_writing() {
             return WitnessDemand::None;
         }
+        if self.hanging_destination_needs_witness() {
+            return WitnessDemand::Needed;
+        }
         let attribution = &self.rounds.attribution;
         let rules = attribution.rules();
         let is_ack_all = self.rounds.settler.is_ack_all();
@@ -235,6 +247,25 @@ impl Output {
         } else {
             WitnessDemand::Useful
         }
+    }
+
+    /// An ordered destination has a single failed record. If the destination hangs, that record is
+    /// nearly always in flight, and so in none of the queues.
+    fn hanging_destination_needs_witness(&self) -> bool {
+        let now = Instant::now();
+        if self.followers_in_waiting_room() == 0
+            || self.running.late_requests() == 0
+            || !self.queues.lanes.is_empty()
+            || now < self.next_witness()
+        {
+            return false;
+        }
+        let attribution = &self.rounds.attribution;
+        let rules = attribution.rules();
+        let stats = attribution.write_stats.lock();
+        stats
+            .destinations
+            .any_awaits_witness(&stats.availability_stats, &rules, now)
     }
 
     /// The earliest time to pull another witness. Each pulled message can fail too and stay in

@@ -60,94 +60,121 @@ fn assert_order(world: &World) {
     }
 }
 
-#[tokio::test(start_paused = true)]
-async fn the_order_survives_random_failures_outages_kills_and_stops() {
+#[test]
+fn the_order_survives_random_failures_outages_kills_and_stops() {
     let seeds = if std::env::var_os("JETSINK_NIGHTLY").is_some() {
         300
     } else {
         12
     };
     for seed in 1..=seeds {
-        let rng = &mut Rng::seeded(seed);
-        let mut world = world(|setup| {
-            setup.seed = seed;
-            setup.delivery.batch_bytes = pick(rng, &[32 << 10, 1 << 20]);
-        });
-        let urls = pick(rng, &[1, 4, 40]);
-        for _ in 0..4 {
-            let at_random = Conduct::FailsAtRandom {
-                percent: 10,
-                is_individual: true,
-            };
-            let conduct = pick(
+        // The tasks of a world end only with their runtime.
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        runtime
+            .enable_all()
+            .start_paused(true)
+            .build()
+            .unwrap()
+            .block_on(run_random_faults(seed));
+    }
+}
+
+async fn run_random_faults(seed: u64) {
+    let rng = &mut Rng::seeded(seed);
+    let mut world = world(|setup| {
+        setup.seed = seed;
+        setup.delivery.batch_bytes = pick(rng, &[32 << 10, 1 << 20]);
+    });
+    let urls = pick(rng, &[1, 4, 40]);
+    for _ in 0..4 {
+        let at_random = Conduct::FailsAtRandom {
+            percent: 10,
+            is_individual: true,
+        };
+        let conduct = pick(
+            rng,
+            &[
+                Conduct::Works,
+                at_random,
+                at_random,
+                Conduct::Transient { probe_passes: true },
+            ],
+        );
+        world.warehouses[0].set_conduct(conduct);
+        world.warehouses[0].set_latency(pick(rng, &[SECOND / 50, SECOND]));
+        world.warehouses[0].set_destination_fault(
+            "src.0",
+            pick(
                 rng,
                 &[
-                    Conduct::Works,
-                    at_random,
-                    at_random,
-                    Conduct::Transient { probe_passes: true },
+                    None,
+                    None,
+                    Some(DestinationFault::Hangs),
+                    Some(DestinationFault::Throttles(Some(SECOND))),
                 ],
-            );
-            world.warehouses[0].set_conduct(conduct);
-            world.warehouses[0].set_latency(pick(rng, &[SECOND / 50, SECOND]));
-            world.warehouses[0].set_destination_fault(
-                "src.0",
-                pick(
-                    rng,
-                    &[
-                        None,
-                        None,
-                        Some(DestinationFault::Hangs),
-                        Some(DestinationFault::Throttles(Some(SECOND))),
-                    ],
-                ),
-            );
-            for _ in 0..rng.below(150) {
-                let treatment = pick(rng, &[Treatment::Keep, Treatment::Keep, Treatment::Grow]);
-                world.publish_for(&format!("src.{}", rng.below(urls)), false, treatment);
-            }
-            world
-                .pass(pick(rng, &[SECOND / 9, 3 * SECOND, 40 * SECOND]))
-                .await;
-            match rng.below(3) {
-                0 => world.crash(0, Duration::ZERO),
-                1 => drop(world.stop(0).await),
-                _ => {}
-            }
-            world.start_all();
-        }
-        world.warehouses[0].set_conduct(Conduct::Works);
-        world.warehouses[0].set_latency(SECOND / 50);
-        world.warehouses[0].set_destination_fault("src.0", None);
-        assert!(world.settle_down(300 * SECOND).await, "seed {seed}");
-        assert_eq!(
-            (dead_letter_sequences(&world), world.abandoned_catch_ups()),
-            (vec![], 0),
-            "seed {seed}"
+            ),
         );
-        assert_order(&world);
+        for _ in 0..rng.below(150) {
+            let treatment = pick(rng, &[Treatment::Keep, Treatment::Keep, Treatment::Grow]);
+            world.publish_for(&format!("src.{}", rng.below(urls)), false, treatment);
+        }
+        world
+            .pass(pick(rng, &[SECOND / 9, 3 * SECOND, 40 * SECOND]))
+            .await;
+        match rng.below(3) {
+            0 => world.crash(0, Duration::ZERO),
+            1 => drop(world.stop(0).await),
+            _ => {}
+        }
+        world.start_all();
     }
+    world.warehouses[0].set_conduct(Conduct::Works);
+    world.warehouses[0].set_latency(SECOND / 50);
+    world.warehouses[0].set_destination_fault("src.0", None);
+    assert!(world.settle_down(300 * SECOND).await, "seed {seed}");
+    assert_eq!(
+        (dead_letter_sequences(&world), world.abandoned_catch_ups()),
+        (vec![], 0),
+        "seed {seed}"
+    );
+    assert_order(&world);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_failing_url_uses_the_waiting_room_and_pauses_others_only_until_the_limit() {
-    for fault in [DestinationFault::Unclear, DestinationFault::Hangs] {
-        let mut world = world(|_| {});
-        world.warehouses[0].set_destination_fault(FAILING, Some(fault));
-        traffic(&mut world, 250).await;
-        assert_eq!(world.warehouses[0].len(), 250, "{fault:?}");
-        traffic(&mut world, 340).await;
-        assert_eq!(world.server.dead_letters().len(), 0, "{fault:?}");
-        traffic(&mut world, 210).await;
-        assert_eq!(world.warehouses[0].len(), 800, "{fault:?}");
-        world.warehouses[0].set_destination_fault(FAILING, None);
-        assert!(world.settle_down(120 * SECOND).await, "{fault:?}");
-        assert_eq!(
-            world.warehouses[0].len() + world.server.dead_letters().len(),
-            1600
+    let mut world = world(|_| {});
+    world.warehouses[0].set_destination_fault(FAILING, Some(DestinationFault::Unclear));
+    traffic(&mut world, 250).await;
+    assert_eq!(world.warehouses[0].len(), 250);
+    traffic(&mut world, 340).await;
+    assert_eq!(world.server.dead_letters().len(), 0);
+    traffic(&mut world, 210).await;
+    assert_eq!(world.warehouses[0].len(), 800);
+    world.warehouses[0].set_destination_fault(FAILING, None);
+    assert!(world.settle_down(120 * SECOND).await);
+    assert_eq!(
+        world.warehouses[0].len() + world.server.dead_letters().len(),
+        1600
+    );
+    assert_order(&world);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_hanging_url_that_fills_the_memory_before_its_first_timeout_is_given_up() {
+    let mut world = world(|_| {});
+    world.warehouses[0].set_destination_fault(FAILING, Some(DestinationFault::Hangs));
+    for number in 0..2000 {
+        world.publish(
+            if number % 4 == 0 {
+                FAILING
+            } else {
+                "src.healthy"
+            },
+            false,
         );
-        assert_order(&world);
     }
+    world.pass(1500 * SECOND).await;
+    assert_eq!(world.warehouses[0].len(), 1500);
 }
 
 #[tokio::test(start_paused = true)]
