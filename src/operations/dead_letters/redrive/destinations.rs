@@ -23,7 +23,7 @@ use crate::operations::message::Message;
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 /// A stream that keeps at most this many messages of each subject stores current values, not a history. A key-value bucket keeps
 /// at most 64.
-const MAX_VALUES_PER_KEY: i64 = 64;
+pub(super) const MAX_VALUES_PER_KEY: i64 = 64;
 /// The advice where a message must not become the newest one of its subject.
 const OVERWRITE_ADVICE: &str = "--through-pipeline writes it into the sink and publishes nothing, --overwrite publishes it anyway";
 const EXPECTED_NEWEST: &str = "Nats-Expected-Last-Subject-Sequence";
@@ -44,8 +44,6 @@ struct StreamFacts {
     stream: FetchResult<StreamInfo>,
     consumers: FetchResult<Vec<ConsumerInfo>>,
     subjects: Vec<SubjectPattern>,
-    /// Messages and bytes that jetsink has sent to the stream since then.
-    sent: [u64; 2],
 }
 
 /// A message that may be sent.
@@ -103,6 +101,11 @@ impl Destinations {
             .await
             .and_then(|facts| facts.stream.found());
         found.is_some_and(|found| found.config.retention == "interest")
+    }
+
+    /// A stream as it was a moment ago.
+    pub(super) async fn stream(&mut self, name: &str) -> Option<&StreamInfo> {
+        self.facts_of(name).await?.stream.found()
     }
 
     /// The stream that captures a subject.
@@ -194,7 +197,6 @@ impl Destinations {
         let newest = if options.overwrite {
             None
         } else {
-            facts.reserve_room(&stream, message.wire_bytes())?;
             facts
                 .expected_newest(&reader, &stream, original, &message)
                 .await?
@@ -323,7 +325,7 @@ impl Destinations {
         forgets(facts.stream.found()?, &facts.consumers, subject)
     }
 
-    async fn facts_of(&mut self, stream: &str) -> Option<&mut StreamFacts> {
+    async fn facts_of(&mut self, stream: &str) -> Option<&StreamFacts> {
         if self
             .streams
             .get(stream)
@@ -343,11 +345,10 @@ impl Destinations {
                 stream: found,
                 consumers,
                 subjects,
-                sent: [0; 2],
             };
             self.streams.insert(stream.to_owned(), facts);
         }
-        self.streams.get_mut(stream)
+        self.streams.get(stream)
     }
 
     /// Whether some stream deletes messages that its consumers have settled. Such a stream does not show
@@ -362,40 +363,6 @@ impl Destinations {
 }
 
 impl StreamFacts {
-    /// Counts the message as sent. Fails if the stream is full and would remove an older message that may be unread.
-    fn reserve_room(&mut self, stream: &str, bytes: usize) -> Result<(), Kept> {
-        let Some(found) = self.stream.found() else {
-            return Ok(());
-        };
-        if found.config.keeps_what_is_settled() || found.config.discard == "new" {
-            return Ok(());
-        }
-        let [messages, size] = self.sent;
-        self.sent = [
-            messages + 1,
-            size.saturating_add(u64::try_from(bytes).unwrap_or(u64::MAX)),
-        ];
-        let [messages, size] = self.sent;
-        let [by_count, by_size] = found.fills();
-        // The number of messages on the subject is not known; it is at most that of the stream.
-        let of_subject = u64::try_from(found.config.max_msgs_per_subject)
-            .ok()
-            .filter(|limit| *limit > MAX_VALUES_PER_KEY.unsigned_abs());
-        let of_subject = ("max_msgs_per_subject", of_subject, found.state.messages);
-        for ((name, limit, stored), sent) in [
-            (by_count, messages),
-            (by_size, size),
-            (of_subject, messages),
-        ] {
-            if limit.is_some_and(|limit| stored.saturating_add(sent) > limit) {
-                return Err(Kept(format!(
-                    "stream {stream} is full ({name}) and would remove an older message, read or not; {OVERWRITE_ADVICE}"
-                )));
-            }
-        }
-        Ok(())
-    }
-
     /// The sequence that the newest message of the subject must have when this one is stored, 0 for none. `None` where the stream
     /// keeps a history, so that nothing is replaced.
     ///

@@ -13,6 +13,7 @@ pub(super) mod destinations;
 mod forecast;
 mod lane;
 mod message;
+mod pacing;
 mod pass;
 mod pipeline;
 mod publish;
@@ -224,6 +225,7 @@ impl Plan {
         let mut pass = Pass {
             originals: Originals::new(&session.connection),
             session,
+            request: &request,
             requests,
             is_dry_run: request.is_dry_run,
             outcome: Outcome::default(),
@@ -246,6 +248,14 @@ impl Plan {
 }
 
 impl Request {
+    /// Whether a copy also replaces the dead letters of its original that are not selected.
+    fn replaces_unselected(&self) -> bool {
+        let selects_all = self.limit == u64::MAX
+            && matches!(&self.chosen, Chosen::Selected(selection) if selection.is_everything());
+        !selects_all
+            && matches!(&self.route, Route::Publish { options, .. } if options.to.is_none() && !options.without_headers)
+    }
+
     /// Checks that the redrive is possible.
     pub(crate) async fn plan(self, session: &Session) -> Result<Plan, DlqError> {
         if !self.is_dry_run {

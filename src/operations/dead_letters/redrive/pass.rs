@@ -4,7 +4,7 @@
 use serde::Serialize;
 
 use super::verdicts::Counts;
-use super::{Destination, Prediction};
+use super::{Destination, Prediction, Request};
 use crate::delivery::Committed;
 use crate::nats::{Confirmed, Requests};
 use crate::operations::dead_letters::DlqError;
@@ -43,6 +43,7 @@ pub(crate) struct Outcome {
 /// What one pass over the dead letters works with.
 pub(super) struct Pass<'a> {
     pub(super) session: &'a mut Session,
+    pub(super) request: &'a Request,
     pub(super) originals: Originals,
     pub(super) requests: Requests,
     pub(super) is_dry_run: bool,

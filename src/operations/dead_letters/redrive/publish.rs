@@ -1,7 +1,7 @@
 //! Redrives by publishing, in the order of the dead letters. Many messages are in flight at once. Then all confirmations are
 //! awaited, and the letters of the confirmed messages are deleted.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::audience::Audience;
@@ -9,6 +9,7 @@ use super::copies::{Copies, KnownCopy, OriginalId};
 use super::destinations::{Addressed, Captured, Destinations, Unconfirmed};
 use super::forecast::Forecasts;
 use super::message::{COUNT, PublishOptions, Source, original_id, rebuild};
+use super::pacing::Pacing;
 use super::pass::{Pass, Redriven, Taken};
 use super::recipients::{Miss, Recipients, is_from_watcher};
 use super::skips::Skips;
@@ -49,6 +50,8 @@ pub(super) struct Publisher {
     /// Reads the messages for which a stream has dropped a copy as a duplicate.
     earlier_copies: ReadAhead,
     destinations: Destinations,
+    /// By stream; `None` for a stream that needs no pacing.
+    pacings: BTreeMap<String, Option<Pacing>>,
     audience: Audience,
     recipients: Recipients,
     /// The warnings about durables that miss their copies, so that each is given once.
@@ -112,6 +115,7 @@ impl Publisher {
             earlier_copies: ReadAhead::new(&session.connection),
             destinations,
             recipients: Recipients::new(session),
+            pacings: BTreeMap::new(),
             misses: BTreeSet::new(),
             skips,
             forecasts: (!goes_elsewhere).then(Forecasts::default),
@@ -235,12 +239,15 @@ impl Publisher {
                 "{subject}: no stream of this account captures the subject"
             )));
         }
+        self.check_recipient(pass.session, summary).await?;
         if let Some(stream) = &addressed.stream {
+            if copy.is_none() && !self.options.overwrite {
+                Box::pin(self.await_room(pass, summary, stream, &addressed.message)).await?;
+            }
             self.audience
                 .add(pass.session, summary, stream, subject)
                 .await;
         }
-        self.check_recipient(pass.session, summary).await?;
         let from_source_stream =
             original_in_letter(&recovered, self.options.without_headers).is_err();
         let mut destination = Destination {
@@ -269,6 +276,38 @@ impl Publisher {
             self.send(pass, taken, addressed, original_id).await?;
         }
         Ok(destination)
+    }
+
+    /// Waits until the copy displaces no unread message.
+    async fn await_room(
+        &mut self,
+        pass: &mut Pass<'_>,
+        letter: &Summary,
+        stream: &str,
+        copy: &Message,
+    ) -> Result<(), DlqError> {
+        if !self.pacings.contains_key(stream)
+            && let Some(found) = self.destinations.stream(stream).await
+        {
+            self.pacings
+                .insert(stream.to_owned(), Pacing::open(pass, found, letter).await?);
+        }
+        if pass.is_dry_run
+            || self
+                .pacing(stream)
+                .is_none_or(|pacing| pacing.try_reserve(copy))
+        {
+            return Ok(());
+        }
+        self.confirm(pass).await?;
+        match self.pacing(stream) {
+            Some(pacing) => pacing.reserve(pass.session, copy).await,
+            None => Ok(()),
+        }
+    }
+
+    fn pacing(&mut self, stream: &str) -> Option<&mut Pacing> {
+        self.pacings.get_mut(stream)?.as_mut()
     }
 
     /// Where this redrive has stored a copy of the original. A copy in flight is awaited first.

@@ -1,0 +1,127 @@
+//! How many copies a stream can take before its limits remove an unread message. Pure.
+
+use std::time::Duration;
+
+use crate::jetstream::api::{StreamConfig, StreamInfo, limit};
+use crate::operations::dead_letters::redrive::destinations::MAX_VALUES_PER_KEY;
+
+/// With a lower `max_age`, copies are sent only as fast as their durables settle them.
+const SHORT_AGE: Duration = Duration::from_secs(3600);
+/// What the server adds to subject, headers and payload when it counts a stored message.
+pub(super) const MIN_OVERHEAD_BYTES: u64 = 16;
+pub(super) const MAX_OVERHEAD_BYTES: u64 = 40;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Amount {
+    pub(super) messages: u64,
+    pub(super) bytes: u64,
+}
+
+impl Amount {
+    pub(super) const UNLIMITED: Self = Self {
+        messages: u64::MAX,
+        bytes: u64::MAX,
+    };
+
+    pub(super) const fn holds(self, other: Self) -> bool {
+        self.messages >= other.messages && self.bytes >= other.bytes
+    }
+
+    pub(super) const fn minus(self, other: Self) -> Self {
+        Self {
+            messages: self.messages.saturating_sub(other.messages),
+            bytes: self.bytes.saturating_sub(other.bytes),
+        }
+    }
+
+    pub(super) const fn half(self) -> Self {
+        Self {
+            messages: self.messages.div_ceil(2),
+            bytes: self.bytes.div_ceil(2),
+        }
+    }
+}
+
+/// The limits under which reading makes room. A limit per subject counts as if all messages had
+/// the same subject.
+pub(super) fn capacity(config: &StreamConfig) -> Amount {
+    let per_subject = limit(config.max_msgs_per_subject).filter(|_| {
+        config.max_msgs_per_subject > MAX_VALUES_PER_KEY && config.evicts_per_subject()
+    });
+    // Such a stream refuses copies once it is full, whatever its consumers do.
+    let stays_full = config.keeps_what_is_settled() && config.discard == "new";
+    let of_stream = |value| limit(value).filter(|_| !stays_full).unwrap_or(u64::MAX);
+    Amount {
+        messages: of_stream(config.max_msgs).min(per_subject.unwrap_or(u64::MAX)),
+        bytes: of_stream(config.max_bytes),
+    }
+}
+
+/// Whether the next few messages would make a limit of count or size remove older ones.
+pub(super) fn is_full(stream: &StreamInfo) -> bool {
+    let (messages, bytes) = (stream.state.messages, stream.state.bytes);
+    let margin = (2 * bytes / messages.max(1)).max(bytes / 100);
+    !capacity(&stream.config).holds(Amount {
+        messages: messages + 1,
+        bytes: bytes + margin,
+    })
+}
+
+pub(super) fn short_age(config: &StreamConfig) -> Option<Duration> {
+    Some(Duration::from_nanos(config.max_age)).filter(|age| !age.is_zero() && *age < SHORT_AGE)
+}
+
+/// An upper bound for what the stream must keep: everything from the sequence `first_unread` on.
+pub(super) fn backlog(stream: &StreamInfo, first_unread: u64) -> Amount {
+    let state = &stream.state;
+    let messages = (state.last_seq + 1)
+        .saturating_sub(first_unread)
+        .min(state.messages);
+    if messages == 0 {
+        return Amount::default();
+    }
+    Amount {
+        messages,
+        bytes: state
+            .bytes
+            .saturating_sub((state.messages - messages) * MIN_OVERHEAD_BYTES),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json};
+
+    use super::*;
+
+    #[test]
+    fn only_limits_that_reading_relieves_count() {
+        for (config, messages) in [
+            (json!({ "retention": "limits", "max_msgs": 9 }), 9),
+            (
+                json!({ "retention": "limits", "max_msgs": 9, "discard": "new" }),
+                u64::MAX,
+            ),
+            (
+                json!({ "retention": "workqueue", "max_msgs": 9, "discard": "new" }),
+                9,
+            ),
+            (json!({ "max_msgs": 900, "max_msgs_per_subject": 100 }), 100),
+            (json!({ "max_msgs_per_subject": 1 }), u64::MAX),
+        ] {
+            assert_eq!(capacity(&from_value(config).unwrap()).messages, messages);
+        }
+    }
+
+    #[test]
+    fn the_backlog_assumes_that_the_unread_messages_are_the_large_ones() {
+        let state = from_value(json!({ "last_seq": 100, "messages": 10, "bytes": 5000 })).unwrap();
+        let stream = StreamInfo {
+            state,
+            ..StreamInfo::default()
+        };
+        for (first_unread, messages, bytes) in [(1, 10, 5000), (100, 1, 4856), (101, 0, 0)] {
+            assert_eq!(backlog(&stream, first_unread), Amount { messages, bytes });
+        }
+    }
+}
