@@ -324,7 +324,7 @@ fn route(params: &Params, default_route: RedriveRoute) -> Result<Route, InputErr
         None => default_route,
     };
     Ok(match chosen {
-        RedriveRoute::Pipeline => Route::ThroughPipeline,
+        RedriveRoute::Pipeline => Route::ThroughPipeline { overwrite: false },
         RedriveRoute::Publish => Route::Publish {
             options: PublishOptions {
                 keep_message_id: params.get("keep-message-id").is_some(),

@@ -28,6 +28,7 @@ pub mod iceberg;
 #[cfg(feature = "kafka")]
 pub mod kafka;
 pub mod kit;
+mod last_write;
 #[cfg(feature = "mqtt")]
 pub mod mqtt;
 #[cfg(feature = "mysql")]
@@ -57,6 +58,7 @@ pub use kit::disk::Partition;
 pub(crate) use kit::parquet::file::{ParquetFile, ParquetFileError};
 #[cfg(feature = "otlp")]
 pub(crate) use kit::web::plain_client;
+pub use last_write::LastWriteWins;
 #[cfg(feature = "_table")]
 pub(crate) use outline::ColumnLimits;
 pub use outline::TableOutline;

@@ -9,6 +9,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::fill::ColumnFill;
+use super::last_write::LastWriteWins;
 use super::outline::TableOutline;
 use super::read_back::{ReadBack, ReadBackError, ReadScope};
 use super::shorthand::Shorthand;
@@ -71,6 +72,11 @@ pub trait SinkSettings: Send + Sync {
     /// jetsink then keeps that of each [`Sink::order_key`].
     fn overwrites_destinations(&self) -> bool {
         false
+    }
+
+    /// `None` unless a redriven message can overwrite the effect of a newer one.
+    fn last_write_wins(&self) -> Option<Box<dyn LastWriteWins>> {
+        None
     }
 
     /// Whether the open sink has

@@ -30,7 +30,7 @@ pub(in crate::cli) struct Arguments {
     /// Publish to this stream; by default each message goes to the stream of its original, or to the one that captures --to
     #[arg(long, value_name = "NAME")]
     to_stream: Option<String>,
-    /// Send a message even if it replaces a newer one of its subject, as in a key-value bucket
+    /// Send a message even if it can replace a newer value, or make the stream remove unread messages
     #[arg(long)]
     overwrite: bool,
     /// Keep the dead letters of messages that were already redriven this many times
@@ -44,7 +44,7 @@ pub(in crate::cli) struct Arguments {
     #[arg(long)]
     without_headers: bool,
     /// Send each dead letter through the checks of its own pipeline (-c) and into that sink; no other consumer sees it
-    #[arg(long, conflicts_with_all = ["to", "to_stream", "overwrite", "keep_message_id", "without_headers", "max_redrives"])]
+    #[arg(long, conflicts_with_all = ["to", "to_stream", "keep_message_id", "without_headers", "max_redrives"])]
     through_pipeline: bool,
     /// Only report what would be done
     #[arg(long)]
@@ -72,7 +72,9 @@ pub(in crate::cli) struct Arguments {
 impl Arguments {
     fn request(&self) -> Result<Request, Failure> {
         let route = if self.through_pipeline {
-            Route::ThroughPipeline
+            Route::ThroughPipeline {
+                overwrite: self.overwrite,
+            }
         } else {
             let options = PublishOptions {
                 to: self.to.clone(),

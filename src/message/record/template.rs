@@ -270,6 +270,20 @@ impl Template {
         self.parts.iter().all(|part| matches!(part, Part::Text(_)))
     }
 
+    /// Whether no two messages get the same text.
+    #[cfg(any(feature = "http", feature = "kafka", feature = "mqtt"))]
+    pub(crate) fn is_unique(&self) -> bool {
+        let unique = [
+            "stream_sequence",
+            "idempotency_key",
+            "message_id",
+            "timestamp",
+        ];
+        self.parts.iter().any(
+            |part| matches!(part, Part::Value(path) if unique.contains(&path.to_string().as_str())),
+        )
+    }
+
     /// Whether the text depends on the payload of the message.
     pub(crate) fn reads_body(&self) -> bool {
         self.paths().any(FieldPath::reads_body)

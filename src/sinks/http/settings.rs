@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::HttpSink;
 use super::body_rule::BodyRule;
 use super::error::Meaning;
-use super::request::Draft;
+use super::request::{Draft, destination};
 use super::signature::SignatureSettings;
 use super::url::UrlTemplate;
 use crate::base::json;
@@ -24,7 +24,9 @@ use crate::message::record::{PayloadMode, Record, RecordContent, Template};
 use crate::sinks::kit::oauth::OAuth2Settings;
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
-use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, Shorthand, SinkSettings};
+use crate::sinks::{
+    BatchDefaults, DestinationCheck, LastWriteWins, OpenError, Shorthand, SinkSettings,
+};
 
 /// Sends messages to an HTTP endpoint. See docs/guides/http-sink.md.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -332,6 +334,23 @@ impl SinkSettings for HttpSettings {
         // A URL in a secret can be unreadable now. If it is no template, its messages get no keys.
         let may_be_template = !matches!(self.url_template(), Ok(UrlTemplate::Fixed(_)));
         self.method != Method::Post && self.delete_when.is_none() && may_be_template
+    }
+
+    fn last_write_wins(&self) -> Option<Box<dyn LastWriteWins>> {
+        if self.method == Method::Post && self.delete_when.is_none() {
+            return None;
+        }
+        let Ok(url) = self.url_template() else {
+            // A URL in a secret that this user cannot read may be the same for any two messages.
+            return Some(Box::new(|_: &Record| Some(0)));
+        };
+        if !matches!(&url, UrlTemplate::PerMessage(template) if !template.is_unique()) {
+            return None;
+        }
+        let settings = self.clone();
+        Some(Box::new(move |record: &Record| {
+            destination(&settings, &url, record).ok()?.as_order_key()
+        }))
     }
 
     fn keys_reading_body(&self) -> Vec<String> {

@@ -11,6 +11,7 @@
 mod addresses;
 mod check;
 mod clients;
+mod compaction;
 mod context;
 mod deleted;
 mod error;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::compaction::Compaction;
 use super::properties::Properties;
 use super::record::Encoder;
 use super::topic::{self, Topics};
@@ -19,7 +20,9 @@ use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::{BrokerRecord, FieldPath, Record, Template};
 use crate::sinks::kit::oauth::OAuth2Settings;
 use crate::sinks::kit::tls::TlsFiles;
-use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, Shorthand, SinkSettings};
+use crate::sinks::{
+    BatchDefaults, DestinationCheck, LastWriteWins, OpenError, Shorthand, SinkSettings,
+};
 
 const DEFAULT_PORT: u16 = 9092;
 /// The open transaction of a killed daemon hides later records from readers this long.
@@ -371,6 +374,11 @@ impl SinkSettings for KafkaSettings {
 
     fn takes_markers(&self, _stream: &str) -> bool {
         self.has_tombstones_for_markers()
+    }
+
+    fn last_write_wins(&self) -> Option<Box<dyn LastWriteWins>> {
+        let has_shared_keys = self.key.as_ref().is_some_and(|key| !key.is_unique());
+        has_shared_keys.then(|| Box::new(Compaction::new(self)) as _)
     }
 
     fn keys_reading_body(&self) -> Vec<String> {

@@ -22,7 +22,8 @@ use crate::message::record::{BrokerRecord, Record, Template};
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
 use crate::sinks::{
-    BatchDefaults, DestinationCheck, ExclusiveUse, OpenError, Shorthand, SinkSettings,
+    BatchDefaults, DestinationCheck, ExclusiveUse, LastWriteWins, OpenError, Shorthand,
+    SinkSettings,
 };
 
 /// The default client id, without the instance at its end.
@@ -322,6 +323,18 @@ impl SinkSettings for MqttSettings {
     fn partial_outages(&self) -> PartialOutages {
         let has_template = self.topic.as_ref().is_some_and(|topic| !topic.is_fixed());
         PartialOutages::of_template(has_template || self.topic_per_field)
+    }
+
+    fn last_write_wins(&self) -> Option<Box<dyn LastWriteWins>> {
+        if !self.retain || self.topic.as_ref().is_some_and(Template::is_unique) {
+            return None;
+        }
+        let topics = Topics::new(self);
+        Some(Box::new(move |record: &Record| {
+            topics
+                .destination(&topics.target_of(record).ok()?.topic)
+                .as_order_key()
+        }))
     }
 
     fn keys_reading_body(&self) -> Vec<String> {

@@ -10,14 +10,6 @@ use crate::message::record::{Record, Template};
 /// Bytes of a topic: its length on the wire has two bytes.
 const MAX_TOPIC_BYTES: usize = 65_535;
 
-/// Fields of a template whose values differ for each message.
-const UNIQUE_FIELDS: [&str; 4] = [
-    "{stream_sequence}",
-    "{idempotency_key}",
-    "{message_id}",
-    "{timestamp}",
-];
-
 /// Where a message is published.
 pub(super) struct Target {
     pub(super) topic: String,
@@ -56,10 +48,7 @@ impl Topics {
                 .as_ref()
                 .is_some_and(|topic| topic.prefix().starts_with('$')),
             needs_body: settings.retain && !settings.delete_retained,
-            are_unique: settings.topic.as_ref().is_some_and(|template| {
-                let text = template.to_string();
-                UNIQUE_FIELDS.iter().any(|field| text.contains(field))
-            }),
+            are_unique: settings.topic.as_ref().is_some_and(Template::is_unique),
             are_per_field: settings.topic_per_field,
         }
     }

@@ -107,6 +107,9 @@ impl Lane {
             self.write(pass).await?;
             self.require_working()?;
         }
+        pass.overwrites
+            .check_write(pass.session, &recovered.summary, &envelope)
+            .await?;
         let replay = match &mut self.mode {
             Mode::DryRun(previewer) => {
                 return predict(envelope, previewer).map(|prediction| Destination {

@@ -13,6 +13,7 @@ pub(super) mod destinations;
 mod forecast;
 mod lane;
 mod message;
+mod overwrites;
 mod pacing;
 mod pass;
 mod pipeline;
@@ -29,6 +30,7 @@ use tokio::time::Instant;
 pub(crate) use self::audience::has_several_consumers;
 pub(crate) use self::forecast::{Prediction, forecast};
 pub(crate) use self::message::{DEFAULT_MAX_REDRIVES, PublishOptions};
+use self::overwrites::Overwrites;
 pub(crate) use self::pass::Outcome;
 use self::pass::Pass;
 use self::pipeline::ThroughPipeline;
@@ -70,7 +72,10 @@ pub(crate) enum Route {
         wait: Option<Duration>,
     },
     /// Through the checks of the pipeline that has made the dead letter, and into its sink.
-    ThroughPipeline,
+    ThroughPipeline {
+        /// Write a message even if it can replace a newer value.
+        overwrite: bool,
+    },
 }
 
 /// A redrive that can begin. Nothing is sent yet, and no sink is open, since it may take a lock.
@@ -162,10 +167,17 @@ impl Sender {
 }
 
 impl Route {
+    const fn may_overwrite(&self) -> bool {
+        match self {
+            Self::Publish { options, .. } => options.overwrite,
+            Self::ThroughPipeline { overwrite } => *overwrite,
+        }
+    }
+
     /// Where the messages go, such as `to their original subjects`.
     pub(crate) fn in_words(&self) -> String {
         match self {
-            Self::ThroughPipeline => "through the pipeline".to_owned(),
+            Self::ThroughPipeline { .. } => "through the pipeline".to_owned(),
             Self::Publish { options, .. } => match &options.to {
                 Some(to) => format!("to {to}"),
                 None => "to their original subjects".to_owned(),
@@ -210,6 +222,11 @@ impl Plan {
         let letters = Letters::chosen(&request.chosen, session).await?;
         let mut letters = letters.at_rate(request.rate);
         let requests = Requests::open(&session.connection).await?;
+        let overwrites = if request.route.may_overwrite() {
+            Overwrites::default()
+        } else {
+            Box::pin(Overwrites::open(session)).await?
+        };
         let mut sender = match publisher {
             Some(publisher) => Sender::Publish(publisher),
             None => Sender::Pipeline(Box::new(
@@ -226,6 +243,7 @@ impl Plan {
             originals: Originals::new(&session.connection),
             session,
             request: &request,
+            overwrites,
             requests,
             is_dry_run: request.is_dry_run,
             outcome: Outcome::default(),
@@ -272,7 +290,7 @@ impl Request {
             Route::Publish { options, wait } => Some(Box::new(
                 Publisher::open(session, options.clone(), *wait).await?,
             )),
-            Route::ThroughPipeline => None,
+            Route::ThroughPipeline { .. } => None,
         };
         Ok(Plan {
             request: self,

@@ -3,6 +3,7 @@
 
 use serde::Serialize;
 
+use super::overwrites::Overwrites;
 use super::verdicts::Counts;
 use super::{Destination, Prediction, Request};
 use crate::delivery::Committed;
@@ -45,6 +46,7 @@ pub(super) struct Pass<'a> {
     pub(super) session: &'a mut Session,
     pub(super) request: &'a Request,
     pub(super) originals: Originals,
+    pub(super) overwrites: Overwrites,
     pub(super) requests: Requests,
     pub(super) is_dry_run: bool,
     pub(super) outcome: Outcome,

@@ -243,6 +243,9 @@ impl Publisher {
         if let Some(stream) = &addressed.stream {
             if copy.is_none() && !self.options.overwrite {
                 Box::pin(self.await_room(pass, summary, stream, &addressed.message)).await?;
+                pass.overwrites
+                    .check_copy(pass.session, summary, stream, &addressed.message)
+                    .await?;
             }
             self.audience
                 .add(pass.session, summary, stream, subject)
@@ -477,6 +480,7 @@ impl Publisher {
                         self.copies
                             .insert(original, KnownCopy::Confirmed(stored.clone()));
                     }
+                    pass.overwrites.note_copy(&stored);
                     confirmed.push(Redriven::published(taken, &stored));
                 }
                 Err(PublishFailure::OfThisLetter(why)) => pass.keep(&taken.letter, &why),
