@@ -1,0 +1,192 @@
+//! Awaits the confirmations of published copies, and decides which dead letters may be deleted.
+
+use super::{InFlight, Publisher};
+use crate::base::text::on_one_line;
+use crate::dead_letter::Summary;
+use crate::nats::{Answer, Confirmed, Refused, Stored, WrongStream};
+use crate::operations::dead_letters::DlqError;
+use crate::operations::dead_letters::redrive::copies::KnownCopy;
+use crate::operations::dead_letters::redrive::destinations::{Addressed, Unconfirmed};
+use crate::operations::dead_letters::redrive::message::COUNT;
+use crate::operations::dead_letters::redrive::pass::{Pass, Redriven};
+use crate::operations::dead_letters::redrive::verdicts::Verdicts;
+use crate::operations::message::Message;
+
+/// After this many refusals in a row jetsink stops: the cause is not a single dead letter.
+const MAX_REFUSALS_IN_A_ROW: u32 = 20;
+/// Errors of the server where the newest message of the subject is not the expected one.
+const WRONG_LAST_SEQUENCE: u64 = 10071;
+const WRONG_LAST_SEQUENCE_CONSTANT: u64 = 10164;
+
+/// Why a message is not confirmed.
+enum PublishFailure {
+    /// The cause is this dead letter or its subject. jetsink goes on with the others.
+    OfThisLetter(String),
+    /// The cause may concern all dead letters. jetsink stops after `MAX_REFUSALS_IN_A_ROW` of these.
+    Other(String),
+}
+
+impl Publisher {
+    /// Awaits all confirmations, and deletes the dead letters whose messages are confirmed.
+    pub(in crate::operations::dead_letters::redrive) async fn confirm(
+        &mut self,
+        pass: &mut Pass<'_>,
+    ) -> Result<(), DlqError> {
+        let (mut responses, ended) = pass.session.responses(&mut pass.requests).await;
+        let mut ended = ended.map_err(DlqError::from);
+        let mut confirmed = std::mem::take(&mut self.sharing);
+        self.bytes = 0;
+        self.earlier_copies
+            .plan(responses.values().filter_map(Answer::duplicate_of));
+        for sent in std::mem::take(&mut self.sent) {
+            let InFlight {
+                ticket,
+                taken,
+                addressed: Addressed { message, stream },
+                original,
+            } = sent;
+            let Some(Answer::Published(response)) = responses.remove(&ticket) else {
+                pass.outcome.kept += 1;
+                continue;
+            };
+            match self
+                .classify(
+                    pass,
+                    &taken.letter.summary,
+                    &message,
+                    stream.as_deref(),
+                    response,
+                )
+                .await
+            {
+                Ok(stored) => {
+                    if let Some(verdicts) = &mut self.verdicts {
+                        verdicts
+                            .sent(
+                                pass.session,
+                                &taken.letter,
+                                &message.subject,
+                                &stored,
+                                false,
+                            )
+                            .await;
+                    }
+                    // Whether the copy of an earlier redrive serves a letter is decided for each letter.
+                    if let Some(original) = original.filter(|_| !stored.is_duplicate()) {
+                        self.copies
+                            .insert(original, KnownCopy::Confirmed(stored.clone()));
+                    }
+                    pass.overwrites.note_copy(&stored);
+                    confirmed.push(Redriven::published(taken, &stored));
+                }
+                Err(PublishFailure::OfThisLetter(why)) => pass.keep(&taken.letter, &why),
+                Err(PublishFailure::Other(why)) => {
+                    pass.keep(&taken.letter, &format!("{}: {why}", message.subject));
+                    self.refusals += 1;
+                    if self.refusals >= MAX_REFUSALS_IN_A_ROW {
+                        ended = Err(DlqError::refused(format!(
+                            "stopped: {MAX_REFUSALS_IN_A_ROW} publishes in a row were refused, the last one with: {why}"
+                        )));
+                    }
+                }
+            }
+        }
+        ended.and(pass.delete(&confirmed).await)?;
+        if self.verdicts.as_ref().is_some_and(Verdicts::is_full) {
+            self.await_verdicts(pass).await
+        } else {
+            Ok(())
+        }
+    }
+
+    /// With `--wait`: waits until the pipeline has accepted or rejected what was sent.
+    pub(in crate::operations::dead_letters::redrive) async fn await_verdicts(
+        &mut self,
+        pass: &mut Pass<'_>,
+    ) -> Result<(), DlqError> {
+        let Some(verdicts) = &mut self.verdicts else {
+            return Ok(());
+        };
+        let decided = verdicts.await_verdicts(pass.session).await;
+        pass.outcome.verdicts = Some(verdicts.counts());
+        decided
+    }
+
+    /// Where the message is stored, if its dead letter may be deleted.
+    async fn classify(
+        &mut self,
+        pass: &Pass<'_>,
+        letter: &Summary,
+        message: &Message,
+        expected: Option<&str>,
+        response: Result<Stored, Refused>,
+    ) -> Result<Confirmed, PublishFailure> {
+        let stored = match response {
+            Ok(stored) => stored,
+            Err(refused @ Refused::NobodyAnswers) => {
+                return Err(PublishFailure::OfThisLetter(format!(
+                    "{}: {refused}",
+                    on_one_line(&message.subject)
+                )));
+            }
+            Err(Refused::Server {
+                code: WRONG_LAST_SEQUENCE | WRONG_LAST_SEQUENCE_CONSTANT,
+                ..
+            }) => {
+                return Err(PublishFailure::OfThisLetter(
+                    "a newer message of its subject was stored meanwhile; see --dry-run".into(),
+                ));
+            }
+            Err(refused) => return Err(PublishFailure::Other(refused.to_string())),
+        };
+        let verified = self
+            .destinations
+            .verify(expected, &message.subject, stored)
+            .await;
+        let stored = verified.map_err(|why| {
+            PublishFailure::Other(match why {
+                Unconfirmed::Elsewhere(WrongStream::Name { .. }) => format!(
+                    "{}; discard the dead letter if that is intended",
+                    on_one_line(&why.to_string())
+                ),
+                Unconfirmed::Elsewhere(_) | Unconfirmed::Forgotten(_) => why.to_string(),
+            })
+        })?;
+        self.refusals = 0;
+        if !stored.is_duplicate() {
+            return Ok(stored);
+        }
+        // Anybody who can read the dead letter can guess the id of its message, and may have used the id for another message.
+        let why = match self.earlier_copies.get(stored.stream(), stored.sequence())
+            .await
+        {
+            Ok(found)
+                if found.body == message.payload
+                    && found.headers.get(COUNT) == message.headers.get(COUNT) =>
+            {
+                let doubt = self.audience.doubts_earlier_copy(
+                    pass.session,
+                    letter,
+                    stored.stream(),
+                    found.stored_at,
+                );
+                let Some(doubt) = doubt else {
+                    return Ok(stored);
+                };
+                format!(
+                    "an earlier redrive has sent it, and {doubt}; if the destination has the message, \
+                     discard the dead letter, otherwise use --through-pipeline or redrive it after the window"
+                )
+            }
+            Ok(_) => "that is a different message; redrive again after the window".to_owned(),
+            Err(_) => {
+                "that message cannot be read, so jetsink cannot tell whether it was an earlier copy; if the destination has the message, \
+                 discard the dead letter, otherwise redrive it after the window".to_owned()
+            }
+        };
+        let (stream, sequence) = (stored.stream(), stored.sequence());
+        Err(PublishFailure::OfThisLetter(format!(
+            "{stream} did not store it: message {sequence} has its Nats-Msg-Id (duplicate window); {why}"
+        )))
+    }
+}
