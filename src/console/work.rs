@@ -358,6 +358,9 @@ async fn run_redrive(
     if outcome.shared_copies > 0 {
         figures.done("shared a copy", outcome.shared_copies);
     }
+    if outcome.replaced > 0 {
+        figures.done("others replaced", outcome.replaced);
+    }
     if let Some(verdicts) = outcome.verdicts {
         figures.done("accepted", verdicts.accepted);
         figures.problem("rejected again", verdicts.rejected_again);

@@ -118,6 +118,34 @@ impl Audience {
         }
     }
 
+    /// Whether a copy may reach another durable than that of its letter.
+    pub(super) fn may_have_others(&self) -> bool {
+        let has_others = |receivers: &Vec<Receiver>| {
+            receivers.iter().any(|receiver| !receiver.copied.is_empty())
+        };
+        self.streams
+            .values()
+            .any(|receivers| receivers.as_ref().is_none_or(has_others))
+    }
+
+    /// Notes a further dead letter. Returns whether its durable gets a copy that was so far taken
+    /// for a repeat.
+    pub(super) fn note_unselected(&mut self, letter: &Summary) -> bool {
+        let receivers = letter
+            .stream
+            .as_ref()
+            .and_then(|stream| self.streams.get_mut(stream)?.as_mut());
+        let receiver = receivers
+            .into_iter()
+            .flatten()
+            .find(|receiver| Some(&receiver.info.name) == letter.consumer.as_ref());
+        receiver
+            .zip(letter.stream_sequence)
+            .is_some_and(|(receiver, sequence)| {
+                receiver.copied.contains(sequence) && receiver.rejected.insert(sequence)
+            })
+    }
+
     /// Whether a durable can have missed copies of this redrive, since it was created later.
     pub(super) fn was_created_during_redrive(&self, stream: &str, durable: &ConsumerInfo) -> bool {
         let receivers = self.streams.get(stream).and_then(Option::as_ref);
@@ -251,13 +279,13 @@ pub(crate) async fn has_several_consumers(session: &Session) -> bool {
 }
 
 fn repeat_warning(durable: &str, pipeline: Option<&Pipeline>, count: u64, is_sent: bool) -> String {
+    let pipeline = pipeline.filter(|pipeline| !pipeline.settings().consumer.watches());
     let name = pipeline.and_then(|pipeline| pipeline.name.as_ref());
     let who = name.map_or_else(
         || format!("consumer {durable}"),
         |name| format!("pipeline {name}"),
     );
-    let has_sink = pipeline.is_some_and(|pipeline| !pipeline.settings().consumer.watches());
-    let verb = match (has_sink, is_sent) {
+    let verb = match (pipeline.is_some(), is_sent) {
         (true, false) => "would store",
         (true, true) => "stores",
         (false, false) => "would get",

@@ -25,6 +25,7 @@ mod verdicts;
 use std::io;
 use std::time::Duration;
 
+use roaring::RoaringTreemap;
 use tokio::time::Instant;
 
 pub(crate) use self::audience::has_several_consumers;
@@ -151,10 +152,17 @@ impl Sender {
     }
 
     /// Confirms what is left. Then awaits the verdicts (`--wait`), or closes the sink.
-    async fn end(&mut self, pass: &mut Pass<'_>) -> Result<(), DlqError> {
-        let confirmed = self.confirm(pass).await;
+    async fn end(
+        &mut self,
+        pass: &mut Pass<'_>,
+        selected: &RoaringTreemap,
+    ) -> Result<(), DlqError> {
+        let mut confirmed = self.confirm(pass).await;
         match self {
             Self::Publish(publisher) => {
+                if confirmed.is_ok() && pass.request.replaces_unselected() {
+                    confirmed = Box::pin(publisher.replace_unselected(pass, selected)).await;
+                }
                 publisher.warn_of_repeats(pass.session, !pass.is_dry_run);
                 confirmed.and(publisher.await_verdicts(pass).await)
             }
@@ -207,6 +215,9 @@ impl Plan {
             durables.add(&letter.summary);
         }
         if let Some(publisher) = &mut self.publisher {
+            if self.request.replaces_unselected() {
+                publisher.preview_unselected(session).await?;
+            }
             publisher.warn_of_repeats(session, false);
         }
         Ok(durables)
@@ -249,12 +260,13 @@ impl Plan {
             outcome: Outcome::default(),
             durables: Durables::default(),
         };
+        let mut selected = RoaringTreemap::new();
         let sent = request
-            .redrive_all(&mut pass, &mut sender, &mut letters, planned)
+            .redrive_all(&mut pass, &mut sender, &mut letters, &mut selected, planned)
             .await;
         // Also after an error: the dead letters of messages in flight are deleted only when those
         // are confirmed.
-        let confirmed = sender.end(&mut pass).await;
+        let confirmed = sender.end(&mut pass, &selected).await;
         Ok(Report {
             outcome: pass.outcome,
             durables: pass.durables,
@@ -268,10 +280,10 @@ impl Plan {
 impl Request {
     /// Whether a copy also replaces the dead letters of its original that are not selected.
     fn replaces_unselected(&self) -> bool {
-        let selects_all = self.limit == u64::MAX
-            && matches!(&self.chosen, Chosen::Selected(selection) if selection.is_everything());
-        !selects_all
-            && matches!(&self.route, Route::Publish { options, .. } if options.to.is_none() && !options.without_headers)
+        let Route::Publish { options, .. } = &self.route else {
+            return false;
+        };
+        options.to.is_none() && options.to_stream.is_none() && !options.without_headers
     }
 
     /// Checks that the redrive is possible.
@@ -303,6 +315,7 @@ impl Request {
         pass: &mut Pass<'_>,
         sender: &mut Sender,
         letters: &mut Letters,
+        selected: &mut RoaringTreemap,
         planned: &mut Planned<'_>,
     ) -> Result<(), DlqError> {
         let mut pacer = Pacer::new(self.rate.filter(|_| !pass.is_dry_run));
@@ -312,6 +325,7 @@ impl Request {
             let Some((letter, message)) = letters.next(pass.session).await? else {
                 break;
             };
+            selected.insert(letter.sequence);
             pacer.wait().await;
             let destination = separate_kept(sender.redrive(pass, (letter.clone(), message)).await)?;
             pass.originals.read_ahead(letters);

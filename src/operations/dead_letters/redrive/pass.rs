@@ -24,6 +24,8 @@ pub(crate) struct Outcome {
     pub(crate) already_there: u64,
     /// How many of these had the same original as an earlier letter, whose copy serves both.
     pub(crate) shared_copies: u64,
+    /// Unselected dead letters that were deleted, since their durables get the copies too.
+    pub(crate) replaced: u64,
     /// Not sent or not confirmed, so the dead letter stays.
     pub(crate) kept: u64,
     /// Confirmed, but the dead letter could not be deleted.
@@ -85,6 +87,16 @@ impl Redriven {
         }
     }
 
+    pub(super) const fn unselected(letter: Letter, _proof: &Confirmed) -> Self {
+        Self {
+            taken: Taken {
+                letter,
+                from_source_stream: false,
+            },
+            receipt: Receipt::Unselected,
+        }
+    }
+
     pub(super) const fn written(taken: Taken, _proof: &Committed) -> Self {
         Self {
             taken,
@@ -107,6 +119,8 @@ enum Receipt {
     AlreadyThere,
     /// This redrive has published it for another dead letter.
     SharedCopy,
+    /// As `SharedCopy`, for a letter that the operator has not selected.
+    Unselected,
 }
 
 impl Pass<'_> {
@@ -154,7 +168,11 @@ impl Pass<'_> {
                     continue;
                 }
             }
-            self.outcome.redriven += 1;
+            if message.receipt == Receipt::Unselected {
+                self.outcome.replaced += 1;
+            } else {
+                self.outcome.redriven += 1;
+            }
             self.outcome.already_there += u64::from(message.receipt == Receipt::AlreadyThere);
             self.outcome.shared_copies += u64::from(message.receipt == Receipt::SharedCopy);
         }

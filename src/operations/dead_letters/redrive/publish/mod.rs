@@ -2,9 +2,12 @@
 //! awaited, and the letters of the confirmed messages are deleted.
 
 mod confirm;
+mod unselected;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+
+use roaring::RoaringTreemap;
 
 use super::audience::Audience;
 use super::copies::{Copies, KnownCopy, OriginalId};
@@ -57,6 +60,8 @@ pub(super) struct Publisher {
     /// `None` if the messages go elsewhere than to their pipelines.
     forecasts: Option<Forecasts>,
     copies: Copies,
+    /// The sequences of the first originals of `copies`, in whatever stream.
+    copied_sequences: RoaringTreemap,
     sent: Vec<InFlight>,
     /// Dead letters whose copy was confirmed for another letter. They are not deleted yet.
     sharing: Vec<Redriven>,
@@ -109,6 +114,7 @@ impl Publisher {
             skips,
             forecasts: (!goes_elsewhere).then(Forecasts::default),
             copies: Copies::default(),
+            copied_sequences: RoaringTreemap::new(),
             sent: Vec::new(),
             sharing: Vec::new(),
             bytes: 0,
@@ -240,6 +246,9 @@ impl Publisher {
                 .add(pass.session, summary, stream, subject)
                 .await;
         }
+        let first = Origin::of(&addressed.message.headers).or_else(|| origin(summary));
+        self.copied_sequences
+            .extend(first.map(|first| first.sequence));
         let from_source_stream =
             original_in_letter(&recovered, self.options.without_headers).is_err();
         let mut destination = Destination {

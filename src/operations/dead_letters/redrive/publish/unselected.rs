@@ -1,0 +1,129 @@
+//! Other durables receive a copy too, so it also replaces their dead letters of its original.
+//! Otherwise each team's redrive would repeat the message for all.
+
+use roaring::RoaringTreemap;
+
+use super::{MAX_IN_FLIGHT, Publisher, origin};
+use crate::dead_letter::Summary;
+use crate::message::envelope::Origin;
+use crate::nats::StreamMessage;
+use crate::operations::dead_letters::durables::Durables;
+use crate::operations::dead_letters::letter::Letter;
+use crate::operations::dead_letters::reader::Letters;
+use crate::operations::dead_letters::redrive::copies::KnownCopy;
+use crate::operations::dead_letters::redrive::message::original_id;
+use crate::operations::dead_letters::redrive::pass::{Pass, Redriven};
+use crate::operations::dead_letters::selection::Selection;
+use crate::operations::dead_letters::session::Session;
+use crate::operations::dead_letters::{DlqError, separate_kept};
+
+impl Publisher {
+    /// Tells the operator, before the question, which further dead letters the copies can replace.
+    pub(in crate::operations::dead_letters::redrive) async fn preview_unselected(
+        &mut self,
+        session: &mut Session,
+    ) -> Result<(), DlqError> {
+        if !self.audience.may_have_others() {
+            return Ok(());
+        }
+        let mut replaced = Durables::default();
+        let mut letters = Letters::selected(&Selection::default(), session).await?;
+        while let Some((letter, _)) = letters.next(session).await? {
+            if self.audience.note_unselected(&letter.summary) {
+                replaced.add(&letter.summary);
+            }
+        }
+        report(session, &replaced);
+        Ok(())
+    }
+
+    /// Deletes the dead letters, apart from the `selected` ones, that the confirmed copies serve.
+    /// Letters that were stored after the redrive began can be those of the copies, and are not read.
+    pub(in crate::operations::dead_letters::redrive) async fn replace_unselected(
+        &mut self,
+        pass: &mut Pass<'_>,
+        selected: &RoaringTreemap,
+    ) -> Result<(), DlqError> {
+        if !self.audience.may_have_others() {
+            return Ok(());
+        }
+        pass.session
+            .reporter
+            .stall("searching for letters of other durables");
+        let mut replaced = Durables::default();
+        let mut confirmed = Vec::new();
+        let mut letters = Letters::selected(&Selection::default(), pass.session).await?;
+        while let Some((letter, stored)) = letters.next(pass.session).await? {
+            if selected.contains(letter.sequence) {
+                continue;
+            }
+            let Ok(Some(copy)) = separate_kept(self.serving_copy(pass, &letter, stored).await)?
+            else {
+                continue;
+            };
+            self.audience.note_unselected(&letter.summary);
+            replaced.add(&letter.summary);
+            if let KnownCopy::Confirmed(proof) = copy {
+                confirmed.push(Redriven::unselected(letter, &proof));
+            }
+            if confirmed.len() >= MAX_IN_FLIGHT {
+                pass.delete(&std::mem::take(&mut confirmed)).await?;
+            }
+        }
+        report(pass.session, &replaced);
+        pass.delete(&confirmed).await
+    }
+
+    /// The copy of the letter's message, if the letter's durable receives it and will not skip it.
+    async fn serving_copy(
+        &mut self,
+        pass: &mut Pass<'_>,
+        letter: &Letter,
+        stored: Option<StreamMessage>,
+    ) -> Result<Option<KnownCopy>, DlqError> {
+        let recovered = letter.original(pass.session, stored).await?;
+        let summary = &recovered.summary;
+        let Some(origin) = origin(summary) else {
+            return Ok(None);
+        };
+        let first = recovered
+            .headers
+            .as_ref()
+            .and_then(|headers| Origin::of_redriven(headers, origin.stream));
+        if !self
+            .copied_sequences
+            .contains(first.unwrap_or(origin).sequence)
+        {
+            return Ok(None);
+        }
+        let original = pass.originals.find_complete(&recovered, false).await?;
+        let copy = self
+            .copies
+            .find(original_id(origin, &original, &self.options))
+            .cloned();
+        self.skips
+            .check(&pass.session.pipelines, summary, &original)?;
+        let is_received = self.is_receiver(origin.stream, summary).await;
+        Ok(copy.filter(|copy| is_received && copy.stream() == Some(origin.stream)))
+    }
+
+    async fn is_receiver(&mut self, stream: &str, letter: &Summary) -> bool {
+        let Some(durable) = &letter.consumer else {
+            return false;
+        };
+        let is_followed = self
+            .pacing(stream)
+            .is_none_or(|pacing| pacing.follows(durable));
+        let found = self.recipients.find(stream, durable, &letter.subject).await;
+        is_followed
+            && found.is_ok_and(|info| !self.audience.was_created_during_redrive(stream, info))
+    }
+}
+
+fn report(session: &Session, replaced: &Durables) {
+    if replaced.letters() > 0 {
+        session.reporter.say(&format!(
+            "the copies also replace unselected dead letters of the same originals: {replaced}"
+        ));
+    }
+}
