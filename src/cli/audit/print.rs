@@ -110,6 +110,7 @@ impl Printer<'_> {
             },
             "missing": list(&tally.missing),
             "doubled": list(&tally.doubled),
+            "repeated": list(&tally.repeated),
             "untraced": list(&tally.untraced),
             "lost": list(&tally.lost),
             "unchecked": unchecked.collect::<Map<_, _>>(),
@@ -150,6 +151,7 @@ impl Printer<'_> {
         for (name, sequences) in [
             ("missing", &tally.missing),
             ("doubled", &tally.doubled),
+            ("redriven copies of stored messages", &tally.repeated),
             ("lost", &tally.lost),
             ("without a trace", &(&tally.untraced - &tally.lost)),
         ] {
@@ -232,7 +234,9 @@ impl Printer<'_> {
             return Some(format!("Wrote {}; {rest}.", counted(written, "message")));
         }
         if tally.missing.is_empty() {
-            let verdict = if tally.is_complete() {
+            let verdict = if !tally.repeated.is_empty() {
+                "Of the messages that can be checked, none is missing, but a redrive has repeated some."
+            } else if tally.is_complete() {
                 "Nothing is missing or doubled."
             } else if !tally.untraced.is_empty() {
                 "The audit is not complete. Of the messages that can be checked, none is missing or doubled. \

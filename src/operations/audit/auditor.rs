@@ -169,6 +169,7 @@ impl<'a> Auditor<'a> {
             messages.take_uncertain(&mut absent, doubt, &mut tally);
         }
         tally.add_absent(&absent, doubt);
+        Box::pin(successors::find_repeated(self, &mut tally)).await?;
         self.find_lost_messages(&mut tally).await?;
         for warning in &self.destinations.warnings {
             tally.warnings.add(warning.clone());

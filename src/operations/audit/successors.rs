@@ -99,6 +99,28 @@ pub(super) async fn account_for(
     Ok(absent)
 }
 
+/// Finds the redriven copies whose message has another record too.
+pub(super) async fn find_repeated(
+    auditor: &Auditor<'_>,
+    tally: &mut Tally,
+) -> Result<(), AuditError> {
+    let copies = &auditor.copies.found & &tally.recorded;
+    if copies.is_empty() || auditor.expectations.has_keys() || auditor.destinations.has_ledger() {
+        return Ok(());
+    }
+    let mut stored = tally.recorded.clone();
+    let mut messages = auditor.stream.read("reading redriven messages", &copies);
+    while let Some(copy) = messages.next().await? {
+        let original = original_of(&copy, &auditor.snapshot);
+        if original.stored_at >= auditor.snapshot.earliest_timestamp()
+            && !stored.insert(original.sequence)
+        {
+            tally.repeated.insert(copy.sequence);
+        }
+    }
+    Ok(())
+}
+
 fn sequences_of(candidates: &[Candidate]) -> RoaringTreemap {
     let sequences = candidates.iter().map(|candidate| candidate.sequence);
     sequences.collect()

@@ -90,8 +90,10 @@ pub(crate) struct Tally {
     pub(crate) untraced: RoaringTreemap,
     /// Those of `untraced` that must have left a trace.
     pub(crate) lost: RoaringTreemap,
-    /// The first and the last sequence with a record.
-    stored_span: Option<(u64, u64)>,
+    /// Redriven copies that are stored beside their original, or beside an earlier copy.
+    pub(crate) repeated: RoaringTreemap,
+    /// The sequences with a record.
+    pub(super) recorded: RoaringTreemap,
     /// Data that may hold records or dead letters was not read. A warning names it.
     pub(crate) has_unread_data: bool,
     pub(crate) warnings: Warnings,
@@ -138,10 +140,9 @@ impl Tally {
         *self.counts.entry(outcome).or_default() += sequences.len();
     }
 
-    /// Notes a sequence with a record. The sequences come in their order.
+    /// Notes a sequence with a record.
     pub(super) fn note_record(&mut self, sequence: u64) {
-        let first = self.stored_span.map_or(sequence, |(first, _)| first);
-        self.stored_span = Some((first, sequence));
+        self.recorded.insert(sequence);
     }
 
     /// For a pipeline in which every message leaves a trace: finds the messages that were settled
@@ -150,7 +151,7 @@ impl Tally {
     /// Each of the `removed_letters` that have left the dead-letter stream can explain one of them,
     /// since a redriven or expired dead letter leaves no trace either.
     pub(super) fn find_lost(&mut self, settled: RangeInclusive<u64>, removed_letters: u64) {
-        let Some((first, last)) = self.stored_span else {
+        let Some((first, last)) = self.recorded.min().zip(self.recorded.max()) else {
             return;
         };
         let between = sequences_between(first.max(*settled.start()), last.min(*settled.end()));
@@ -183,7 +184,12 @@ impl Tally {
 
     /// Stores runs of sequences as ranges.
     pub(super) fn compact(&mut self) {
-        for sequences in [&mut self.missing, &mut self.doubled, &mut self.untraced] {
+        for sequences in [
+            &mut self.missing,
+            &mut self.doubled,
+            &mut self.untraced,
+            &mut self.recorded,
+        ] {
             sequences.optimize();
         }
     }
