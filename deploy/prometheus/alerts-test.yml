@@ -359,4 +359,4 @@ tests:
           - exp_labels: { stream: ORDERS, durable: billing, severity: ticket }
             exp_annotations:
               summary: "Durable billing of stream ORDERS has dead letters."
-              remedy: "Run jetsink dlq stats --durable billing, fix the cause, then redrive or discard them."
+              remedy: "Run jetsink dlq stats --from-stream ORDERS --durable billing, fix the cause, then redrive or discard them."

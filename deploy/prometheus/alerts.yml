@@ -110,7 +110,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "Durable {{ $labels.durable }} of stream {{ $labels.stream }} has dead letters."
-          remedy: "Run jetsink dlq stats --durable {{ $labels.durable }}, fix the cause, then redrive or discard them."
+          remedy: "Run jetsink dlq stats --from-stream {{ $labels.stream }} --durable {{ $labels.durable }}, fix the cause, then redrive or discard them."
       # Pipelines can share a dead-letter stream, so one alert stands for all of a namespace.
       - alert: JetsinkDeadLettersWait
         expr: max by (namespace) (jetsink_dead_letter_stream_messages) > 0

@@ -30,6 +30,7 @@ mod nearest;
 mod overrides;
 mod partitions;
 mod problem;
+mod redrive_advice;
 mod settings;
 mod spelling;
 mod suspicious;
@@ -54,6 +55,7 @@ pub use nearest::choice as nearest;
 pub(crate) use overrides::Override;
 pub use partitions::Partitioned;
 pub use problem::{ConfigError, Place, Problem};
+pub use redrive_advice::Location;
 pub use settings::Settings;
 pub(crate) use written::insert;
 
@@ -89,6 +91,7 @@ pub fn load(path: &Path, environment: &Environment) -> Result<Loaded, ConfigErro
     let mut loaded = parse(&text, name, environment)?;
     loaded.effective.piped_text =
         (!Input::argument(path).is_regular_file()).then(|| Secret::new(text));
+    loaded.settings.location = Location::new(path, environment);
     loaded.effective.flags.clone_from(&environment.flags);
     Ok(loaded)
 }

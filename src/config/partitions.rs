@@ -68,6 +68,7 @@ impl Settings {
         let mut connection = self.connection.clone();
         connection.name = format!("{} partition {partition}", connection.name);
         Some(Self {
+            location: self.location.clone(),
             connection,
             context: self.context.clone(),
             consumer: self.consumer.of_partition(partition),

@@ -51,6 +51,8 @@ pub struct Settings {
     pub warnings: Vec<String>,
     /// With `consumer.partitions`, these settings stand for one pipeline for each partition.
     pub partitioned: Option<Partitioned>,
+    /// Where the configuration comes from, for the commands that jetsink advises.
+    pub location: super::Location,
 }
 
 impl Settings {

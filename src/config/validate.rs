@@ -154,6 +154,7 @@ pub(super) fn validate(
         defaulted,
         warnings: Vec::new(),
         partitioned,
+        location: super::Location::default(),
     }
 }
 

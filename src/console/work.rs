@@ -9,14 +9,16 @@ use std::time::Duration;
 use super::backend::Backend;
 use super::pages::text::{PreviewText, Row, advice};
 use super::params::{Filter, InputError, Params};
+use crate::config::Partitioned;
 use crate::operations::dead_letters::DlqError;
 use crate::operations::dead_letters::cause::cause_of_error;
 use crate::operations::dead_letters::discard;
 use crate::operations::dead_letters::durables::Durables;
 use crate::operations::dead_letters::frequent::Counts;
 use crate::operations::dead_letters::letter::Letter;
-use crate::operations::dead_letters::pipelines::Pipelines;
+use crate::operations::dead_letters::pipelines::{Pipeline, Pipelines};
 use crate::operations::dead_letters::previewed::Previewed;
+use crate::operations::dead_letters::reader::Letters;
 use crate::operations::dead_letters::redrive::{self, Planned, Prediction, PublishOptions, Route};
 use crate::operations::dead_letters::selection::Chosen;
 use crate::operations::dead_letters::session::Session;
@@ -45,20 +47,50 @@ pub(super) enum RedriveRoute {
 }
 
 impl RedriveRoute {
-    /// Publishing would give a message to the other consumers of its stream a second time.
+    /// The route that `jetsink status` advises, if it does so for all pipelines in the scope.
     pub(super) async fn recommended(
         backend: &Backend,
-        pipelines: Pipelines,
+        pipelines: &Pipelines,
+        scope: &Scope,
     ) -> Result<Self, DlqError> {
-        let session = Session {
-            pipelines,
-            ..backend.session(backend.recorder()).await?
-        };
-        Ok(if redrive::has_several_consumers(&session).await {
-            Self::Pipeline
+        let mut concerned = Vec::new();
+        if scope.sequences.is_empty() || pipelines.all().len() < 2 {
+            let (stream, durable) = (
+                scope.filter.value("from-stream"),
+                scope.filter.value("consumer"),
+            );
+            concerned.extend(pipelines.all().iter().filter(|pipeline| {
+                let consumer = &pipeline.settings().consumer;
+                (stream.is_empty() || consumer.stream == stream)
+                    && (durable.is_empty() || consumer.has_durable(durable))
+            }));
         } else {
-            Self::Publish
-        })
+            let mut session = backend.session(backend.recorder()).await?;
+            let chosen = Chosen::Previewed(Arc::new(Previewed::named(&scope.sequences)));
+            let mut letters = Letters::chosen(&chosen, &mut session).await?;
+            while let Some((letter, _)) = letters.next(&mut session).await? {
+                concerned.extend(
+                    pipelines
+                        .of_letter(&letter.summary)
+                        .map(|(_, pipeline)| pipeline),
+                );
+            }
+        }
+        let is_direct = |pipeline: &&Pipeline| {
+            let settings = pipeline.settings();
+            settings.redrives_through_pipeline()
+                && settings
+                    .partitioned
+                    .as_ref()
+                    .is_none_or(Partitioned::has_one_sink)
+        };
+        Ok(
+            if !concerned.is_empty() && concerned.iter().all(is_direct) {
+                Self::Pipeline
+            } else {
+                Self::Publish
+            },
+        )
     }
 }
 

@@ -81,6 +81,7 @@ impl Task {
             backfill,
         } = *self;
         health.note_watcher(settings.consumer.watches());
+        health.note_redrive_advice(settings.redrive_advice());
         let partitions = settings.consumer.partitions.count;
         // Warns if stream, durable and sink contradict each other.
         let comparison = Arc::new(Comparison::new(

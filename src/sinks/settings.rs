@@ -107,6 +107,12 @@ pub trait SinkSettings: Send + Sync {
         None
     }
 
+    /// Whether a command can write to the destination without disturbing a running daemon. jetsink
+    /// then advises `dlq redrive --through-pipeline`.
+    fn allows_writes_beside_daemon(&self) -> bool {
+        !self.writes_to_stdout() && self.exclusive_use("").is_none()
+    }
+
     /// The keys whose columns or templates take a value from the payload, other than the whole
     /// payload for storing it. jetsink refuses them where payloads are encrypted.
     fn keys_reading_body(&self) -> Vec<String> {

@@ -213,7 +213,8 @@ fn check(
         let remedy = "rename the file: use only a-z, A-Z, 0-9, '-', '_' and '.'";
         return Err(wrong_file(&path, "cannot name a pipeline", remedy));
     }
-    let loaded = super::check(layers?, &path, environment)?;
+    let mut loaded = super::check(layers?, &path, environment)?;
+    loaded.settings.location = super::Location::in_directory(&path, environment);
     let file = PipelineFile { path, loaded };
     if file.loaded.settings.partitioned.is_some() {
         let invalid = InvalidValue::new(

@@ -15,7 +15,7 @@ use crate::console::Console;
 use crate::console::job::{Job, State as JobState};
 use crate::console::params::Params;
 use crate::console::transcript::Line;
-use crate::console::work::{Action, Figures, MAX_LETTERS, Preview, RedriveRoute, Work};
+use crate::console::work::{Action, Figures, MAX_LETTERS, Preview, RedriveRoute, Scope, Work};
 use crate::operations::dead_letters::DlqError;
 
 const MAX_CAUSES: usize = 5;
@@ -75,7 +75,7 @@ pub(super) async fn start(
     let params = Params::of_form(&form);
     let backend = &console.backend;
     let default_route = if params.get("action") == Some("redrive") && params.get("way").is_none() {
-        RedriveRoute::recommended(backend, backend.pipelines()?).await?
+        RedriveRoute::recommended(backend, &backend.pipelines()?, &Scope::of(&params)?).await?
     } else {
         RedriveRoute::Publish
     };

@@ -27,7 +27,7 @@ struct Prepare<'a> {
     max_letters: u64,
     /// What the route through the pipeline writes into; `None` without a configuration.
     sink: Option<String>,
-    /// That route is the default, since a stream has several consumers.
+    /// That route is the default.
     prefers_pipeline: bool,
     /// Whether the pipeline's new dead letters can be watched.
     can_wait: bool,
@@ -61,7 +61,7 @@ pub(super) async fn show(State(console): State<Arc<Console>>, RawQuery(query): R
         .any(|pipeline| pipeline.settings().dead_letter.is_some())
         && !pipelines.all().iter().any(watches);
     let prefers_pipeline = sink.is_some()
-        && RedriveRoute::recommended(backend, pipelines).await? == RedriveRoute::Pipeline;
+        && RedriveRoute::recommended(backend, &pipelines, &scope).await? == RedriveRoute::Pipeline;
     let chosen = match (
         scope.sequences.as_slice(),
         scope.filter.conditions.as_slice(),

@@ -20,8 +20,7 @@ use crate::runner::dead_letters::{Event, Parking};
 use crate::runner::writer::Writer;
 
 const PAST_LIMIT_TEXT: &str = "the sink refuses nearly every message, and delivery.give_up_after has passed: \
-    refused messages become dead letters at once. Repair the sink or the producer, then run jetsink \
-    dlq redrive. jetsink is ready again when the sink stores a message";
+    refused messages become dead letters at once, until the sink or the producer is repaired";
 
 /// Records with their faults.
 pub(in crate::runner) type Failed = Vec<(Admitted, Fault)>;
@@ -121,7 +120,10 @@ impl Refusals {
             }
         }
         if self.past_limit().is_some() && self.past_limit_log.is_due() {
-            error!(sink = self.writer.sink_name(), "{PAST_LIMIT_TEXT}");
+            error!(
+                sink = self.writer.sink_name(),
+                "{PAST_LIMIT_TEXT}; jetsink status shows how to redrive them"
+            );
         }
         others
     }

@@ -381,6 +381,11 @@ impl SinkSettings for KafkaSettings {
         has_shared_keys.then(|| Box::new(Compaction::new(self)) as _)
     }
 
+    /// A second producer with the same transactional id would fence the daemon.
+    fn allows_writes_beside_daemon(&self) -> bool {
+        !self.transactional
+    }
+
     fn keys_reading_body(&self) -> Vec<String> {
         let templates = [("topic", Some(&self.topic)), ("key", self.key.as_ref())];
         let reading = templates

@@ -63,6 +63,8 @@ struct Shared {
     has_ended: AtomicBool,
     /// The pipeline only watches its durable.
     is_watcher: AtomicBool,
+    /// How to redrive the dead letters of the pipeline, as the end of a sentence.
+    redrive_advice: Mutex<Option<String>>,
     /// Why the pipeline has to end.
     fatal: Mutex<Option<String>>,
     /// Set if this is the health of a partition.
@@ -92,6 +94,7 @@ impl Health {
                 last_progress_ms: AtomicU64::new(0),
                 has_ended: AtomicBool::new(false),
                 is_watcher: AtomicBool::new(false),
+                redrive_advice: Mutex::default(),
                 fatal: Mutex::default(),
                 assignment: Mutex::default(),
                 missing_columns: Mutex::default(),
@@ -209,6 +212,19 @@ impl Health {
 
     pub(crate) fn note_watcher(&self, is_watcher: bool) {
         self.shared.is_watcher.store(is_watcher, Ordering::Relaxed);
+    }
+
+    pub(crate) fn note_redrive_advice(&self, advice: String) {
+        *self.shared.redrive_advice.lock() = Some(advice);
+    }
+
+    /// The text about dead letters, followed by the command that redrives them.
+    pub(crate) fn with_redrive_advice(&self, text: &str) -> String {
+        let advice = self.shared.redrive_advice.lock();
+        advice.as_ref().map_or_else(
+            || text.to_owned(),
+            |advice| format!("{text}; after the repair, {advice}"),
+        )
     }
 
     pub(crate) fn is_watcher(&self) -> bool {

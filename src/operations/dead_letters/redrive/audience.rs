@@ -1,7 +1,7 @@
 //! Tells the operator which other consumers get the messages of a redrive, and which of them would
 //! store a message a second time.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use roaring::RoaringTreemap;
 
@@ -244,38 +244,6 @@ impl Audience {
         });
         Some(receivers.collect())
     }
-}
-
-/// Whether a stream that a configured pipeline reads has another consumer, or may have one. False
-/// with a watcher, whose messages can only be published.
-pub(crate) async fn has_several_consumers(session: &Session) -> bool {
-    let reader = FactsReader::new(&session.connection, session.request_timeout);
-    let mut streams = BTreeSet::new();
-    let consumers = session
-        .pipelines
-        .all()
-        .iter()
-        .map(|pipeline| &pipeline.settings().consumer);
-    let consumers: Vec<_> = consumers.collect();
-    if consumers.iter().any(|consumer| consumer.watches()) {
-        return false;
-    }
-    for consumer in consumers {
-        if !streams.insert(&consumer.stream) {
-            return true;
-        }
-        let has_other = match reader.consumers(&consumer.stream).await {
-            FetchResult::Found(consumers) => consumers
-                .iter()
-                .any(|other| !consumer.has_durable(&other.name)),
-            FetchResult::Unseen(_) => true,
-            FetchResult::Missing | FetchResult::NotAsked => false,
-        };
-        if has_other {
-            return true;
-        }
-    }
-    false
 }
 
 fn repeat_warning(durable: &str, pipeline: Option<&Pipeline>, count: u64, is_sent: bool) -> String {

@@ -28,7 +28,6 @@ use std::time::Duration;
 use roaring::RoaringTreemap;
 use tokio::time::Instant;
 
-pub(crate) use self::audience::has_several_consumers;
 pub(crate) use self::forecast::{Prediction, forecast};
 pub(crate) use self::message::{DEFAULT_MAX_REDRIVES, PublishOptions};
 use self::overwrites::Overwrites;

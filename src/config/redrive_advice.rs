@@ -1,0 +1,132 @@
+//! The command that redrives the dead letters of one pipeline, and of no other.
+
+use std::path::{Path, PathBuf};
+
+use super::{Environment, Settings};
+use crate::base::input::{Input, expand_home};
+use crate::base::text::shell_word;
+
+/// Where another command finds the same configuration. It is no setting, so all values are equal.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Location {
+    source: Source,
+    has_variables: bool,
+}
+
+#[derive(Clone, Debug, Default)]
+enum Source {
+    /// Flags or a pipe.
+    #[default]
+    Unsaved,
+    Variables,
+    File(PathBuf),
+    FileOfDirectory(PathBuf),
+}
+
+impl PartialEq for Location {
+    fn eq(&self, _other: &Self) -> bool {
+        true
+    }
+}
+
+impl Location {
+    pub(super) fn new(path: &Path, environment: &Environment) -> Self {
+        let source = match std::path::absolute(expand_home(path)) {
+            _ if !environment.flags.is_empty() => Source::Unsaved,
+            _ if environment.without_file.is_some() => Source::Variables,
+            Ok(file) if Input::argument(path).is_regular_file() => Source::File(file),
+            _ => Source::Unsaved,
+        };
+        Self {
+            source,
+            has_variables: environment.has_variables(),
+        }
+    }
+
+    pub(super) fn in_directory(path: &Path, environment: &Environment) -> Self {
+        let mut location = Self::new(path, environment);
+        if let Source::File(file) = location.source {
+            location.source = Source::FileOfDirectory(file);
+        }
+        location
+    }
+}
+
+impl Settings {
+    /// Whether a redrive should write into the sink, where no other consumer gets its messages.
+    pub(crate) fn redrives_through_pipeline(&self) -> bool {
+        !self.consumer.watches() && self.sink.chosen().allows_writes_beside_daemon()
+    }
+
+    /// The end of a sentence, such as `run: jetsink dlq redrive …`.
+    pub(crate) fn redrive_advice(&self) -> String {
+        let is_direct = self.redrives_through_pipeline();
+        let (condition, config) = match &self.location.source {
+            Source::Unsaved => (
+                "save the settings as FILE (jetsink init), and ",
+                Some(Path::new("FILE")),
+            ),
+            Source::Variables => ("", None),
+            // The other pipelines of the directory get a published copy too, and need their checks.
+            Source::FileOfDirectory(file) if !is_direct => ("", file.parent()),
+            Source::File(file) | Source::FileOfDirectory(file) => ("", Some(file.as_path())),
+        };
+        let variables = if self.location.has_variables {
+            " with the daemon's JETSINK_ variables"
+        } else {
+            ""
+        };
+        let mut advice = format!("{condition}run{variables}: jetsink dlq redrive");
+        advice.extend(config.map(|path| format!(" -c {}", shell_word(&path.to_string_lossy()))));
+        let consumer = &self.consumer;
+        advice.push_str(&format!(
+            " --from-stream {} --durable {}",
+            shell_word(&consumer.stream),
+            shell_word(&consumer.durable)
+        ));
+        advice.extend(
+            consumer
+                .partition
+                .map(|partition| format!(" --partition {partition}")),
+        );
+        advice.extend(is_direct.then_some(" --through-pipeline"));
+        advice
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_sink_that_a_daemon_holds_is_redriven_by_publishing_with_its_whole_directory() {
+        for (sink, config, route) in [
+            ("{ type = 'stdout' }", "'/my pipelines'", ""),
+            (
+                "{ type = 'file', file.directory = '/out' }",
+                "'/my pipelines'",
+                "",
+            ),
+            (
+                "{ type = 'exec', exec.command = ['cat'] }",
+                "'/my pipelines/a.toml'",
+                " --through-pipeline",
+            ),
+        ] {
+            let text = format!(
+                "nats.servers = ['127.0.0.1:1']\nconsumer = {{ stream = 'S', durable = 'd' }}\nsink = {sink}"
+            );
+            let mut settings =
+                crate::config::parse(&text, Path::new("a.toml"), &Environment::with([]))
+                    .unwrap()
+                    .settings;
+            assert!(settings.redrive_advice().contains("-c FILE"));
+            settings.location.source = Source::FileOfDirectory("/my pipelines/a.toml".into());
+            assert_eq!(
+                settings.redrive_advice(),
+                format!("run: jetsink dlq redrive -c {config} --from-stream S --durable d{route}")
+            );
+        }
+    }
+}
