@@ -26,8 +26,8 @@ pub(in crate::cli) struct Arguments {
     /// Delete dead letters that are older than this, such as 90d; by default they never expire
     #[arg(long, value_name = "AGE", value_parser = parse_duration)]
     max_age: Option<Duration>,
-    /// The maximum size of the stream, such as 10 GiB; by default there is no limit, unless the
-    /// account requires one. A full stream refuses new dead letters, and the rejected messages then
+    /// The maximum size of the stream, such as 10 GiB; by default a tenth of the unreserved storage, up to
+    /// 1 GiB; 0 for no limit. A full stream refuses new dead letters, and the rejected messages then
     /// stay on their source stream
     #[arg(long, value_name = "SIZE", value_parser = parse_size)]
     max_bytes: Option<u64>,

@@ -13,6 +13,8 @@ use super::{StreamConfig, limit};
 pub struct AccountInfo {
     pub memory: u64,
     pub storage: u64,
+    /// The sum of the `max_bytes` of its streams on disk.
+    pub reserved_storage: u64,
     pub streams: u64,
     pub consumers: u64,
     pub limits: AccountLimits,

@@ -6,6 +6,7 @@ use super::facts::{Facts, FetchResult, NEARLY_FULL_PERCENT, percent};
 use super::only_copy;
 use super::plan::{Plan, overlaps, time};
 use crate::base::subject::SubjectPattern;
+use crate::base::text::shell_word;
 use crate::diagnostics::{Code, Finding};
 use crate::jetstream::api::{ConsumerConfig, StreamConfig, StreamInfo, limit};
 
@@ -355,6 +356,15 @@ pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
     }
 }
 
+/// The command that changes a limit of a stream, such as `max_bytes`.
+pub(crate) fn resize_command(stream: &str, limit: &str, value: u64) -> String {
+    format!(
+        "nats stream edit {} --{} {value}",
+        shell_word(stream),
+        limit.replace('_', "-")
+    )
+}
+
 fn check_usage(stream: &StreamInfo, findings: &mut Vec<Finding>) {
     let StreamConfig { name, discard, .. } = &stream.config;
     for (what, limit, stored) in stream.fills() {
@@ -364,7 +374,10 @@ fn check_usage(stream: &StreamInfo, findings: &mut Vec<Finding>) {
             let seen = format!(
                 "dead-letter stream {name} is {filled} % full: {stored} of {what} {limit}, discard {discard}"
             );
-            let remedy = "redrive or discard dead letters (jetsink dlq), or raise the limit";
+            let remedy = format!(
+                "redrive or discard dead letters (jetsink dlq), or raise the limit: {}",
+                resize_command(name, what, limit.saturating_mul(2))
+            );
             findings.push(Finding::warning(Code::DeadLetterNearlyFull, seen, remedy));
         }
     }

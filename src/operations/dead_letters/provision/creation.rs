@@ -11,12 +11,12 @@ use crate::jetstream::api::{AccountInfo, StreamConfig};
 use crate::nats::{ApiError, Connection, NatsError, create_stream};
 use crate::operations::dead_letters::DlqError;
 
-/// The size of a stream that should have no limit, where the account requires one.
-const REQUIRED_SIZE_BYTES: u64 = 1 << 30;
+/// The largest default size of a dead-letter stream.
+pub(super) const DEFAULT_BYTES: u64 = 1 << 30;
 /// A default size does not shrink below this.
-const MIN_DEFAULT_BYTES: u64 = 1 << 20;
+pub(super) const MIN_DEFAULT_BYTES: u64 = 1 << 20;
 /// A default size takes at most this fraction of the account's storage, since the server reserves all of it.
-const STORAGE_DIVISOR: u64 = 10;
+pub(super) const STORAGE_DIVISOR: u64 = 10;
 
 // Errors of the server.
 const NO_SUITABLE_PEERS: u64 = 10005;
@@ -74,11 +74,11 @@ fn largest_default(account: &AccountInfo, replicas: u32) -> u64 {
 /// Changes the default that the server has refused. Returns false if there is none, or if it cannot give way any further.
 fn relax_default(plan: &mut StreamPlan, error: u64, largest: u64) -> bool {
     match (error, plan.max_bytes) {
-        (MAX_BYTES_REQUIRED, None) => plan.max_bytes = Some(REQUIRED_SIZE_BYTES.min(largest)),
+        (MAX_BYTES_REQUIRED, None) => plan.max_bytes = Some(DEFAULT_BYTES.min(largest)),
         (MAX_BYTES_TOO_LARGE | INSUFFICIENT_STORAGE | NO_SUITABLE_PEERS, Some(bytes))
-            if !plan.has_chosen_size && bytes / 2 >= MIN_DEFAULT_BYTES =>
+            if !plan.has_chosen_size && bytes > plan.min_default_bytes =>
         {
-            plan.max_bytes = Some(bytes / 2);
+            plan.max_bytes = Some((bytes / 2).max(plan.min_default_bytes));
         }
         (INVALID_CONFIGURATION, _)
             if !plan.has_chosen_window && !plan.duplicate_window.is_zero() =>

@@ -3,6 +3,7 @@
 
 mod creation;
 mod request;
+mod size;
 mod streams;
 
 use serde_json::Value;
@@ -180,7 +181,10 @@ impl Provision<'_> {
     ) -> Result<(), DlqError> {
         let name = &plan.name;
         let Some(mut config) = stream_configuration(self.connection, name).await? else {
-            let created = create(self.connection, plan, &self.account).await?;
+            let created = match plan.max_bytes {
+                Some(_) => create(self.connection, plan, &self.account).await?,
+                None => Box::pin(self.create_with_default_size(plan)).await?,
+            };
             self.events.push(Event::Ready(format!(
                 "created stream {name} for {}",
                 plan.subjects.join(", ")
@@ -189,9 +193,10 @@ impl Provision<'_> {
                 .max_bytes
                 .filter(|_| created.max_bytes != plan.max_bytes)
             {
-                self.events.push(Event::Warning(format!(
-                    "stream {name} has max_bytes {bytes}, to fit the limits of server and account"
-                )));
+                self.events.push(Event::Warning(match plan.max_bytes {
+ Some(_) => format!("stream {name} has max_bytes {bytes}, to fit the limits of server and account"),
+ None => format!("stream {name} has max_bytes {bytes}; --max-bytes sets another size, here or in nats stream edit"),
+}));
             }
             if created.duplicate_window != plan.duplicate_window
                 && let Some(config) = stream_configuration(self.connection, name).await?

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::creation::{DEFAULT_BYTES, MIN_DEFAULT_BYTES};
 use super::streams::{DEAD_LETTERS_NEED, SHARED_DESCRIPTION, SHARED_NAME, StreamPlan, command};
 use crate::base::subject::SubjectPattern;
 use crate::config::Settings;
@@ -128,7 +129,8 @@ impl Request {
     /// The `nats` commands that create the same streams, one on each line.
     pub(crate) fn commands(&self, settings: Option<&Settings>) -> Result<String, DlqError> {
         let replicas = self.replicas.unwrap_or(1);
-        let plan = self.dead_letters(settings, None, replicas)?;
+        let mut plan = self.dead_letters(settings, None, replicas)?;
+        plan.max_bytes.get_or_insert(DEFAULT_BYTES);
         let mut commands = command("stream", &plan.name, &plan.config());
         if let Some(advisories) = self.advisories(settings, replicas) {
             let plan = &advisories.plan;
@@ -242,6 +244,7 @@ impl Request {
             max_age,
             max_bytes: self.max_bytes,
             has_chosen_size: self.max_bytes.is_some(),
+            min_default_bytes: MIN_DEFAULT_BYTES,
             duplicate_window: window,
             has_chosen_window: self.duplicate_window.is_some(),
             allow_direct: true,

@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 
+use super::creation::MIN_DEFAULT_BYTES;
 use crate::base::subject::SubjectPattern;
 use crate::base::text::quoted;
 use crate::jetstream::api::StreamConfig;
@@ -46,6 +47,8 @@ pub(super) struct StreamPlan {
     pub(super) max_bytes: Option<u64>,
     /// A flag has set `max_bytes`. Otherwise it is a default, which gives way to the limits of the server.
     pub(super) has_chosen_size: bool,
+    /// A default size does not give way below this.
+    pub(super) min_default_bytes: u64,
     /// Zero: the server's default.
     pub(super) duplicate_window: Duration,
     /// A flag has set `duplicate_window`.
@@ -77,6 +80,7 @@ impl StreamPlan {
             max_age: Duration::from_secs(30 * 24 * 3600),
             max_bytes: Some(256 << 20),
             has_chosen_size: false,
+            min_default_bytes: MIN_DEFAULT_BYTES,
             // Advisories have no message id.
             duplicate_window: Duration::ZERO,
             has_chosen_window: false,
@@ -135,6 +139,7 @@ impl StreamPlan {
                 // The server may allow no longer one.
                 "duplicate_window" if !self.has_chosen_window => true,
                 "duplicate_window" | "num_replicas" => has.as_i64() >= needs.as_i64(),
+                "max_age" if self.max_age.is_zero() => true,
                 _ => has == needs,
             };
             if !is_enough {
@@ -238,6 +243,7 @@ mod tests {
 
     fn dead_letters() -> StreamPlan {
         StreamPlan {
+            min_default_bytes: MIN_DEFAULT_BYTES,
             name: "ORDERS_DLQ".into(),
             description: "Dead letters",
             subjects: vec!["orders.dlq".into()],
