@@ -27,6 +27,7 @@ use crate::runner::dead_letters::Parking;
 use crate::runner::queues::{FirstTry, KeyOrder, ReadyBatch};
 use crate::runner::retry::{
     Assessment, Failed, FailureAttribution, ParentWaits, Refusals, RoundRefusals, Write,
+    trial_width,
 };
 use crate::runner::settings::TemporaryFailureAction;
 use crate::runner::settlement::{Redelivery, Settler};
@@ -323,7 +324,7 @@ impl<'a> Round<'a> {
         }
     }
 
-    /// Reduces a trial to two records: the first and the last that follow no older record of their
+    /// Reduces a trial to the first and the last few records that follow no older record of their
     /// key. Returns the others to the loop.
     fn choose_for_trial(&mut self, admission: &mut Admission) {
         let is_trial = self.outcome.purpose == Purpose::Trial;
@@ -338,8 +339,10 @@ impl<'a> Round<'a> {
             .iter()
             .filter(|record| !key_order.is_follower(record))
             .map(Admitted::identity);
-        let chosen = [oldest.next(), oldest.next_back()];
-        let others = records.extract_if(.., |record| !chosen.contains(&Some(record.identity())));
+        let first = oldest.next();
+        let width = trial_width(admission.histories.values());
+        let chosen: Vec<_> = oldest.rev().take(width).chain(first).collect();
+        let others = records.extract_if(.., |record| !chosen.contains(&record.identity()));
         self.histories.clone_from(&admission.histories);
         self.return_untried(others);
         // A trial with unchecked messages runs alone, so they need no interruption.

@@ -33,7 +33,7 @@ pub(super) use self::give_up::{WaitingRecords, WitnessDemand, first_deadline, la
 pub(super) use self::hold::{Change, Hold, HoldReason};
 pub(super) use self::parent_waits::{ParentWaits, describe_parent_wait};
 pub(super) use self::refusals::{Failed, Refusals, RoundRefusals};
-pub(super) use self::scheduler::{RetryScheduler, RoundResult};
+pub(super) use self::scheduler::{RetryScheduler, RoundResult, trial_width};
 pub(super) use self::verdicts::Exhaustion;
 pub(super) use self::wait_report::{PauseEnd, WaitReport};
 pub(super) use self::write_stats::LimitReached;

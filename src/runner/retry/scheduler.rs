@@ -25,6 +25,8 @@ use crate::runner::work::{PendingRetry, Work};
 
 /// The most writes in one round of records that are written in small batches.
 pub(super) const MAX_WRITES_PER_ROUND: usize = 32;
+/// The factor by which the untried messages of a trial grow with each refusal.
+const TRIAL_GROWTH: usize = 4;
 /// The factor by which each failed trial widens the read-ahead.
 const LOOKAHEAD_GROWTH: usize = 8;
 /// The smaller factor that applies if other daemons could store the messages.
@@ -346,6 +348,7 @@ impl RetryScheduler {
                 .then(|| queues.lanes.take_one(end))
                 .flatten()
         };
+        let width = trial_width(queues.retries.iter().map(|retry| &retry.history));
         let oldest = self
             .take_waiting(queues, now, |retry| retry.record.identity())
             .or_else(|| take_new(queues, End::Oldest));
@@ -362,6 +365,7 @@ impl RetryScheduler {
         } else {
             // The newest message has the least in common with the oldest one.
             work.extend(take_new(queues, End::Newest).or_else(|| take_other(queues)));
+            work.extend((1..width).map_while(|_| take_new(queues, End::Newest)));
         }
         if work.is_empty() {
             return None;
@@ -386,6 +390,18 @@ impl RetryScheduler {
         let (index, _) = candidates.min_by_key(|(_, retry)| key(retry))?;
         Some(queues.retries.remove(index).into())
     }
+}
+
+/// How many untried messages a trial takes beside these waiting ones. A refusal comes quickly, and
+/// often from a sink that works, so each refused trial searches further for a good message.
+pub(in crate::runner) fn trial_width<'a>(waiting: impl Iterator<Item = &'a RetryHistory>) -> usize {
+    let refusals = waiting
+        .filter(|history| history.was_refused)
+        .map(|history| history.failures)
+        .max();
+    TRIAL_GROWTH
+        .saturating_pow(refusals.unwrap_or(0).saturating_sub(1))
+        .min(MAX_WRITES_PER_ROUND)
 }
 
 /// Returns each record to its position in the order, if it `is_ready` and nothing suggests that it
