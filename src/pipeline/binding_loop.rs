@@ -85,6 +85,11 @@ impl BindingLoop<'_> {
             if result.is_ok() && self.runner.has_reached_end() {
                 backfill.note_settled(given_back);
             }
+            if self.runner.has_given_up() {
+                backfill.note_given_up(&self.health.with_redrive_advice(
+                    "the sink refuses every message, and the backfill has given up on it",
+                ));
+            }
         }
         self.binder.disconnect().await;
         result

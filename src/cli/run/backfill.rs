@@ -54,7 +54,8 @@ impl EndFlags {
     }
 }
 
-/// Runs the daemon as a backfill. The exit code is 0 only if the backfill is complete.
+/// Runs the daemon as a backfill. The exit code is 0 only if the backfill is complete, and has not
+/// given up on its sink.
 pub(super) fn run(file: Option<PathBuf>, loaded: Loaded, until: Until) -> ExitCode {
     let began = Instant::now();
     let backfill = Backfill::new(until);
@@ -86,7 +87,7 @@ pub(super) fn run(file: Option<PathBuf>, loaded: Loaded, until: Until) -> ExitCo
     for warning in backfill.warnings() {
         output::to_stderr(&format!("Warning: {warning}\n"));
     }
-    if code == ExitCode::SUCCESS && report.outcome != Outcome::Complete {
+    if code == ExitCode::SUCCESS && (report.outcome != Outcome::Complete || report.has_given_up) {
         return ExitCode::FAILURE;
     }
     code

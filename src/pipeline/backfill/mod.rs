@@ -62,6 +62,8 @@ pub(crate) struct Report {
     pub(crate) dead_letters: u64,
     /// Messages after the range that arrived, and were given back.
     pub(crate) given_back: usize,
+    /// The sink has refused messages beyond `delivery.give_up_after`, and stored none since.
+    pub(crate) has_given_up: bool,
 }
 
 impl Report {
@@ -83,6 +85,7 @@ struct Shared {
     progress: Option<(Range, Arc<Metrics>)>,
     outcome: Outcome,
     given_back: usize,
+    has_given_up: bool,
     warnings: Vec<String>,
 }
 
@@ -106,6 +109,7 @@ impl Backfill {
             skipped: metrics.messages_skipped.value() + metrics.markers_acknowledged.value(),
             dead_letters: metrics.dead_letters_published.value(),
             given_back: shared.given_back,
+            has_given_up: shared.has_given_up,
         })
     }
 
@@ -165,6 +169,13 @@ impl Backfill {
         let mut shared = self.shared.lock();
         shared.outcome = Outcome::SinkNotClosed;
         shared.given_back = given_back;
+    }
+
+    /// See [`Report::has_given_up`].
+    pub(super) fn note_given_up(&self, warning: &str) {
+        let mut shared = self.shared.lock();
+        shared.has_given_up = true;
+        shared.warnings.push(warning.to_owned());
     }
 
     /// Whether only closing the sink remains.

@@ -30,6 +30,7 @@ impl Runner {
         self.intake
             .bind(source, &durable, permits, crash_limit, &mut self.output);
         self.output.bind(batch_size, durable.ack_wait, now);
+        self.output.handover().is_pinned = durable.is_pinned;
         let keeps_order = self.intake.catch_up().keeps_order();
         let waiting_blocks_others = (keeps_order && !self.context.settings.keeps_destination_order)
             || durable.settles_together;

@@ -132,6 +132,11 @@ impl Runner {
         self.backfill.as_deref().is_some_and(Backfill::is_complete)
     }
 
+    /// Whether jetsink has given up on a sink that refuses everything, and has stored nothing since.
+    pub(crate) fn has_given_up(&self) -> bool {
+        self.output.has_given_up()
+    }
+
     /// Gives back the later messages, those beyond the backfill's range, and returns their number.
     /// Call this after the stop, when no open pull can get them again.
     pub(crate) async fn give_back_beyond_range(&mut self) -> usize {
@@ -269,7 +274,8 @@ impl Runner {
         let wake = self.next_wake();
         let lingers_until = self.output.lingers_until(self.round_limits());
         // A pinned durable delivers to one daemon only, which should be a daemon that can write.
-        self.intake.stay_pinned(self.output.status().can_write());
+        self.intake
+            .stay_pinned(self.output.status().can_write() || self.output.waits_after_refusals());
         tokio::select! {
             biased;
             event = self.output.next_event() => {

@@ -13,6 +13,8 @@ pub(in crate::runner) struct Handover {
     due: Option<Instant>,
     /// The ack wait of the current or the last durable.
     ack_wait: Duration,
+    /// Whether that durable delivers to one daemon at a time.
+    pub(in crate::runner) is_pinned: bool,
 }
 
 impl Handover {

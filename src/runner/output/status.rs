@@ -68,7 +68,22 @@ impl Output {
 
     /// Whether messages wait here that another daemon can perhaps store.
     pub(in crate::runner) fn nothing_succeeds(&self) -> bool {
+        // The next holder of the pin would only begin the wait again.
         self.scheduler.nothing_succeeds()
+            && !(self.handover.is_pinned && self.waits_after_refusals())
+    }
+
+    /// Whether messages wait for the repair of a sink that responds, and refuses them.
+    pub(in crate::runner) fn waits_after_refusals(&self) -> bool {
+        let refusals = &self.rounds.refusals;
+        self.hold.reason() != Some(HoldReason::Outage)
+            && refusals.is_open()
+            && !refusals.has_given_up()
+    }
+
+    /// Whether the wait after refusals has ended, and the sink has stored nothing since.
+    pub(in crate::runner) fn has_given_up(&self) -> bool {
+        self.rounds.refusals.has_given_up()
     }
 
     /// How many more messages the output wants. It wants none while it tests the sink, or is about

@@ -25,6 +25,8 @@ pub(super) struct MassRefusal {
     /// The highest stream sequence that has had to wait.
     newest_waiting: u64,
     incident: Option<Incident>,
+    /// The last refusal of any message, including a redriven one.
+    last_refusal: Option<Instant>,
 }
 
 /// Mass refusals that follow each other within the limit. They share one deadline.
@@ -75,6 +77,7 @@ impl MassRefusal {
     /// Notes a refusal. Returns whether its message waits.
     pub(super) fn note_refused(&mut self, sequence: u64, is_redriven: bool, now: Instant) -> bool {
         self.end_incident_if_over(now);
+        self.last_refusal = Some(now);
         if !is_redriven {
             self.count(sequence, now);
         }
@@ -126,6 +129,13 @@ impl MassRefusal {
     /// When the wait of the current incident ends. `None`: there is no incident, or no limit.
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.incident?.began.checked_add(self.limit?)
+    }
+
+    /// Whether no message was refused for the length of the limit. This concerns only readiness.
+    pub(super) fn is_quiet(&self, now: Instant) -> bool {
+        self.last_refusal
+            .zip(self.limit)
+            .is_some_and(|(last, limit)| now.duration_since(last) >= limit)
     }
 
     pub(super) fn is_past_limit(&self, now: Instant) -> bool {
@@ -207,6 +217,15 @@ mod tests {
             assert_eq!(refuse(&mut state, 17..=100, now + 100 * LIMIT), waiting);
             assert!(state.is_open());
         }
+    }
+
+    #[test]
+    fn a_quiet_time_ends_with_the_next_refusal_and_grants_no_new_wait() {
+        let (mut state, began) = (with_limit(), Instant::now());
+        refuse(&mut state, 1..=30, began);
+        let now = began + LIMIT;
+        assert!(!state.is_quiet(began + LIMIT / 2) && state.is_quiet(now));
+        assert!(!state.note_refused(31, true, now) && !state.is_quiet(now));
     }
 
     #[test]

@@ -79,10 +79,16 @@ impl Refusals {
         self.state.lock().is_open()
     }
 
-    /// The text for readiness after the limit, until the sink stores a message.
-    pub(in crate::runner) fn past_limit(&self) -> Option<&'static str> {
+    /// Whether the limit has passed, and the sink has stored nothing since the mass refusal.
+    pub(in crate::runner) fn has_given_up(&self) -> bool {
         let state = self.state.lock();
-        (state.is_open() && state.is_past_limit(Instant::now())).then_some(PAST_LIMIT_TEXT)
+        state.is_open() && state.is_past_limit(Instant::now())
+    }
+
+    /// The text for readiness after the limit, until the sink stores a message or the refusals end.
+    pub(in crate::runner) fn past_limit(&self) -> Option<&'static str> {
+        (self.has_given_up() && !self.state.lock().is_quiet(Instant::now()))
+            .then_some(PAST_LIMIT_TEXT)
     }
 
     /// Rejects the refused records of one write that need not wait. Returns all other failures, in
