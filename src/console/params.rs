@@ -44,7 +44,7 @@ pub(super) enum InputError {
     Other(&'static str),
 }
 
-/// The fields of a query or a form that are not empty.
+/// The fields of a query or a form. Values are trimmed, and empty ones count as absent.
 pub(super) struct Params(Vec<(String, String)>);
 
 impl Params {
@@ -53,19 +53,26 @@ impl Params {
     }
 
     pub(super) fn of_form(body: &[u8]) -> Self {
-        let fields = form_urlencoded::parse(body)
-            .map(|(name, value)| (name.into_owned(), value.trim_ascii().to_owned()))
-            .filter(|(_, value)| !value.is_empty());
-        Self(fields.collect())
+        Self(form_urlencoded::parse(body).into_owned().collect())
     }
 
     fn all(&self, name: &'static str) -> impl Iterator<Item = &str> {
         let named = self.0.iter().filter(move |(other, _)| other == name);
-        named.map(|(_, value)| value.as_str())
+        named
+            .map(|(_, value)| value.trim_ascii())
+            .filter(|value| !value.is_empty())
     }
 
     pub(super) fn get(&self, name: &'static str) -> Option<&str> {
         self.all(name).next()
+    }
+
+    /// A value with its white space, even if it is empty.
+    pub(super) fn verbatim(&self, name: &str) -> Option<&str> {
+        self.0
+            .iter()
+            .find(|(other, _)| other == name)
+            .map(|(_, value)| value.as_str())
     }
 
     /// Every value of a field that takes whole numbers.

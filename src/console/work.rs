@@ -19,7 +19,9 @@ use crate::operations::dead_letters::letter::Letter;
 use crate::operations::dead_letters::pipelines::{Pipeline, Pipelines};
 use crate::operations::dead_letters::previewed::Previewed;
 use crate::operations::dead_letters::reader::Letters;
-use crate::operations::dead_letters::redrive::{self, Planned, Prediction, PublishOptions, Route};
+use crate::operations::dead_letters::redrive::{
+    self, Edit, Planned, Prediction, PublishOptions, Route,
+};
 use crate::operations::dead_letters::selection::Chosen;
 use crate::operations::dead_letters::session::Session;
 
@@ -35,8 +37,14 @@ const VERDICT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What to do with the dead letters.
 pub(super) enum Action {
-    Redrive { route: Route, rate: Option<u32> },
-    Discard { because: String },
+    Redrive {
+        route: Route,
+        rate: Option<u32>,
+        edit: Option<Edit>,
+    },
+    Discard {
+        because: String,
+    },
 }
 
 /// The choice of the form between the routes of a redrive.
@@ -223,6 +231,10 @@ impl Work {
             Some("redrive") => Action::Redrive {
                 route: route(params, default_route)?,
                 rate: rate(params)?,
+                // Browsers send each line break of a text area as CRLF.
+                edit: params.verbatim("payload").map(|text| Edit {
+                    payload: text.replace("\r\n", "\n").into(),
+                }),
             },
             Some("discard") => {
                 let because = params.get("because");
@@ -264,11 +276,12 @@ impl Work {
         let mut preview = Preview::new(session.pipelines.clone());
         let chosen = self.chosen.clone();
         let tally = match &self.action {
-            Action::Redrive { route, rate } => {
+            Action::Redrive { route, rate, edit } => {
                 let request = redrive::Request {
                     chosen,
                     limit: self.limit,
                     route: route.clone(),
+                    edit: edit.clone(),
                     rate: *rate,
                     is_dry_run: true,
                 };
@@ -312,11 +325,12 @@ impl Work {
         session.pipelines = preview.pipelines.clone();
         let chosen = Chosen::Previewed(Arc::new(preview.letters.clone()));
         let handled = match &self.action {
-            Action::Redrive { route, rate } => {
+            Action::Redrive { route, rate, edit } => {
                 let request = redrive::Request {
                     chosen,
                     limit: u64::MAX,
                     route: route.clone(),
+                    edit: edit.clone(),
                     rate: *rate,
                     is_dry_run: false,
                 };

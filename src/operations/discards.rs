@@ -106,6 +106,12 @@ enum PublishError {
 )]
 pub(crate) struct NotRecorded(String);
 
+impl NotRecorded {
+    pub(crate) fn cause(&self) -> &str {
+        &self.0
+    }
+}
+
 /// Records one discard. It creates the stream when it needs it.
 #[derive(Debug)]
 pub(crate) struct DiscardRecorder {

@@ -1,5 +1,6 @@
 //! `jetsink dlq redrive`: its flags, its question and its output.
 
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
@@ -9,6 +10,7 @@ use super::print::json_line;
 use super::selection::{Change, ask};
 use super::target::Target;
 use super::{Failure, Terminal, close};
+use crate::base::input::Input;
 use crate::base::text::on_one_line;
 use crate::cli::decrypt::Keys;
 use crate::cli::output::Format;
@@ -19,8 +21,12 @@ use crate::operations::arguments::parse_publish_subject;
 use crate::operations::dead_letters::Kept;
 use crate::operations::dead_letters::letter::Letter;
 use crate::operations::dead_letters::redrive::{
-    Counts, DEFAULT_MAX_REDRIVES, Destination, Outcome, PublishOptions, Report, Request, Route,
+    Counts, DEFAULT_MAX_REDRIVES, Destination, Edit, Outcome, PublishOptions, Report, Request,
+    Route,
 };
+
+/// No server accepts a larger message.
+const MAX_PAYLOAD_BYTES: u64 = 64 << 20;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Arguments {
@@ -40,6 +46,14 @@ pub(in crate::cli) struct Arguments {
     /// drops the message if the id is still in its duplicate window
     #[arg(long)]
     keep_message_id: bool,
+    /// Send the bytes of this file (- for standard input) as the payload of one dead letter, if they pass the checks of its pipeline
+    #[arg(
+        long,
+        value_name = "FILE",
+        requires = "sequences",
+        conflicts_with = "without_headers"
+    )]
+    payload: Option<PathBuf>,
     /// Send the payload only
     #[arg(long)]
     without_headers: bool,
@@ -93,10 +107,20 @@ impl Arguments {
             chosen: self.change.chosen.chosen()?,
             limit: self.change.limit(),
             route,
+            edit: self.payload.as_deref().map(read_edit).transpose()?,
             rate: self.rate,
             is_dry_run: self.dry_run,
         })
     }
+}
+
+fn read_edit(path: &Path) -> Result<Edit, Failure> {
+    let payload = Input::argument(path).bytes(MAX_PAYLOAD_BYTES);
+    let payload = payload
+        .map_err(|error| Failure::refused(format!("--payload {}: {error}", path.display())))?;
+    Ok(Edit {
+        payload: payload.into(),
+    })
 }
 
 pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {

@@ -9,6 +9,7 @@ use axum::extract::{RawQuery, State};
 use axum::response::Redirect;
 use indicatif::HumanCount;
 
+use super::body::Body;
 use super::text::{Meter, advice, letters, long};
 use super::{Page, Problem, render};
 use crate::console::Console;
@@ -57,6 +58,7 @@ struct Ready<'a> {
     /// The most frequent causes for which they would be rejected again.
     causes: Vec<(HumanCount, String)>,
     is_capped: bool,
+    new_payload: Option<Body>,
 }
 
 struct Ended<'a> {
@@ -168,7 +170,7 @@ impl<'a> Ready<'a> {
         facts.push(("Sequences", format!("from {first} to {last}")));
         facts.push(("Durables", long(&preview.durables.to_string())));
         match &work.action {
-            Action::Redrive { route, rate } => {
+            Action::Redrive { route, rate, .. } => {
                 facts.push(("Sent", route.in_words()));
                 if preview.shared_copies > 0 {
                     let copies = HumanCount(count - preview.shared_copies);
@@ -191,6 +193,12 @@ impl<'a> Ready<'a> {
             checked: HumanCount(count - preview.unchecked - preview.watched),
             causes: causes.collect(),
             is_capped: count == MAX_LETTERS,
+            new_payload: match &work.action {
+                Action::Redrive { edit, .. } => {
+                    edit.as_ref().map(|edit| Body::of(&edit.payload, None))
+                }
+                Action::Discard { .. } => None,
+            },
         }
     }
 }

@@ -28,6 +28,7 @@ use crate::operations::preview::Outcome;
 use crate::sinks::TableRows;
 
 const MAX_HEADERS: usize = 256;
+const MAX_EDITED_BYTES: usize = 128 << 10;
 const ENCRYPTED: &str =
     "The payload is encrypted. Start the console with --key-file FILE to see it.";
 
@@ -73,6 +74,10 @@ async fn open(console: &Console, query: Option<String>) -> Result<Opened, Proble
     let sequence = Params::of_query(query.as_deref()).number("sequence");
     let sequence = sequence?.filter(|sequence| *sequence > 0);
     let sequence = sequence.ok_or_else(|| Problem::invalid("the sequence is missing"))?;
+    open_at(console, sequence).await
+}
+
+async fn open_at(console: &Console, sequence: u64) -> Result<Opened, Problem> {
     let mut session = console.backend.session(console.backend.recorder()).await?;
     let (letter, message) = match letter_at(&mut session, sequence).await {
         Err(DlqError::Refused(why)) => return Err(Problem::not_found(why)),
@@ -80,6 +85,27 @@ async fn open(console: &Console, query: Option<String>) -> Result<Opened, Proble
     };
     let original = separate_kept(letter.original(&mut session, message).await)?;
     Ok((session, letter, original))
+}
+
+/// The payload as the editor shows it.
+pub(super) async fn editable_payload(console: &Console, sequence: u64) -> Result<String, Problem> {
+    let (_, _, original) = open_at(console, sequence).await?;
+    let original = original.map_err(DlqError::Kept)?;
+    if original.sealed.is_some() {
+        return Err(DlqError::refused(ENCRYPTED).into());
+    }
+    let text = original
+        .body
+        .as_deref()
+        .and_then(|body| str::from_utf8(body).ok());
+    // A browser would change these characters unnoticed.
+    let text = text.filter(|text| text.len() <= MAX_EDITED_BYTES && !text.contains(['\r', '\0']));
+    text.map(str::to_owned).ok_or_else(|| {
+        DlqError::refused(format!(
+            "the editor needs a payload of UTF-8 text, up to 128 KiB and without carriage returns; use jetsink dlq redrive \
+             {sequence} --payload FILE"
+        )).into()
+    })
 }
 
 pub(super) async fn show(State(console): State<Arc<Console>>, RawQuery(query): RawQuery) -> Page {

@@ -24,7 +24,8 @@ use super::params::InputError;
 use crate::base::error::chain;
 use crate::operations::dead_letters::DlqError;
 
-const MAX_FORM_BYTES: usize = 64 << 10;
+/// Room for an edited payload in percent-encoding.
+const MAX_FORM_BYTES: usize = 1 << 20;
 const STYLE: &str = concat!(
     include_str!("../../admin/theme.css"),
     include_str!("../templates/console.css")

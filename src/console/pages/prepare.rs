@@ -5,6 +5,7 @@ use std::sync::Arc;
 use askama::Template;
 use axum::extract::{RawQuery, State};
 
+use super::letter::editable_payload;
 use super::text::letters;
 use super::{Page, render};
 use crate::console::Console;
@@ -32,6 +33,8 @@ struct Prepare<'a> {
     /// Whether the pipeline's new dead letters can be watched.
     can_wait: bool,
     audit_target: String,
+    /// The payload, if the operator wants to edit it.
+    payload: Option<String>,
 }
 
 pub(super) async fn show(State(console): State<Arc<Console>>, RawQuery(query): RawQuery) -> Page {
@@ -71,7 +74,12 @@ pub(super) async fn show(State(console): State<Arc<Console>>, RawQuery(query): R
         ([sequence], _) => format!("dead letter {sequence}"),
         (sequences, _) => letters(sequences.len() as u64),
     };
+    let payload = match (params.get("action"), scope.sequences.as_slice()) {
+        (Some("edit"), [sequence]) => Some(editable_payload(&console, *sequence).await?),
+        _ => None,
+    };
     render(&Prepare {
+        payload,
         stream: &backend.stream,
         is_redrive,
         scope: &scope,

@@ -93,8 +93,12 @@ impl Lane {
         (letter, stored): Found,
     ) -> Result<Destination, DlqError> {
         self.require_working()?;
-        let recovered = letter.original(pass.session, stored).await?;
-        let envelope = envelope(&mut pass.originals, &recovered, self.pipeline.settings()).await?;
+        let recovered = pass.recover(&letter, stored).await?;
+        let mut envelope =
+            envelope(&mut pass.originals, &recovered, self.pipeline.settings()).await?;
+        if let Some(edit) = &pass.request.edit {
+            edit.apply(&mut envelope.headers, &mut envelope.payload);
+        }
         let from_source_stream = original_in_letter(&recovered, false).is_err();
         let destination = Destination {
             subject: None,
@@ -134,6 +138,11 @@ impl Lane {
         };
         match added {
             Added::Batched => self.batched.push((identity, taken)),
+            Added::AlreadyStored(_) if pass.request.edit.is_some() => {
+                return Err(DlqError::kept(
+                    "the sink has this message already, so the new payload is not written",
+                ));
+            }
             Added::AlreadyStored(proof) => {
                 self.found.push(Redriven::found_in_sink(taken, &proof));
                 if self.found.len() >= MAX_FOUND {

@@ -14,6 +14,7 @@ use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
 
 use super::copies::OriginalId;
+use super::edit::EDITED_HEADER;
 use crate::base::clock::Timestamp;
 use crate::base::subject::{LONGEST_SUBJECT, is_service};
 use crate::base::text::on_one_line;
@@ -172,8 +173,10 @@ pub(super) fn rebuild(
         letter.now,
     )?;
     let count = redriven + 1;
+    // The stream must not take an edited copy for a duplicate of an unchanged one.
+    let edited = received.get(EDITED_HEADER).map_or("", |_| ".edited");
     let id = kept_id(&received, options)
-        .unwrap_or_else(|| copy_id(letter, count, &subject, options).into());
+        .unwrap_or_else(|| (copy_id(letter, count, &subject, options) + edited).into());
     let message = |headers| Message {
         subject: subject.clone(),
         headers,

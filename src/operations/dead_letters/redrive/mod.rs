@@ -10,6 +10,7 @@
 mod audience;
 mod copies;
 pub(super) mod destinations;
+mod edit;
 mod forecast;
 mod lane;
 mod message;
@@ -28,6 +29,7 @@ use std::time::Duration;
 use roaring::RoaringTreemap;
 use tokio::time::Instant;
 
+pub(crate) use self::edit::Edit;
 pub(crate) use self::forecast::{Prediction, forecast};
 pub(crate) use self::message::{DEFAULT_MAX_REDRIVES, PublishOptions};
 use self::overwrites::Overwrites;
@@ -57,6 +59,8 @@ pub(crate) struct Request {
     /// The most messages to send.
     pub(crate) limit: u64,
     pub(crate) route: Route,
+    /// Needs exactly one chosen dead letter.
+    pub(crate) edit: Option<Edit>,
     /// The most messages to send in a second. Not zero.
     pub(crate) rate: Option<u32>,
     /// Only report what would be done.
@@ -282,11 +286,24 @@ impl Request {
         let Route::Publish { options, .. } = &self.route else {
             return false;
         };
-        options.to.is_none() && options.to_stream.is_none() && !options.without_headers
+        self.edit.is_none()
+            && options.to.is_none()
+            && options.to_stream.is_none()
+            && !options.without_headers
     }
 
     /// Checks that the redrive is possible.
     pub(crate) async fn plan(self, session: &Session) -> Result<Plan, DlqError> {
+        let is_single = match &self.chosen {
+            Chosen::Sequences(sequences) => sequences.len() == 1,
+            Chosen::Previewed(letters) => letters.len() <= 1,
+            Chosen::Selected(_) => false,
+        };
+        if self.edit.is_some() && !is_single {
+            return Err(DlqError::refused(
+                "a new payload is for one dead letter; name its sequence",
+            ));
+        }
         if !self.is_dry_run {
             session.require_deletable()?;
         }

@@ -5,9 +5,10 @@ use serde::Serialize;
 
 use super::overwrites::Overwrites;
 use super::verdicts::Counts;
-use super::{Destination, Prediction, Request};
+use super::{Destination, Prediction, Request, edit};
+use crate::dead_letter::Recovered;
 use crate::delivery::Committed;
-use crate::nats::{Confirmed, Requests};
+use crate::nats::{Confirmed, Requests, StreamMessage};
 use crate::operations::dead_letters::DlqError;
 use crate::operations::dead_letters::delete::{Deletion, delete};
 use crate::operations::dead_letters::durables::Durables;
@@ -124,6 +125,19 @@ enum Receipt {
 }
 
 impl Pass<'_> {
+    /// What the dead letter and the operator's edit have of the message.
+    pub(super) async fn recover(
+        &mut self,
+        letter: &Letter,
+        stored: Option<StreamMessage>,
+    ) -> Result<Recovered, DlqError> {
+        let mut recovered = letter.original(self.session, stored).await?;
+        if let Some(edit) = &self.request.edit {
+            edit.complete(&mut recovered);
+        }
+        Ok(recovered)
+    }
+
     pub(super) fn keep(&mut self, letter: &Letter, why: &str) {
         self.outcome.kept += 1;
         self.session.note(letter.sequence, format!("kept: {why}"));
@@ -148,6 +162,9 @@ impl Pass<'_> {
 
     pub(super) async fn delete(&mut self, confirmed: &[Redriven]) -> Result<(), DlqError> {
         let letters = confirmed.iter().map(|message| &message.taken.letter);
+        if let (Some(_), Some(edited)) = (&self.request.edit, confirmed.first()) {
+            Box::pin(edit::record(self.session, &edited.taken.letter.summary)).await;
+        }
         let (deletions, ended) = delete(self.session, &mut self.requests, letters).await;
         let failed_before = self.outcome.not_deleted;
         for (message, deletion) in confirmed.iter().zip(deletions) {

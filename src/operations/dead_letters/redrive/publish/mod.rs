@@ -19,11 +19,11 @@ use super::pass::{Pass, Redriven, Taken};
 use super::recipients::{Miss, Recipients, is_from_watcher};
 use super::skips::Skips;
 use super::verdicts::Verdicts;
-use super::{Destination, Prediction};
+use super::{Destination, Prediction, edit};
 use crate::base::clock::{Clock as _, SystemClock};
 use crate::base::subject::SubjectPattern;
 use crate::base::text::on_one_line;
-use crate::dead_letter::Summary;
+use crate::dead_letter::{Recovered, Summary};
 use crate::message::envelope::Origin;
 use crate::nats::{Confirmed, ReadAhead, Requests, Ticket};
 use crate::operations::dead_letters::DlqError;
@@ -199,17 +199,8 @@ impl Publisher {
         pass: &mut Pass<'_>,
         (letter, stored): Found,
     ) -> Result<Destination, DlqError> {
-        let recovered = letter.original(pass.session, stored).await?;
-        let original = pass
-            .originals
-            .find_complete(&recovered, self.options.without_headers)
-            .await;
-        let body_only = if recovered.body.is_some() {
-            BODY_ONLY
-        } else {
-            ""
-        };
-        let original = original.map_err(|why| DlqError::kept(format!("{why}{body_only}")))?;
+        let recovered = pass.recover(&letter, stored).await?;
+        let original = self.original(pass, &recovered).await?;
         let summary = &recovered.summary;
         self.skips
             .check(&pass.session.pipelines, summary, &original)?;
@@ -217,6 +208,10 @@ impl Publisher {
             origin(summary).map(|origin| original_id(origin, &original, &self.options));
         let copy = self.copy_of(pass, original_id).await?;
         let message = self.message(pass, &letter, summary, original, copy.is_some())?;
+        if pass.request.edit.is_some() {
+            let prediction = Forecasts::default().predict(pass.session, summary, &message);
+            edit::require_accepted(pass.session, summary, &prediction)?;
+        }
         let addressed = match &copy {
             Some(copy) => Addressed {
                 message,
@@ -277,6 +272,28 @@ impl Publisher {
             self.send(pass, taken, addressed, original_id).await?;
         }
         Ok(destination)
+    }
+
+    /// The complete message of a dead letter, after the operator's edit.
+    async fn original(
+        &self,
+        pass: &mut Pass<'_>,
+        recovered: &Recovered,
+    ) -> Result<Message, DlqError> {
+        let original = pass
+            .originals
+            .find_complete(recovered, self.options.without_headers)
+            .await;
+        let body_only = if recovered.body.is_some() {
+            BODY_ONLY
+        } else {
+            ""
+        };
+        let mut original = original.map_err(|why| DlqError::kept(format!("{why}{body_only}")))?;
+        if let Some(edit) = &pass.request.edit {
+            edit.apply(&mut original.headers, &mut original.payload);
+        }
+        Ok(original)
     }
 
     /// Waits until the copy displaces no unread message.
