@@ -43,7 +43,7 @@ pub(super) struct Findings {
     pub(super) reasons: Counts,
     pub(super) causes: Counts,
     pub(super) subjects: Counts,
-    /// The names of the durables, without their streams.
+    /// Such as `worker on ORDERS`, since durables of two streams can have the same name.
     pub(super) consumers: Counts,
     pub(super) durables: Durables,
     pub(super) timeline: Timeline,
@@ -76,7 +76,10 @@ impl Findings {
         self.causes.add(&cause(summary));
         self.subjects.add(&summary.subject);
         self.consumers
-            .add(summary.consumer.as_deref().unwrap_or("-"));
+            .add(&match (&summary.consumer, &summary.stream) {
+                (Some(durable), Some(stream)) => format!("{durable} on {stream}"),
+                (durable, _) => durable.as_deref().unwrap_or("-").to_owned(),
+            });
         self.durables.add(summary);
         let second = at.0.div_euclid(1_000_000_000);
         self.timeline.add(second, letter.reason(), &summary.subject);
@@ -130,6 +133,16 @@ impl Survey {
         survey
     }
 
+    fn neighbours(&self, sequence: u64) -> Option<Neighbours> {
+        let rows = &self.findings.lock().rows;
+        let index = rows.iter().position(|row| row.sequence == sequence)?;
+        let at = |index: usize| rows.get(index).map(|row| row.sequence);
+        Some(Neighbours {
+            previous: index.checked_sub(1).and_then(at),
+            next: at(index + 1),
+        })
+    }
+
     fn is_outdated(&self, now: &StreamState) -> bool {
         let is_set = |name: &&str| !self.filter.value(name).is_empty();
         let has_aged =
@@ -155,7 +168,40 @@ pub(super) enum Freshness {
 #[derive(Default)]
 pub(super) struct Surveys(Mutex<VecDeque<(Arc<Survey>, Instant)>>);
 
+/// The sequences of the dead letters before and after one in a list.
+#[derive(Default)]
+pub(super) struct Neighbours {
+    pub(super) previous: Option<u64>,
+    pub(super) next: Option<u64>,
+}
+
 impl Surveys {
+    /// Follows the last list that had the letter, so that the operator's filter still applies.
+    pub(super) async fn neighbours(
+        &self,
+        backend: &Backend,
+        sequence: u64,
+    ) -> Result<Neighbours, DlqError> {
+        let known = self
+            .0
+            .lock()
+            .iter()
+            .rev()
+            .find_map(|(survey, _)| survey.neighbours(sequence));
+        if let Some(known) = known {
+            return Ok(known);
+        }
+        let all = self
+            .get(
+                backend,
+                &Filter::default(),
+                Selection::default(),
+                Freshness::Current,
+            )
+            .await?;
+        Ok(all.neighbours(sequence).unwrap_or_default())
+    }
+
     /// The survey of a filter, which is started if necessary.
     pub(super) async fn get(
         &self,

@@ -10,6 +10,7 @@ use super::backend::Backend;
 use super::pages::text::{PreviewText, Row, advice};
 use super::params::{Filter, InputError, Params};
 use crate::config::Partitioned;
+use crate::operations::arguments::parse_publish_subject;
 use crate::operations::dead_letters::DlqError;
 use crate::operations::dead_letters::cause::cause_of_error;
 use crate::operations::dead_letters::discard;
@@ -373,6 +374,14 @@ fn route(params: &Params, default_route: RedriveRoute) -> Result<Route, InputErr
         RedriveRoute::Pipeline => Route::ThroughPipeline { overwrite: false },
         RedriveRoute::Publish => Route::Publish {
             options: PublishOptions {
+                to: params
+                    .get("to")
+                    .map(parse_publish_subject)
+                    .transpose()
+                    .map_err(|cause| InputError::Filter {
+                        label: "Another subject",
+                        cause,
+                    })?,
                 keep_message_id: params.get("keep-message-id").is_some(),
                 ..PublishOptions::default()
             },

@@ -10,6 +10,8 @@ use crate::console::mark::Mark;
 
 /// Bytes that a page shows.
 const SHOWN_BYTES: usize = 16 << 10;
+/// Bytes that a list shows.
+const LISTED_BYTES: usize = 160;
 /// Bytes shown before a mark that is far into the body.
 const CONTEXT_BYTES: usize = 512;
 
@@ -33,6 +35,18 @@ pub(super) struct Body {
 }
 
 impl Body {
+    /// The first bytes on one line, for a list.
+    pub(super) fn start_of(body: &[u8]) -> String {
+        let shown = whole_characters(body, 0..body.len().min(LISTED_BYTES));
+        let ellipsis = if shown.len() < body.len() { "…" } else { "" };
+        let pieces = pieces(body.get(shown).unwrap_or_default());
+        pieces
+            .iter()
+            .map(|piece| piece.text.as_str())
+            .chain([ellipsis])
+            .collect()
+    }
+
     pub(super) fn of(body: &[u8], mark: Option<&Mark>) -> Self {
         let mut extent = HumanBytes(body.len() as u64).to_string();
         let marked = mark.map_or(0..0, |mark| whole_characters(body, mark.bytes.clone()));

@@ -14,6 +14,7 @@ use crate::base::position::Position;
 use crate::config::Settings;
 use crate::console::mark::Evidence;
 use crate::console::params::{Filter, Params};
+use crate::console::survey::Neighbours;
 use crate::console::{Console, mark};
 use crate::dead_letter::Recovered;
 use crate::delivery::Rejection;
@@ -44,6 +45,7 @@ struct LetterPage<'a> {
     same_reason: String,
     same_cause: String,
     can_delete: bool,
+    neighbours: Neighbours,
     facts: Vec<(&'static str, String)>,
     /// The original's headers, or why they are missing.
     headers: Result<Vec<Header>, String>,
@@ -87,6 +89,20 @@ async fn open_at(console: &Console, sequence: u64) -> Result<Opened, Problem> {
     Ok((session, letter, original))
 }
 
+/// The start of a payload on one line, or a word on why it is not shown.
+pub(super) async fn payload_start(
+    session: &mut Session,
+    sequence: u64,
+) -> Result<String, DlqError> {
+    let (letter, message) = letter_at(session, sequence).await?;
+    let original = letter.original(session, message).await?;
+    Ok(match original.body {
+        _ if original.sealed.is_some() => "(encrypted)".to_owned(),
+        None => "(no payload)".to_owned(),
+        Some(body) => Body::start_of(&body),
+    })
+}
+
 /// The payload as the editor shows it.
 pub(super) async fn editable_payload(console: &Console, sequence: u64) -> Result<String, Problem> {
     let (_, _, original) = open_at(console, sequence).await?;
@@ -110,6 +126,10 @@ pub(super) async fn editable_payload(console: &Console, sequence: u64) -> Result
 
 pub(super) async fn show(State(console): State<Arc<Console>>, RawQuery(query): RawQuery) -> Page {
     let (session, letter, original) = open(&console, query).await?;
+    let neighbours = console
+        .surveys
+        .neighbours(&console.backend, letter.sequence)
+        .await?;
     let pipelines = console.backend.pipelines();
     let pipeline = match &pipelines {
         Ok(pipelines) if pipelines.is_absent() => Err(Kept(
@@ -146,6 +166,7 @@ pub(super) async fn show(State(console): State<Arc<Console>>, RawQuery(query): R
         same_cause: Filter::default()
             .with("cause", &cause(&letter.summary))
             .link(&[]),
+        neighbours,
         can_delete: !session.state.keeps_all,
         facts: facts(&letter, pipeline.and_then(|pipeline| pipeline.name.clone())),
         headers: original

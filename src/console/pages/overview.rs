@@ -3,14 +3,17 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use askama::Template;
 use axum::extract::{RawQuery, State};
 use axum::http::StatusCode;
 use axum::response::Html;
 use indicatif::HumanCount;
+use tokio::time::timeout;
 
 use super::chart::Chart;
+use super::letter::payload_start;
 use super::text::{Meter, Row, letters, long, short};
 use super::{Problem, render};
 use crate::base::reason::Stage;
@@ -18,9 +21,11 @@ use crate::console::Console;
 use crate::console::params::{Filter, InputError, Params};
 use crate::console::survey::{Findings, Freshness, Survey};
 use crate::console::timeline::Buckets;
+use crate::operations::dead_letters::DlqError;
 use crate::operations::dead_letters::frequent::Counts;
 
 const PAGE_ROWS: usize = 25;
+const PAYLOADS_TIMEOUT: Duration = Duration::from_secs(3);
 /// Values that a group lists.
 const MAX_VALUES: usize = 30;
 /// Values with a colour of their own in the chart.
@@ -131,7 +136,10 @@ pub(super) async fn show(
                 .surveys
                 .get(&console.backend, &view.filter, selection, freshness)
                 .await?;
-            (StatusCode::OK, Ok(Results::of(&survey, &view)))
+            let mut results = Results::of(&survey, &view);
+            let reading = add_payloads(&console, &survey, &mut results.rows);
+            let _shown_without_the_rest = timeout(PAYLOADS_TIMEOUT, Box::pin(reading)).await;
+            (StatusCode::OK, Ok(results))
         }
         Err(why) => (StatusCode::BAD_REQUEST, Err(why)),
     };
@@ -143,6 +151,27 @@ pub(super) async fn show(
         results,
     })?;
     Ok((status, page))
+}
+
+/// Reads the starts of the payloads that the survey does not have yet.
+async fn add_payloads(
+    console: &Console,
+    survey: &Survey,
+    rows: &mut [Row],
+) -> Result<(), DlqError> {
+    let mut session = console.backend.session(console.backend.recorder()).await?;
+    for row in rows.iter_mut().filter(|row| row.payload.is_none()) {
+        row.payload = payload_start(&mut session, row.sequence).await.ok();
+        let mut findings = survey.findings.lock();
+        if let Some(kept) = findings
+            .rows
+            .iter_mut()
+            .find(|kept| kept.sequence == row.sequence)
+        {
+            kept.payload.clone_from(&row.payload);
+        }
+    }
+    Ok(())
 }
 
 impl Results {
@@ -224,10 +253,10 @@ fn chart_and_groups(findings: &Findings, view: &View) -> (Option<Chart>, [Group;
     };
     let mut series = Vec::new();
     let groups = [
+        ("Durables", "consumer", &findings.consumers, &uncharted),
         ("Reasons", "reason", &findings.reasons, by_reason),
         ("Causes", "cause", &findings.causes, &uncharted),
         ("Subjects", "subject", &findings.subjects, by_subject),
-        ("Durables", "consumer", &findings.consumers, &uncharted),
     ]
     .map(|(title, field, counts, charted)| {
         let (values, others) = group_values(field, counts, view, |value| {
@@ -264,11 +293,15 @@ fn group_values(
         };
         // An empty value would remove the filter, and `-` stands for a missing reason.
         let is_linked = !["", "-"].contains(&value) && value.len() <= MAX_LINKED_BYTES;
+        let filter = match value.split_once(" on ").filter(|_| field == "consumer") {
+            Some((durable, stream)) => view.filter.with(field, durable).with("from-stream", stream),
+            None => view.filter.with(field, value),
+        };
         GroupValue {
             value: short(value),
             count: format!("{bound}{}", HumanCount(count.at_least)),
             percent: (count.at_least * 100).div_ceil(highest),
-            link: is_linked.then(|| view.link(&view.filter.with(field, value), &[])),
+            link: is_linked.then(|| view.link(&filter, &[])),
             series: series_of(value).unwrap_or(0),
         }
     });

@@ -29,7 +29,9 @@ pub(in crate::console) fn long(text: &str) -> String {
 }
 
 /// The flags that the form of a redrive has a control for, with its label.
-const CONTROLS: [(&str, &str); 5] = [
+const CONTROLS: [(&str, &str); 7] = [
+    ("subject with --to", "subject with “Another subject”"),
+    ("--overwrite", "jetsink dlq redrive --overwrite"),
     ("--keep-message-id", "“Keep the message ids”"),
     ("--through-pipeline", "“Directly into the sink”"),
     ("--wait", "“Wait for the pipeline”"),
@@ -83,12 +85,15 @@ pub(in crate::console) struct Row {
     pub(super) subject: String,
     pub(super) durable: String,
     pub(super) error: String,
+    /// The start of the payload, once a page has shown the row.
+    pub(super) payload: Option<String>,
 }
 
 impl Row {
     pub(in crate::console) fn of(letter: &Letter) -> Self {
         let summary = &letter.summary;
         Self {
+            payload: None,
             sequence: letter.sequence,
             rejected_at: letter.rejected_at(),
             reason: short(letter.reason()),

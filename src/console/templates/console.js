@@ -1,4 +1,4 @@
-// Updates a page while work runs in the background, and counts the selected dead letters.
+// Updates a page while work runs in the background, counts the selected dead letters, and handles keys.
 // Everything else is links and forms.
 "use strict";
 
@@ -76,6 +76,10 @@ document.addEventListener("click", (event) => {
 document.addEventListener("change", ({ target }) => {
   if (target.id === "select-page") boxes().forEach((box) => (box.checked = target.checked));
   showSelection();
+});
+document.addEventListener("keydown", (event) => {
+  if (event.ctrlKey || event.metaKey || event.altKey || event.target.closest("input, textarea, select")) return;
+  all("[aria-keyshortcuts]").find((link) => link.getAttribute("aria-keyshortcuts") === event.key)?.click();
 });
 // The browser restores the checkboxes when the operator comes back to the page.
 window.addEventListener("pageshow", showSelection);

@@ -44,7 +44,12 @@ pub(crate) fn cause_of_error(error: &str) -> String {
         .chars()
         .take(MAX_CAUSE_CHARACTERS)
         .collect();
-    cause.trim().to_owned()
+    without_times(cause.trim())
+}
+
+/// Removes what is left of the times in a cause. A filter can still have that longer form.
+pub(super) fn without_times(cause: &str) -> String {
+    cause.replace(" at *:N:*", "").replace("*:N:*", "*")
 }
 
 fn without_values(text: &str) -> String {
@@ -150,6 +155,10 @@ mod tests {
     #[test]
     fn values_go_and_names_and_codes_stay() {
         for (error, expected) in [
+            (
+                "the server gave up at 2026-12-30T06:27:05.12Z",
+                "the server gave up",
+            ),
             (
                 "the payload has 12 bytes, the limit is 8",
                 "the payload has N bytes, the limit is N",

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::DlqError;
-use super::cause::cause;
+use super::cause::{cause, without_times};
 use super::previewed::Previewed;
 use super::session::Session;
 use crate::base::clock::Timestamp;
@@ -138,7 +138,11 @@ impl Selection {
             error.to_lowercase().contains(&text.to_lowercase())
         };
         (self.error.is_empty() || self.error.iter().any(contains))
-            && (self.cause.is_empty() || self.cause.contains(&cause(summary)))
+            && (self.cause.is_empty()
+                || self
+                    .cause
+                    .iter()
+                    .any(|wanted| without_times(wanted) == cause(summary)))
     }
 
     /// Whether the original must be read as well.
