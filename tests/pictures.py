@@ -210,6 +210,10 @@ def visit(browser: Browser, status_url: str, console_url: str) -> Iterator[str]:
     yield "console-filtered"
     browser.click(".letters .sequence a", until="#body mark")
     yield "console-letter"
+    browser.click("button[value=edit]", until="textarea")
+    yield "console-editor"
+    browser.click("#preview", until="#new-payload")
+    yield "console-edit-preview"
     browser.open(f"{console_url}prepare?action=redrive&subject=orders.us.*", until="#preview")
     yield "console-options"
     browser.click("#preview", until="#confirm")

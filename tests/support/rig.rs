@@ -13,7 +13,7 @@ use tempfile::TempDir;
 
 use super::{
     Client, DEADLINE, Daemon, Server, ServerKind, ServerPlan, Settings, ensure, eventually,
-    eventually_promptly, sequences,
+    eventually_promptly, jetsink, sequences,
 };
 
 /// Longer than any wait of a test. A busy machine therefore causes no redelivery, and a test that
@@ -196,6 +196,21 @@ impl Rig {
     /// A daemon with the rig's own settings.
     pub(crate) fn daemon(&self) -> Daemon {
         Daemon::start(&self.settings(), &[])
+    }
+
+    /// Publishes the payloads, and lets the durable of these settings reject them for their size.
+    pub(crate) async fn reject(&self, settings: &Settings, payloads: &[&str]) {
+        self.client
+            .publish_many(
+                "src.a",
+                payloads.iter().map(|payload| (*payload).into()).collect(),
+            )
+            .await;
+        let mut settings = settings.clone();
+        settings.set("size_policy.max_payload_bytes", 1);
+        jetsink(&settings, &["run", "--until-end"])
+            .await
+            .assert_success();
     }
 
     /// The stream sequences that stand in dead letters, sorted, repeats included.

@@ -31,8 +31,11 @@ async fn refused_messages_leave_after_the_limit_with_few_log_lines() {
         start(RigPlan::unlimited_deliveries(), StatusCode::BAD_REQUEST).await;
     rig.drained().await;
     assert_eq!(rig.dead_letters().await.len(), RUN);
-    daemon.not_ready_because("jetsink dlq redrive").await;
+    daemon
+        .logs("jetsink status shows how to redrive them")
+        .await;
     rig.client.publish_many("src.a", small(1)).await;
+    rig.drained().await;
     daemon.ready().await;
     assert_eq!(endpoint.accepted().len(), 1);
     let log = daemon.log_after_stop().await;

@@ -43,14 +43,22 @@ fn repair(world: &World, burst: u64) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_default_wait_is_ten_minutes_and_only_a_stored_message_restores_readiness() {
+async fn the_default_wait_is_ten_minutes_and_a_quiet_time_or_a_stored_message_restores_readiness() {
     let mut world = world(2000, |_| {});
     world.pass(10 * MINUTE - Duration::from_secs(1)).await;
     assert_eq!(world.server.dead_letters().len(), 16);
     world.pass(MINUTE / 4).await;
     assert_eq!(world.server.dead_letters().len(), 2000);
-    world.pass(HOUR).await;
+    world.pass(9 * MINUTE).await;
     assert!(!is_ready(&world, 0));
+    until(&mut world, 2 * MINUTE, "ready", |world| is_ready(world, 0)).await;
+    world.warehouses[0].set_record_fault(2001, Some(RecordFault::Refused));
+    publish(&world, 1);
+    world.pass(MINUTE / 20).await;
+    assert_eq!(
+        (is_ready(&world, 0), world.server.dead_letters().len()),
+        (false, 2001)
+    );
     publish(&world, 1);
     until(&mut world, MINUTE, "ready", |world| is_ready(world, 0)).await;
 }
@@ -108,5 +116,21 @@ async fn never_strict_and_the_order_of_keys_keep_the_pause() {
         let mut world = world(300, change);
         world.pass(HOUR).await;
         assert_eq!(world.server.dead_letters().len(), 16);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_good_message_in_twenty_ends_the_wait_within_a_minute() {
+    for position in [0, 7, 19] {
+        let mut world = world(19, |delivery| delivery.batch_size = 20);
+        world.pass(MINUTE / 60).await;
+        for message in publish(&world, 1000) {
+            let fault = (message.sequence % 20 != position).then_some(RecordFault::Refused);
+            world.warehouses[0].set_record_fault(message.sequence, fault);
+        }
+        until(&mut world, MINUTE, "a good message is stored", |world| {
+            !world.warehouses[0].records().is_empty()
+        })
+        .await;
     }
 }

@@ -92,7 +92,7 @@ async fn one_copy_serves_all_letters_of_an_original_also_after_the_duplicate_win
 async fn the_copy_of_an_earlier_redrive_serves_a_letter_unless_its_pipeline_may_lack_it() {
     let rig = Rig::start().await;
     let folder = folder(&rig, "transform.rules = [{ keep = 'payload.number > 0' }]").await;
-    reject(&rig, &[("a", 1), ("w", 1), ("b", 1), ("late", 1)]).await;
+    reject(&rig, &[("a", 1)]).await;
     let redrive = async |durable: &str| {
         dlq(
             &rig.server,
@@ -101,6 +101,7 @@ async fn the_copy_of_an_earlier_redrive_serves_a_letter_unless_its_pipeline_may_
         .await
     };
     redrive("a").await.assert_success();
+    reject(&rig, &[("w", 1), ("b", 1), ("late", 1)]).await;
     let late = json!({ "durable_name": "late", "ack_policy": "explicit", "deliver_policy": "new" });
     rig.client.create_consumer("SRC", &late).await;
 

@@ -53,10 +53,8 @@ async fn sizes_give_way_to_the_limit_of_a_stream() {
             "{refused:?}"
         );
         let ran = init(&rig, &[]).await.assert_success();
-        assert!(ran.err.contains("stream DLQ has max_bytes 67108864"), "{}", ran.err);
-        for stream in ["DLQ", ADVISORIES] {
-            assert_eq!(field(&rig, stream, "max_bytes").await, 64 * MIB);
-        }
+        assert!(ran.err.contains("stream DLQ has max_bytes 8388608; --max-bytes"), "{}", ran.err);
+        assert_eq!(field(&rig, ADVISORIES, "max_bytes").await, 64 * MIB);
         assert_eq!(
             rig.client.consumer_info(ADVISORIES, "jetsink-SRC-w").await["config"]["max_ack_pending"],
             500
@@ -79,7 +77,9 @@ async fn default_sizes_leave_most_of_the_account_to_others() {
             ran.code == Some(69) && ran.err.contains("--without-advisories"),
             "{ran:?}"
         );
-        assert_eq!(field(&rig, "DLQ", "max_bytes").await, 30 * MIB);
+        // An old server does not report the reservation of the source stream.
+        let size = field(&rig, "DLQ", "max_bytes").await.as_u64().unwrap();
+        assert!((29 * MIB..=30 * MIB).contains(&size), "{size}");
     })
     .await;
 }
@@ -124,8 +124,34 @@ async fn the_duplicate_window_gives_way_to_the_age_and_replicas_name_their_flag(
         "{refused:?}"
     );
     init(&rig, &["--max-age", "90s"]).await.assert_success();
+    init(&rig, &[]).await.assert_success();
     assert_eq!(
         field(&rig, "DLQ", "duplicate_window").await,
         90_000_000_000_u64
     );
+}
+
+#[tokio::test]
+async fn the_default_size_is_a_share_of_a_server_that_states_no_limit() {
+    on_both(async |kind| {
+        for (storage, sizes) in [("41MB", 2 * MIB..=4 * MIB), ("3MB", MIB..=2 * MIB)] {
+            let store = tempfile::tempdir().unwrap();
+            let rig = limited(
+                kind,
+                &format!(
+                    "jetstream {{ store_dir: {:?}, max_file_store: {storage} }}",
+                    store.path()
+                ),
+            )
+            .await;
+            init(&rig, &["--without-advisories"]).await.assert_success();
+            let size = field(&rig, "DLQ", "max_bytes").await;
+            assert!(sizes.contains(&size.as_u64().unwrap()), "{storage}: {size}");
+            init(&rig, &["--without-advisories", "--max-bytes", "9MiB"])
+                .await
+                .assert_success();
+            assert_eq!(field(&rig, "DLQ", "max_bytes").await, size);
+        }
+    })
+    .await;
 }

@@ -2,14 +2,18 @@
 
 mod console;
 mod edge_cases;
+mod edit;
 mod folder;
+mod incident;
 mod init;
 pub(crate) mod list;
 mod manage;
 mod newer_version;
+mod pacing;
 mod parts;
 mod redrive_from_source;
 mod redrive_refusals;
+mod reverts;
 mod round_trips;
 mod scale;
 mod shared_stream;
@@ -18,3 +22,4 @@ mod terminal;
 mod through_pipeline;
 mod triage;
 mod unreadable_messages;
+mod unselected;

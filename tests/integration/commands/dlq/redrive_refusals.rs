@@ -117,7 +117,7 @@ async fn an_unread_message_is_not_pushed_out_of_a_full_work_queue() {
     for _ in 0..3 {
         rig.client.publish("src.a", "{}").await;
     }
-    assert_kept(&rig, &[], &["is full (max_msgs)", "--overwrite"]).await;
+    assert_kept(&rig, &[], &["remove unread messages"]).await;
 }
 
 #[tokio::test]

@@ -49,6 +49,10 @@ pub(crate) async fn with_a_broker() {
     let overtaken = |transactional| order::a_refused_batch_is_not_overtaken(client, transactional);
     in_parallel!(
         deleted::run(client, parts),
+        parts.run(
+            "redrive",
+            order::a_redrive_keeps_an_old_message_only_for_a_compacted_topic(client)
+        ),
         parts.run("oauth", oauth(false)),
         parts.run("oauth with transactions", oauth(true)),
         parts.run("overtaken batch", overtaken(false)),

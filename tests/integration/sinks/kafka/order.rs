@@ -11,7 +11,7 @@ use serde_json::json;
 use super::{to_topic, with_sink};
 use crate::servers::{Isolation, Kafka, KafkaClient, stream_sequence_of};
 use crate::support::wait::eventually_every;
-use crate::support::{Daemon, Rig, RigPlan, ensure, eventually, number_from_env};
+use crate::support::{Daemon, Rig, RigPlan, ensure, eventually, jetsink, number_from_env};
 
 /// Each is the name of a durable and of its topic. Only the daemon of the last is killed.
 const MODES: [&str; 3] = ["keys", "keys-transactional", "keys-strict"];
@@ -64,6 +64,23 @@ pub(super) async fn a_refused_batch_is_not_overtaken(client: KafkaClient, transa
     assert_eq!(rig.dead_letters().await, bad);
     let stored = assert_first_appearances_in_order(&topic, &by_key(client, &topic));
     assert_eq!(stored, 498);
+}
+
+pub(super) async fn a_redrive_keeps_an_old_message_only_for_a_compacted_topic(client: KafkaClient) {
+    let rig = Rig::start().await;
+    rig.reject(&rig.settings(), &["old", "new"]).await;
+    for (policy, kept) in [("compact", "keep 1"), ("delete", "keep 0")] {
+        let topic = format!("redriven-{policy}");
+        client
+            .create_topic(&topic, 1, &[("cleanup.policy", policy)])
+            .await;
+        let settings = with_sink(
+            rig.settings(),
+            &to_topic(client, &topic, "key = '{subject}'"),
+        );
+        let ran = jetsink(&settings, &["dlq", "redrive", "--dry-run"]).await;
+        assert!(ran.text().contains(kept), "{ran:?}");
+    }
 }
 
 /// Updates of keys flow into compacted topics while the broker is killed and started again.

@@ -4,6 +4,7 @@ mod access;
 mod browsing;
 mod causes;
 mod confirming;
+mod editing;
 mod encrypted;
 mod fixture;
 mod folder;

@@ -1,0 +1,68 @@
+//! A redrive into a stream with tight limits.
+
+use serde_json::json;
+
+use crate::support::{Rig, RigPlan, jetsink, records};
+
+const REDRIVE: &[&str] = &["dlq", "redrive", "--yes"];
+
+/// 60 dead letters, whose stream then gets this limit. It also has a consumer that never reads.
+async fn limited(limit: &str, value: u64) -> Rig {
+    let rig = Rig::start().await;
+    rig.client
+        .create_consumer(
+            "SRC",
+            &json!({ "durable_name": "abandoned", "ack_policy": "explicit" }),
+        )
+        .await;
+    rig.reject(&rig.settings(), &["x".repeat(200).as_str(); 60])
+        .await;
+    rig.client
+        .update_stream(&RigPlan::default().source(limit, value).source)
+        .await;
+    rig
+}
+
+#[tokio::test]
+async fn a_daemon_gets_every_copy_despite_an_overtaken_consumer() {
+    for (limit, value) in [
+        ("max_msgs", 6),
+        ("max_bytes", 5000),
+        ("max_age", 600_000_000_000),
+    ] {
+        let rig = limited(limit, value).await;
+        let mut daemon = rig.daemon();
+        daemon.ready().await;
+        jetsink(&rig.settings(), REDRIVE).await.assert_success();
+        rig.drained().await;
+        assert_eq!(records(&rig.sink()).len(), 60, "{limit}");
+    }
+}
+
+#[tokio::test]
+async fn without_a_daemon_only_what_is_safe_is_sent() {
+    // With 80, all copies would fit, but would displace the messages of the other consumer.
+    let cases = [
+        ("max_msgs", 20, 50),
+        ("max_msgs", 80, 60),
+        ("max_msgs", 120, 0),
+        ("max_age", 600_000_000_000, 60),
+    ];
+    futures_util::future::join_all(cases.map(async |(limit, value, kept)| {
+        let rig = limited(limit, value).await;
+        let ran = jetsink(&rig.settings(), REDRIVE).await;
+        assert_eq!(
+            (rig.dead_letters().await.len(), ran.code),
+            (kept, Some((kept > 0).into())),
+            "{value}: {ran:?}"
+        );
+        jetsink(&rig.settings(), &[REDRIVE, &["--overwrite"]].concat())
+            .await
+            .assert_success();
+        assert_eq!(
+            rig.client.stream_info("SRC").await["state"]["last_seq"],
+            120
+        );
+    }))
+    .await;
+}
