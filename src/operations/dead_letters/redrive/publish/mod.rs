@@ -232,10 +232,7 @@ impl Publisher {
         self.check_recipient(pass.session, summary).await?;
         if let Some(stream) = &addressed.stream {
             if copy.is_none() && !self.options.overwrite {
-                Box::pin(self.await_room(pass, summary, stream, &addressed.message)).await?;
-                pass.overwrites
-                    .check_copy(pass.session, summary, stream, &addressed.message)
-                    .await?;
+                Box::pin(self.await_safe(pass, summary, stream, &addressed.message)).await?;
             }
             self.audience
                 .add(pass.session, summary, stream, subject)
@@ -296,14 +293,17 @@ impl Publisher {
         Ok(original)
     }
 
-    /// Waits until the copy displaces no unread message.
-    async fn await_room(
+    /// Waits until the copy displaces no unread message. Fails if it could revert a value.
+    async fn await_safe(
         &mut self,
         pass: &mut Pass<'_>,
         letter: &Summary,
         stream: &str,
         copy: &Message,
     ) -> Result<(), DlqError> {
+        pass.overwrites
+            .check_copy(pass.session, letter, stream, copy)
+            .await?;
         if !self.pacings.contains_key(stream)
             && let Some(found) = self.destinations.stream(stream).await
         {
@@ -318,10 +318,14 @@ impl Publisher {
             return Ok(());
         }
         self.confirm(pass).await?;
-        match self.pacing(stream) {
-            Some(pacing) => pacing.reserve(pass.session, copy).await,
-            None => Ok(()),
+        if let Some(pacing) = self.pacing(stream) {
+            pacing.reserve(pass.session, copy).await?;
         }
+        // A newer message can have arrived during the wait.
+        Ok(pass
+            .overwrites
+            .check_copy(pass.session, letter, stream, copy)
+            .await?)
     }
 
     fn pacing(&mut self, stream: &str) -> Option<&mut Pacing> {
