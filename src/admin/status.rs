@@ -10,8 +10,8 @@ use super::history::{FLOW_WINDOW, History, SAMPLE_INTERVAL, Sample, sample_aged}
 use super::human;
 use super::partition_status::PartitionRole;
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
-use crate::diagnostics::NotReady;
 use crate::diagnostics::watcher_remedy::for_watcher;
+use crate::diagnostics::{NotReady, PAST_LIMIT_TEXT, Warning};
 use crate::telemetry::{ActiveCondition, Health, Metrics, Role, VERSION};
 
 /// What never changes while the daemon runs.
@@ -192,6 +192,7 @@ impl Status {
             .map(|(warning, why)| Reason::new(warning.as_str(), why, warning.remedy()))
             .collect();
         for problem in reasons.iter_mut().chain(&mut warnings) {
+            problem.add_redrive_advice(health);
             if let Some(remedy) = for_watcher(&problem.reason).filter(|_| health.is_watcher()) {
                 problem.remedy = remedy.into();
             }
@@ -292,6 +293,18 @@ impl Reason {
             since: rfc3339(why.since),
             detail: why.detail,
             remedy: remedy.into(),
+        }
+    }
+
+    /// The command ends the remedy, so that it can be copied up to the end of the line.
+    fn add_redrive_advice(&mut self, health: &Health) {
+        if self.detail == PAST_LIMIT_TEXT {
+            self.remedy = health.with_redrive_advice("Run jetsink dlq stats to see the causes.");
+        } else if [Warning::ManyRejected, Warning::ApplicationFails]
+            .iter()
+            .any(|warning| warning.as_str() == self.reason)
+        {
+            self.remedy = health.with_redrive_advice(&self.remedy);
         }
     }
 }

@@ -26,21 +26,14 @@ pub(super) async fn watch(metrics: Arc<Metrics>, history: Arc<History>, health: 
 /// Finds what the metrics of the last hour show. Others find the rest and tell [`Health`].
 pub(super) fn update_warnings(metrics: &Metrics, samples: &[Sample], health: &Health) {
     let now = Sample::now(metrics);
-    let with_advice = |text: String| health.with_redrive_advice(&text);
     let found = [
         (Warning::MessagesLost, lost(&now, samples)),
         (Warning::DeadLettersFill, dead_letters_fill(metrics)),
         (Warning::MessagesExhausted, exhausted(metrics)),
         if health.is_watcher() {
-            (
-                Warning::ApplicationFails,
-                many_failed(&now, samples).map(with_advice),
-            )
+            (Warning::ApplicationFails, many_failed(&now, samples))
         } else {
-            (
-                Warning::ManyRejected,
-                many_rejected(&now, samples).map(with_advice),
-            )
+            (Warning::ManyRejected, many_rejected(&now, samples))
         },
         (Warning::FallsBehind, falls_behind(&now, samples)),
     ];

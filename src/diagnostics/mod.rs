@@ -22,6 +22,7 @@ pub use self::code::Code;
 pub(crate) use self::condition::{EVENT_LIFETIME, Lifetime, Part, Row};
 pub use self::finding::{Finding, Level};
 pub use self::not_ready::NotReady;
+pub(crate) use self::not_ready::PAST_LIMIT_TEXT;
 pub use self::warning::Warning;
 
 /// The row of a reason or a warning. `None` for a code of a newer daemon.

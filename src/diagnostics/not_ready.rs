@@ -164,3 +164,7 @@ conditions! {
         },
     }
 }
+
+/// The detail of [`NotReady::SinkDown`] once jetsink has given up on a sink that refuses everything.
+pub(crate) const PAST_LIMIT_TEXT: &str = "the sink refuses nearly every message, and delivery.give_up_after has passed: \
+    refused messages become dead letters at once, until the sink or the producer is repaired";

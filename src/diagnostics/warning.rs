@@ -217,7 +217,7 @@ conditions! {
             title: "The application fails messages",
             part: Consumer,
             lifetime: Polled,
-            remedy: "Run jetsink dlq stats, correct the application, then run the redrive that the warning names.",
+            remedy: "Run jetsink dlq stats, and correct the application.",
         },
         /// A watched durable retries a failed message for ever.
         NoMaxDeliver = "no_max_deliver" {

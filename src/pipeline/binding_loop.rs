@@ -87,7 +87,7 @@ impl BindingLoop<'_> {
             }
             if self.runner.has_given_up() {
                 backfill.note_given_up(&self.health.with_redrive_advice(
-                    "the sink refuses every message, and the backfill has given up on it",
+                    "the sink refuses every message, and the backfill has given up on it.",
                 ));
             }
         }

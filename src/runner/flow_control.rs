@@ -219,13 +219,8 @@ impl FlowControl {
             .then(|| ACKS_UNCONFIRMED.into());
         let problems = output.problems();
         let no_progress = problems.slow_writes.or_else(|| view.monitor.standstill());
-        let given_up = || {
-            problems
-                .given_up
-                .map(|text| self.health.with_redrive_advice(text).into())
-        };
         let others = [
-            (NotReady::SinkDown, problems.sink_down.or_else(given_up)),
+            (NotReady::SinkDown, problems.sink_down),
             (NotReady::MessagesWaiting, problems.waiting_messages),
             (NotReady::SinkPlaceDown, partitions_down),
             (NotReady::TooManyRejections, breaker.detail()),

@@ -36,8 +36,6 @@ pub(in crate::runner) struct Status {
 /// Why the output is not ready, in words for operators.
 pub(in crate::runner) struct Problems {
     pub(in crate::runner) sink_down: Option<Arc<str>>,
-    /// Set while a sink that refuses everything causes dead letters.
-    pub(in crate::runner) given_up: Option<&'static str>,
     pub(in crate::runner) waiting_messages: Option<Arc<str>>,
     pub(in crate::runner) slow_writes: Option<Arc<str>>,
 }
@@ -151,10 +149,10 @@ impl Output {
 
     /// The texts for readiness.
     pub(in crate::runner) fn problems(&self) -> Problems {
+        let past_limit = || self.rounds.refusals.past_limit().map(Arc::from);
         let waiting = self.wait_report.text();
         Problems {
-            sink_down: self.sink_down(),
-            given_up: self.rounds.refusals.past_limit(),
+            sink_down: self.sink_down().or_else(past_limit),
             waiting_messages: waiting.map(|text| self.with_parent_advice(&text).unwrap_or(text)),
             slow_writes: self.rounds.writer.slow_writes(),
         }

@@ -13,14 +13,12 @@ use super::mass_refusal::{MassRefusal, Stored};
 use super::wait_report::{describe_no_limit, format_deadline};
 use crate::base::log_throttle::LogThrottle;
 use crate::delivery::{Admitted, Committed, Origin};
+use crate::diagnostics::PAST_LIMIT_TEXT;
 use crate::disposition::{Fault, Refusal, WaitLimits};
 use crate::message::envelope::REDRIVE_COUNT_HEADER;
 use crate::runner::context::Context;
 use crate::runner::dead_letters::{Event, Parking};
 use crate::runner::writer::Writer;
-
-const PAST_LIMIT_TEXT: &str = "the sink refuses nearly every message, and delivery.give_up_after has passed: \
-    refused messages become dead letters at once, until the sink or the producer is repaired";
 
 /// Records with their faults.
 pub(in crate::runner) type Failed = Vec<(Admitted, Fault)>;

@@ -218,12 +218,12 @@ impl Health {
         *self.shared.redrive_advice.lock() = Some(advice);
     }
 
-    /// The text about dead letters, followed by the command that redrives them.
+    /// A sentence about dead letters, followed by the command that redrives them.
     pub(crate) fn with_redrive_advice(&self, text: &str) -> String {
         let advice = self.shared.redrive_advice.lock();
         advice.as_ref().map_or_else(
             || text.to_owned(),
-            |advice| format!("{text}; after the repair, {advice}"),
+            |advice| format!("{text} After the repair, {advice}"),
         )
     }
 
