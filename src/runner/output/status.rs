@@ -172,7 +172,7 @@ impl Output {
     /// The text for readiness while the sink is down, or new messages fail and none is stored.
     fn sink_down(&self) -> Option<Arc<str>> {
         self.hold.sink_down().or_else(|| {
-            let seems_down = self.scheduler.health().seems_down || self.rounds.refusals.is_open();
+            let seems_down = self.scheduler.health().seems_down || self.waits_after_refusals();
             // The failed messages may have gone to other daemons.
             let still_fails = seems_down && self.may_fail_again();
             let error = self.scheduler.last_error().filter(|_| still_fails)?;
