@@ -56,7 +56,8 @@ pub(super) enum RedriveRoute {
 }
 
 impl RedriveRoute {
-    /// The route that `jetsink status` advises, if it does so for all pipelines in the scope.
+    /// The route that `jetsink status` advises, if it does so for a pipeline in the scope and disturbs
+    /// no other. A locked directory only keeps its own letters.
     pub(super) async fn recommended(
         backend: &Backend,
         pipelines: &Pipelines,
@@ -94,7 +95,11 @@ impl RedriveRoute {
                     .is_none_or(Partitioned::has_one_sink)
         };
         Ok(
-            if !concerned.is_empty() && concerned.iter().all(is_direct) {
+            if concerned.iter().any(is_direct)
+                && concerned
+                    .iter()
+                    .all(|pipeline| is_direct(pipeline) || pipeline.locks_directory())
+            {
                 Self::Pipeline
             } else {
                 Self::Publish

@@ -51,7 +51,7 @@ impl Pipeline {
     }
 
     /// Whether a daemon that runs it keeps other writers out of its destination.
-    pub(super) fn locks_directory(&self) -> bool {
+    pub(crate) fn locks_directory(&self) -> bool {
         let settings = self.settings();
         let exclusive = settings
             .sink
