@@ -427,6 +427,7 @@ async fn run_redrive(
         figures.problem("undecided", verdicts.undecided);
     }
     figures.problem("kept", outcome.kept);
+    figures.problem("may have replaced a newer value", outcome.raced);
     figures.problem("sent and not deleted", outcome.not_deleted);
     report.ended?;
     Ok(outcome.redriven + outcome.kept + outcome.not_deleted)

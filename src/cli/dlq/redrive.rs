@@ -183,7 +183,9 @@ async fn run_on(arguments: &Arguments, target: Target) -> Result<(), Failure> {
     let unaccepted = outcome
         .verdicts
         .map_or(0, |counts| counts.rejected_again + counts.undecided);
-    Failure::unless_none_left(outcome.kept + outcome.not_deleted + unaccepted + tally.newer)
+    Failure::unless_none_left(
+        outcome.kept + outcome.raced + outcome.not_deleted + unaccepted + tally.newer,
+    )
 }
 
 fn dry_run_summary(outcome: &Outcome, how: &str, has_pipelines: bool) -> String {

@@ -24,6 +24,8 @@ use crate::stages::Gate;
 
 /// How many dead letters are deleted together if the sink has their messages already.
 const MAX_FOUND: usize = 256;
+/// Where the last write wins, small batches keep each write close to its check for newer messages.
+const MAX_OVERWRITING: usize = 16;
 
 pub(super) struct Lane {
     pipeline: Pipeline,
@@ -107,11 +109,18 @@ impl Lane {
             shares_copy: false,
             prediction: Prediction::Unchecked,
         };
-        if matches!(&self.mode, Mode::Write(open) if !open.replay.has_room_for(&envelope)) {
+        let overwriting = self
+            .batched
+            .iter()
+            .filter(|(_, taken)| taken.checked.can_overwrite());
+        if overwriting.count() >= MAX_OVERWRITING
+            || matches!(&self.mode, Mode::Write(open) if !open.replay.has_room_for(&envelope))
+        {
             self.write(pass).await?;
             self.require_working()?;
         }
-        pass.overwrites
+        let checked = pass
+            .overwrites
             .check_write(pass.session, &recovered.summary, &envelope)
             .await?;
         let replay = match &mut self.mode {
@@ -127,6 +136,7 @@ impl Lane {
         let taken = Taken {
             letter,
             from_source_stream,
+            checked,
         };
         let added = match replay.add(replayed(envelope)).await {
             Ok(added) => added,

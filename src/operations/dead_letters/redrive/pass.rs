@@ -2,8 +2,9 @@
 //! confirmed.
 
 use serde::Serialize;
+use tokio::time::Instant;
 
-use super::overwrites::Overwrites;
+use super::overwrites::{Checked, Overwrites};
 use super::verdicts::Counts;
 use super::{Destination, Prediction, Request, edit};
 use crate::dead_letter::Recovered;
@@ -29,6 +30,8 @@ pub(crate) struct Outcome {
     pub(crate) replaced: u64,
     /// Not sent or not confirmed, so the dead letter stays.
     pub(crate) kept: u64,
+    /// Sent while a newer message for the same target arrived.
+    pub(crate) raced: u64,
     /// Confirmed, but the dead letter could not be deleted.
     pub(crate) not_deleted: u64,
     /// Confirmed messages that came from the source stream, since their dead letters lack something.
@@ -62,6 +65,7 @@ pub(super) struct Taken {
     pub(super) letter: Letter,
     /// The letter lacks something, so the message came from the source stream.
     pub(super) from_source_stream: bool,
+    pub(super) checked: Checked,
 }
 
 /// A dead letter that may be deleted. Each way to make one takes the proof that a stream or the sink
@@ -76,7 +80,7 @@ impl Redriven {
         let receipt = if proof.is_duplicate() {
             Receipt::AlreadyThere
         } else {
-            Receipt::New
+            Receipt::Published(proof.sequence())
         };
         Self { taken, receipt }
     }
@@ -88,11 +92,12 @@ impl Redriven {
         }
     }
 
-    pub(super) const fn unselected(letter: Letter, _proof: &Confirmed) -> Self {
+    pub(super) fn unselected(letter: Letter, _proof: &Confirmed) -> Self {
         Self {
             taken: Taken {
                 letter,
                 from_source_stream: false,
+                checked: Checked::default(),
             },
             receipt: Receipt::Unselected,
         }
@@ -101,7 +106,7 @@ impl Redriven {
     pub(super) const fn written(taken: Taken, _proof: &Committed) -> Self {
         Self {
             taken,
-            receipt: Receipt::New,
+            receipt: Receipt::Written,
         }
     }
 
@@ -116,7 +121,9 @@ impl Redriven {
 /// How the message of a dead letter has come into the stream or the sink.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Receipt {
-    New,
+    /// With the sequence of the copy.
+    Published(u64),
+    Written,
     AlreadyThere,
     /// This redrive has published it for another dead letter.
     SharedCopy,
@@ -160,11 +167,34 @@ impl Pass<'_> {
         }
     }
 
+    async fn report_races(&mut self, confirmed: &[Redriven]) {
+        let confirmed_at = Instant::now();
+        for Redriven { taken, receipt } in confirmed {
+            let copy = match receipt {
+                Receipt::Published(sequence) => Some(*sequence),
+                Receipt::Written => None,
+                Receipt::AlreadyThere | Receipt::SharedCopy | Receipt::Unselected => continue,
+            };
+            if let Some(text) = self
+                .overwrites
+                .find_race(self.session, &taken.checked, copy, confirmed_at)
+                .await
+            {
+                self.outcome.raced += 1;
+                // Notes can be cut off after the first few.
+                self.session
+                    .reporter
+                    .say(&format!("warning: {}: {text}", taken.letter.sequence));
+            }
+        }
+    }
+
     pub(super) async fn delete(&mut self, confirmed: &[Redriven]) -> Result<(), DlqError> {
         let letters = confirmed.iter().map(|message| &message.taken.letter);
         if let (Some(_), Some(edited)) = (&self.request.edit, confirmed.first()) {
             Box::pin(edit::record(self.session, &edited.taken.letter.summary)).await;
         }
+        self.report_races(confirmed).await;
         let (deletions, ended) = delete(self.session, &mut self.requests, letters).await;
         let failed_before = self.outcome.not_deleted;
         for (message, deletion) in confirmed.iter().zip(deletions) {

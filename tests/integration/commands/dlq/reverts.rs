@@ -1,9 +1,25 @@
 //! A redrive into a sink in which the last write wins.
 
+use std::sync::mpsc;
+
+use axum::http::StatusCode;
+use axum::response::IntoResponse as _;
+use parking_lot::Mutex;
+
 use crate::support::audit::store;
-use crate::support::{Endpoint, Jetsink, Rig, Settings, jetsink};
+use crate::support::{DEADLINE, Endpoint, Jetsink, Rig, Settings, eventually, jetsink};
 
 const ORDERS: [&str; 3] = [r#"{"id":1}"#, r#"{"id":2}"#, r#"{"id":1,"new":true}"#];
+
+fn with_put(rig: &Rig, endpoint: &Endpoint) -> Settings {
+    let mut settings = rig.settings();
+    settings
+        .unset("sink")
+        .set("sink.type", "http")
+        .set("sink.http.method", "PUT")
+        .set("sink.http.url", endpoint.url() + "/{payload.id}");
+    settings
+}
 
 #[tokio::test]
 async fn a_copy_is_checked_for_each_pipeline_of_the_directory_that_gets_it() {
@@ -54,12 +70,7 @@ async fn a_copy_is_checked_for_each_pipeline_of_the_directory_that_gets_it() {
 #[tokio::test]
 async fn the_copy_of_an_old_message_is_not_newer_and_overwrite_forces_a_write() {
     let (rig, endpoint) = (Rig::start().await, Endpoint::start());
-    let mut settings = rig.settings();
-    settings
-        .unset("sink")
-        .set("sink.type", "http")
-        .set("sink.http.method", "PUT")
-        .set("sink.http.url", endpoint.url() + "/{payload.id}");
+    let settings = with_put(&rig, &endpoint);
     rig.reject(&settings, &ORDERS).await;
     let redrive = async |flags: &[&str]| {
         jetsink(&settings, &[&["dlq", "redrive", "--yes"], flags].concat()).await
@@ -84,4 +95,38 @@ async fn the_copy_of_an_old_message_is_not_newer_and_overwrite_forces_a_write() 
         .await
         .assert_success();
     assert_eq!(endpoint.accepted()[2].body, ORDERS[0]);
+}
+
+#[tokio::test]
+async fn a_newer_message_that_arrives_during_the_write_is_named() {
+    let (rig, endpoint) = (Rig::start().await, Endpoint::start());
+    let settings = with_put(&rig, &endpoint);
+    rig.reject(&settings, &ORDERS[..1]).await;
+    let (arrive, arrived) = mpsc::channel();
+    let (release, released) = mpsc::channel();
+    let released = Mutex::new(released);
+    endpoint.answer(move |_| {
+        arrive.send(()).unwrap();
+        released.lock().recv_timeout(DEADLINE).unwrap();
+        StatusCode::OK.into_response()
+    });
+    let producer = async {
+        eventually("the request arrives", async || {
+            arrived.try_recv().map_err(|error| error.to_string())
+        })
+        .await;
+        rig.client.publish("src.a", ORDERS[2]).await;
+        release.send(()).unwrap();
+    };
+    let (ran, ()) = tokio::join!(
+        jetsink(
+            &settings,
+            &["dlq", "redrive", "--through-pipeline", "--yes"]
+        ),
+        producer
+    );
+    assert!(
+        ran.code == Some(1) && ran.err.contains("by now, message 2 is newer"),
+        "{ran:?}"
+    );
 }

@@ -36,6 +36,13 @@ pub(super) struct Guard {
     read: Result<Option<ReadPart>, String>,
 }
 
+/// A write that has passed the check.
+#[derive(Clone, Copy)]
+pub(super) struct Write {
+    target: u64,
+    version: u64,
+}
+
 /// The part of the stream that `versions` knows.
 #[derive(Clone, Copy)]
 struct ReadPart {
@@ -101,40 +108,65 @@ impl Guard {
         session: &Session,
         message: Envelope,
         is_from_own_stream: bool,
-    ) -> Result<(), Conflict> {
+    ) -> Result<Option<Write>, Conflict> {
         let original = first_original(&message);
         let Some(record) = self.transformed(message) else {
-            return Ok(());
+            return Ok(None);
         };
         let Some(target) = self.sink.target(&record) else {
-            return Ok(());
+            return Ok(None);
         };
         if !self.sink.applies_to(&record).await {
-            return Ok(());
+            return Ok(None);
         }
         if !is_from_own_stream {
             return Err(Conflict::Unknown(
                 "the original was not in that stream".into(),
             ));
         }
-        let read = match self.read.clone().map_err(Conflict::Unknown)? {
-            Some(read)
-                if read.after <= original.sequence && read.at.elapsed() < REFRESH_INTERVAL =>
-            {
-                read
-            }
-            earlier => {
-                let read = Box::pin(self.read_after(session, original.sequence, earlier))
-                    .await
-                    .map_err(|error| chain(&error));
-                self.read = read.clone().map(Some);
-                read.map_err(Conflict::Unknown)?
-            }
-        };
+        let read = self
+            .refresh(session, original.sequence, REFRESH_INTERVAL)
+            .await?;
         if original.stored_at.0 < read.exists_since {
             return Err(Conflict::Removed);
         }
-        self.versions.check(target, original.sequence, read.last)
+        self.versions.check(target, original.sequence, read.last)?;
+        Ok(Some(Write {
+            target,
+            version: original.sequence,
+        }))
+    }
+
+    /// Repeats a check, with all messages that the stream had when the write was confirmed.
+    pub(super) async fn check_again(
+        &mut self,
+        session: &Session,
+        write: Write,
+        confirmed_at: Instant,
+    ) -> Result<(), Conflict> {
+        let read = self
+            .refresh(session, write.version, confirmed_at.elapsed())
+            .await?;
+        self.versions.check(write.target, write.version, read.last)
+    }
+
+    /// Reads the messages after this sequence, unless that was done within `max_age`.
+    async fn refresh(
+        &mut self,
+        session: &Session,
+        sequence: u64,
+        max_age: Duration,
+    ) -> Result<ReadPart, Conflict> {
+        match self.read.clone().map_err(Conflict::Unknown)? {
+            Some(read) if read.after <= sequence && read.at.elapsed() < max_age => Ok(read),
+            earlier => {
+                let read = Box::pin(self.read_after(session, sequence, earlier))
+                    .await
+                    .map_err(|error| chain(&error));
+                self.read = read.clone().map(Some);
+                read.map_err(Conflict::Unknown)
+            }
+        }
     }
 
     /// Reads what is still unknown between this sequence and the end of the stream.
@@ -182,8 +214,10 @@ impl Guard {
         scanner: &StreamScanner<'_>,
         sequences: RangeInclusive<u64>,
     ) -> Result<(), NatsError> {
+        // The short reads for the writes in flight go on after a stop.
+        let may_stop = sequences.end().saturating_sub(*sequences.start()) > LOOKBACK_SEQUENCES;
         let mut scan = scanner.range(sequences, None);
-        while !session.stop.is_cancelled()
+        while !(may_stop && session.stop.is_cancelled())
             && let Some(message) = scan.next().await?
         {
             let mut message = message.into_envelope(&self.source, 1);

@@ -7,7 +7,10 @@ mod versions;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use self::guard::Guard;
+use tokio::time::Instant;
+
+use self::guard::{Guard, Write};
+use self::versions::Conflict;
 use crate::dead_letter::Summary;
 use crate::message::envelope::Envelope;
 use crate::nats::Confirmed;
@@ -20,6 +23,16 @@ use crate::operations::message::Message;
 pub(super) struct Overwrites {
     /// By the index of the pipeline.
     guards: BTreeMap<usize, Guard>,
+}
+
+/// The writes of one message that have passed their checks, by the index of the pipeline.
+#[derive(Default)]
+pub(super) struct Checked(Vec<(usize, Write)>);
+
+impl Checked {
+    pub(super) const fn can_overwrite(&self) -> bool {
+        !self.0.is_empty()
+    }
 }
 
 impl Overwrites {
@@ -41,23 +54,28 @@ impl Overwrites {
         letter: &Summary,
         stream: &str,
         copy: &Message,
-    ) -> Result<(), Kept> {
+    ) -> Result<Checked, Kept> {
         // The source can be a mirror of the stream that stores the copy.
         let source = letter
             .stream
             .as_deref()
             .filter(|_| copy.subject == letter.subject);
-        for guard in self.guards.values_mut() {
+        let mut writes = Vec::new();
+        for (index, guard) in &mut self.guards {
             if source
                 .into_iter()
                 .chain([stream])
                 .any(|stream| guard.receives(stream, &copy.subject))
             {
                 let message = copy.envelope(Arc::clone(guard.source()));
-                check(guard, session, letter, message).await?;
+                writes.extend(
+                    check(guard, session, letter, message)
+                        .await?
+                        .map(|write| (*index, write)),
+                );
             }
         }
-        Ok(())
+        Ok(Checked(writes))
     }
 
     /// Checks a message that goes directly into the sink of its pipeline.
@@ -66,12 +84,39 @@ impl Overwrites {
         session: &Session,
         letter: &Summary,
         message: &Envelope,
-    ) -> Result<(), Kept> {
+    ) -> Result<Checked, Kept> {
         let (index, _) = session.pipelines.of_letter(letter)?;
-        match self.guards.get_mut(&index) {
-            Some(guard) => check(guard, session, letter, message.clone()).await,
-            None => Ok(()),
+        let Some(guard) = self.guards.get_mut(&index) else {
+            return Ok(Checked::default());
+        };
+        let write = check(guard, session, letter, message.clone()).await?;
+        Ok(Checked(Vec::from_iter(write.map(|write| (index, write)))))
+    }
+
+    /// No lock keeps producers from publishing between a check and its write. Returns what to tell
+    /// the operator if one has. `copy` is the sequence of a published copy.
+    pub(super) async fn find_race(
+        &mut self,
+        session: &Session,
+        checked: &Checked,
+        copy: Option<u64>,
+        confirmed_at: Instant,
+    ) -> Option<String> {
+        for (index, write) in &checked.0 {
+            let guard = self.guards.get_mut(index)?;
+            match Box::pin(guard.check_again(session, *write, confirmed_at)).await {
+                Ok(()) => {}
+                // The newer message follows the copy, and so wins.
+                Err(Conflict::Newer(newer)) if copy.is_some_and(|copy| copy < newer) => {}
+                Err(conflict) => {
+                    let durable = &guard.source().consumer;
+                    return Some(format!(
+                        "sent, but it may have replaced a newer value in the sink of durable {durable}: by now, {conflict}; check that value"
+                    ));
+                }
+            }
         }
+        None
     }
 
     pub(super) fn note_copy(&mut self, copy: &Confirmed) {
@@ -90,7 +135,7 @@ async fn check(
     session: &Session,
     letter: &Summary,
     message: Envelope,
-) -> Result<(), Kept> {
+) -> Result<Option<Write>, Kept> {
     let source = Arc::clone(guard.source());
     let is_from_own_stream = letter.stream.as_ref() == Some(&source.stream);
     Box::pin(guard.check(session, message, is_from_own_stream)).await.map_err(|conflict| {

@@ -14,6 +14,7 @@ use super::copies::{Copies, KnownCopy, OriginalId};
 use super::destinations::{Addressed, Captured, Destinations};
 use super::forecast::Forecasts;
 use super::message::{COUNT, PublishOptions, Source, original_id, rebuild};
+use super::overwrites::Checked;
 use super::pacing::Pacing;
 use super::pass::{Pass, Redriven, Taken};
 use super::recipients::{Miss, Recipients, is_from_watcher};
@@ -230,9 +231,11 @@ impl Publisher {
             )));
         }
         self.check_recipient(pass.session, summary).await?;
+        let mut checked = Checked::default();
         if let Some(stream) = &addressed.stream {
             if copy.is_none() && !self.options.overwrite {
-                Box::pin(self.await_safe(pass, summary, stream, &addressed.message)).await?;
+                checked =
+                    Box::pin(self.await_safe(pass, summary, stream, &addressed.message)).await?;
             }
             self.audience
                 .add(pass.session, summary, stream, subject)
@@ -253,6 +256,7 @@ impl Publisher {
         let taken = Taken {
             letter,
             from_source_stream,
+            checked,
         };
         if pass.is_dry_run {
             if let Some(forecasts) = &mut self.forecasts {
@@ -300,8 +304,9 @@ impl Publisher {
         letter: &Summary,
         stream: &str,
         copy: &Message,
-    ) -> Result<(), DlqError> {
-        pass.overwrites
+    ) -> Result<Checked, DlqError> {
+        let checked = pass
+            .overwrites
             .check_copy(pass.session, letter, stream, copy)
             .await?;
         if !self.pacings.contains_key(stream)
@@ -315,7 +320,7 @@ impl Publisher {
                 .pacing(stream)
                 .is_none_or(|pacing| pacing.try_reserve(copy))
         {
-            return Ok(());
+            return Ok(checked);
         }
         self.confirm(pass).await?;
         if let Some(pacing) = self.pacing(stream) {
