@@ -57,6 +57,11 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
         sharing: None,
     };
     let pipelines = arguments.target.load()?;
+    if arguments.print && arguments.max_bytes.is_none() {
+        output::to_stderr(
+            "without a server, jetsink cannot choose a size limit for the dead letters; pass --max-bytes\n",
+        );
+    }
     // Pipelines that share a stream report the same about it.
     let mut reported = BTreeSet::new();
     if pipelines.is_absent() {

@@ -109,7 +109,7 @@ async fn the_printed_command_makes_the_stream_that_init_makes() {
     let server = Server::start(&ServerPlan::default()).await;
     let client = Client::connect(&server, ConnectOptions::new()).await;
     for flags in [
-        &[][..],
+        &["--max-bytes", "100 MiB"][..],
         &[
             "--max-age",
             "36h",

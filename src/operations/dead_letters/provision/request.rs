@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::creation::{DEFAULT_BYTES, MIN_DEFAULT_BYTES};
+use super::creation::MIN_DEFAULT_BYTES;
 use super::streams::{DEAD_LETTERS_NEED, SHARED_DESCRIPTION, SHARED_NAME, StreamPlan, command};
 use crate::base::subject::SubjectPattern;
 use crate::config::Settings;
@@ -129,8 +129,7 @@ impl Request {
     /// The `nats` commands that create the same streams, one on each line.
     pub(crate) fn commands(&self, settings: Option<&Settings>) -> Result<String, DlqError> {
         let replicas = self.replicas.unwrap_or(1);
-        let mut plan = self.dead_letters(settings, None, replicas)?;
-        plan.max_bytes.get_or_insert(DEFAULT_BYTES);
+        let plan = self.dead_letters(settings, None, replicas)?;
         let mut commands = command("stream", &plan.name, &plan.config());
         if let Some(advisories) = self.advisories(settings, replicas) {
             let plan = &advisories.plan;
