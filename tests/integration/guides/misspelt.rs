@@ -117,7 +117,7 @@ impl Site {
             "order": { "id": 1, "total": 200, "customer": { "email": "e", "name": "n" }, "cards": [{ "number": 1 }] },
             "items": [{ "sku": "s", "count": 1, "price": 1 }], "placedAt": 1, "ts": 1, "paid": true,
             "tags": ["t"], "before": { "id": 1 }, "after": { "id": 1, "name": "n" },
-            "celsius": 21.5,
+            "celsius": 21.5, "amount": 1, "email": "e", "name": "n", "day": "2026-01-01", "cents": 1, "ref": "r", "skus": ["s"],
             "consent": true, "coupon": "c", "cart": "c", "articles": [{ "sku": "s", "pieces": 1 }],
         });
         let change = json!({ "op": "c", "after": {
@@ -235,6 +235,9 @@ impl Site {
             if of_sink == sink && !recipe.contains(&format!("\n{key} = ")) {
                 settings.set(&format!("sink.{sink}.{key}"), value);
             }
+        }
+        if recipe.contains("\nsql = ") {
+            settings.unset(&format!("sink.{sink}.table"));
         }
         settings.text()
     }
