@@ -266,7 +266,5 @@ fn repeat_warning(durable: &str, pipeline: Option<&Pipeline>, count: u64, is_sen
         ""
     };
     let messages = counted(count, "message");
-    format!(
-        "warning: {who} {verb} {messages} a second time{exception}: this redrive has no dead letters of that durable for them"
-    )
+    format!("warning: {who} {verb} {messages} a second time{exception}")
 }
