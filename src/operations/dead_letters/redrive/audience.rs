@@ -71,6 +71,13 @@ impl Audience {
     ) {
         // A watcher has no pipeline through which the message could go.
         self.has_recommended |= is_from_watcher(session, letter);
+        // A lock refuses a second writer, but a broker would disconnect the daemon instead.
+        self.has_recommended |= session
+            .pipelines
+            .of_letter(letter)
+            .is_ok_and(|(_, pipeline)| {
+                !pipeline.settings().redrives_through_pipeline() && !pipeline.locks_directory()
+            });
         if !self.streams.contains_key(stream) && self.streams.len() < MAX_STREAMS {
             let receivers = self.list(session, stream).await;
             self.streams.insert(stream.to_owned(), receivers);
