@@ -193,10 +193,13 @@ impl Provision<'_> {
                 .max_bytes
                 .filter(|_| created.max_bytes != plan.max_bytes)
             {
-                self.events.push(Event::Warning(match plan.max_bytes {
- Some(_) => format!("stream {name} has max_bytes {bytes}, to fit the limits of server and account"),
- None => format!("stream {name} has max_bytes {bytes}; --max-bytes sets another size, here or in nats stream edit"),
-}));
+                let remark = match plan.max_bytes {
+                    Some(_) => ", to fit the limits of server and account",
+                    None => "; --max-bytes sets another size, here or in nats stream edit",
+                };
+                self.events.push(Event::Warning(format!(
+                    "stream {name} has max_bytes {bytes}{remark}"
+                )));
             }
             if created.duplicate_window != plan.duplicate_window
                 && let Some(config) = stream_configuration(self.connection, name).await?
