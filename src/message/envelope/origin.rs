@@ -1,6 +1,6 @@
 //! The original place of a message that jetsink has published again. Records repeat it.
 
-use super::{COPY_ID, Headers, REDRIVE_COUNT_HEADER, REDRIVE_ID};
+use super::{COPY_ID, Headers, Identity, REDRIVE_COUNT_HEADER, REDRIVE_ID};
 use crate::base::clock::Timestamp;
 
 /// The headers with the stream, sequence and time of the original.
@@ -19,6 +19,16 @@ pub struct Origin<'a> {
     pub sequence: u64,
     /// When that stream stored the original.
     pub stored_at: Timestamp,
+}
+
+impl Identity {
+    /// The identity of the first original if the headers mark a redriven copy, and otherwise this one.
+    pub(crate) fn before_redrives(self, headers: &Headers, stream: &str) -> Self {
+        Origin::of_redriven(headers, stream).map_or(self, |origin| Self {
+            sequence: origin.sequence,
+            stored_at: origin.stored_at,
+        })
+    }
 }
 
 impl<'a> Origin<'a> {

@@ -204,11 +204,11 @@ async fn copies_after(
 }
 
 fn original_of(message: &StreamMessage, snapshot: &Snapshot) -> Identity {
-    let origin = Origin::of_redriven(&message.headers, snapshot.stream_name());
-    Identity {
-        sequence: origin.map_or(message.sequence, |origin| origin.sequence),
-        stored_at: origin.map_or(message.stored_at, |origin| origin.stored_at),
-    }
+    let own = Identity {
+        sequence: message.sequence,
+        stored_at: message.stored_at,
+    };
+    own.before_redrives(&message.headers, snapshot.stream_name())
 }
 
 #[cfg(test)]

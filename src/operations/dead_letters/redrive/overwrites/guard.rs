@@ -11,7 +11,7 @@ use crate::base::error::chain;
 use crate::base::subject::{partition_of, without_partition};
 use crate::config::Settings;
 use crate::jetstream::api::ConsumerConfig;
-use crate::message::envelope::{Envelope, Identity, Origin, SourceNames};
+use crate::message::envelope::{Envelope, Identity, SourceNames};
 use crate::message::record::Record;
 use crate::nats::{FactsReader, NatsError, StreamScanner};
 use crate::operations::dead_letters::DlqError;
@@ -243,12 +243,7 @@ impl Guard {
 }
 
 fn first_original(message: &Envelope) -> Identity {
-    let origin = Origin::of_redriven(&message.headers, &message.source.stream);
-    origin.map_or_else(
-        || message.identity(),
-        |origin| Identity {
-            sequence: origin.sequence,
-            stored_at: origin.stored_at,
-        },
-    )
+    message
+        .identity()
+        .before_redrives(&message.headers, &message.source.stream)
 }
