@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
+use crate::base::activity::Activity;
 use crate::telemetry::Metrics;
 
 /// The time between two samples.
@@ -75,11 +76,34 @@ pub(super) struct History {
 
 impl History {
     /// Takes samples. Never ends.
-    pub(super) async fn record_samples(self: Arc<Self>, metrics: Arc<Metrics>) {
+    pub(super) async fn record_samples(self: Arc<Self>, metrics: Arc<Metrics>, activity: Activity) {
         tokio::join!(
-            sample(&self.hour, SAMPLE_INTERVAL, MAX_SAMPLES, &metrics),
-            sample(&self.seconds, TICK, CURRENT_TICKS, &metrics),
+            self.sample_hour(&metrics),
+            self.sample_seconds(&metrics, &activity)
         );
+    }
+
+    async fn sample_hour(&self, metrics: &Metrics) {
+        let mut ticks = interval(SAMPLE_INTERVAL);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            ticks.tick().await;
+            push(&self.hour, Sample::now(metrics), MAX_SAMPLES);
+        }
+    }
+
+    async fn sample_seconds(&self, metrics: &Metrics, activity: &Activity) {
+        loop {
+            push(&self.seconds, Sample::now(metrics), CURRENT_TICKS);
+            let paused_at = Instant::now();
+            activity.active().await;
+            // No count has changed in the quiet time, which must not dilute the next rates.
+            let pause = paused_at.elapsed();
+            for sample in self.seconds.lock().iter_mut() {
+                sample.at += pause;
+            }
+            sleep(TICK).await;
+        }
     }
 
     /// The sample from which the current rates count.
@@ -87,28 +111,23 @@ impl History {
         self.seconds.lock().front().cloned()
     }
 
+    /// Calls `read` with the samples, without copying them.
+    pub(super) fn read_samples(&self, read: impl FnOnce(&[Sample])) {
+        read(self.hour.lock().make_contiguous());
+    }
+
     pub(super) fn samples(&self) -> Vec<Sample> {
         self.hour.lock().iter().cloned().collect()
     }
 }
 
-/// Adds a sample at each interval, and keeps the newest `max_samples`. Never ends.
-async fn sample(
-    samples: &Mutex<VecDeque<Sample>>,
-    every: Duration,
-    max_samples: usize,
-    metrics: &Metrics,
-) {
-    let mut ticks = interval(every);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
-        ticks.tick().await;
-        let mut samples = samples.lock();
-        if samples.len() == max_samples {
-            samples.pop_front();
-        }
-        samples.push_back(Sample::now(metrics));
+/// Adds a sample, and keeps the newest `max_samples`.
+fn push(samples: &Mutex<VecDeque<Sample>>, sample: Sample, max_samples: usize) {
+    let mut samples = samples.lock();
+    if samples.len() == max_samples {
+        samples.pop_front();
     }
+    samples.push_back(sample);
 }
 
 /// The sample to compare the present with: about this old, or the oldest.

@@ -178,7 +178,8 @@ impl PipelineView {
     /// Begins to sample the history and to update its warnings, until the last clone is dropped.
     pub(super) fn new(metrics: Arc<Metrics>, health: Health, pipeline: Pipeline) -> Self {
         let history = Arc::new(History::default());
-        let sampling = Arc::clone(&history).record_samples(Arc::clone(&metrics));
+        let sampling =
+            Arc::clone(&history).record_samples(Arc::clone(&metrics), health.activity().clone());
         let watching = trends::watch(Arc::clone(&metrics), Arc::clone(&history), health.clone());
         let sampler = tokio::spawn(async move {
             tokio::join!(sampling, watching);

@@ -19,7 +19,7 @@ const MIN_REJECTED_TO_WARN: u64 = 10;
 pub(super) async fn watch(metrics: Arc<Metrics>, history: Arc<History>, health: Health) {
     loop {
         tokio::time::sleep(SAMPLE_INTERVAL).await;
-        update_warnings(&metrics, &history.samples(), &health);
+        history.read_samples(|samples| update_warnings(&metrics, samples, &health));
     }
 }
 

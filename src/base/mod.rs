@@ -10,6 +10,7 @@
 //! | [`json`] | strict parsing and writing of JSON |
 //! | [`error`] | an error and its causes as one line |
 //! | `time` | reads the times that publishers write |
+//! | `activity` | slows the timers of a pipeline that has nothing to do |
 //! | `backoff`, `log_throttle` | the delays between retries; log lines that would repeat |
 //! | `input`, `variable` | bounded reads of the files that a user names; environment variables |
 //! | `pipeline_name` | the pipeline for which a thread works, for log lines |
@@ -18,6 +19,7 @@
 //! | `terminal` | colour and wrapped lines |
 //! | `failpoint` | crash points, in test builds only |
 
+pub(crate) mod activity;
 pub(crate) mod backoff;
 pub mod clock;
 pub(crate) mod closed_set;

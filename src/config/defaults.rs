@@ -64,6 +64,7 @@ pub(super) fn defaulted(places: &Places, needs_large_batches: bool) -> Defaulted
         batch_size: is_default("delivery.batch_size") && !needs_large_batches,
         batch_bytes: is_default("delivery.batch_bytes"),
         max_in_flight_batches: is_default("delivery.max_in_flight_batches"),
+        watch_interval: is_default("delivery.watch_interval"),
     }
 }
 

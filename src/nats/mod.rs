@@ -45,6 +45,7 @@ pub use client::connect::{Connection, LastTrouble, Observer};
 pub(crate) use client::context::selected_context;
 pub use client::context::{apply_context, apply_urls};
 pub use client::requests::{Answer, Refused, Requests, SendError, Stored, Ticket};
+pub(crate) use client::shared_polls::{PollGroups, SharedPolls};
 pub(crate) use dead_letters::awaited::AwaitedPublisher;
 pub(crate) use dead_letters::encryption::LetterEncryption;
 pub use dead_letters::publish::{NatsPublisher, NoDeadLetters};

@@ -22,7 +22,7 @@ use crate::jetstream::preflight::DestinationHistory;
 use crate::nats::{
     AdvisoryMemory, AdvisoryReader, AwaitedPublisher, BindPlan, BoundConsumer, Connection,
     IsolatingSource, LetterEncryption, NatsAcker, NatsError, NatsPublisher, NoDeadLetters,
-    OwnPulls, PullSettings, Quarantine, Watched, advisory_durable, bind,
+    OwnPulls, PullSettings, Quarantine, SharedPolls, Watched, advisory_durable, bind,
 };
 use crate::runner::{Binding, Durable};
 use crate::sinks::DestinationCheck;
@@ -69,6 +69,7 @@ pub(super) struct Binder<'a> {
     letter_encryption: Arc<LetterEncryption>,
     /// The count of this pipeline's open pulls, which tells them from those of other daemons.
     own_pulls: OwnPulls,
+    shared_polls: SharedPolls,
 }
 
 impl<'a> Binder<'a> {
@@ -94,6 +95,14 @@ impl<'a> Binder<'a> {
             advisories: Arc::default(),
             letter_encryption: Arc::new(LetterEncryption::new(Arc::<Gate>::clone(gate))),
             own_pulls,
+            shared_polls: SharedPolls::default(),
+        }
+    }
+
+    pub(super) fn sharing(self, shared_polls: SharedPolls) -> Self {
+        Self {
+            shared_polls,
+            ..self
         }
     }
 
@@ -135,11 +144,11 @@ impl<'a> Binder<'a> {
                 .describe_stream(&*self.sink, stream, Some(&bound.info))
                 .await;
         }
+        let mut tasks = JoinSet::new();
         if !self.settings.consumer.watches() {
             Box::pin(self.comparison.at_bind(&bound, &*self.sink)).await;
+            tasks.spawn(self.comparison().follow_sink(Arc::clone(&self.sink)));
         }
-        let mut tasks = JoinSet::new();
-        tasks.spawn(self.comparison().follow_sink(Arc::clone(&self.sink)));
         let publisher = self.publisher(&bound, &mut tasks).await?;
         let delivery = &self.settings.delivery;
         let watches = self.settings.consumer.watches();
@@ -196,6 +205,7 @@ impl<'a> Binder<'a> {
         let observer =
             ConnectionObserver::shared(Arc::clone(self.metrics), self.health.clone(), durable);
         let connection = Connection::open(&self.settings.connection, observer).await?;
+        let connection = connection.of_pipeline(self.health.activity(), &self.shared_polls);
         Ok(self.connection.insert(connection).clone())
     }
 

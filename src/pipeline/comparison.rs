@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::time::sleep;
 
 use super::backfill::Backfill;
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
@@ -107,7 +106,7 @@ impl Comparison {
     /// Reports the notices of the sink until it is dropped.
     pub(super) async fn follow_sink(self: Arc<Self>, sink: Arc<dyn Sink>) {
         loop {
-            sleep(NOTICE_INTERVAL).await;
+            self.health.activity().sleep(NOTICE_INTERVAL).await;
             self.report_notices(sink.take_notices());
         }
     }

@@ -11,6 +11,7 @@
 //! | `binder.rs`, `preflight.rs`, `creation.rs` | connect, check the server, create and bind the durable, and make the runner's ports |
 //! | `backfill/` | finds the last message of a range, and reports progress |
 //! | `comparison.rs` | compares stream, durable and sink at each bind and afterwards, and turns the sink's notices into warnings |
+//! | `quiet.rs` | the slower pace of a pipeline that has nothing to do |
 //! | `memory.rs` | how much memory pipelines need |
 //! | `rule_watch.rs` | turns what `stages/watch/` has counted and proved about rules and paths into findings and warnings |
 //! | `stream_watch.rs`, `interest_watch.rs`, `observer.rs` | turn the state of the stream, its consumers and the events of the connection into metrics and readiness |
@@ -26,6 +27,7 @@ pub(crate) mod memory;
 mod observer;
 mod open_sink;
 mod preflight;
+mod quiet;
 pub(crate) mod restored;
 mod rule_watch;
 mod state;
@@ -50,7 +52,7 @@ pub(crate) use self::rule_watch::{filters_in_effect, reach, review_rules};
 pub use self::state::{PipelineError, State};
 use self::task::Task;
 use crate::config::Settings;
-use crate::nats::{NatsError, OnGone, OwnPulls, apply_context};
+use crate::nats::{NatsError, OnGone, OwnPulls, PollGroups, SharedPolls, apply_context};
 use crate::runner::Turns;
 use crate::stages::encryption::{EncryptionError, EncryptionSettings};
 use crate::stages::{Gate, GateError};
@@ -150,6 +152,7 @@ impl Pipeline {
             spans,
             turns: None,
             own_pulls: OwnPulls::default(),
+            shared_polls: SharedPolls::default(),
             dead_letter_sequences: dead_letter_sequences.subscribe(),
             state: state.clone(),
             stop: stop.clone(),
@@ -181,6 +184,14 @@ impl Pipeline {
     pub(crate) fn count_pulls_in(&mut self, own_pulls: OwnPulls) {
         if let Some(task) = &mut self.task {
             task.own_pulls = own_pulls;
+        }
+    }
+
+    /// Makes the pipeline share polls with the others that have its server and credentials. Call it
+    /// before [`start`](Self::start).
+    pub(crate) fn share_polls(&mut self, groups: &PollGroups) {
+        if let Some(task) = &mut self.task {
+            task.shared_polls = groups.join(&task.settings.connection);
         }
     }
 

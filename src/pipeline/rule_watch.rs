@@ -7,7 +7,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::sleep;
 use tracing::{info, warn};
 
 use super::backfill::Backfill;
@@ -130,7 +129,7 @@ impl RuleWatch {
     /// Keeps the warnings current until it is dropped.
     pub(super) async fn follow(self: Arc<Self>) {
         loop {
-            sleep(REPORT_INTERVAL).await;
+            self.health.activity().sleep(REPORT_INTERVAL).await;
             self.report(&self.gate.mismatches(Horizon::Open));
             self.report_missing_columns();
         }

@@ -5,7 +5,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
+use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use tracing::{info, warn};
 
 use super::comparison::Comparison;
@@ -114,6 +114,8 @@ impl StreamWatch {
     /// Runs until it is dropped.
     pub(super) async fn run(mut self) {
         let mut is_failing = false;
+        // Whether the last snapshot showed no change and no problem.
+        let mut is_steady = false;
         let mut settled = self.settlements();
         let mut ticks = interval(self.poll_interval);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -123,12 +125,21 @@ impl StreamWatch {
                 _due = ticks.tick() => {}
                 never = self.refresh_at_pauses(&mut settled), if !is_failing => match never {},
             }
+            if is_steady && self.may_skip_snapshot().await {
+                continue;
+            }
+            is_steady = false;
             match self.read().await {
                 Ok(snapshot) => {
+                    if snapshot.durable.open() > 0 {
+                        self.health.activity().wake();
+                    }
+                    let is_unchanged = self.is_unchanged(&snapshot.stream);
                     self.comparison
                         .compare(&self.bound, &snapshot.stream, &snapshot.durable)
                         .await;
                     let report = self.watch.take(snapshot);
+                    is_steady = is_unchanged && report.warnings.is_empty();
                     self.publish_report(&report);
                     self.health.end_warning(Warning::StreamUnseen);
                     if std::mem::take(&mut is_failing) {
@@ -148,10 +159,35 @@ impl StreamWatch {
                     }
                     if matches!(error, ApiError::Denied(_)) {
                         ticks.reset_after(DENIED_RETRY_DELAY);
+                    } else {
+                        self.health.activity().wake();
                     }
                 }
             }
         }
+    }
+
+    /// A quiet pipeline postpones its snapshot only while the stream is unchanged. Otherwise a
+    /// backlog could appear and expire between two snapshots, and a filter would hide that loss.
+    async fn may_skip_snapshot(&self) -> bool {
+        let (Some(pace), Some(last)) = (self.health.activity().quiet_pace(), self.watch.last())
+        else {
+            return false;
+        };
+        // Rounds to the nearest tick.
+        if self.began.elapsed() + self.poll_interval / 2 >= last.at + pace.poll {
+            return false;
+        }
+        self.bound
+            .poll_stream()
+            .await
+            .is_ok_and(|stream| self.is_unchanged(&stream))
+    }
+
+    fn is_unchanged(&self, stream: &StreamInfo) -> bool {
+        self.watch
+            .last()
+            .is_some_and(|last| last.stream.state == stream.state)
     }
 
     /// Refreshes the gauges whenever the flow pauses. Otherwise the backlog of a finished burst
@@ -159,7 +195,10 @@ impl StreamWatch {
     async fn refresh_at_pauses(&self, settlements_at_refresh: &mut u64) -> Infallible {
         loop {
             let before = self.settlements();
-            sleep(IDLE_INTERVAL).await;
+            self.health
+                .activity()
+                .sleep_while_quiet(IDLE_INTERVAL)
+                .await;
             if before != self.settlements() || before == *settlements_at_refresh {
                 continue;
             }

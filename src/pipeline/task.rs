@@ -19,6 +19,7 @@ use super::binder::{Binder, CLOSE_TIMEOUT};
 use super::binding_loop::BindingLoop;
 use super::comparison::Comparison;
 use super::open_sink::{OpenSinkError, open_sink};
+use super::quiet;
 use super::rule_watch::RuleWatch;
 use super::state::{PipelineError, State};
 use crate::base::backoff::Rng;
@@ -26,7 +27,7 @@ use crate::base::clock::SystemClock;
 use crate::base::error::chain;
 use crate::config::Settings;
 use crate::delivery::Sink;
-use crate::nats::OwnPulls;
+use crate::nats::{OwnPulls, SharedPolls};
 use crate::runner::{Ports, Runner, Turns};
 use crate::stages::Gate;
 use crate::telemetry::{Health, Metrics, Spans};
@@ -43,6 +44,7 @@ pub(super) struct Task {
     pub(super) turns: Option<Turns>,
     /// The count of this pipeline's open pulls, which tells them from those of other daemons.
     pub(super) own_pulls: OwnPulls,
+    pub(super) shared_polls: SharedPolls,
     pub(super) dead_letter_sequences: watch::Receiver<Vec<u64>>,
     pub(super) state: watch::Sender<State>,
     pub(super) stop: CancellationToken,
@@ -74,6 +76,7 @@ impl Task {
             spans,
             turns,
             own_pulls,
+            shared_polls,
             dead_letter_sequences,
             state,
             stop,
@@ -94,7 +97,9 @@ impl Task {
         let mut timers = tokio::task::JoinSet::new();
         timers.spawn(expire_data_keys(Arc::clone(&gate)));
         let rule_watch = Arc::new(RuleWatch::new(Arc::clone(&gate), health.clone()));
-        timers.spawn(Arc::clone(&rule_watch).follow());
+        if !settings.consumer.watches() {
+            timers.spawn(Arc::clone(&rule_watch).follow());
+        }
         let mut running = Box::pin(async {
             let opening = stop.run_until_cancelled(open_sink(&settings, &health, &stop));
             let sink = match opening.await.unwrap_or(Err(OpenSinkError::Stopped)) {
@@ -106,6 +111,9 @@ impl Task {
                     return Err(PipelineError::Configuration);
                 }
             };
+            if let Some(pace) = quiet::pace(&settings, sink.name()).filter(|_| backfill.is_none()) {
+                health.activity().allow_quiet(pace);
+            }
             let ports = Ports {
                 gate: Arc::<Gate>::clone(&gate),
                 sink: Arc::clone(&sink),
@@ -114,7 +122,9 @@ impl Task {
             };
             let telemetry = (Arc::clone(&metrics), health.clone());
             let seed = Rng::random().next_u64();
-            let mut runner = Runner::new(ports, settings.delivery.clone(), telemetry, seed);
+            let mut delivery = settings.delivery.clone();
+            delivery.idle_probe &= !settings.consumer.watches();
+            let mut runner = Runner::new(ports, delivery, telemetry, seed);
             runner.follow_dead_letter_sequences(dead_letter_sequences);
             if let Some(turns) = turns {
                 runner.take_turns(turns);
@@ -129,7 +139,8 @@ impl Task {
                     &health,
                     Arc::clone(&comparison),
                     own_pulls,
-                ),
+                )
+                .sharing(shared_polls),
                 settings: &settings,
                 metrics: &metrics,
                 health: &health,

@@ -8,6 +8,7 @@ use super::binding::CurrentBinding;
 use super::delays::Delays;
 use super::settings::DeliverySettings;
 use super::unacked::UnackedMessages;
+use crate::base::activity::Activity;
 use crate::base::clock::Clock;
 use crate::telemetry::Metrics;
 
@@ -16,6 +17,7 @@ use crate::telemetry::Metrics;
 pub(super) struct Context {
     pub(super) settings: DeliverySettings,
     pub(super) metrics: Arc<Metrics>,
+    pub(super) activity: Activity,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) delays: Delays,
     pub(super) binding: CurrentBinding,

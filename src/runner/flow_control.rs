@@ -63,6 +63,10 @@ impl FlowControl {
         }
     }
 
+    pub(super) const fn health(&self) -> &Health {
+        &self.health
+    }
+
     /// Ends all pulling. `why` is for readiness.
     pub(super) fn begin_stop(&mut self, why: &str) {
         self.stopping = Some(why.into());
@@ -264,9 +268,5 @@ fn room(view: &View<'_>, free: usize) -> usize {
 impl FlowControl {
     pub(super) const fn pause(&self) -> Option<Pause> {
         self.pause
-    }
-
-    pub(super) const fn health(&self) -> &Health {
-        &self.health
     }
 }

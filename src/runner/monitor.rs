@@ -22,6 +22,8 @@ pub(super) struct Monitor {
     requests: JoinSet<Response>,
     /// When the next regular request is due; `None` while one is in flight or no durable is bound.
     next_request: Option<Instant>,
+    /// When the last regular request was sent.
+    last_request: Instant,
     /// `delivery.watch_interval`.
     interval: Duration,
     standstill: Standstill,
@@ -56,6 +58,7 @@ impl Monitor {
         Self {
             requests: JoinSet::new(),
             next_request: None,
+            last_request: Instant::now(),
             interval: settings.watch_interval,
             standstill: Standstill::new(max_round_duration, Instant::now()),
             ack_floor: watch::Sender::new(0),
@@ -72,12 +75,17 @@ impl Monitor {
         self.next_request = None;
     }
 
-    pub(super) const fn next_wake(&self) -> Option<Instant> {
-        self.next_request
+    /// When the next regular request is due. A quiet pipeline postpones it.
+    pub(super) fn next_wake(&self) -> Option<Instant> {
+        let due = self.next_request?;
+        let pace = self.context.activity.quiet_pace();
+        Some(pace.map_or(due, |pace| due.max(self.last_request + pace.poll)))
     }
 
     pub(super) fn request_if_due(&mut self, now: Instant) {
-        if self.next_request.take_if(|due| *due <= now).is_some() {
+        if self.next_wake().is_some_and(|due| due <= now) {
+            self.next_request = None;
+            self.last_request = now;
             self.request(PollReason::Regular);
         }
     }

@@ -16,6 +16,7 @@ use super::settings::DeliverySettings;
 use super::settlement::Settler;
 use super::unacked::UnackedMessages;
 use super::writer::Writer;
+use crate::base::activity::Activity;
 use crate::telemetry::Metrics;
 
 /// The parts before they are put to use. Each has only the others that it calls.
@@ -35,6 +36,7 @@ impl Parts {
         ports: &Ports,
         settings: DeliverySettings,
         metrics: &Arc<Metrics>,
+        activity: Activity,
         seed: u64,
     ) -> Self {
         let Ports {
@@ -45,6 +47,7 @@ impl Parts {
         } = ports;
         let context = Arc::new(Context {
             metrics: Arc::clone(metrics),
+            activity,
             clock: Arc::clone(clock),
             delays: Delays::new(settings.retry, seed),
             binding: CurrentBinding::new(settings.crash_limit),

@@ -18,6 +18,7 @@ use super::parts::Parts;
 use super::ports::Ports;
 use super::settings::DeliverySettings;
 use super::work::PendingRetry;
+use crate::base::activity::Activity;
 use crate::delivery::{Admitted, Committed, Recalled, Received, Rejected, Sink};
 use crate::disposition::{Cause, Destination};
 use crate::message::envelope::{Envelope, Identity};
@@ -96,7 +97,7 @@ impl Replay {
         };
         // The seed is for the jitter of retry delays, and a replay has fixed delays.
         let unused_seed = 0;
-        let parts = Parts::new(&ports, settings, metrics, unused_seed);
+        let parts = Parts::new(&ports, settings, metrics, Activity::default(), unused_seed);
         Self {
             batch: Vec::new(),
             bytes: 0,

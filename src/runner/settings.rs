@@ -96,11 +96,12 @@ pub struct DeliverySettings {
     #[serde(with = "ConfigDuration")]
     pub shutdown_timeout: Duration,
     /// How often jetsink asks the server for the state of the stream and the durable, for example
-    /// to notice that either was changed or deleted.
+    /// to notice that either was changed or deleted. Unless you set this key, a
+    /// [quiet pipeline](docs/guides/monitoring.md#quiet-pipelines) asks once a minute.
     #[serde(with = "ConfigDuration")]
     pub watch_interval: Duration,
     /// Probe the destination every 6 seconds while no message arrives, so that readiness shows an
-    /// outage early. Turn it off to let a serverless database sleep.
+    /// outage early. A quiet pipeline probes less often. Turn the probes off to let a serverless database sleep.
     pub idle_probe: bool,
     /// How many rejected messages may wait in memory until their dead letters are confirmed. Not
     /// set: a quarter of the durable's `max_ack_pending` or of

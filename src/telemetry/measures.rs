@@ -1,10 +1,11 @@
 //! The kinds of metrics, on top of the prometheus crate.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::marker::PhantomData;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use prometheus::core::Collector;
 use prometheus::{
     CounterVec, Error, GaugeVec, Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge,
@@ -72,7 +73,13 @@ impl Gauge {
 
 /// Counts up, with one count for each label.
 #[derive(Debug)]
-pub struct CounterBy<L>(IntCounterVec, PhantomData<L>);
+pub struct CounterBy<L> {
+    counters: IntCounterVec,
+    /// The label values with a count above zero. Most series stay at zero, and reading all of them
+    /// would be the main cost of an idle pipeline.
+    used: Mutex<BTreeSet<Vec<&'static str>>>,
+    label: PhantomData<L>,
+}
 
 impl<L: Label> CounterBy<L> {
     pub(super) fn register(registry: &Registry, name: &str, help: &str) -> Result<Self, Error> {
@@ -83,34 +90,34 @@ impl<L: Label> CounterBy<L> {
         for label in L::all() {
             counters.with_label_values(&label.values());
         }
-        Ok(Self(counters, PhantomData))
+        Ok(Self {
+            counters,
+            used: Mutex::default(),
+            label: PhantomData,
+        })
     }
 
     /// One more with this label.
     pub fn increment(&self, label: L) {
-        self.0.with_label_values(&label.values()).inc();
+        let values = label.values();
+        self.counters.with_label_values(&values).inc();
+        self.used.lock().insert(values);
     }
 
     /// The count since the start.
     #[must_use]
     pub fn value(&self, label: L) -> u64 {
-        self.0.with_label_values(&label.values()).get()
+        self.counters.with_label_values(&label.values()).get()
     }
 
     /// The counts above zero by the value of one label, whatever the others are.
     pub(crate) fn counts_by(&self, name: &str) -> BTreeMap<String, u64> {
         let mut counts = BTreeMap::new();
-        for family in self.0.collect() {
-            for metric in family.get_metric() {
-                let value_of = |name: &str| {
-                    let label = metric.get_label().iter().find(|label| label.name() == name);
-                    label.map(|label| label.value()).unwrap_or_default()
-                };
-                let values: Vec<_> = L::NAMES.iter().map(|name| value_of(name)).collect();
-                let count = self.0.with_label_values(&values).get();
-                if count > 0 {
-                    *counts.entry(value_of(name).to_owned()).or_default() += count;
-                }
+        let position = L::NAMES.iter().position(|known| *known == name);
+        for values in self.used.lock().iter() {
+            if let Some(value) = position.and_then(|position| values.get(position)) {
+                *counts.entry((*value).to_owned()).or_default() +=
+                    self.counters.with_label_values(values).get();
             }
         }
         counts

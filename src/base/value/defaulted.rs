@@ -16,4 +16,6 @@ pub struct Defaulted {
     pub batch_bytes: bool,
     /// `delivery.max_in_flight_batches`.
     pub max_in_flight_batches: bool,
+    /// `delivery.watch_interval`.
+    pub watch_interval: bool,
 }

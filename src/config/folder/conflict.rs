@@ -31,9 +31,7 @@ pub(crate) fn uses_same_account(ours: &Settings, theirs: &Settings) -> bool {
     let is_their_server = |server| their_server.servers.contains(server);
     ours.context == theirs.context
         && (ours.context.is_some() || our_server.servers.iter().any(is_their_server))
-        && our_server.api == their_server.api
-        && our_server.sign_in == their_server.sign_in
-        && our_server.tls.client_certificate == their_server.tls.client_certificate
+        && our_server.has_user_and_api_of(their_server)
 }
 
 fn shared_durable(ours: &Settings, theirs: &Settings) -> Option<Shared> {

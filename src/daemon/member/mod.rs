@@ -25,7 +25,7 @@ use crate::daemon::reload::{ReloadError, reload};
 use crate::daemon::supervisor::{forward_stop, report_start};
 use crate::diagnostics::Lifetime;
 use crate::diagnostics::Warning;
-use crate::nats::OwnPulls;
+use crate::nats::{OwnPulls, PollGroups};
 use crate::pipeline::Pipeline;
 use crate::runner::Turns;
 use crate::telemetry::{Health, Metrics, Spans};
@@ -45,6 +45,7 @@ pub(super) struct Shared {
     spans: Option<Spans>,
     /// The queue in which pipelines on probation wait for each other.
     turns: Turns,
+    polls: PollGroups,
 }
 
 impl Shared {
@@ -54,6 +55,7 @@ impl Shared {
             pings: Pings::default(),
             spans,
             turns: Turns::new(),
+            polls: PollGroups::default(),
         }
     }
 
@@ -147,6 +149,7 @@ impl Member {
             effective: Arc::new(loaded.effective),
             telemetry: telemetry.clone(),
             pings: shared.pings.clone(),
+            polls: shared.polls.clone(),
             stop: member.stop.clone(),
             own_pulls,
         };
@@ -181,6 +184,7 @@ struct Task {
     effective: Arc<Effective>,
     telemetry: Telemetry,
     pings: Pings,
+    polls: PollGroups,
     stop: CancellationToken,
     own_pulls: OwnPulls,
 }
@@ -209,6 +213,7 @@ impl Task {
             Err(_panic) => return Exit::Software,
         };
         pipeline.take_turns(turns);
+        pipeline.share_polls(&self.polls);
         pipeline.count_pulls_in(self.own_pulls.clone());
         pipeline.start(&Handle::current());
         let pipeline = Arc::new(pipeline);

@@ -7,8 +7,6 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use tokio::time::sleep;
-
 use crate::diagnostics::Warning;
 use crate::jetstream::api::{ConsumerInfo, StreamInfo, nanoseconds};
 use crate::jetstream::preflight::{never_exhausts, percent};
@@ -20,32 +18,58 @@ const POLL_INTERVAL: Duration = Duration::from_secs(10);
 const FULL_PERCENT: u64 = 90;
 
 impl AdvisoryReader {
-    /// Calls [`report_backlog`](Self::report_backlog) regularly.
+    /// Keeps the backlog metric and the warnings of a watcher current.
     pub(super) async fn watch_backlog(&self, advisories: &BoundConsumer) -> Infallible {
+        if !self.watches {
+            return std::future::pending().await;
+        }
+        // The last sequence of the advisory stream when this watcher had no backlog.
+        let mut drained_at = None;
         loop {
-            sleep(POLL_INTERVAL).await;
-            self.report_backlog(advisories).await;
+            self.warn_of_durable();
+            self.bound.connection.activity.sleep(POLL_INTERVAL).await;
+            // The watchers share this poll. `stream` is `None` if the server denies it.
+            let last_sequence = match advisories.stream {
+                Some(_) => advisories.poll_stream().await.ok(),
+                None => None,
+            }
+            .map(|stream| stream.state.last_seq);
+            if last_sequence.is_none() || last_sequence != drained_at {
+                let backlog = self.report_backlog(advisories).await;
+                drained_at = last_sequence.filter(|_| backlog == Some(0));
+            }
         }
     }
 
-    /// Updates the backlog metric, and warns if a failure can go unrecorded. Does nothing for a
-    /// pipeline with a sink.
-    pub(super) async fn report_backlog(&self, advisories: &BoundConsumer) {
-        if !self.watches {
-            return;
-        }
-        let observer = &self.bound.connection.observer;
+    fn warn_of_durable(&self) {
         if let Some(finding) = never_exhausts(&self.bound.names.stream, &self.bound.info) {
-            observer.warning(Warning::NoMaxDeliver, &finding.text());
+            self.bound
+                .connection
+                .observer
+                .warning(Warning::NoMaxDeliver, &finding.text());
         }
-        let Ok(durable) = advisories.guard.recent(POLL_INTERVAL / 2).await else {
-            return;
-        };
+    }
+
+    /// Updates the backlog metric, and returns the backlog. Does nothing for a pipeline with a sink.
+    pub(super) async fn report_backlog(&self, advisories: &BoundConsumer) -> Option<u64> {
+        if !self.watches {
+            return None;
+        }
+        let durable = advisories.guard.fetch_info().await.ok()?;
         // `open` counts the advisories that are undelivered or unsettled.
-        observer.count(&|metrics| metrics.advisory_backlog.set(durable.open()));
-        if durable.num_pending == 0 {
-            return;
+        let backlog = durable.open();
+        let connection = &self.bound.connection;
+        connection
+            .observer
+            .count(&|metrics| metrics.advisory_backlog.set(backlog));
+        if durable.num_pending > 0 {
+            connection.activity.wake();
+            self.warn_if_evicted(advisories).await;
         }
+        Some(backlog)
+    }
+
+    async fn warn_if_evicted(&self, advisories: &BoundConsumer) {
         let Ok((stream, durable)) = advisories.read_state().await else {
             return;
         };
@@ -57,7 +81,10 @@ impl AdvisoryReader {
                  {} may have no dead letter, also those of the stream's other watchers",
                 stream.config.name, stream.state.first_ts
             );
-            observer.warning(Warning::AdvisoriesEvicted, &text);
+            self.bound
+                .connection
+                .observer
+                .warning(Warning::AdvisoriesEvicted, &text);
         }
     }
 }

@@ -8,7 +8,6 @@ use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, TryStreamExt as _};
-use tokio::time::sleep;
 use tracing::{debug, info, warn};
 
 use crate::nats::advisories::advisory::{Advisory, Kind};
@@ -47,7 +46,7 @@ impl AdvisoryReader {
         let mut previous_count = 0;
         let mut handed_over = BTreeSet::new();
         loop {
-            sleep(interval).await;
+            self.bound.connection.activity.sleep(interval).await;
             // `done_up_to` is the ack floor, or the last delivery if nothing is unsettled.
             let position = match self.bound.guard.recent(interval).await {
                 Ok(info) if self.bound.guard.is_same(&info) => info.done_up_to(),

@@ -13,7 +13,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::join;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
 use crate::base::backoff::{Backoff, Rng};
@@ -32,6 +32,7 @@ use crate::nats::streams::stored::StreamReader;
 const PULL_MESSAGES: usize = 500;
 /// How long a pull stays open.
 pub(super) const PULL_LIFETIME: Duration = Duration::from_secs(5);
+const QUIET_PULL_LIFETIME: Duration = Duration::from_secs(45);
 /// After this time without an error the delays begin again with the shortest one.
 const BACKOFF_RESET_INTERVAL: Duration = Duration::from_secs(60);
 /// The delay between two attempts when the user has no permission to ask for the stream.
@@ -146,6 +147,10 @@ impl AdvisoryReader {
             };
             self.set_bound_metric(false);
             self.report_failure(&failure);
+            let activity = &self.bound.connection.activity;
+            if matches!(failure, ReadFailure::Failed(_)) {
+                activity.wake();
+            }
             failures = if began.elapsed() >= BACKOFF_RESET_INTERVAL {
                 1
             } else {
@@ -157,7 +162,8 @@ impl AdvisoryReader {
             } else {
                 Duration::ZERO
             };
-            sleep(backoff.delay(failures, &mut rng).max(min_delay)).await;
+            let delay = backoff.delay(failures, &mut rng).max(min_delay);
+            activity.sleep(delay).await;
         }
     }
 
@@ -191,7 +197,8 @@ impl AdvisoryReader {
         };
         let (_unused_sender, given_up) = mpsc::channel(1);
         // This source survives malformed messages, whose delivery ends the connection.
-        let source = IsolatingSource::open(&advisories, pulls, given_up).await?;
+        let mut source = IsolatingSource::open(&advisories, pulls, given_up).await?;
+        source.lengthen_quiet_pulls(QUIET_PULL_LIFETIME);
         info!(
             stream = advisories.names.stream,
             durable = advisories.names.consumer,

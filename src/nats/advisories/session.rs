@@ -76,6 +76,9 @@ impl AdvisoryReader {
                 }
                 Err(error) => return error.to_string(),
             };
+            if !waiting.is_empty() {
+                self.bound.connection.activity.wake();
+            }
             originals.plan(waiting.iter().filter_map(|captured| {
                 let advisory = self.parse(captured).ok()?;
                 let location = (self.bound.names.stream.as_str(), advisory.stream_sequence);

@@ -16,6 +16,7 @@ use crate::jetstream::api::{ConsumerInfo, Failure, OWN_API, StreamInfo, StreamNa
 use crate::nats::client::denied::Denied;
 use crate::nats::client::link::Link;
 use crate::nats::client::placeholder::PlaceholderDetector;
+use crate::nats::client::shared_polls::SharedPolls;
 use crate::nats::error::ApiError;
 use crate::nats::settings::ConnectionSettings;
 
@@ -38,6 +39,7 @@ pub(in crate::nats) struct Api {
     link: Arc<Link>,
     /// Recognises the blank `CONSUMER.INFO` response of a replica that has not started yet.
     placeholders: Arc<PlaceholderDetector>,
+    pub(super) shared_polls: SharedPolls,
 }
 
 /// The part of a response that says whether the request failed.
@@ -59,6 +61,7 @@ impl Api {
             timeout: settings.request_timeout,
             denied,
             link,
+            shared_polls: SharedPolls::default(),
             placeholders: Arc::default(),
         }
     }
@@ -71,6 +74,7 @@ impl Api {
             prefix: OWN_API.into(),
             timeout,
             placeholders: Arc::default(),
+            shared_polls: SharedPolls::default(),
             ..self.clone()
         })
     }
@@ -115,16 +119,40 @@ impl Api {
         } else {
             self.call_raw(operation, arguments).await?
         };
+        self.parse(operation, &response)
+    }
+
+    /// Sends a routine request, unless another pipeline has just received the response.
+    pub(in crate::nats) async fn poll<T: DeserializeOwned>(
+        &self,
+        operation: &str,
+    ) -> Result<T, ApiError> {
+        if let Some(response) = self.shared_polls.recent(operation) {
+            return self.parse(operation, &response);
+        }
+        let requested_at = Instant::now();
+        let response = self.call_raw(operation, &Value::Null).await?;
+        let parsed = self.parse(operation, &response)?;
+        self.shared_polls.share(operation, requested_at, &response);
+        Ok(parsed)
+    }
+
+    /// As [`stream`](Self::stream), but the state can be a second old.
+    pub(in crate::nats) async fn poll_stream(&self, name: &str) -> Result<StreamInfo, ApiError> {
+        self.poll(&format!("STREAM.INFO.{name}")).await
+    }
+
+    fn parse<T: DeserializeOwned>(&self, operation: &str, response: &[u8]) -> Result<T, ApiError> {
         let malformed = |source| ApiError::Malformed {
             subject: self.subject(operation),
             source,
         };
-        match serde_json::from_slice(&response) {
+        match serde_json::from_slice(response) {
             Ok(ErrorResponse {
                 error: Some(failure),
             }) => Err(failure.into()),
             Ok(ErrorResponse { error: None }) | Err(_) => {
-                serde_json::from_slice(&response).map_err(malformed)
+                serde_json::from_slice(response).map_err(malformed)
             }
         }
     }

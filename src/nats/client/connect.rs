@@ -12,6 +12,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 use tracing::{debug, info, warn};
 
+use crate::base::activity::Activity;
 use crate::base::error::chain;
 use crate::base::secret::server_url;
 use crate::diagnostics::{NotReady, Warning};
@@ -24,6 +25,7 @@ use crate::nats::client::connect_error::{
 use crate::nats::client::denied::Denied;
 use crate::nats::client::link::Link;
 use crate::nats::client::reconnect::ReconnectDelay;
+use crate::nats::client::shared_polls::SharedPolls;
 use crate::nats::client::{self_signed, tls_files};
 use crate::nats::error::{ApiError, NatsError};
 use crate::nats::settings::ConnectionSettings;
@@ -85,6 +87,8 @@ pub struct Connection {
     pub(in crate::nats) client: Client,
     pub(in crate::nats) api: Api,
     pub(in crate::nats) observer: Arc<dyn Observer>,
+    /// Whether the pipeline that uses the connection is quiet.
+    pub(in crate::nats) activity: Activity,
     /// The permission denials that the server has reported.
     pub(in crate::nats) denied: Arc<Denied>,
     /// The incoming traffic, which extends timeouts on a slow link.
@@ -163,6 +167,7 @@ impl Connection {
             Arc::clone(&link),
         );
         Ok(Self {
+            activity: Activity::default(),
             link,
             leaf_reads: Arc::new(LeafReads::new(settings)),
             reconnect_delay,
@@ -178,6 +183,13 @@ impl Connection {
                 .clone()
                 .unwrap_or_else(|| "_INBOX".into()),
         })
+    }
+
+    /// Makes the timers and the polls of this connection follow its pipeline.
+    pub(crate) fn of_pipeline(mut self, activity: &Activity, shared_polls: &SharedPolls) -> Self {
+        self.activity = activity.clone();
+        self.api.shared_polls = shared_polls.clone();
+        self
     }
 
     /// The largest message that the server accepts, with headers.

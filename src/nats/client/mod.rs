@@ -14,4 +14,5 @@ mod reconnect;
 pub(super) mod requests;
 mod self_signed;
 pub(super) mod settings;
+pub(super) mod shared_polls;
 mod tls_files;

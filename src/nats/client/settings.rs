@@ -70,6 +70,13 @@ impl Default for ConnectionSettings {
 }
 
 impl ConnectionSettings {
+    /// Whether both connections have the same credentials, and use the same JetStream API.
+    pub(crate) fn has_user_and_api_of(&self, other: &Self) -> bool {
+        self.api == other.api
+            && self.sign_in == other.sign_in
+            && self.tls.client_certificate == other.tls.client_certificate
+    }
+
     /// Finds values that are invalid or conflict. Moves credentials from the server URLs to
     /// `sign_in`.
     pub fn check_values(&mut self, checks: &mut Checks<'_>) {

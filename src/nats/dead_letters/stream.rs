@@ -78,7 +78,8 @@ impl NatsPublisher {
             (None, Ok(mut streams)) => streams.swap_remove(0),
             (None, Err(error)) => return Ok(unreadable_stream(&error)),
         };
-        self.verify_named(name).await
+        let response = connection.api.stream(&name).await;
+        self.assess(name, response)
     }
 
     /// As [`verify`](Self::verify). While the stream of the last check passes, one request is
@@ -87,21 +88,26 @@ impl NatsPublisher {
         &self,
         name: Option<String>,
     ) -> Result<DeadLetterStream, NatsError> {
-        if let Some(name) = name
-            && let Ok(stream) = self.verify_named(name).await
-        {
-            return Ok(stream);
+        if let Some(name) = name {
+            let response = self.bound.connection.api.poll_stream(&name).await;
+            if let Ok(stream) = self.assess(name, response) {
+                return Ok(stream);
+            }
         }
         self.verify().await
     }
 
-    async fn verify_named(&self, name: String) -> Result<DeadLetterStream, NatsError> {
+    fn assess(
+        &self,
+        name: String,
+        response: Result<StreamInfo, ApiError>,
+    ) -> Result<DeadLetterStream, NatsError> {
         let connection = &self.bound.connection;
         let pattern = self
             .subject
             .pattern()
             .map_err(|error| refused(error.to_string()))?;
-        let info = match connection.api.stream(&name).await {
+        let info = match response {
             Ok(info) => info,
             Err(ApiError::StreamNotFound) => return Err(NatsError::no_stream(&name)),
             Err(error) => {

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use crate::base::backoff::{Backoff, Rng};
 use crate::diagnostics::NotReady;
@@ -41,9 +41,10 @@ impl NatsPublisher {
         // Counts this durable's stored dead letters, for a metric.
         let mut depth = Depth::default();
         let mut latest = (*self.stream()).clone();
+        let activity = &self.bound.connection.activity;
         loop {
             let depth_update = timeout(wait, Box::pin(depth.update(&self, &latest)));
-            let (_continues_later, ()) = tokio::join!(depth_update, sleep(wait));
+            let (_continues_later, ()) = tokio::join!(depth_update, activity.sleep(wait));
             // Without a connection the daemon is not ready for another reason.
             if !self.bound.connection.is_connected() {
                 wait = CHECK_INTERVAL;
@@ -86,6 +87,7 @@ impl NatsPublisher {
                     "rejected messages would wait on their stream: {detail}"
                 ));
             }
+            activity.wake();
             failures = failures.saturating_add(1);
             wait = FAILURE_BACKOFF.delay(failures, &mut rng);
         }

@@ -8,8 +8,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::timeout;
-
 use crate::diagnostics::NotReady;
 use crate::jetstream::api::ClusterInfo;
 use crate::nats::client::alarm::Alarm;
@@ -21,6 +19,7 @@ use crate::nats::error::ApiError;
 const POLL_INTERVAL: Duration = Duration::from_millis(5500);
 /// The same while the durable does not work, so that its recovery shows soon.
 const OUTAGE_POLL_INTERVAL: Duration = Duration::from_millis(2500);
+const QUIET_MARGIN: Duration = Duration::from_millis(500);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// A follower that the leader has not seen for this long counts as lost. Each follower reports
 /// every second.
@@ -45,7 +44,17 @@ impl BoundConsumer {
             } else {
                 POLL_INTERVAL
             };
-            if timeout(interval, responses.changed()).await.is_ok() {
+            let activity = &self.connection.activity;
+            // The runner's own poll comes first in a quiet pipeline too.
+            let longest = activity
+                .quiet_pace()
+                .map_or(interval, |pace| pace.poll + QUIET_MARGIN);
+            let has_response = tokio::select! {
+                biased;
+                _ = responses.changed() => true,
+                () = activity.sleep_or_longer(interval, Some(longest)) => false,
+            };
+            if has_response {
                 let info = Arc::clone(&responses.borrow_and_update().info);
                 match info.cluster.as_ref().and_then(without_quorum) {
                     Some(detail) => alarm.raise(&detail),

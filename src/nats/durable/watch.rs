@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream;
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use crate::delivery::{BoxFuture, ConsumerFacts, ConsumerWatch, Presence, SourceError};
@@ -132,6 +132,11 @@ impl BoundConsumer {
         Ok(candidates.into_iter().min())
     }
 
+    /// The state of the stream, which can be a second old.
+    pub(crate) async fn poll_stream(&self) -> Result<StreamInfo, ApiError> {
+        self.connection.api.poll_stream(&self.names.stream).await
+    }
+
     /// Reads the stream, and then the durable.
     pub(crate) async fn read_state(&self) -> Result<(StreamInfo, ConsumerInfo), ApiError> {
         let (api, names) = (&self.connection.api, &self.names);
@@ -178,15 +183,12 @@ impl BoundConsumer {
 
     /// What the account uses of its limits. jetsink can do without it, so it waits only shortly,
     /// and does not ask again after a denial.
-    async fn account(&self) -> Option<AccountInfo> {
+    pub(in crate::nats) async fn account(&self) -> Option<AccountInfo> {
         let Connection { api, denied, .. } = &self.connection;
         if denied.has_since(0, &[&api.subject("INFO")]) {
             return None;
         }
-        timeout(ACCOUNT_TIMEOUT, api.call("INFO", &Value::Null))
-            .await
-            .ok()?
-            .ok()
+        timeout(ACCOUNT_TIMEOUT, api.poll("INFO")).await.ok()?.ok()
     }
 }
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use tracing::{error, info, warn};
 
 use super::quarantine::{Quarantine, Verdict};
@@ -115,6 +115,11 @@ impl IsolatingSource {
         Ok(source)
     }
 
+    /// Lets the pulls stay open for this long while the pipeline is quiet.
+    pub(in crate::nats) fn lengthen_quiet_pulls(&mut self, expires: Duration) {
+        self.source.lengthen_quiet_pulls(expires);
+    }
+
     fn quarantine(&self) -> &Quarantine {
         &self.bound.quarantine
     }
@@ -139,7 +144,7 @@ impl IsolatingSource {
             let pulled = tokio::select! {
                 biased;
                 pulled = self.source.pull(allowed) => pulled,
-                () = sleep(interval) => continue,
+                () = self.bound.connection.activity.sleep_while_quiet(interval) => continue,
             };
             self.malformed_ahead = 0;
             // This comes before the runner sees an error, since the runner then asks what was left

@@ -20,6 +20,7 @@ use super::pace::Pace;
 use super::pin::GroupPin;
 use super::responses::ResponseCounter;
 use super::throughput::Throughput;
+use crate::base::activity::QUIET_POLL_INTERVAL;
 use crate::base::backoff::Rng;
 use crate::delivery::{BoxFuture, Budget, Received, Source, SourceError};
 use crate::diagnostics::NotReady;
@@ -63,6 +64,8 @@ pub(in crate::nats) struct PullSource {
     pub(super) settings: PullSettings,
     /// How long the next pull stays open. The runner can make it shorter than the setting.
     expires: Duration,
+    /// How long a pull stays open usually, and in a quiet pipeline. `None` if both are the same.
+    usual_and_quiet_expires: Option<(Duration, Duration)>,
     /// The subject of pull requests.
     subject: String,
     pub(super) inbox: Inbox,
@@ -149,6 +152,7 @@ impl PullSource {
                 ..settings
             },
             expires,
+            usual_and_quiet_expires: None,
             subject: connection.api.subject(&operation),
             pace: Pace::new(Rng::random()),
             inbox,
@@ -184,6 +188,14 @@ impl PullSource {
     /// The bytes per second of the link, if it was congested when the last connection was lost.
     pub(in crate::nats) fn take_congestion(&mut self) -> Option<u64> {
         self.congestion.take_recent(Instant::now())
+    }
+
+    /// Lets the pulls stay open for this long while the pipeline is quiet, if the durable allows any
+    /// length. A graceful stop must not have to wait for these pulls.
+    pub(in crate::nats) fn lengthen_quiet_pulls(&mut self, expires: Duration) {
+        if self.bound.info.config.max_expires == 0 {
+            self.usual_and_quiet_expires = Some((self.expires, expires));
+        }
     }
 
     async fn pull_some(&mut self, budget: Budget) -> Result<Vec<Received>, SourceError> {
@@ -225,7 +237,8 @@ impl PullSource {
             self.bound.own_pulls.set_open(waiting);
             self.watch_link();
             self.renew_pin().await?;
-            let wake = self.next_wake(budget);
+            let is_quiet = self.bound.connection.activity.is_quiet();
+            let wake = self.next_wake(budget, is_quiet);
             let prefix = self.inbox.prefix();
             let subjects = [self.subject.as_str(), &*prefix];
             tokio::select! {
@@ -238,6 +251,7 @@ impl PullSource {
                 () = self.bound.connection.denied.wait_for(self.earlier_denials, &subjects), if self.pulls.count() > 0 => {
                     return Err(self.handle_denial());
                 }
+                () = self.bound.connection.activity.active(), if is_quiet => {}
                 () = self.closing.advance() => {}
                 () = self.bound.own_pulls.resumed() => {}
                 () = sleep_until(wake) => {
@@ -341,6 +355,17 @@ impl PullSource {
         // Without the pin, only one pull may be open: the server would treat a second as another
         // client's.
         let is_single = self.is_standing_by();
+        // All open pulls must have the same heartbeat.
+        if let Some((usual, quiet)) = self.usual_and_quiet_expires
+            && self.pulls.count() == 0
+        {
+            self.expires = if self.bound.connection.activity.is_quiet() {
+                quiet
+            } else {
+                usual
+            };
+            self.settings.expires = self.expires;
+        }
         self.pulls.resize(&self.throughput);
         while now >= self.pace.not_before()
             && !self.bound.own_pulls.is_paused()
@@ -425,7 +450,7 @@ impl PullSource {
         self.settings.expires / 3
     }
 
-    fn next_wake(&self, budget: Budget) -> Instant {
+    fn next_wake(&self, budget: Budget, is_quiet: bool) -> Instant {
         let now = Instant::now();
         let silence =
             (self.pulls.count() > 0).then(|| self.last_response_at + self.heartbeat_timeout());
@@ -433,10 +458,13 @@ impl PullSource {
         let pull = (not_before > now && self.next_request(budget).is_some()).then_some(not_before);
         let renewal = self.pin.as_ref().and_then(GroupPin::renewal_due);
         let times = [silence, self.pulls.next_deadline(), pull, renewal];
-        times
-            .into_iter()
-            .flatten()
-            .fold(now + CONNECTION_CHECK_INTERVAL, Instant::min)
+        // A lost connection wakes a quiet pipeline.
+        let check = if is_quiet {
+            QUIET_POLL_INTERVAL
+        } else {
+            CONNECTION_CHECK_INTERVAL
+        };
+        times.into_iter().flatten().fold(now + check, Instant::min)
     }
 
     /// How long the server may be silent while a pull is open.
@@ -466,6 +494,7 @@ impl PullSource {
                 .connection
                 .observer
                 .count(&|metrics| metrics.missed_heartbeats.increment());
+            self.bound.connection.activity.wake();
             if self.responses.note_timeout() {
                 self.single_response_alarm.raise(&answered_once().text());
             }

@@ -75,6 +75,7 @@ impl Runner {
     }
 
     pub(super) fn unbind(&mut self) {
+        self.context.activity.wake();
         self.context.binding.clear();
         self.monitor.unbind();
         self.settler.freeze().watch(None, Instant::now());

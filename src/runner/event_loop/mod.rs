@@ -53,6 +53,8 @@ use crate::telemetry::{Health, Metrics};
 
 /// The loop wakes at least this often, so that liveness and metrics stay current.
 const TICK_INTERVAL: Duration = Duration::from_secs(1);
+/// The same for a quiet pipeline. `/livez` allows 30 seconds.
+const QUIET_TICK_INTERVAL: Duration = Duration::from_secs(15);
 
 /// The loop. All its tasks end when it is dropped.
 pub struct Runner {
@@ -88,8 +90,9 @@ impl Runner {
         seed: u64,
     ) -> Self {
         let (metrics, health) = telemetry;
+        let activity = health.activity().clone();
         let flow_control = FlowControl::new(settings.batch_bytes, &metrics, health);
-        let parts = Parts::new(&ports, settings, &metrics, seed);
+        let parts = Parts::new(&ports, settings, &metrics, activity, seed);
         Self {
             intake: parts.intake,
             output: parts.output,
@@ -271,6 +274,7 @@ impl Runner {
     async fn handle_next_event(&mut self) -> Result<(), RunError> {
         let normal_budget = self.update_flow();
         let budget = self.advance_probation(normal_budget);
+        let is_quiet = self.context.activity.is_quiet();
         let wake = self.next_wake();
         let lingers_until = self.output.lingers_until(self.round_limits());
         // A pinned durable delivers to one daemon only, which should be a daemon that can write.
@@ -294,6 +298,7 @@ impl Runner {
                 return Err(RunError::Bug("a background task ended".into()));
             }
             () = self.context.wake_loop.notified() => {}
+            () = self.context.activity.active(), if is_quiet => {}
             () = self.probation_turn.begins() => {}
             event = self.intake.next_event(budget, lingers_until) => match event? {
                 IntakeEvent::Pulled(deliveries) => self.accept_deliveries(deliveries),
@@ -378,6 +383,11 @@ impl Runner {
             .as_ref()
             .filter(|_| self.context.binding.get().is_some())
             .and_then(|backfill| backfill.next_check(self.messages_in_memory(), now));
+        let tick = if self.context.activity.is_quiet() {
+            QUIET_TICK_INTERVAL
+        } else {
+            TICK_INTERVAL
+        };
         output_wake
             .into_iter()
             .chain(monitor_wake)
@@ -385,7 +395,7 @@ impl Runner {
             .chain(self.intake.catch_up().next_wake(now))
             .chain(self.probation_turn.next_wake(now))
             .chain(self.settler.freeze().next_check(now))
-            .fold(now + TICK_INTERVAL, Instant::min)
+            .fold(now + tick, Instant::min)
     }
 
     fn accept_deliveries(&mut self, deliveries: Vec<Received>) {
@@ -393,6 +403,7 @@ impl Runner {
         if deliveries.is_empty() {
             self.probation_turn.note_empty_pull(now);
         } else {
+            self.context.activity.wake();
             self.monitor.note_progress(now);
         }
         self.intake.catch_up_mut().observe(&deliveries, now);

@@ -17,12 +17,25 @@ impl Runner {
             self.hand_over_if_others_pull(response.facts.as_ref().ok(), now);
         }
         let Some(facts) = self.monitor.accept(response, now)? else {
+            self.context.activity.wake();
             return Ok(());
         };
         self.intake.note_durable(&facts, &mut self.output);
+        self.note_activity(&facts, now);
         self.make_room_if_starved(&facts, now);
         self.monitor.check_progress(facts, self.loop_state(), now);
         Ok(())
+    }
+
+    /// Lets the pipeline become quiet while it has nothing to do, and a new message would reach it.
+    fn note_activity(&self, facts: &ConsumerFacts, now: Instant) {
+        let health = self.flow_control.health();
+        let has_work = facts.pending > 0 || facts.ack_pending > 0 || self.messages_in_memory() > 0;
+        if has_work || !health.is_ready() {
+            self.context.activity.wake();
+        } else if facts.waiting_pulls > 0 || health.is_watcher() {
+            self.context.activity.note_idle(now);
+        }
     }
 
     /// Publishes the oldest dead letters that the breaker withholds, if their messages leave no

@@ -57,6 +57,10 @@ pub(super) async fn extend_leases(context: &Context, ownership: Option<&Ownershi
         if let Some(ownership) = ownership.filter(|_| is_confirmed) {
             ownership.confirmed(now, bound.durable.ack_wait);
         }
+        // A quiet pipeline has no messages, but ownership must stay current for the next one.
+        if ownership.is_none() {
+            context.activity.active().await;
+        }
         let wake = Instant::now() + (lease_interval / CHECKS_PER_LEASE).max(MIN_CHECK_INTERVAL);
         sleep_until(wake).await;
         let was_frozen = wake.elapsed() > lease_interval;

@@ -223,7 +223,8 @@ impl Writer {
 
     /// Whether the sink has had no call for so long that it must be probed.
     pub(super) fn needs_probe(&self, now: Instant) -> bool {
-        self.probes_when_idle && self.writes.needs_probe(now)
+        let quiet = self.context.activity.quiet_pace();
+        self.probes_when_idle && self.writes.needs_probe(quiet, now)
     }
 
     /// Whether a long write is healthy: the destination has asked for a pause, or accepts requests.

@@ -10,6 +10,8 @@ use std::time::Duration;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
+use crate::base::activity::QuietPace;
+
 /// An idle sink is probed after this time, so that jetsink notices when its directory is gone.
 const IDLE_PROBE_INTERVAL: Duration = Duration::from_secs(6);
 
@@ -50,8 +52,9 @@ impl WriteTimer {
     }
 
     /// Whether an idle sink must be probed.
-    pub(super) fn needs_probe(&self, now: Instant) -> bool {
-        now.duration_since(self.state().last_response) >= IDLE_PROBE_INTERVAL
+    pub(super) fn needs_probe(&self, quiet: Option<QuietPace>, now: Instant) -> bool {
+        let interval = quiet.map_or(IDLE_PROBE_INTERVAL, |pace| pace.probe);
+        now.duration_since(self.state().last_response) >= interval
     }
 
     /// Notes that a write or a probe has begun.

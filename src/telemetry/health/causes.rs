@@ -66,7 +66,13 @@ impl Health {
             .map(|cause| cause.text.replace('\n', " "))
             .collect();
         texts.drain(..texts.len().saturating_sub(MAX_NAMED_CAUSES));
-        self.warn(warning, texts.join("; "), lifetime.duration());
+        // A quiet pipeline renews its warnings less often.
+        let delay = self.activity().quiet_pace().map(|pace| pace.poll);
+        self.warn(
+            warning,
+            texts.join("; "),
+            lifetime.duration() + delay.unwrap_or_default(),
+        );
         is_new
     }
 

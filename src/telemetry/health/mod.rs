@@ -13,6 +13,7 @@ use tokio::time::Instant;
 
 use self::causes::Cause;
 use super::partition::Assignment;
+use crate::base::activity::Activity;
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::diagnostics::NotReady;
 use crate::diagnostics::Warning;
@@ -46,6 +47,7 @@ pub(crate) struct ActiveCondition {
 
 #[derive(Debug)]
 struct Shared {
+    activity: Activity,
     causes: Mutex<Vec<Cause>>,
     reasons: Mutex<BTreeMap<NotReady, ActiveCondition>>,
     /// The reasons whose beginning is in the log and in `changes`.
@@ -84,6 +86,7 @@ impl Health {
         };
         Self {
             shared: Arc::new(Shared {
+                activity: Activity::default(),
                 reasons: Mutex::new(BTreeMap::from([(NotReady::Starting, starting)])),
                 announced: Mutex::default(),
                 since: Mutex::new(now),
@@ -105,6 +108,7 @@ impl Health {
     /// Adds a reason, or replaces its detail. The detail says what was found and what to do, without payloads, header values or
     /// secrets. It is logged when the reason is new, and is no consequence of a lost connection.
     pub fn not_ready(&self, reason: NotReady, detail: impl Into<String>) {
+        self.activity().wake();
         let detail = detail.into();
         let now = SystemClock.now();
         let before = {
@@ -204,6 +208,11 @@ impl Health {
         *self.shared.fatal.lock() = None;
         self.end_warning(Warning::StreamUnseen);
         self.progress();
+    }
+
+    /// Whether the pipeline is quiet. Each reason for not being ready wakes it.
+    pub(crate) fn activity(&self) -> &Activity {
+        &self.shared.activity
     }
 
     pub(crate) fn has_reason(&self, reason: NotReady) -> bool {

@@ -4,6 +4,7 @@ mod advice;
 mod backfill;
 mod destinations;
 mod flags;
+mod quiet;
 mod settings;
 mod text;
 mod watchers;

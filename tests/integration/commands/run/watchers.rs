@@ -9,12 +9,12 @@ use crate::support::{DEADLINE, Daemon, ServerKind, ensure, eventually, on_both};
 
 const SET_UP: &str = "jetsink init --watch '*' && jetsink dlq init -c watchers";
 
-async fn create_durable(shell: &Shell, stream: &str, name: &str, max_deliver: i64) {
+pub(super) async fn create_durable(shell: &Shell, stream: &str, name: &str, max_deliver: i64) {
     let config = json!({ "durable_name": name, "ack_policy": "explicit", "max_deliver": max_deliver, "ack_wait": 600_000_000_000_u64 });
     shell.client.create_consumer(stream, &config).await;
 }
 
-async fn terminate(shell: &Shell, durable: &str, count: usize) {
+pub(super) async fn terminate(shell: &Shell, durable: &str, count: usize) {
     let client = shell.client.core();
     for _ in 0..count {
         let pull = format!("$JS.API.CONSUMER.MSG.NEXT.ORDERS.{durable}");
@@ -32,7 +32,7 @@ async fn terminate(shell: &Shell, durable: &str, count: usize) {
     }
 }
 
-async fn has_metric(daemon: &Daemon, name: &str, labels: &[&str], expected: f64) {
+pub(super) async fn has_metric(daemon: &Daemon, name: &str, labels: &[&str], expected: f64) {
     eventually(name, async || {
         let value = daemon.metrics().await?.sum(name, labels);
         ensure(value == expected, format!("{value}\n{}", daemon.log()))
