@@ -4,6 +4,7 @@
 //! server if that very certificate is trusted, and rustls alone does not.
 
 use std::fmt::Debug;
+use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
@@ -35,14 +36,32 @@ pub(crate) enum VerifyMode {
     Nothing,
 }
 
-/// The source of the trusted certificates, which each handshake asks.
-pub(crate) trait TrustStore: Debug + Send + Sync {
-    fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, Error>;
+/// Trusted certificates, parsed once for all handshakes.
+#[derive(Debug)]
+pub(crate) struct Trusted {
+    certificates: Vec<CertificateDer<'static>>,
+    roots: RootCertStore,
 }
 
-impl TrustStore for Vec<CertificateDer<'static>> {
-    fn certificates(&self) -> Result<Self, Error> {
-        Ok(self.clone())
+impl Trusted {
+    pub(crate) fn new(certificates: Vec<CertificateDer<'static>>) -> Arc<Self> {
+        let mut roots = RootCertStore::empty();
+        let (_added, _unreadable) = roots.add_parsable_certificates(certificates.iter().cloned());
+        Arc::new(Self {
+            certificates,
+            roots,
+        })
+    }
+}
+
+/// The source of the trusted certificates, which each handshake asks.
+pub(crate) trait TrustStore: Debug + Send + Sync {
+    fn trusted(&self) -> Result<Arc<Trusted>, Error>;
+}
+
+impl TrustStore for Arc<Trusted> {
+    fn trusted(&self) -> Result<Self, Error> {
+        Ok(Self::clone(self))
     }
 }
 
@@ -76,13 +95,11 @@ impl ServerCertVerifier for Verifier {
             return Ok(ServerCertVerified::assertion());
         }
         let parsed = ParsedCertificate::try_from(certificate)?;
-        let trusted = self.trusted.certificates()?;
-        let is_trusted_itself = trusted.contains(certificate);
-        let mut roots = RootCertStore::empty();
-        let (_added, _unreadable) = roots.add_parsable_certificates(trusted);
+        let trusted = self.trusted.trusted()?;
+        let is_trusted_itself = trusted.certificates.contains(certificate);
         match verify_server_cert_signed_by_trust_anchor(
             &parsed,
-            &roots,
+            &trusted.roots,
             intermediates,
             now,
             self.algorithms.all,
@@ -163,7 +180,7 @@ mod tests {
         let [expired, early] = [self_signed(2000, 2001), self_signed(2998, 2999)];
         let verifier = Verifier::new(
             VerifyMode::Host,
-            vec![valid.clone(), expired.clone(), early.clone()],
+            Trusted::new(vec![valid.clone(), expired.clone(), early.clone()]),
         );
         let accepts = |certificate, host: &'static str| {
             let host = host.try_into().unwrap();

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::sync::Arc;
 
 use serde_json::{Map, Value, json};
 
@@ -19,7 +20,8 @@ use crate::dead_letter::Redaction;
 /// Every key with its value and origin. In sinks that are not chosen, only the keys that the user has set have a value.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Effective {
-    entries: Vec<Entry>,
+    /// Shared, because a daemon keeps several copies of each pipeline's configuration.
+    entries: Arc<[Entry]>,
     /// The text of a configuration that came from a pipe or has no file, for a reload.
     pub(super) piped_text: Option<Secret>,
     /// The settings of flags, for a reload.
@@ -135,7 +137,10 @@ impl Effective {
     /// The same with the defaults that have given way.
     pub(super) fn with_fitted(mut self, fitted: Vec<Fitted>) -> Self {
         for Fitted { key, to, value } in fitted {
-            if let Some(entry) = self.entries.iter_mut().find(|entry| entry.path == key) {
+            if let Some(entry) = Arc::make_mut(&mut self.entries)
+                .iter_mut()
+                .find(|entry| entry.path == key)
+            {
                 entry.value = Some(value);
                 entry.origin = Origin::Fitted(to);
             }
@@ -215,7 +220,7 @@ impl Effective {
     #[must_use]
     pub fn to_json(&self) -> Value {
         let mut root = Map::new();
-        for entry in &self.entries {
+        for entry in self.entries() {
             insert(
                 &mut root,
                 &entry.path,

@@ -15,7 +15,7 @@ use tracing::warn;
 
 use super::settings::TlsSettings;
 use super::tls_files;
-use crate::base::tls::{TrustStore, Verifier, VerifyMode};
+use crate::base::tls::{TrustStore, Trusted, Verifier, VerifyMode};
 
 /// `None` if no trusted certificate names one of the servers.
 pub(super) fn client_config(tls: &TlsSettings, servers: &[ServerAddr]) -> Option<ClientConfig> {
@@ -58,6 +58,12 @@ fn names_a_server(certificate: &CertificateDer<'_>, servers: &[ServerAddr]) -> b
 struct CaFile(PathBuf);
 
 impl TrustStore for CaFile {
+    fn trusted(&self) -> Result<Arc<Trusted>, Error> {
+        self.certificates().map(Trusted::new)
+    }
+}
+
+impl CaFile {
     fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, Error> {
         tls_files::certificates("nats.tls.ca_file", &self.0)
             .map_err(|error| Error::General(error.to_string()))

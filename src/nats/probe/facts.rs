@@ -71,16 +71,15 @@ impl FactsReader {
             trials,
             ..Self::new(&self.connection, self.deadline)
         };
-        let stream = Box::pin(reader.stream(&plan.stream));
+        let stream = Box::pin(reader.stream_and_consumers(plan));
         let durable = Box::pin(reader.read_durable(consumer, plan));
-        let consumers = Box::pin(reader.consumers(&plan.stream));
         let (dead_letters, advisories) = (
             Box::pin(reader.dead_letters(plan)),
             Box::pin(reader.advisories(plan)),
         );
         // At the same time, so that several denied requests cost only one deadline.
-        let ((stream, facts), consumers, dead_letters, (advisory_streams, advisory_durable)) =
-            join4(join(stream, durable), consumers, dead_letters, advisories).await;
+        let ((stream, consumers), facts, dead_letters, (advisory_streams, advisory_durable)) =
+            join4(stream, durable, dead_letters, advisories).await;
         let scan_deadline = Instant::now() + self.deadline;
         let exhausted = Box::pin(exhausted(
             &self.connection,
@@ -126,6 +125,24 @@ impl FactsReader {
         ))
         .await;
         facts
+    }
+
+    /// Reads the stream, and its consumers if a check needs them. If each of many pipelines listed
+    /// the consumers of all others, their start would take quadratic time and memory.
+    async fn stream_and_consumers(
+        &self,
+        plan: &Plan,
+    ) -> (FetchResult<StreamInfo>, FetchResult<Vec<ConsumerInfo>>) {
+        let stream = self.stream(&plan.stream).await;
+        let deletes_settled = stream
+            .found()
+            .is_some_and(|stream| !stream.config.keeps_what_is_settled());
+        let consumers = if !plan.watches && (deletes_settled || plan.partitions.is_some()) {
+            self.consumers(&plan.stream).await
+        } else {
+            FetchResult::NotAsked
+        };
+        (stream, consumers)
     }
 
     /// The usage of the account.

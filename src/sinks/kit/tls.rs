@@ -8,18 +8,21 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
+use parking_lot::Mutex;
 use rustls::ClientConfig;
 use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
 
 use crate::base::input::{CERTIFICATES, Input};
 use crate::base::secret::SecretSource;
 pub(in crate::sinks) use crate::base::tls::VerifyMode;
-use crate::base::tls::{Verifier, client_certificate_fault};
+use crate::base::tls::{Trusted, Verifier, client_certificate_fault};
 use crate::base::value::{Checks, FilePath};
 
 /// The files for TLS. Put this into the settings of a sink with `#[serde(flatten)]`.
@@ -112,9 +115,9 @@ impl TlsFiles {
             parsed.ok_or_else(|| file_error(key, file, "holds no certificate (PEM)"))
         };
         let trusted = match &self.ca_file {
-            Some(file) => certificates("ca_file", file)?,
-            None if verify_mode == VerifyMode::Nothing => Vec::new(),
-            None => rustls_native_certs::load_native_certs().certs,
+            Some(file) => Trusted::new(certificates("ca_file", file)?),
+            None if verify_mode == VerifyMode::Nothing => Trusted::new(Vec::new()),
+            None => system_certificates(),
         };
         let provider = Arc::new(aws_lc_rs::default_provider());
         let client = ClientConfig::builder_with_provider(provider)
@@ -151,6 +154,20 @@ impl TlsFiles {
                 )
             })
     }
+}
+
+/// The certificates that the system trusts. Sinks that connect at about the same time share one
+/// copy, since a copy is larger than the rest of an idle pipeline.
+fn system_certificates() -> Arc<Trusted> {
+    const MAX_AGE: Duration = Duration::from_secs(10);
+    static LAST_READ: Mutex<Option<(Instant, Arc<Trusted>)>> = Mutex::new(None);
+    let mut last_read = LAST_READ.lock();
+    last_read.take_if(|(read_at, _)| read_at.elapsed() > MAX_AGE);
+    let (_, trusted) = last_read.get_or_insert_with(|| {
+        let certificates = rustls_native_certs::load_native_certs().certs;
+        (Instant::now(), Trusted::new(certificates))
+    });
+    Arc::clone(trusted)
 }
 
 /// Shows no file names: somebody may have written a key in place of its file.
