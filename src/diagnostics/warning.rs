@@ -226,6 +226,15 @@ conditions! {
             lifetime: Renewed,
             remedy: "Run the command in the warning's text.",
         },
+        /// A watched durable, or its stream, does not exist. The watcher still makes the dead letters
+        /// of earlier failures.
+        DurableAbsent = "durable_absent" {
+            title: "The watched durable does not exist",
+            part: Consumer,
+            lifetime: UntilEnded,
+            remedy: "Start the application, or correct the name. If the application is retired, \
+                redrive or discard its dead letters, and remove the watcher's file.",
+        },
     }
 }
 

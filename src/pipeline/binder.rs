@@ -33,16 +33,6 @@ use crate::telemetry::{Health, Metrics, Role};
 /// `delivery.shutdown_timeout` the stop stays below the 30 s that Kubernetes gives.
 pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Why an attempt to bind the durable failed.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum BindError {
-    /// The stream or the durable of a watched application does not exist, and was never bound.
-    #[error("{0}")]
-    NotCreatedYet(String),
-    #[error(transparent)]
-    Nats(#[from] NatsError),
-}
-
 /// A durable that has just been bound.
 pub(super) struct NewBinding {
     pub(super) binding: Binding,
@@ -136,7 +126,7 @@ impl<'a> Binder<'a> {
     }
 
     /// Binds the durable, on the open connection if there is one.
-    pub(super) async fn connect_and_bind(&mut self) -> Result<NewBinding, BindError> {
+    pub(super) async fn connect_and_bind(&mut self) -> Result<NewBinding, NatsError> {
         let connection = self.connect().await?;
         let bound = Box::pin(self.bind(&connection)).await?;
         if let Some(stream) = &bound.stream {
@@ -229,7 +219,7 @@ impl<'a> Binder<'a> {
     }
 
     /// Binds the durable, and checks that nothing keeps the pipeline from running.
-    async fn bind(&self, connection: &Connection) -> Result<BoundConsumer, BindError> {
+    async fn bind(&self, connection: &Connection) -> Result<BoundConsumer, NatsError> {
         let is_start = !self.was_bound();
         let mut destination = if is_start {
             open_sink::check_destination(self.settings).await
@@ -259,12 +249,7 @@ impl<'a> Binder<'a> {
             wanted_ack_pending: wanted_ack_pending(self.settings),
             quarantine: Arc::clone(&self.quarantine),
         };
-        let mut bound = match bind(connection, &self.settings.consumer, plan).await {
-            Err(NatsError::Missing(detail)) if is_start && self.settings.consumer.watches() => {
-                return Err(BindError::NotCreatedYet(detail));
-            }
-            bound => bound?,
-        };
+        let mut bound = bind(connection, &self.settings.consumer, plan).await?;
         bound.own_pulls = self.own_pulls.clone();
         for warning in &bound.warnings {
             warn!("{warning}");

@@ -12,10 +12,11 @@ use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 
 use super::backfill::Backfill;
-use super::binder::{BindError, Binder, NewBinding};
+use super::binder::{Binder, NewBinding};
 use super::interest_watch::InterestWatch;
 use super::state::{PipelineError, State};
 use super::stream_watch::StreamWatch;
+use super::watcher;
 use crate::base::backoff::{Backoff, Rng};
 use crate::base::error::chain;
 use crate::config::Settings;
@@ -46,7 +47,7 @@ const ENDED_BY_BINDING: [NotReady; 9] = [
 enum BindingEnd {
     Stopped(Ended),
     Ended(RunError),
-    NotBound(BindError),
+    NotBound(NatsError),
 }
 
 impl BindingEnd {
@@ -56,8 +57,7 @@ impl BindingEnd {
             Self::Ended(RunError::Ended(SourceError::Disconnected { .. }) | RunError::Bug(_)) => {
                 false
             }
-            Self::Ended(RunError::Ended(_))
-            | Self::NotBound(BindError::Nats(NatsError::Missing(_))) => true,
+            Self::Ended(RunError::Ended(_)) | Self::NotBound(NatsError::Missing(_)) => true,
             Self::Stopped(_) | Self::NotBound(_) => false,
         }
     }
@@ -184,7 +184,7 @@ impl BindingLoop<'_> {
                 self.runner.end_after(last);
                 return ControlFlow::Continue(());
             }
-            Some(Err(error)) => return ControlFlow::Break(BindingEnd::NotBound(error.into())),
+            Some(Err(error)) => return ControlFlow::Break(BindingEnd::NotBound(error)),
             Some(Ok(None)) => backfill.note_settled(0),
             None => {}
         }
@@ -246,6 +246,13 @@ impl BindingLoop<'_> {
             {
                 tasks.spawn(watch.run());
             }
+        } else {
+            watcher::report_presence(&consumer, self.settings, self.health);
+            tasks.spawn(watcher::watch_account(
+                consumer.clone(),
+                Arc::clone(self.metrics),
+                self.health.clone(),
+            ));
         }
         self.binder.note_bound(consumer);
         self.runner.bind(binding);
@@ -274,6 +281,12 @@ impl BindingLoop<'_> {
     /// Returns the error with which the pipeline must end, if it must.
     fn handle_source_error(&self, error: &SourceError) -> Option<PipelineError> {
         match error {
+            // The next binding reads the advisories without the durable, and warns of its absence.
+            SourceError::Gone { .. }
+                if self.settings.consumer.watches() && self.fatal_if_gone().is_none() =>
+            {
+                info!(%error, "jetsink checks the watched durable again");
+            }
             SourceError::Gone { .. } => {
                 let next_action = match self.settings.consumer.on_gone {
                     OnGone::Wait => "waits until stream and durable exist again",
@@ -316,15 +329,14 @@ impl BindingLoop<'_> {
     }
 
     /// Returns the error with which the pipeline must end, if it must.
-    fn handle_bind_error(&self, error: &BindError) -> Option<PipelineError> {
+    fn handle_bind_error(&self, error: &NatsError) -> Option<PipelineError> {
         let was_bound = self.binder.was_bound();
         let text = chain(error);
-        let fatal = match error {
-            // An application creates its stream and its durable, and can start after its watcher.
-            BindError::NotCreatedYet(_) => None,
-            BindError::Nats(NatsError::Missing(_)) if was_bound => self.fatal_if_gone(),
-            BindError::Nats(NatsError::Missing(_)) => Some(PipelineError::Missing),
-            BindError::Nats(error) => {
+        let is_missing = matches!(error, NatsError::Missing(_));
+        let fatal = match (is_missing, was_bound) {
+            (true, true) => self.fatal_if_gone(),
+            (true, false) => Some(PipelineError::Missing),
+            (false, _) => {
                 (error.is_configuration() && !was_bound).then_some(PipelineError::Configuration)
             }
         };
@@ -342,19 +354,13 @@ impl BindingLoop<'_> {
         if fatal.is_some() && self.settings.logging.is_for_terminal() {
             return fatal;
         }
-        match error {
-            BindError::Nats(NatsError::Missing(_)) => {
-                self.health.not_ready(
-                    NotReady::ConsumerGone,
-                    format!("{text}{}", self.last_position()),
-                );
-            }
-            BindError::Nats(NatsError::Connect(_)) => {
-                self.health.not_ready(NotReady::Disconnected, text)
-            }
-            BindError::NotCreatedYet(_) | BindError::Nats(_) => {
-                self.health.not_ready(NotReady::ConsumerUnbound, text)
-            }
+        if is_missing {
+            let detail = format!("{text}{}", self.last_position());
+            self.health.not_ready(NotReady::ConsumerGone, detail);
+        } else if matches!(error, NatsError::Connect(_)) {
+            self.health.not_ready(NotReady::Disconnected, text);
+        } else {
+            self.health.not_ready(NotReady::ConsumerUnbound, text);
         }
         fatal
     }

@@ -12,6 +12,7 @@
 //! | `backfill/` | finds the last message of a range, and reports progress |
 //! | `comparison.rs` | compares stream, durable and sink at each bind and afterwards, and turns the sink's notices into warnings |
 //! | `quiet.rs` | the slower pace of a pipeline that has nothing to do |
+//! | `watcher.rs` | warns of a watched durable that is absent, and of a filling account |
 //! | `memory.rs` | how much memory pipelines need |
 //! | `rule_watch.rs` | turns what `stages/watch/` has counted and proved about rules and paths into findings and warnings |
 //! | `stream_watch.rs`, `interest_watch.rs`, `observer.rs` | turn the state of the stream, its consumers and the events of the connection into metrics and readiness |
@@ -33,6 +34,7 @@ mod rule_watch;
 mod state;
 mod stream_watch;
 mod task;
+mod watcher;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -128,6 +130,7 @@ impl Pipeline {
             &settings.consumer.stream.to_string(),
             &settings.consumer.durable.to_string(),
         );
+        metrics.watcher.set(i64::from(settings.consumer.watches()));
         if let Some(context) = &settings.context {
             apply_context(context, &mut settings.connection)?;
         }

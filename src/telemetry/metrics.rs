@@ -243,6 +243,8 @@ metrics! {
     watch_failures: Counter = "jetsink_watch_failures_total",
     /// Always 1; the labels name the stream and the durable. They are empty until the pipeline is set up.
     pipeline_info: PipelineInfo = "jetsink_pipeline_info",
+    /// 1 for a watcher of an application's durable, 0 for a pipeline with a sink.
+    watcher: Gauge = "jetsink_watcher",
     /// 1 while the daemon is ready, else 0.
     ready: Gauge = "jetsink_ready",
     /// 1 for each reason why the daemon is not ready, else 0.

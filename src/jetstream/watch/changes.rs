@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::{Notice, Report, StreamSnapshot};
 use crate::base::text::counted;
 use crate::diagnostics::Warning;
-use crate::jetstream::api::{ConsumerConfig, ConsumerInfo};
+use crate::jetstream::api::{AccountInfo, ConsumerConfig, ConsumerInfo, StreamConfig};
 use crate::jetstream::preflight::percent;
 
 /// A limit is reported once at each of these percentages.
@@ -52,6 +52,27 @@ fn fills(latest: &StreamSnapshot) -> [Fill; 3] {
     [messages, bytes, fill("the account", account, true)]
 }
 
+fn nearly_full(owner: &str, name: &str, limit: u64, used: u64) -> String {
+    format!(
+        "{owner} is {} % full: {used} of {name} {limit}; when it is full, the server refuses new messages",
+        percent(used, limit)
+    )
+}
+
+/// The used percentage of an account's file storage, and the warning if it is nearly full.
+pub(crate) fn account_fill(account: &AccountInfo, num_replicas: usize) -> (u64, Option<String>) {
+    let stream = StreamConfig {
+        num_replicas,
+        ..StreamConfig::default()
+    };
+    let (name, limit, used) = account.fill_for(&stream);
+    let limit = limit.unwrap_or(0);
+    let [threshold, ..] = WARNING_PERCENTAGES;
+    let filled = percent(used, limit);
+    let warning = (filled >= threshold).then(|| nearly_full("the account", name, limit, used));
+    (filled, warning)
+}
+
 /// Warns of limits that are nearly reached. `reported` has the highest of the
 /// [`WARNING_PERCENTAGES`] that was logged for each limit, or 0.
 pub(super) fn report_limits(latest: &StreamSnapshot, reported: &mut [u64; 3], report: &mut Report) {
@@ -75,9 +96,7 @@ pub(super) fn report_limits(latest: &StreamSnapshot, reported: &mut [u64; 3], re
             .find(|step| percent >= *step)
             .unwrap_or(0);
         if refuses && percent >= RECOVERED_PERCENT && step.max(*reported) > 0 {
-            let text = format!(
-                "{owner} is {percent} % full: {used} of {name} {limit}; when it is full, the server refuses new messages"
-            );
+            let text = nearly_full(&owner, name, limit, used);
             report.warn(Warning::LimitFill, text, step > *reported);
             *reported = step.max(*reported);
         } else if *reported > 0 {

@@ -10,6 +10,7 @@ mod tests;
 
 use std::time::Duration;
 
+pub(crate) use self::changes::account_fill;
 pub(crate) use self::interest::Census;
 use self::lost::Losses;
 pub(crate) use self::lost::needs_next_message;

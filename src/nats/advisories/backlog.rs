@@ -42,7 +42,9 @@ impl AdvisoryReader {
     }
 
     fn warn_of_durable(&self) {
-        if let Some(finding) = never_exhausts(&self.bound.names.stream, &self.bound.info) {
+        if !self.bound.is_absent()
+            && let Some(finding) = never_exhausts(&self.bound.names.stream, &self.bound.info)
+        {
             self.bound
                 .connection
                 .observer

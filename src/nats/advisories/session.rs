@@ -178,7 +178,12 @@ impl AdvisoryReader {
         let mut validity = validate_advisory(&advisory, &facts, is_settled && !self.watches);
         let mut original = None;
         if matches!(validity, AdvisoryValidity::Read { .. }) {
-            let stored = originals.get(&self.bound.names.stream, sequence).await;
+            let stored = match originals.get(&self.bound.names.stream, sequence).await {
+                Err(ApiError::StreamNotFound) if self.bound.is_absent() => {
+                    Err(ApiError::MessageNotFound)
+                }
+                stored => stored,
+            };
             let failure = stored
                 .as_ref()
                 .err()
@@ -248,7 +253,9 @@ impl AdvisoryReader {
                 };
                 let received =
                     given_up(advisory, message, names, incarnation, reply(message_reply));
-                self.bound.guard.note_read(received.identity());
+                if !self.bound.is_absent() {
+                    self.bound.guard.note_read(received.identity());
+                }
                 self.hand_over(received, AdvisoryOutcome::HandedOver).await
             }
             (AdvisoryValidity::Lost, _) => {
@@ -307,7 +314,8 @@ impl AdvisoryReader {
         let stream = self.bound.stream.as_deref();
         Ok(Facts {
             stream_created: self.bound.stream_exists_since().map(Timestamp),
-            durable_created: Timestamp(nanoseconds(&info.created)),
+            durable_created: (!self.bound.is_absent())
+                .then(|| Timestamp(nanoseconds(&info.created))),
             delivered: info.delivered.stream_seq,
             is_work_queue: stream.is_some_and(|stream| stream.config.is_work_queue()),
             is_clustered: self.bound.connection.server().1,

@@ -18,8 +18,8 @@ const MAX_CLOCK_SKEW: Duration = Duration::from_secs(2);
 pub(super) struct Facts {
     /// When the stream was created, if it is known.
     pub(super) stream_created: Option<Timestamp>,
-    /// When the durable was created.
-    pub(super) durable_created: Timestamp,
+    /// When the durable was created. `None` if it does not exist.
+    pub(super) durable_created: Option<Timestamp>,
     /// The highest stream sequence that the durable has delivered. Read after the advisory arrived.
     pub(super) delivered: u64,
     /// The stream is a work queue. A new durable delivers everything that is stored there.
@@ -66,7 +66,10 @@ pub(super) fn validate_advisory(
     if settled_here {
         return AdvisoryValidity::Settled;
     }
-    let is_of_another_durable = facts.is_before(advisory.at, facts.durable_created);
+    let Some(durable_created) = facts.durable_created else {
+        return AdvisoryValidity::Read { may_settle: false };
+    };
+    let is_of_another_durable = facts.is_before(advisory.at, durable_created);
     if advisory.stream_sequence > facts.delivered {
         return if is_of_another_durable {
             AdvisoryValidity::Superseded
@@ -114,7 +117,7 @@ mod tests {
 
     const FACTS: Facts = Facts {
         stream_created: Some(Timestamp(1000)),
-        durable_created: Timestamp(2000),
+        durable_created: Some(Timestamp(2000)),
         delivered: 50,
         is_work_queue: false,
         is_clustered: false,
@@ -168,7 +171,7 @@ mod tests {
         let skew = i64::try_from(MAX_CLOCK_SKEW.as_nanos()).unwrap();
         let facts = Facts {
             stream_created: None,
-            durable_created: Timestamp(skew),
+            durable_created: Some(Timestamp(skew)),
             is_clustered: true,
             ..FACTS
         };

@@ -89,7 +89,13 @@ impl ConsumerWatch for Watched {
     /// jetsink's alarms.
     fn facts(&self) -> BoxFuture<'_, Result<ConsumerFacts, SourceError>> {
         Box::pin(async move {
-            let facts = self.0.facts().await?;
+            let facts = match self.0.facts().await {
+                Err(SourceError::Gone { .. }) if self.0.is_absent() => {
+                    let detail = "the application has created its durable".into();
+                    return Err(SourceError::Changed { detail });
+                }
+                facts => facts?,
+            };
             Ok(ConsumerFacts {
                 waiting_pulls: 0,
                 ack_pending: 0,

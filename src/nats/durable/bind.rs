@@ -15,6 +15,7 @@ use crate::jetstream::preflight::{
 };
 use crate::message::envelope::{Incarnation, SourceNames};
 use crate::nats::client::connect::Connection;
+use crate::nats::durable::absent;
 use crate::nats::durable::drift::differences;
 use crate::nats::durable::fields::{new_configuration, server_policy};
 use crate::nats::durable::guard::Guard;
@@ -79,12 +80,11 @@ impl BoundConsumer {
     /// The earliest time at which its stream is known to have existed, in nanoseconds since 1970;
     /// `None` without the permission to read the stream. A durable is never older than its stream.
     pub(crate) fn stream_exists_since(&self) -> Option<i64> {
-        Some(
-            self.stream
-                .as_ref()?
-                .exists_since()
-                .min(nanoseconds(&self.info.created)),
-        )
+        let since = self.stream.as_ref()?.exists_since();
+        if self.is_absent() {
+            return Some(since);
+        }
+        Some(since.min(nanoseconds(&self.info.created)))
     }
 
     /// When its stream was created, in nanoseconds since 1970; 0 when that is not known.
@@ -124,8 +124,10 @@ pub async fn bind(
     plan: BindPlan,
 ) -> Result<BoundConsumer, NatsError> {
     let mut warnings = Vec::new();
+    let may_be_absent = absent::is_tolerated(settings, &plan);
     let stream = match connection.api.stream(&settings.stream).await {
         Ok(stream) => Some(Arc::new(stream)),
+        Err(ApiError::StreamNotFound) if may_be_absent => None,
         Err(ApiError::StreamNotFound) => return Err(NatsError::no_stream(&settings.stream)),
         Err(error @ (ApiError::NoResponders(_) | ApiError::NoJetStream(_) | ApiError::Dead)) => {
             return Err(error.into());
@@ -141,9 +143,16 @@ pub async fn bind(
     let may_create = may_create(settings, &plan, stream.as_deref());
     let wanted = may_create.then_some(plan.wanted_ack_pending);
     let connects = connection.connects();
-    let (info, created_now) =
-        find_or_create(connection, settings, wanted, stream.as_deref()).await?;
-    refuse_name_collision(connection, settings, &info.created).await?;
+    let (info, created_now) = match find_or_create(connection, settings, wanted, stream.as_deref())
+        .await
+    {
+        Err(NatsError::Missing(_)) if may_be_absent => (absent::stand_in(&settings.durable), false),
+        found => found?,
+    };
+    if !absent::is_stand_in(&info) {
+        refuse_name_collision(connection, settings, &info.created).await?;
+        check_configuration(settings, &info)?;
+    }
     if let Some(stream) = stream
         .as_ref()
         .filter(|stream| created_now && stream.state.messages > 0)
@@ -157,7 +166,6 @@ pub async fn bind(
             ));
         }
     }
-    check_configuration(settings, &info)?;
     let is_ack_all = info.config.settles_together();
     let delivered_before_reset = info.delivered.stream_seq;
     let info = if is_ack_all {

@@ -25,6 +25,7 @@ use crate::delivery::SourceError;
 use crate::jetstream::api::{ConsumerConfig, ConsumerInfo, nanoseconds};
 use crate::message::envelope::{Identity, Incarnation, SourceNames};
 use crate::nats::client::connect::Connection;
+use crate::nats::durable::absent;
 use crate::nats::durable::cumulative::Cumulative;
 use crate::nats::durable::high_water_mark::HighWaterMark;
 use crate::nats::durable::settled::RecentSettlements;
@@ -350,6 +351,14 @@ impl Guard {
             // `link` measures the round trip, which helps to size the pulls.
             requests.push(self.connection.link.measure(request));
             if let Ok(Some(response)) = timeout(RESEND_INTERVAL, requests.next()).await {
+                let response = match response {
+                    Err(ApiError::ConsumerNotFound | ApiError::StreamNotFound)
+                        if absent::is_stand_in(&self.verified_info()) =>
+                    {
+                        Ok(absent::stand_in(&self.names.consumer))
+                    }
+                    response => response,
+                };
                 if let Ok(info) = &response {
                     let info = Arc::new(info.clone());
                     self.latest.send_replace(Polled {

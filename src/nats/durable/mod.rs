@@ -1,5 +1,6 @@
 //! The durable: how it is bound, planned, watched, and told from another one of the same name.
 
+mod absent;
 pub(super) mod bind;
 pub(super) mod create;
 pub(super) mod cumulative;

@@ -183,7 +183,7 @@ impl BoundConsumer {
 
     /// What the account uses of its limits. jetsink can do without it, so it waits only shortly,
     /// and does not ask again after a denial.
-    pub(in crate::nats) async fn account(&self) -> Option<AccountInfo> {
+    pub(crate) async fn account(&self) -> Option<AccountInfo> {
         let Connection { api, denied, .. } = &self.connection;
         if denied.has_since(0, &[&api.subject("INFO")]) {
             return None;

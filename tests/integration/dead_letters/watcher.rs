@@ -167,8 +167,10 @@ async fn a_watcher_needs_its_streams_and_waits_for_the_durable() {
     assert!(refused.log().contains("jetsink dlq init"));
 
     let mut daemon = Daemon::start(&initialized(&rig).await, &[]);
-    daemon.not_ready_because("consumer_unbound").await;
+    daemon.warns("durable_absent", "does not exist").await;
     rig.client.create_consumer("SRC", &plan.durable).await;
+    fail_one(&rig).await;
+    letters(&rig, 1).await;
     daemon.ready().await;
     rig.client
         .api("STREAM.DELETE.advisories-SRC-w", &Value::Null)

@@ -139,3 +139,42 @@ async fn advisories_that_are_evicted_unread_are_reported() {
     has_metric(&daemon, "jetsink_warning", &["advisories_evicted"], 1.0).await;
     has_depths(&daemon, 5.0, 0.0).await;
 }
+
+#[tokio::test]
+async fn a_deleted_durable_is_a_warning_and_hides_no_failure() {
+    let shell = Shell::new(ServerKind::New).await;
+    for name in ["billing", "mail"] {
+        create_durable(&shell, "ORDERS", name, 3).await;
+    }
+    shell.run(SET_UP).await.assert_success();
+    shell.publish("orders.new", 3).await;
+    terminate(&shell, "billing", 3).await;
+    terminate(&shell, "mail", 1).await;
+    shell.client.has_stored("advisories-watchers", 4).await;
+    shell
+        .client
+        .api("CONSUMER.DELETE.ORDERS.billing", &Value::Null)
+        .await;
+    let mut daemon = Daemon::start_folder(&shell.path("watchers"), &[]);
+    has_depths(&daemon, 3.0, 1.0).await;
+    shell
+        .client
+        .drained("advisories-watchers", "jetsink-ORDERS-billing")
+        .await;
+
+    shell
+        .client
+        .api("CONSUMER.DELETE.ORDERS.mail", &Value::Null)
+        .await;
+    create_durable(&shell, "ORDERS", "billing", 3).await;
+    has_metric(&daemon, "jetsink_warning", &["durable_absent", "mail"], 1.0).await;
+    has_metric(
+        &daemon,
+        "jetsink_warning",
+        &["durable_absent", "billing"],
+        0.0,
+    )
+    .await;
+    has_depths(&daemon, 3.0, 1.0).await;
+    daemon.ready().await;
+}
