@@ -360,3 +360,19 @@ tests:
             exp_annotations:
               summary: "Durable billing of stream ORDERS has dead letters."
               remedy: "Run jetsink dlq stats --from-stream ORDERS --durable billing, fix the cause, then redrive or discard them."
+  # A removed watcher is a ticket, and a full stream pages once for all watchers.
+  - interval: 1m
+    input_series:
+      - { series: 'jetsink_pipeline_info{instance="a",pipeline="old",stream="S",durable="old"}', values: '1x5 stale' }
+      - { series: 'jetsink_watcher{instance="a",pipeline="old"}', values: '1x5 stale' }
+      - { series: 'jetsink_not_ready{instance="a",pipeline="billing",reason="dead_letter_unavailable"}', values: '1x30' }
+      - { series: 'jetsink_not_ready{instance="a",pipeline="mail",reason="dead_letter_unavailable"}', values: '1x30' }
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: JetsinkVanished
+      - eval_time: 20m
+        alertname: JetsinkWatcherVanished
+        exp_alerts: [{ exp_labels: { stream: S, durable: old, severity: ticket }, exp_annotations: { summary: "No daemon watches durable old of stream S any more.", remedy: "If its application still runs, restore the watcher. Otherwise this alert ends after a day." } }]
+      - eval_time: 20m
+        alertname: JetsinkNotReady
+        exp_alerts: [{ exp_labels: { instance: a, reason: dead_letter_unavailable, severity: page }, exp_annotations: { summary: "jetsink is not ready: dead_letter_unavailable.", remedy: "Run jetsink status. docs/guides/troubleshooting.md explains dead_letter_unavailable." } }]

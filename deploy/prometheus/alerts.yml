@@ -25,7 +25,10 @@ groups:
       # The last clause leaves a target that still exists to JetsinkDown.
       - alert: JetsinkVanished
         expr: |
-          group by (namespace, stream, durable) (last_over_time(jetsink_pipeline_info{durable!=""}[1d]))
+          group by (namespace, stream, durable) (
+            last_over_time(jetsink_pipeline_info{durable!=""}[1d])
+            unless ignoring (stream, durable) last_over_time(jetsink_watcher[1d]) == 1
+          )
           unless group by (namespace, stream, durable) (jetsink_pipeline_info)
           unless group by (namespace, stream, durable) (
             last_over_time(jetsink_pipeline_info[1d]) and on (job, instance) up{job="jetsink"} == 0
@@ -35,20 +38,41 @@ groups:
         annotations:
           summary: "No daemon reads durable {{ $labels.durable }} of stream {{ $labels.stream }} any more."
           remedy: "Find out why its pod, target or file is gone. If that was intended, silence this alert for a day."
+      # The application keeps working, and the advisories of its failures wait in their stream.
+      - alert: JetsinkWatcherVanished
+        expr: |
+          group by (namespace, stream, durable) (
+            last_over_time(jetsink_pipeline_info{durable!=""}[1d])
+            and ignoring (stream, durable) last_over_time(jetsink_watcher[1d]) == 1
+          )
+          unless group by (namespace, stream, durable) (jetsink_pipeline_info)
+          unless group by (namespace, stream, durable) (
+            last_over_time(jetsink_pipeline_info[1d]) and on (job, instance) up{job="jetsink"} == 0
+          )
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "No daemon watches durable {{ $labels.durable }} of stream {{ $labels.stream }} any more."
+          remedy: "If its application still runs, restore the watcher. Otherwise this alert ends after a day."
       # One outage has several reasons. Each line applies only if no earlier line does, so only the cause pages.
       # Waiting messages page only if they hold up others; JetsinkMessagesWait covers the rest.
+      # The pipelines of a daemon usually share their dead-letter stream, so the last clause pages once for all of them.
       - alert: JetsinkNotReady
         expr: |
           jetsink_not_ready{reason="disconnected"} == 1
           or ignoring (reason) jetsink_not_ready{reason=~"no_quorum|consumer_gone|permission_denied"} == 1
           or ignoring (reason) jetsink_not_ready{reason=~"consumer_unbound|sink_down"} == 1
-          or ignoring (reason) jetsink_not_ready{reason!~"starting|draining|messages_waiting"} == 1
+          or ignoring (reason) jetsink_not_ready{reason!~"starting|draining|messages_waiting|dead_letter_unavailable"} == 1
           or ignoring (reason) (
             jetsink_not_ready{reason="messages_waiting"} == 1
             and ignoring (reason) (
               jetsink_consumer_pending_messages + jetsink_in_hand_messages - jetsink_waiting_messages
               > increase(jetsink_messages_committed_total[5m])
             )
+          )
+          or max without (pipeline) (
+            jetsink_not_ready{reason="dead_letter_unavailable"} == 1
+            unless ignoring (reason) jetsink_not_ready{reason=~"disconnected|no_quorum|consumer_gone|permission_denied|consumer_unbound|sink_down"} == 1
           )
         for: 2m
         labels: { severity: page }
