@@ -66,7 +66,7 @@ pub(super) fn run(flags: &PipelineFlags, folder: &Path) -> Done {
     } in &watchable
     {
         let name = file_name(stream, durable);
-        let has_file = folder.join(&name).exists() || folder.join(format!("{name}.off")).exists();
+        let has_file = folder.join(&name).exists() || is_turned_off(folder, stream, durable);
         if has_file
             || existing
                 .all()
@@ -121,6 +121,11 @@ fn report(candidate: &Candidate) -> bool {
     };
     output::to_stderr(&format!("{}\n", on_one_line(&line)));
     matches!(suitability, Suitability::Watchable(_))
+}
+
+/// Whether the user has renamed the file of this durable to `NAME.toml.off`.
+pub(super) fn is_turned_off(folder: &Path, stream: &str, durable: &str) -> bool {
+    folder.join(file_name(stream, durable) + ".off").exists()
 }
 
 /// `ORDERS.billing.toml`. Names that a pipeline cannot have get a checksum, to keep them apart.

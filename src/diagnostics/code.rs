@@ -233,6 +233,8 @@ codes! {
     WatchRefused = "watch_refused", "refusal";
     /// What the server makes impossible for a [watched durable](docs/guides/watcher.md).
     WatchLimit = "watch_limit", "warning or info";
+    /// A watched stream has durables without a [watcher](docs/guides/watcher.md).
+    DurableUnwatched = "durable_unwatched", "info";
     /// Rejected messages stay on the stream. To change that, set up [dead
     /// letters](docs/guides/dead-letters.md).
     DeadLetterNotConfigured = "dead_letter_not_configured", "info";

@@ -8,7 +8,7 @@ use futures_util::{StreamExt as _, stream};
 use serde_json::{Map, Value};
 
 use super::summary::{Summary, exit_code, in_lines};
-use super::{Arguments, AtServer, Faults, at_server, cannot_start, warnings};
+use super::{Arguments, AtServer, Faults, at_server, cannot_start, unwatched, warnings};
 use crate::base::error::chain;
 use crate::base::text::counted;
 use crate::cli::output::{self, Format};
@@ -113,6 +113,14 @@ fn connected(folder: &Folder, faults: &BTreeMap<&String, Faults>, arguments: &Ar
     for (name, overlap) in overlaps_of_new_durables(folder, &results) {
         if let Some(result) = results.get_mut(name) {
             result.findings.insert(0, overlap);
+        }
+    }
+    for (name, finding) in block_on(unwatched::in_folder(folder, &arguments.file.config))? {
+        if let Some(result) = results
+            .get_mut(name)
+            .filter(|result| result.error.is_none())
+        {
+            result.findings.push(finding);
         }
     }
     Ok(print(folder, &results, arguments))

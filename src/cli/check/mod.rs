@@ -8,6 +8,7 @@ mod folder;
 mod partitions;
 mod summary;
 mod terminal;
+mod unwatched;
 
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -303,7 +304,13 @@ async fn at_server(settings: Settings, keys: Vec<String>) -> AtServer {
 }
 
 fn connected(settings: &Settings, keys: Vec<String>, arguments: &Arguments) -> Done {
-    let result = super::block_on(partitions::at_server_for_all(settings, keys))?;
+    let mut result = super::block_on(partitions::at_server_for_all(settings, keys))?;
+    if settings.consumer.watches() && result.error.is_none() {
+        let has_file = |durable: &str| durable == settings.consumer.durable;
+        result
+            .findings
+            .extend(super::block_on(unwatched::beside(settings, has_file))?);
+    }
     let Some((code, error)) = result.failure().zip(result.error.as_ref()) else {
         let summary = Summary {
             findings: &result.findings,

@@ -6,9 +6,10 @@ use crate::config::Settings;
 use crate::diagnostics::{Code, Finding, Level};
 
 /// Findings for information that often mean a mistake, or that a part was not checked.
-const WORTH_A_LOOK: [Code; 8] = [
+const WORTH_A_LOOK: [Code; 9] = [
     Code::DeadLetterNotConfigured,
     Code::DurableToBeChanged,
+    Code::DurableUnwatched,
     Code::NotSeen,
     Code::PermissionMissing,
     Code::SampleMismatch,

@@ -12,6 +12,7 @@ use crate::base::subject::SubjectPattern;
 use crate::cli::output;
 use crate::config::{Settings, parse_duration, parse_size};
 use crate::nats::FactsReader;
+use crate::operations::dead_letters::DlqError;
 use crate::operations::dead_letters::pipelines::Pipeline;
 use crate::operations::dead_letters::provision::{Event, Request};
 
@@ -38,6 +39,10 @@ pub(in crate::cli) struct Arguments {
     /// Create only the stream for dead letters, not the one for advisories about messages that exceed max_deliver
     #[arg(long)]
     without_advisories: bool,
+    /// Give the pipelines of a directory one advisory stream, instead of one of 256 MiB each. A pipeline
+    /// that has an advisory stream keeps it
+    #[arg(long, conflicts_with = "without_advisories")]
+    share_advisories: bool,
     /// Only print the nats commands, and do not connect
     #[arg(long)]
     print: bool,
@@ -54,9 +59,20 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
         max_bytes: arguments.max_bytes,
         duplicate_window: arguments.duplicate_window,
         without_advisories: arguments.without_advisories,
+        share_advisories: arguments.share_advisories,
         sharing: None,
     };
     let pipelines = arguments.target.load()?;
+    if arguments.share_advisories
+        && pipelines
+            .all()
+            .iter()
+            .all(|pipeline| pipeline.name.is_none())
+    {
+        return Err(
+            DlqError::refused("--share-advisories needs a directory: pass -c DIRECTORY").into(),
+        );
+    }
     if arguments.print && arguments.max_bytes.is_none() {
         output::to_stderr(
             "without a server, jetsink cannot choose a size limit for the dead letters; pass --max-bytes\n",

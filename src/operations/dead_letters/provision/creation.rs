@@ -107,8 +107,8 @@ fn remedy(plan: &StreamPlan, error: u64) -> Option<&'static str> {
         }
         TOO_MANY_STREAMS => {
             "the account has no stream left. Pipelines can share one dead-letter stream (--stream), \
-             and one advisory stream (dead_letter.advisory_stream); a durable without max_deliver \
-             needs no advisory stream (--without-advisories)"
+             and one advisory stream (--share-advisories, or dead_letter.advisory_stream); a durable \
+             without max_deliver needs no advisory stream (--without-advisories)"
         }
         MAX_BYTES_TOO_LARGE | INSUFFICIENT_STORAGE | SUBJECTS_OVERLAP => plan.instead,
         _ => return None,

@@ -1,5 +1,5 @@
 //! Creates the streams for dead letters and for advisories. An existing stream is never changed,
-//! except that the watchers' shared advisory stream gets further subjects.
+//! except that a shared advisory stream gets further subjects.
 
 mod creation;
 mod request;
@@ -11,14 +11,14 @@ use serde_json::Value;
 use self::creation::create;
 use self::request::Advisories;
 pub(crate) use self::request::Request;
-use self::streams::{DEAD_LETTERS_NEED, SHARED_DESCRIPTION, StreamPlan};
+use self::streams::{DEAD_LETTERS_NEED, StreamPlan, is_shared};
 use super::DlqError;
 use crate::base::error::chain;
 use crate::config::Settings;
-use crate::jetstream::api::AccountInfo;
+use crate::jetstream::api::{AccountInfo, version};
 use crate::nats::ApiError;
 use crate::nats::{
-    Connection, FactsReader, NatsError, PublisherSettings, advisory_durable,
+    Connection, FactsReader, NatsError, PublisherSettings, advisory_durable, advisory_subjects,
     create_advisory_durable_for, find_capturing_stream, stream_configuration, update_stream,
 };
 
@@ -123,12 +123,17 @@ impl Provision<'_> {
             mut plan,
             is_named,
             watches,
+            may_use_wildcard,
         } = advisories;
         if !is_named
             && let Some(subject) = plan.subjects.first()
             && let Some(stream) = find_capturing_stream(self.connection, subject).await?
         {
             plan.name = stream;
+        }
+        let uses_wildcard = may_use_wildcard && self.is_wildcard_free(source).await?;
+        if uses_wildcard {
+            plan.subjects = advisory_subjects(source, "*").into();
         }
         self.ensure_stream(
             &plan,
@@ -137,6 +142,12 @@ impl Provision<'_> {
         )
         .await?;
         let stream = &plan.name;
+        if uses_wildcard {
+            self.events.push(Event::Ready(format!(
+                "stream {stream} captures the advisories of all consumers of {source}, so a watcher \
+                 that you add later also gets the earlier failures"
+            )));
+        }
         for durable in &durables {
             let created =
                 create_advisory_durable_for(self.connection, stream, source, durable, watches);
@@ -149,6 +160,23 @@ impl Provision<'_> {
             }));
         }
         Ok(())
+    }
+
+    /// Whether a stream can capture the advisories of all consumers of `source`. The subjects of two
+    /// streams must not overlap, and server 2.9 refuses a durable's filter on such a wildcard.
+    async fn is_wildcard_free(&self, source: &str) -> Result<bool, NatsError> {
+        if version(&self.connection.server_version()).is_some_and(|version| version < (2, 10, 0)) {
+            return Ok(false);
+        }
+        for wildcard in advisory_subjects(source, "*") {
+            if find_capturing_stream(self.connection, &wildcard)
+                .await?
+                .is_some()
+            {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// The replicas of the source stream. The dead-letter stream needs as many, since jetsink settles an original once that stream
@@ -209,7 +237,10 @@ impl Provision<'_> {
             return Ok(());
         };
         self.warn_of_short_window(plan, &config);
-        if config.get("description").and_then(Value::as_str) == Some(SHARED_DESCRIPTION)
+        if config
+            .get("description")
+            .and_then(Value::as_str)
+            .is_some_and(is_shared)
             && plan.needed != DEAD_LETTERS_NEED
             && let Some(widened) = plan.widened_subjects(&config)
             && let Some(subjects) = config.get_mut("subjects")

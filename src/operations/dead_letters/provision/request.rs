@@ -1,10 +1,12 @@
 //! The streams that a request and a configuration ask for together. Pure.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::creation::MIN_DEFAULT_BYTES;
-use super::streams::{DEAD_LETTERS_NEED, SHARED_DESCRIPTION, SHARED_NAME, StreamPlan, command};
+use super::streams::{
+    DEAD_LETTERS_NEED, SHARED_BY_PIPELINES, SHARED_BY_WATCHERS, StreamPlan, command, is_shared,
+};
 use crate::base::subject::SubjectPattern;
 use crate::config::Settings;
 use crate::nats::{PublisherSettings, advisory_durable_for, advisory_subjects};
@@ -27,6 +29,8 @@ pub(crate) struct Request {
     pub(crate) max_bytes: Option<u64>,
     pub(crate) duplicate_window: Option<Duration>,
     pub(crate) without_advisories: bool,
+    /// Whether the pipelines of a folder share one advisory stream, as its watchers always do.
+    pub(crate) share_advisories: bool,
     /// What the pipeline shares with the others of its folder. `None` for a single file.
     pub(crate) sharing: Option<Sharing>,
 }
@@ -36,9 +40,11 @@ pub(crate) struct Request {
 pub(crate) struct Sharing {
     /// The source streams whose dead letters go to the same stream.
     pub(super) sources: BTreeSet<String>,
-    /// The subjects of all watchers' advisories, for printed commands. At a server, each watcher
-    /// adds its own.
-    advisory_subjects: Vec<String>,
+    /// The subjects of each shared advisory stream, for printed commands. At a server, each
+    /// pipeline adds its own subjects.
+    advisory_subjects: BTreeMap<String, Vec<String>>,
+    /// Whether every file that reads this pipeline's stream is a watcher on the shared advisory stream.
+    has_only_watchers: bool,
 }
 
 /// The stream for the advisories of one pipeline.
@@ -51,6 +57,8 @@ pub(super) struct Advisories<'a> {
     /// The configuration names the stream.
     pub(super) is_named: bool,
     pub(super) watches: bool,
+    /// Whether the stream may capture the advisories of all consumers of the source.
+    pub(super) may_use_wildcard: bool,
 }
 
 impl Request {
@@ -80,11 +88,18 @@ impl Request {
             let subjects = subjects
                 .into_iter()
                 .filter_map(|subject| SubjectPattern::parse(subject).ok());
+            let source = &pipeline.settings().consumer.stream;
+            let has_only_watchers = planned
+                .iter()
+                .map(|(other, _)| other.settings())
+                .filter(|other| other.consumer.stream == *source)
+                .all(|other| other.consumer.watches() && advisory_stream_name(other).is_none());
             Self {
                 subjects: subjects.collect(),
                 sharing: pipeline.name.as_ref().map(|_| Sharing {
                     sources: sources.collect(),
-                    advisory_subjects: Vec::new(),
+                    advisory_subjects: BTreeMap::new(),
+                    has_only_watchers,
                 }),
                 ..self.clone()
             }
@@ -107,10 +122,12 @@ impl Request {
         let advisories = requests
             .iter()
             .filter_map(|(pipeline, request)| request.advisories(Some(pipeline.settings()), 1));
-        let shared = advisories.filter(|advisories| advisories.plan.name == SHARED_NAME);
-        let shared: Vec<_> = shared
-            .flat_map(|advisories| advisories.plan.subjects)
-            .collect();
+        let mut shared = BTreeMap::<_, Vec<_>>::new();
+        for Advisories { plan, .. } in advisories {
+            if is_shared(plan.description) {
+                shared.entry(plan.name).or_default().extend(plan.subjects);
+            }
+        }
         for (pipeline, mut request) in requests {
             if let Some(sharing) = &mut request.sharing {
                 sharing.advisory_subjects.clone_from(&shared);
@@ -163,11 +180,20 @@ impl Request {
             subjects: subjects.collect(),
             ..StreamPlan::advisories(name, source, &settings.consumer.durable, replicas)
         };
-        if let Some(sharing) = self.sharing.as_ref().filter(|_| watches && !is_named) {
-            plan.name = SHARED_NAME.into();
-            plan.description = SHARED_DESCRIPTION;
-            if !sharing.advisory_subjects.is_empty() {
-                plan.subjects.clone_from(&sharing.advisory_subjects);
+        let sharing = self
+            .sharing
+            .as_ref()
+            .filter(|_| !is_named && (watches || self.share_advisories));
+        if let Some(sharing) = sharing {
+            let (name, description) = if watches {
+                SHARED_BY_WATCHERS
+            } else {
+                SHARED_BY_PIPELINES
+            };
+            plan.name = name.into();
+            plan.description = description;
+            if let Some(subjects) = sharing.advisory_subjects.get(name) {
+                plan.subjects.clone_from(subjects);
             }
         }
         Some(Advisories {
@@ -176,6 +202,7 @@ impl Request {
             plan,
             is_named,
             watches,
+            may_use_wildcard: sharing.is_some_and(|sharing| sharing.has_only_watchers),
         })
     }
 
@@ -251,4 +278,8 @@ impl Request {
             instead: "make room for it, or name an existing stream with --stream",
         })
     }
+}
+
+fn advisory_stream_name(settings: &Settings) -> Option<&String> {
+    settings.dead_letter.as_ref()?.advisories.stream.as_ref()
 }

@@ -25,11 +25,16 @@ pub(super) const DEAD_LETTERS_NEED: [&str; 9] = [
     "max_age",
 ];
 
-/// The advisory stream that the watchers of a folder share.
-pub(super) const SHARED_NAME: &str = "advisories-watchers";
-/// Marks the only stream to which `dlq init` adds subjects.
-pub(super) const SHARED_DESCRIPTION: &str =
-    "Advisories for the watchers of jetsink; dlq init adds subjects";
+/// The name and the description of the advisory stream that the watchers of a folder share.
+pub(super) const SHARED_BY_WATCHERS: (&str, &str) = (
+    "advisories-watchers",
+    "Advisories for the watchers of jetsink; dlq init adds subjects",
+);
+/// The same for pipelines with a sink. A failing application cannot evict their advisories.
+pub(super) const SHARED_BY_PIPELINES: (&str, &str) = (
+    "advisories-pipelines",
+    "Advisories for the pipelines of jetsink; dlq init adds subjects",
+);
 const TERMS_PREFIX: &str = "$JS.EVENT.ADVISORY.CONSUMER.MSG_TERMINATED.";
 
 /// A stream for dead letters, or for advisories.
@@ -207,6 +212,13 @@ impl StreamPlan {
             })
         })
     }
+}
+
+/// Whether this description marks a stream to which `dlq init` may add subjects.
+pub(super) fn is_shared(description: &str) -> bool {
+    [SHARED_BY_WATCHERS, SHARED_BY_PIPELINES]
+        .iter()
+        .any(|(_, shared)| *shared == description)
 }
 
 fn parsed(config: &Value) -> StreamConfig {

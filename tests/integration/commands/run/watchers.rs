@@ -178,3 +178,66 @@ async fn a_deleted_durable_is_a_warning_and_hides_no_failure() {
     has_depths(&daemon, 3.0, 1.0).await;
     daemon.ready().await;
 }
+
+#[tokio::test]
+async fn a_new_durable_is_named_and_its_late_watcher_gets_the_earlier_failures() {
+    let shell = Shell::new(ServerKind::New).await;
+    create_durable(&shell, "ORDERS", "billing", 3).await;
+    assert!(
+        shell
+            .run(SET_UP)
+            .await
+            .text()
+            .contains("all consumers of ORDERS")
+    );
+    create_durable(&shell, "ORDERS", "mail", 3).await;
+    shell.publish("orders.new", 2).await;
+    terminate(&shell, "mail", 2).await;
+    let check = async || {
+        shell
+            .run("jetsink check --connect -c watchers")
+            .await
+            .text()
+    };
+    assert!(
+        check()
+            .await
+            .contains("no watcher in this configuration: mail;")
+    );
+
+    shell.run(SET_UP).await.assert_success();
+    assert!(!check().await.contains("durable_unwatched"));
+    let daemon = Daemon::start_folder(&shell.path("watchers"), &[]);
+    has_depths(&daemon, 0.0, 2.0).await;
+}
+
+#[tokio::test]
+async fn pipelines_beside_a_watcher_keep_their_advisory_streams_or_share_one() {
+    for (flag, streams) in [
+        ("", ["advisories-ORDERS-a", "advisories-ORDERS-b"]),
+        ("--share-advisories", ["advisories-pipelines"; 2]),
+    ] {
+        let shell = Shell::new(ServerKind::New).await;
+        create_durable(&shell, "ORDERS", "billing", 3).await;
+        shell.run("jetsink init --watch '*'").await.assert_success();
+        for name in ["a", "b"] {
+            let init = format!(
+                "jetsink init --stream ORDERS --durable {name} --to {name} -o watchers/{name}.toml"
+            );
+            shell.run(&init).await.assert_success();
+        }
+        shell
+            .run(&format!("jetsink dlq init -c watchers {flag}"))
+            .await
+            .assert_success();
+        for (stream, durable) in streams
+            .into_iter()
+            .zip(["jetsink-ORDERS-a", "jetsink-ORDERS-b"])
+        {
+            assert_eq!(
+                shell.client.consumer_info(stream, durable).await["name"],
+                durable
+            );
+        }
+    }
+}

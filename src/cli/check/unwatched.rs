@@ -1,0 +1,90 @@
+//! Names the durables of watched streams that have no watcher, since their failures go unnoticed.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use super::{CLOSE_TIMEOUT, REQUEST_TIMEOUT};
+use crate::base::error::chain;
+use crate::cli::connect;
+use crate::cli::init_watchers::is_turned_off;
+use crate::config::Settings;
+use crate::config::folder::{Folder, reads_same_stream};
+use crate::diagnostics::{Code, Finding};
+use crate::nats::NatsError;
+use crate::operations::watchable::{self, Suitability};
+
+/// At most one finding for each watched stream, with the name of the stream's first watcher.
+pub(super) async fn in_folder<'a>(folder: &'a Folder, path: &Path) -> Vec<(&'a String, Finding)> {
+    let files = || {
+        folder
+            .valid()
+            .map(|(name, file)| (name, &file.loaded.settings))
+    };
+    let mut surveyed: Vec<&Settings> = Vec::new();
+    let mut findings = Vec::new();
+    for (name, watcher) in files().filter(|(_, settings)| settings.consumer.watches()) {
+        if surveyed
+            .iter()
+            .any(|other| reads_same_stream(watcher, other))
+        {
+            continue;
+        }
+        surveyed.push(watcher);
+        let has_file = |durable: &str| {
+            files().any(|(_, other)| {
+                other.consumer.durable == durable && reads_same_stream(watcher, other)
+            }) || is_turned_off(path, &watcher.consumer.stream, durable)
+        };
+        findings.extend(
+            beside(watcher, has_file)
+                .await
+                .map(|finding| (name, finding)),
+        );
+    }
+    findings
+}
+
+/// The durables on the stream of `watcher` that have no file. The finding is no warning, because
+/// another daemon may watch them.
+pub(super) async fn beside(watcher: &Settings, has_file: impl Fn(&str) -> bool) -> Option<Finding> {
+    let stream = &watcher.consumer.stream;
+    let mut durables = match Box::pin(watchable_durables(watcher.clone())).await {
+        Ok(durables) => durables,
+        Err(error) => {
+            let seen = format!(
+                "jetsink cannot look for durables without a watcher: {}",
+                chain(&error)
+            );
+            return Some(Finding::info(Code::NotSeen, seen));
+        }
+    };
+    durables.retain(|durable| !has_file(durable));
+    (!durables.is_empty()).then(|| {
+        let seen = format!(
+            "these durables of stream {stream} have no watcher in this configuration: {}; to add \
+             them, run jetsink init --watch '*' and jetsink dlq init",
+            durables.join(", ")
+        );
+        Finding::info(Code::DurableUnwatched, seen)
+    })
+}
+
+async fn watchable_durables(mut settings: Settings) -> Result<Vec<String>, NatsError> {
+    let connection = connect(&mut settings, "check", Arc::new(())).await?;
+    let letters = settings
+        .dead_letter
+        .and_then(|letters| letters.stream)
+        .unwrap_or_default();
+    let listed = watchable::list(
+        &connection,
+        REQUEST_TIMEOUT,
+        Some(&settings.consumer.stream),
+        &letters,
+    )
+    .await;
+    connection.close(CLOSE_TIMEOUT).await;
+    let watchable = listed?
+        .into_iter()
+        .filter(|candidate| matches!(candidate.suitability, Suitability::Watchable(_)));
+    Ok(watchable.map(|candidate| candidate.durable).collect())
+}
