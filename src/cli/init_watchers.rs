@@ -14,7 +14,7 @@ use crate::base::text::{counted, on_one_line};
 use crate::config::Settings;
 use crate::config::folder::uses_same_account;
 use crate::nats::{NatsError, find_capturing_stream};
-use crate::operations::dead_letters::pipelines::Pipelines;
+use crate::operations::dead_letters::pipelines::{Pipeline, Pipelines};
 use crate::operations::watchable::{self, Candidate, Suitability};
 
 pub(super) const DEFAULT_FOLDER: &str = "watchers";
@@ -42,6 +42,14 @@ pub(super) fn run(flags: &PipelineFlags, folder: &Path) -> Done {
             folder.display()
         );
         return Err(fail(EXIT_CONFIG, &text));
+    }
+    let listens_as_asked =
+        |pipeline: &Pipeline| pipeline.settings().admin.listen == for_file.admin.listen;
+    if for_file.admin.listen.is_some() && !existing.all().iter().all(listens_as_asked) {
+        output::to_stderr(&format!(
+            "Warning: --admin has no effect, because init changes no file; set admin.listen in {}.\n",
+            folder.join(SHARED_FILE).display()
+        ));
     }
     let settings = draft.for_run().load()?.settings;
     let (dead_letter_stream, candidates) = block_on(Box::pin(survey(settings, flags.stream())))?

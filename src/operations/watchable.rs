@@ -99,6 +99,11 @@ fn exclusion(
         "it reads the watchers' dead letters"
     } else if config.filter_subject.starts_with("$JS.EVENT.ADVISORY.") {
         "it reads advisories"
+    } else if [stream, &info.name]
+        .iter()
+        .any(|name| name.contains(char::is_control))
+    {
+        "a configuration cannot name it, because of a control character"
     } else if config.durable_name.is_empty() {
         "it is not durable"
     } else if config.ack_policy != "explicit" {

@@ -111,7 +111,8 @@ pub(crate) fn never_exhausts(stream: &str, durable: &ConsumerInfo) -> Option<Fin
         // The server wants more deliveries than steps of the backoff.
         let limit = USUAL_MAX_DELIVER.max(durable.config.backoff.len() + 1);
         let remedy = format!(
-            "set it in the application, and run: nats consumer edit {} {} --max-deliver {limit}",
+            "fix the messages that are being retried, since an older server can drop them without a \
+             dead letter; then set it in the application, and run: nats consumer edit {} {} --max-deliver {limit}",
             shell_word(stream),
             shell_word(&durable.name)
         );

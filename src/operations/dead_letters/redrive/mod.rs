@@ -166,7 +166,8 @@ impl Sender {
                 if confirmed.is_ok() && pass.request.replaces_unselected() {
                     confirmed = Box::pin(publisher.replace_unselected(pass, selected)).await;
                 }
-                publisher.warn_of_repeats(pass.session, !pass.is_dry_run);
+                let has_sent_all = !pass.is_dry_run && pass.outcome.kept == 0;
+                publisher.warn_of_repeats(pass.session, has_sent_all);
                 confirmed.and(publisher.await_verdicts(pass).await)
             }
             Self::Pipeline(pipeline) => {
