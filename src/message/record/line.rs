@@ -10,6 +10,7 @@ use bytes::Bytes;
 use super::Record;
 use super::body::JsonBody;
 use super::payload::{PayloadMode, PayloadWriter, RecordContent, write_base64};
+use super::spelling::{self, is_object_chunk, resembles_envelope};
 use super::time_text::TimeText;
 use crate::base::json;
 use crate::disposition::Refusal;
@@ -25,6 +26,8 @@ const FEW_HEADERS: usize = 32;
 #[derive(Debug)]
 pub(crate) struct RecordEncoder {
     content: RecordContent,
+    /// Whether a full record must let `restore` rebuild the exact payload.
+    is_archive: bool,
     payload: PayloadWriter,
     time: TimeText,
     text: String,
@@ -34,9 +37,18 @@ impl RecordEncoder {
     pub(crate) fn new(content: RecordContent, mode: PayloadMode) -> Self {
         Self {
             content,
+            is_archive: false,
             payload: PayloadWriter::new(mode),
             time: TimeText::default(),
             text: String::new(),
+        }
+    }
+
+    /// An encoder for records that `restore` can read.
+    pub(crate) fn for_archive(content: RecordContent, mode: PayloadMode) -> Self {
+        Self {
+            is_archive: true,
+            ..Self::new(content, mode)
         }
     }
 
@@ -164,10 +176,43 @@ impl RecordEncoder {
             out.extend_from_slice(b",\"payload_omitted\":");
             write_omitted(envelope, out);
         }
+        let field_start = out.len();
         out.extend_from_slice(b",\"payload\":");
+        let value_start = out.len();
         self.payload.write(envelope, body, out)?;
+        let written = out.get(value_start..).unwrap_or_default();
+        if let Some(spelling) = self.needed_spelling(envelope, body, written) {
+            // The payload stays the last field.
+            let field = out.split_off(field_start);
+            out.extend_from_slice(b",\"payload_spelling\":");
+            json::write_string(&spelling, out);
+            out.extend_from_slice(&field);
+        }
         out.push(b'}');
         Ok(())
+    }
+
+    /// The spelling of a payload that `restore` could not take from the `written` value alone. A
+    /// chunk of an object needs it as proof, since older records can have changed theirs.
+    fn needed_spelling(
+        &self,
+        envelope: &Envelope,
+        body: &JsonBody<'_>,
+        written: &[u8],
+    ) -> Option<String> {
+        if !self.is_archive || envelope.body != Body::Present {
+            return None;
+        }
+        let value = self.payload.as_value(body)?;
+        if written == body.bytes()
+            && !resembles_envelope(value)
+            && !is_object_chunk(&envelope.subject)
+        {
+            return None;
+        }
+        std::str::from_utf8(body.bytes())
+            .ok()
+            .map(spelling::describe)
     }
 
     /// Stream and sequence name the message (docs/reference/formats.md#idempotency-key).

@@ -12,6 +12,7 @@ mod field_path;
 mod line;
 pub(crate) mod payload;
 mod raw;
+pub(crate) mod spelling;
 mod template;
 pub(crate) mod time_text;
 pub(crate) mod unavailable;

@@ -70,6 +70,14 @@ impl PayloadWriter {
         }
     }
 
+    /// The JSON of the payload, if a record holds it as a value and not in an envelope.
+    pub(super) fn as_value<'a>(&self, body: &JsonBody<'a>) -> Option<&'a str> {
+        match self.mode {
+            PayloadMode::JsonOrEnvelope | PayloadMode::JsonOnly => body.text(),
+            PayloadMode::TextEnvelope | PayloadMode::BytesEnvelope => None,
+        }
+    }
+
     /// Appends the payload of the envelope; `null` if the server left the payload out.
     ///
     /// # Errors

@@ -45,9 +45,10 @@ impl Encoder {
     ) -> Result<Self, ExportError> {
         let mut buffer = Vec::new();
         let format = match layout.format {
-            Format::Ndjson | Format::Text => {
-                LineFormat::Ndjson(RecordEncoder::new(layout.record, layout.payload_mode))
-            }
+            Format::Ndjson | Format::Text => LineFormat::Ndjson(RecordEncoder::for_archive(
+                layout.record,
+                layout.payload_mode,
+            )),
             Format::Csv => {
                 let table = chosen_table(layout.columns, table)?;
                 let columns = table.map(|table| table.column_values());

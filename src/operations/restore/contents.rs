@@ -210,9 +210,9 @@ impl Contents {
         }
         if summary.json_values > 0 {
             warnings.push(format!(
-                "payloads may have changed: {} stored as JSON values, where line breaks become spaces \
-                 and white space around the value is lost. A signature of a changed payload does not \
-                 verify. Parquet and payload_mode = \"text_envelope\" keep payloads exactly",
+                "payloads may have changed if jetsink before 0.5.0 or another program wrote the archive: \
+                 {} stored as JSON values, whose line breaks would then be lost. A signature of a \
+                 changed payload does not verify",
                 counted(summary.json_values, "message")
             ));
         }

@@ -15,6 +15,7 @@ use crate::base::text::counted;
 use crate::message::envelope::SourceNames;
 use crate::message::envelope::{ORIGIN_HEADERS, Origin};
 use crate::message::record::Record;
+use crate::message::record::spelling::is_object_chunk;
 use crate::operations::progress::{PhaseGuard, Progress};
 use crate::sinks::RestoreTarget;
 use crate::sinks::archive::{ArchiveScope, ArchiveVisitor, ArchivedBody, ArchivedRecord};
@@ -57,7 +58,7 @@ enum Flaw {
     #[error("its payload is damaged")]
     DamagedBody,
     #[error(
-        "it is a part of an object, and the archive has it as a JSON value, which can differ from its bytes; archive an object store with payload_mode = \"text_envelope\" or as Parquet"
+        "it is a part of an object, and its JSON value can differ from its bytes, because jetsink before 0.5.0 or another program wrote the record; archive the object store again"
     )]
     ChangedChunk,
     #[error("its headers are malformed")]
@@ -382,9 +383,4 @@ impl ArchiveVisitor for Scan<'_> {
         self.damaged_files += 1;
         self.name_problem(&description);
     }
-}
-
-/// Whether this is the subject of a chunk in a NATS object store: `$O.<bucket>.C.<id>`.
-fn is_object_chunk(subject: &str) -> bool {
-    subject.starts_with("$O.") && subject.split('.').nth(2) == Some("C")
 }

@@ -68,7 +68,7 @@ impl Encoding {
                     .sum();
                 Object::Lines {
                     lines: Vec::with_capacity(bytes),
-                    encoder: Box::new(RecordEncoder::new(*record, *payload_mode)),
+                    encoder: Box::new(RecordEncoder::for_archive(*record, *payload_mode)),
                     format: *format,
                 }
             }

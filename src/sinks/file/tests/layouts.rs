@@ -276,6 +276,7 @@ async fn a_full_record_says_everything_about_a_message() {
              \"timestamp\":\"2026-11-30T22:36:27.322861484Z\",\"message_id\":\"id \\\"7\\\"\",\
              \"idempotency_key\":\"stream-sequence:ORDERS:7\",\
              \"headers\":{\"Nats-Msg-Id\":\"id \\\"7\\\"\",\"X-A\":[\"1\",{\"base64\":\"/wA=\"}],\"x-a\":\"\\u2028\"},\
+             \"payload_spelling\":\"7add8b55;;1\\n11\\r0\\n;\\n\",\
              \"payload\":{  \"n\": 1.10,   \"big\": 18446744073709551615}}",
             "{\"subject\":\"orders.2\",\"stream\":\"ORDERS\",\"stream_sequence\":8,\
              \"timestamp\":\"2026-11-30T22:36:27.322911484Z\",\"message_id\":null,\

@@ -95,7 +95,7 @@ impl<'a> BatchEncoder<'a> {
             .map(|message| message.weight() + BYTES_PER_RECORD);
         Self {
             directory,
-            encoder: RecordEncoder::new(directory.record, directory.payload_mode),
+            encoder: RecordEncoder::for_archive(directory.record, directory.payload_mode),
             batch: EncodedBatch::default(),
             part_indexes: HashMap::new(),
             part_capacity: if directory.partition.is_none() {

@@ -13,6 +13,7 @@ use sha2::{Digest as _, Sha256};
 use super::{ArchiveVisitor, ArchivedBody, ArchivedRecord};
 use crate::base::clock::Timestamp;
 use crate::message::envelope::Identity;
+use crate::message::record::spelling::{rebuild, resembles_envelope};
 
 #[derive(Deserialize)]
 struct Line<'a> {
@@ -29,6 +30,8 @@ struct Line<'a> {
     transformed: bool,
     #[serde(default)]
     payload_omitted: Option<IgnoredAny>,
+    #[serde(default)]
+    payload_spelling: Option<String>,
     #[serde(borrow)]
     payload: &'a RawValue,
 }
@@ -59,7 +62,12 @@ pub(super) fn read(text: &[u8], visitor: &mut dyn ArchiveVisitor) -> io::Result<
         return Ok(false);
     };
     let payload = line.payload.get();
-    let unwrapped = PayloadEnvelope::parse(payload).map(PayloadEnvelope::into_body);
+    let unwrapped = match &line.payload_spelling {
+        Some(spelling) => {
+            rebuild(payload, spelling).map(|exact| Some(Cow::Owned(exact.into_bytes())))
+        }
+        None => PayloadEnvelope::parse(payload).map(PayloadEnvelope::into_body),
+    };
     let body = match &unwrapped {
         _ if line.payload_omitted.is_some() => ArchivedBody::Omitted,
         Some(Some(body)) => ArchivedBody::Exact(body),
@@ -82,9 +90,7 @@ pub(super) fn read(text: &[u8], visitor: &mut dyn ArchiveVisitor) -> io::Result<
 
 impl<'a> PayloadEnvelope<'a> {
     fn parse(payload: &'a str) -> Option<Self> {
-        let fields = payload.strip_prefix('{')?.trim_ascii_start();
-        // Another program can have reordered the two fields.
-        if !fields.starts_with("\"_nats_sinks\"") && !fields.starts_with("\"payload\"") {
+        if !resembles_envelope(payload) {
             return None;
         }
         serde_json::from_str(payload).ok()
@@ -106,6 +112,8 @@ impl<'a> PayloadEnvelope<'a> {
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
+
     use super::*;
     use crate::message::envelope::Envelope;
     use crate::message::record::{PayloadMode, Record, RecordContent, RecordEncoder};
@@ -135,6 +143,77 @@ mod tests {
         let mut encoder = RecordEncoder::new(RecordContent::Full, mode);
         encoder.write_record(&record, &mut line).unwrap();
         line
+    }
+
+    /// Keeps the payload that a restore would publish.
+    struct Restored(Vec<u8>);
+
+    impl ArchiveVisitor for Restored {
+        fn record(&mut self, record: &ArchivedRecord<'_>) -> io::Result<()> {
+            let (ArchivedBody::Exact(body) | ArchivedBody::Json(body)) = record.body else {
+                panic!("{:?}", record.body);
+            };
+            self.0 = body.to_vec();
+            Ok(())
+        }
+
+        fn damage(&mut self, description: String) {
+            panic!("{description}");
+        }
+    }
+
+    /// Binary data, text, and JSON with any white space, which can also look like an envelope.
+    fn payloads() -> impl Strategy<Value = Vec<u8>> {
+        let string = r#""([a9; é\u{85}\u{2028}\u{2029}]|\\u2028|\\n){0,6}""#;
+        let json = [
+            format!("~(1\\.10|null|{string})~"),
+            format!(r#"~\{{~{string}~:~\[(~{string}~,){{0,3}}0~\]~\}}~"#),
+            format!(
+                r#"~\{{~"_nats_sinks":\{{"payload_encoding":"utf-8","sha256":""\}},"payload":{string}\}}~"#
+            ),
+        ];
+        let json =
+            proptest::string::string_regex(&json.join("|").replace('~', r"([ \t\r\n]{1,3})?"))
+                .unwrap();
+        prop_oneof![
+            1 => any::<Vec<u8>>(),
+            1 => any::<String>().prop_map(String::into_bytes),
+            8 => json.prop_map(String::into_bytes),
+        ]
+    }
+
+    fn archived(body: &[u8]) -> Vec<u8> {
+        let envelope = Envelope {
+            payload: body.to_vec().into(),
+            ..message(7)
+        };
+        let mut line = Vec::new();
+        RecordEncoder::for_archive(RecordContent::Full, PayloadMode::default())
+            .write_line(&envelope, &mut line)
+            .unwrap();
+        line
+    }
+
+    proptest! {
+        #[test]
+        fn a_default_archive_restores_every_payload(payload in payloads()) {
+            let archived = archived(&payload);
+            let mut restored = Restored(Vec::new());
+            prop_assert!(read(&archived, &mut restored).unwrap());
+            prop_assert_eq!(&restored.0, &payload);
+
+            let parsed = |line: &[u8]| serde_json::from_slice::<serde_json::Map<_, _>>(line).unwrap();
+            let mut fields = parsed(&archived);
+            fields.remove("payload_spelling");
+            prop_assert_eq!(fields, parsed(&line(&payload, PayloadMode::default())));
+        }
+    }
+
+    #[test]
+    fn compact_json_and_envelopes_get_no_spelling() {
+        for body in [r#"{"payload": "é", "a": [1]}"#, "text\n"].map(str::as_bytes) {
+            assert_eq!(archived(body), line(body, PayloadMode::default()));
+        }
     }
 
     #[test]

@@ -12,6 +12,7 @@ use crate::support::{
 };
 
 const MESSAGES_PER_KILL: u64 = 100;
+const DEFAULT_FILES: &str = "[sink.file]\ndirectory = 'archive'";
 const SIGNED_BODY: &str = "{\n  \"signed\": true\n}\n";
 const SIGNATURES: &str = "[message_authenticity]\nenabled = true\nunmatched_subject_action = 'allow'\n\
     [[message_authenticity.rules]]\nsubject = 'orders.signed'\nalgorithm = 'ed25519'\n\
@@ -125,7 +126,10 @@ async fn round_trip(kind: ServerKind, sink: &str) {
         }
     }
     let ran = shell.run(&restore).await.assert_success();
-    assert!(!ran.err.contains("warning"), "{}", ran.err);
+    // A record of compact JSON does not show whether an older release has changed the payload.
+    let warnings = usize::from(sink == DEFAULT_FILES);
+    assert_eq!(ran.err.matches("warning").count(), warnings, "{}", ran.err);
+    assert_eq!(ran.err.matches("before 0.5.0").count(), warnings);
 
     let copies = client.messages("COPY").await;
     assert_eq!(copies.len(), originals.len());
@@ -166,4 +170,40 @@ async fn through_text_envelopes_in_files_into_an_old_server() {
     let sink = "[sink.file]\ndirectory = 'archive'\npayload_mode = 'text_envelope'\n\
                 partition = 'subject'\ncompression = 'zstd'";
     round_trip(ServerKind::Old, sink).await;
+}
+
+#[tokio::test]
+async fn through_files_with_default_settings() {
+    round_trip(ServerKind::New, DEFAULT_FILES).await;
+}
+
+#[tokio::test]
+async fn an_object_store_returns_with_its_json_files() {
+    let mut shell = Shell::new(ServerKind::New).await;
+    let files = [("pretty.json", SIGNED_BODY), ("compact.json", "{}")];
+    shell.run("nats object add files").await.assert_success();
+    for (name, content) in files {
+        std::fs::write(shell.path(name), content).unwrap();
+        shell
+            .run(&format!("nats object put files {name} --force"))
+            .await
+            .assert_success();
+    }
+    shell
+        .run("jetsink export --stream OBJ_files -o archive.ndjson")
+        .await
+        .assert_success();
+    shell.lose_cluster().await;
+    let restore =
+        "nats object add files && jetsink restore --from archive.ndjson --to OBJ_files --yes";
+    shell.run(restore).await.assert_success();
+    for (name, content) in files {
+        shell
+            .run(&format!(
+                "nats object get files {name} --output got --force"
+            ))
+            .await
+            .assert_success();
+        assert_eq!(std::fs::read_to_string(shell.path("got")).unwrap(), content);
+    }
 }
