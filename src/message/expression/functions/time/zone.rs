@@ -1,10 +1,8 @@
-//! The offsets of time zones. They come from the database within `chrono-tz`, so that a result
+//! The offsets of time zones. They come from the database within `jiff`, so that a result
 //! does not depend on the files of the host.
 
-use chrono::{DateTime, Offset as _};
-use chrono_tz::Tz;
-
-use super::{FIRST_SECOND, LAST_SECOND};
+use jiff::Timestamp;
+use jiff::tz::TimeZoneDatabase;
 
 const DAY_SECONDS: i64 = 86_400;
 
@@ -17,9 +15,15 @@ pub(super) fn offset_at(zone: &str, second: i64) -> Option<i32> {
     if let Some((hours, minutes)) = zone.split_once(':') {
         return fixed_offset(hours, minutes);
     }
-    let zone: Tz = zone.parse().ok()?;
-    let time = DateTime::from_timestamp(second.clamp(FIRST_SECOND, LAST_SECOND), 0)?;
-    Some(time.with_timezone(&zone).offset().fix().local_minus_utc())
+    let zone = TimeZoneDatabase::bundled()
+        .get(zone)
+        .ok()
+        .filter(|zone| !zone.is_unknown())?;
+    let second = second.clamp(Timestamp::MIN.as_second(), Timestamp::MAX.as_second());
+    Some(
+        zone.to_offset(Timestamp::from_second(second).ok()?)
+            .seconds(),
+    )
 }
 
 /// The offset of a local time, which is given as if it were a Unix time. A time that the clocks
@@ -39,4 +43,20 @@ fn fixed_offset(hours: &str, minutes: &str) -> Option<i32> {
     let minutes: i32 = minutes.parse().ok()?;
     let is_in_range = (-23..=23).contains(&hours) && (0..=59).contains(&minutes);
     is_in_range.then(|| hours * 3600 + sign * minutes * 60)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_zone_has_its_current_rules() {
+        let noon = "2026-12-30T12:00:00Z"
+            .parse::<Timestamp>()
+            .unwrap()
+            .as_second();
+        assert_eq!(offset_at("America/Vancouver", noon), Some(-7 * 3600));
+        assert_eq!(offset_at("Europe/Berlin", i64::MAX), Some(3600));
+        assert_eq!(offset_at("Etc/Unknown", noon), None);
+    }
 }
