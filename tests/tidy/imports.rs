@@ -19,7 +19,8 @@ fn may_import(layer: &str) -> Option<&'static [&'static str]> {
         "admin" => &["telemetry"],
         "message" => &["message::record"],
         "message::proposal" => &[],
-        "message::record" => &["disposition"],
+        // A template can hold an expression.
+        "message::record" => &["disposition", "message::expression"],
         "message::expression" => &["message::record"],
         "delivery" => &["disposition", "message::record"],
         "dead_letter" => &["delivery", "disposition"],

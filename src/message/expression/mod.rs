@@ -91,12 +91,20 @@ impl Expression {
         }
     }
 
+    /// The paths that it reads.
+    pub(crate) fn paths(&self) -> impl Iterator<Item = &FieldPath> {
+        let of_program = match &self.form {
+            Form::Path(_) => None,
+            Form::Program(program) => Some(program.paths()),
+        };
+        self.as_path()
+            .into_iter()
+            .chain(of_program.into_iter().flatten())
+    }
+
     /// Whether the result depends on the payload of the message.
     pub(crate) fn reads_body(&self) -> bool {
-        match &self.form {
-            Form::Path(path) => path.reads_body(),
-            Form::Program(program) => program.paths().any(FieldPath::reads_body),
-        }
+        self.paths().any(FieldPath::reads_body)
     }
 
     /// Whether it has a loop or a regular expression, which can take far longer than a scan of

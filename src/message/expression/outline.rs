@@ -86,6 +86,15 @@ impl Outline {
         outline
     }
 
+    pub(crate) fn merge(mut self, other: Self) -> Self {
+        for read in other.reads {
+            self.add(read.operand, read.is_in_branch);
+        }
+        self.comparisons.extend(other.comparisons);
+        self.doubts.extend(other.doubts);
+        self
+    }
+
     pub(super) fn add(&mut self, operand: Operand, is_in_branch: bool) {
         match self.reads.iter_mut().find(|read| read.operand == operand) {
             Some(read) => read.is_in_branch &= is_in_branch,

@@ -14,6 +14,7 @@ pub(crate) mod payload;
 mod raw;
 pub(crate) mod spelling;
 mod template;
+mod template_expression;
 pub(crate) mod time_text;
 pub(crate) mod unavailable;
 mod value_type;
@@ -35,6 +36,8 @@ pub(crate) use line::{BYTES_PER_RECORD, RecordEncoder};
 #[cfg(feature = "http")]
 pub(crate) use raw::PLAIN_TEXT;
 pub(crate) use raw::{BrokerRecord, MEDIA_TYPES};
+#[cfg(any(feature = "http", feature = "kafka"))]
+pub(crate) use template::FillError;
 pub(crate) use value_type::ValueType;
 
 use self::body::ParseCache;

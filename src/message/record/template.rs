@@ -1,4 +1,4 @@
-//! Templates: text with field paths in braces, such as `{tokens[1]}/{timestamp:%Y-%m-%d}` (docs/reference/expressions.md#field-paths).
+//! Templates: text with field paths or expressions in braces, such as `{tokens[1]}/{timestamp:%Y-%m-%d}` (docs/reference/expressions.md#field-paths).
 
 use std::borrow::Cow;
 use std::fmt;
@@ -7,11 +7,12 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::Record;
-use super::body::JsonBody;
-use super::event_time;
 use super::field_path::{FieldPath, PathError};
+use super::{event_time, template_expression};
 use crate::base::clock::Timestamp;
+use crate::base::json;
 use crate::message::envelope::Envelope;
+use crate::message::expression::{Expression, Failure, Outline};
 
 /// A text in which jetsink fills in values of a message.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -27,6 +28,8 @@ enum Part {
     Time(String),
     /// A time within the message, in the same way.
     EventTime(FieldPath, String),
+    /// An expression, with the first path that it reads.
+    Computed(Expression, FieldPath),
 }
 
 /// Why a text is not a template.
@@ -44,6 +47,15 @@ pub enum TemplateError {
     /// strftime does not know the format.
     #[error("the format of the time is unknown")]
     TimeFormat,
+    /// The text in braces is not a valid expression.
+    #[error("the expression in braces is wrong: {cause}")]
+    #[non_exhaustive]
+    Expression {
+        /// What is wrong, and where in the expression.
+        cause: String,
+        /// What to do about it.
+        remedy: String,
+    },
 }
 
 impl TemplateError {
@@ -52,6 +64,7 @@ impl TemplateError {
     pub fn remedy(&self) -> String {
         match self {
             Self::Path(error) => error.remedy(),
+            Self::Expression { remedy, .. } => remedy.clone(),
             Self::Brace => {
                 "write it like {tokens[1]}; write {{ or }} for a brace that is text".into()
             }
@@ -64,6 +77,16 @@ impl TemplateError {
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error("the message has no usable value for {0}")]
 pub struct Missing<'template>(pub &'template FieldPath);
+
+/// Why a template gives no text for a message.
+#[derive(Clone, Debug, thiserror::Error)]
+pub(crate) enum FillError<'template> {
+    #[error("{}", Missing(.0))]
+    Missing(&'template FieldPath),
+    /// With the first path that the expression reads.
+    #[error("an expression has no result ({1})")]
+    Failed(&'template FieldPath, Failure),
+}
 
 impl Template {
     /// Reads a template.
@@ -86,6 +109,12 @@ impl Template {
             if !text.is_empty() {
                 parts.push(Part::Text(std::mem::take(&mut text)));
             }
+            if let Some((text, after)) = template_expression::split(after) {
+                let (expression, path) = template_expression::parse(text)?;
+                parts.push(Part::Computed(expression, path));
+                rest = after;
+                continue;
+            }
             let (path, after) = FieldPath::parse_start(after)?;
             let (format, after) = after.split_once('}').ok_or(TemplateError::Brace)?;
             parts.push(value(path, format)?);
@@ -103,7 +132,8 @@ impl Template {
     /// # Errors
     /// A value is missing. Part of the text may have been appended.
     pub fn write_record(&self, record: &Record, out: &mut String) -> Result<(), Missing<'_>> {
-        self.write_with(record, &record.json_body(), out)
+        self.fill(record, out)
+            .map_err(|(FillError::Missing(path) | FillError::Failed(path, _))| Missing(path))
     }
 
     /// As [`write_record`](Self::write_record), for an envelope. Each call parses the payload anew.
@@ -111,64 +141,35 @@ impl Template {
     /// # Errors
     /// A value is missing. Part of the text may have been appended.
     pub fn write(&self, envelope: &Envelope, out: &mut String) -> Result<(), Missing<'_>> {
-        self.write_with(envelope, &JsonBody::new(&envelope.payload), out)
+        self.write_record(&Record::new(envelope.clone()), out)
     }
 
-    fn write_with<'a>(
-        &self,
-        envelope: &'a Envelope,
-        body: &JsonBody<'a>,
-        out: &mut String,
-    ) -> Result<(), Missing<'_>> {
-        for part in &self.parts {
-            match part {
-                Part::Text(text) => out.push_str(text),
-                Part::Value(path) => {
-                    let is_written = path.write_with(envelope, body, out);
-                    if !is_written {
-                        return Err(Missing(path));
-                    }
-                }
-                Part::Time(format) => {
-                    out.push_str(&envelope.stored_at.strftime(format).unwrap_or_default())
-                }
-                Part::EventTime(path, format) => {
-                    out.push_str(&format_field(path, format, envelope, body)?);
-                }
-            }
-        }
-        Ok(())
+    /// As [`write_record`](Self::write_record), with the cause if an expression fails.
+    pub(crate) fn fill(&self, record: &Record, out: &mut String) -> Result<(), FillError<'_>> {
+        self.parts
+            .iter()
+            .try_for_each(|part| part.fill(record, out))
     }
 
-    /// As [`write_record`](Self::write_record), but `escape` appends each value of the message. It
-    /// returns false if the value cannot be used.
-    ///
-    /// # Errors
-    /// A value is missing or cannot be used.
+    /// As [`fill`](Self::fill), but `escape` appends each value of the message. It returns false if
+    /// the value cannot be used.
     #[cfg(feature = "http")]
     pub(crate) fn write_escaped(
         &self,
         record: &Record,
         out: &mut String,
         escape: impl Fn(&str, &mut String) -> bool,
-    ) -> Result<(), Missing<'_>> {
-        let body = record.json_body();
+    ) -> Result<(), FillError<'_>> {
         let mut value = String::new();
         for part in &self.parts {
-            match part {
-                Part::Text(text) => out.push_str(text),
-                Part::Value(path) => {
-                    value.clear();
-                    if !(path.write_with(record, &body, &mut value) && escape(&value, out)) {
-                        return Err(Missing(path));
-                    }
-                }
-                Part::Time(format) => {
-                    out.push_str(&record.stored_at.strftime(format).unwrap_or_default())
-                }
-                Part::EventTime(path, format) => {
-                    out.push_str(&format_field(path, format, record, &body)?);
-                }
+            let (Part::Value(path) | Part::Computed(_, path)) = part else {
+                part.fill(record, out)?;
+                continue;
+            };
+            value.clear();
+            part.fill(record, &mut value)?;
+            if !escape(&value, out) {
+                return Err(FillError::Missing(path));
             }
         }
         Ok(())
@@ -180,7 +181,7 @@ impl Template {
         let parts = self.parts.iter().map(|part| match part {
             Part::Text(text) => Some(text.clone()),
             Part::Time(format) => stored_at.strftime(format),
-            Part::Value(_) | Part::EventTime(..) => None,
+            Part::Value(_) | Part::EventTime(..) | Part::Computed(..) => None,
         });
         parts.collect()
     }
@@ -212,7 +213,9 @@ impl Template {
                     .split(separator)
                     .map(|piece| Part::EventTime(path.clone(), piece.to_owned()))
                     .collect(),
-                Part::Value(_) | Part::Time(_) | Part::EventTime(..) => vec![part.clone()],
+                Part::Value(_) | Part::Time(_) | Part::EventTime(..) | Part::Computed(..) => {
+                    vec![part.clone()]
+                }
             };
             for (index, piece) in pieces.into_iter().enumerate() {
                 if index > 0 {
@@ -222,7 +225,7 @@ impl Template {
                     Part::Text(text) | Part::Time(text) | Part::EventTime(_, text) => {
                         text.is_empty()
                     }
-                    Part::Value(_) => false,
+                    Part::Value(_) | Part::Computed(..) => false,
                 };
                 if !is_empty && let Some(last) = found.last_mut() {
                     last.parts.push(piece);
@@ -254,7 +257,7 @@ impl Template {
             Part::Time(format) | Part::EventTime(_, format) if format.contains("%M") && !has_hour => {
                 Some("%M is the minute; the month is %m")
             }
-            Part::Text(_) | Part::Time(_) | Part::EventTime(..) | Part::Value(_) => None,
+            Part::Text(_) | Part::Time(_) | Part::EventTime(..) | Part::Value(_) | Part::Computed(..) => None,
         })
     }
 
@@ -289,12 +292,30 @@ impl Template {
         self.paths().any(FieldPath::reads_body)
     }
 
-    /// The paths in its braces.
+    /// The paths that it reads, also within expressions.
     pub(crate) fn paths(&self) -> impl Iterator<Item = &FieldPath> {
+        self.bare_paths()
+            .chain(self.expressions().flat_map(Expression::paths))
+    }
+
+    /// The paths that stand alone in their braces.
+    pub(crate) fn bare_paths(&self) -> impl Iterator<Item = &FieldPath> {
         self.parts.iter().filter_map(|part| match part {
             Part::Value(path) | Part::EventTime(path, _) => Some(path),
-            Part::Text(_) | Part::Time(_) => None,
+            Part::Text(_) | Part::Time(_) | Part::Computed(..) => None,
         })
+    }
+
+    fn expressions(&self) -> impl Iterator<Item = &Expression> {
+        self.parts.iter().filter_map(|part| match part {
+            Part::Computed(expression, _) => Some(expression),
+            Part::Text(_) | Part::Time(_) | Part::Value(_) | Part::EventTime(..) => None,
+        })
+    }
+
+    pub(crate) fn outline(&self) -> Outline {
+        let outlines = self.expressions().map(Expression::outline);
+        outlines.fold(Outline::of_paths(self.bare_paths()), Outline::merge)
     }
 
     /// The text for a message whose values are all `x`.
@@ -331,7 +352,38 @@ impl Template {
     /// Whether a publisher can choose characters of its text. A time with a format gives none.
     #[cfg(feature = "object_store")]
     pub(crate) fn quotes_messages(&self) -> bool {
-        self.parts.iter().any(|part| matches!(part, Part::Value(_)))
+        self.parts
+            .iter()
+            .any(|part| matches!(part, Part::Value(_) | Part::Computed(..)))
+    }
+}
+
+impl Part {
+    fn fill(&self, record: &Record, out: &mut String) -> Result<(), FillError<'_>> {
+        match self {
+            Self::Text(text) => out.push_str(text),
+            Self::Value(path) => {
+                if !path.write_record(record, out) {
+                    return Err(FillError::Missing(path));
+                }
+            }
+            Self::Time(format) => {
+                out.push_str(&record.stored_at.strftime(format).unwrap_or_default())
+            }
+            Self::EventTime(path, format) => {
+                out.push_str(&format_field(path, format, record).ok_or(FillError::Missing(path))?);
+            }
+            Self::Computed(expression, path) => {
+                let result = expression
+                    .json(record)
+                    .map_err(|failure| FillError::Failed(path, failure))?;
+                let result = result
+                    .filter(|json| json != "null")
+                    .ok_or(FillError::Missing(path))?;
+                out.push_str(json::string(&result).as_deref().unwrap_or(&result));
+            }
+        }
+        Ok(())
     }
 }
 
@@ -358,7 +410,7 @@ impl Part {
     fn can_give(&self, text: &str) -> bool {
         match self {
             Self::Text(fixed) => fixed == text,
-            Self::Value(_) => true,
+            Self::Value(_) | Self::Computed(..) => true,
             Self::Time(format) | Self::EventTime(_, format) => {
                 let reads = |text: &str| jiff::fmt::strtime::parse(format, text).is_ok();
                 // If the format cannot read its own output, any text may be its output.
@@ -375,6 +427,7 @@ impl fmt::Display for Template {
         self.parts.iter().try_for_each(|part| match part {
             Part::Text(text) => formatter.write_str(&text.replace('{', "{{").replace('}', "}}")),
             Part::Value(path) => write!(formatter, "{{{path}}}"),
+            Part::Computed(expression, _) => write!(formatter, "{{{expression}}}"),
             Part::Time(format) => write!(formatter, "{{timestamp:{format}}}"),
             Part::EventTime(path, format) => write!(formatter, "{{{path}:{format}}}"),
         })
@@ -436,16 +489,10 @@ fn value(path: FieldPath, format: &str) -> Result<Part, TemplateError> {
 }
 
 /// The time at this path, by a format of strftime.
-fn format_field<'a, 'path>(
-    path: &'path FieldPath,
-    format: &str,
-    envelope: &'a Envelope,
-    body: &JsonBody<'a>,
-) -> Result<String, Missing<'path>> {
+fn format_field(path: &FieldPath, format: &str, record: &Record) -> Option<String> {
     let mut text = String::new();
-    let time = path.write_with(envelope, body, &mut text).then_some(text);
-    time.and_then(|time| event_time::reformat(&time, format))
-        .ok_or(Missing(path))
+    let time = path.write_record(record, &mut text).then_some(text)?;
+    event_time::reformat(&time, format)
 }
 
 #[cfg(test)]

@@ -55,7 +55,7 @@ pub(super) fn write(
     name: &mut String,
 ) -> Result<(), Refusal> {
     name.clear();
-    template.write_record(record, name).map_err(|missing| {
+    template.fill(record, name).map_err(|missing| {
         Refusal::by_sink(format!("{missing}, which sink.elasticsearch.index needs"))
     })?;
     if template.is_fixed() {

@@ -23,7 +23,7 @@ use crate::base::json;
 use crate::disposition::{Destination, Fault, Refusal};
 use crate::message::envelope::{Envelope, TRACEPARENT, TraceParent};
 use crate::message::expression::Expression;
-use crate::message::record::{Record, RecordContent, RecordEncoder, Template};
+use crate::message::record::{FillError, Record, RecordContent, RecordEncoder, Template};
 use crate::sinks::kit::web_client::WebClient;
 
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
@@ -283,11 +283,17 @@ fn add_configured_headers(
 ) -> Result<(), Refusal> {
     for (name, template) in templates {
         let mut value = String::new();
-        let (Ok(header), Ok(())) = (
+        let header = match (
             HeaderName::try_from(name),
-            template.write_record(record, &mut value),
-        ) else {
-            continue;
+            template.fill(record, &mut value),
+        ) {
+            (Ok(header), Ok(())) => header,
+            (_, Err(error @ FillError::Failed(..))) => {
+                return Err(Refusal::by_sink(format!(
+                    "{error}, which the header {name} needs"
+                )));
+            }
+            (Err(_), _) | (_, Err(FillError::Missing(_))) => continue,
         };
         // Without the header the endpoint could store the message in the wrong place.
         let value = HeaderValue::try_from(value).map_err(|_| {

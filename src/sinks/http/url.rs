@@ -52,7 +52,8 @@ impl UrlTemplate {
             .split('{')
             .skip(1)
             .any(|rest| rest.starts_with(|first: char| first.is_ascii_alphabetic()));
-        if !names_a_value {
+        let has_expression = text.contains("{(") && Template::parse(text).is_ok();
+        if !names_a_value && !has_expression {
             return parse(text).map(Self::Fixed);
         }
         let template = Template::parse(text)?;
@@ -138,6 +139,22 @@ mod tests {
             .of(&Record::new(envelope))
             .ok()
             .map(String::from)
+    }
+
+    #[test]
+    fn the_result_of_an_expression_is_escaped_like_a_field() {
+        let record = Record::new(crate::testing::builders::envelope(1).subject("a.b").build());
+        let url = |text| {
+            UrlTemplate::parse(text)
+                .unwrap()
+                .of(&record)
+                .map(String::from)
+        };
+        assert_eq!(
+            url("http://h/{('/?' + subject)}").unwrap(),
+            "http://h/%2F%3Fa.b"
+        );
+        assert!(url("http://h/{subject != '' ? '..' : ''}").is_err());
     }
 
     #[test]

@@ -16,7 +16,7 @@ use crate::base::clock::Timestamp;
 use crate::disposition::{Fault, Refusal};
 use crate::message::envelope::Envelope;
 use crate::message::record::time_text::TimeText;
-use crate::message::record::{BrokerRecord, Record, Template};
+use crate::message::record::{BrokerRecord, FillError, Record, Template};
 use crate::sinks::kit::forwarding::{Forwarding, MESSAGE_ID, SEQUENCE, STREAM, TIMESTAMP};
 
 const SUBJECT: &str = "Jetsink-Subject";
@@ -79,9 +79,14 @@ impl Encoder {
             return Ok(Route { topic, key: None });
         };
         let mut key = String::new();
-        let key = match template.write_record(record, &mut key) {
+        let key = match template.fill(record, &mut key) {
             Ok(()) => Some(key),
-            Err(_) if self.is_key_optional => None,
+            Err(FillError::Missing(_)) if self.is_key_optional => None,
+            Err(failed @ FillError::Failed(..)) => {
+                return Err(Refusal::by_sink(format!(
+                    "{failed}, which sink.kafka.key needs"
+                )));
+            }
             Err(missing) => {
                 return Err(Refusal::by_sink(format!(
                     "{missing}, which sink.kafka.key needs unless sink.kafka.optional_key is set"

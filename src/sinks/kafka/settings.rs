@@ -198,7 +198,7 @@ impl KafkaSettings {
             template.paths().all(FieldPath::follows_from_subject)
                 && !template.to_string().contains("{timestamp")
         };
-        key.paths().any(FieldPath::identifies_subject)
+        key.bare_paths().any(FieldPath::identifies_subject)
             && follows_from_subject(key)
             && follows_from_subject(&self.topic)
     }

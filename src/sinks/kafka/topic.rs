@@ -43,7 +43,7 @@ impl Topics {
         }
         let mut topic = String::new();
         self.template
-            .write_record(record, &mut topic)
+            .fill(record, &mut topic)
             .map_err(|missing| format!("{missing}, which sink.kafka.topic needs"))?;
         match self.problem_of(&topic) {
             Some(problem) => Err(format!("sink.kafka.topic gives a name that {problem}")),

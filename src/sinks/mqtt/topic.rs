@@ -100,7 +100,7 @@ impl Topics {
             })?,
             Some(template) => {
                 let mut topic = String::new();
-                let written = template.write_record(record, &mut topic);
+                let written = template.fill(record, &mut topic);
                 written.map_err(|missing| {
                     Refusal::by_sink(format!("{missing}, which sink.mqtt.topic needs"))
                 })?;

@@ -74,7 +74,7 @@ impl<'a> Copies<'a> {
         let mut subject = String::new();
         let template = self.subject;
         template
-            .write_record(record, &mut subject)
+            .fill(record, &mut subject)
             .map_err(|missing| format!("{missing}, which subject = \"{template}\" needs"))?;
         let fault = match SubjectPattern::parse(&subject) {
             Err(error) => error.to_string(),

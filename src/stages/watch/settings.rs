@@ -23,7 +23,7 @@ impl RuleContext {
         self.has_table |= matches!(key_within_sink(key), Some("table" | "ledger"));
         let outline = if matches!(form, Form::Template | Form::Url) {
             Template::parse(text)
-                .map(|template| Outline::of_paths(template.paths()))
+                .map(|template| template.outline())
                 .ok()
         } else if matches!(
             form,

@@ -167,14 +167,12 @@ impl Partition {
         let mut level_text = String::new();
         for level in levels {
             level_text.clear();
-            level
-                .write_record(record, &mut level_text)
-                .map_err(|missing| {
-                    Refusal::by_sink(format!(
-                        "{missing}, which partition = {:?} needs",
-                        self.text
-                    ))
-                })?;
+            level.fill(record, &mut level_text).map_err(|missing| {
+                Refusal::by_sink(format!(
+                    "{missing}, which partition = {:?} needs",
+                    self.text
+                ))
+            })?;
             let name = name_of(level, &level_text);
             if name.len() > MAX_NAME_BYTES {
                 return Err(Refusal {

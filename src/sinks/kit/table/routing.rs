@@ -38,7 +38,7 @@ impl Router {
     pub(super) fn route(&self, record: &Record) -> Result<usize, Refusal> {
         let mut name = String::new();
         self.template
-            .write_record(record, &mut name)
+            .fill(record, &mut name)
             .map_err(|missing| Refusal::by_sink(format!("table: {missing}")))?;
         let position = self.tables.iter().position(|table| *table == name);
         // The name has values of the message, so it is not shown.
