@@ -70,11 +70,11 @@ pub(crate) fn review_rules(settings: &Settings, reach: &Reach) -> Vec<Finding> {
 /// Names the subjects that no masking rule covers. They may have nothing to hide, so the finding is
 /// not a warning.
 fn unmasked_subjects(transform: &TransformSettings, reach: &Reach) -> Option<Finding> {
-    let uncovered = reach.outside(&transform.subjects().collect::<Vec<_>>());
+    let uncovered = reach.outside(&transform.unconditional_subjects().collect::<Vec<_>>());
     (transform.hides_values() && !uncovered.is_empty()).then(|| {
         let text = format!(
             "messages of {} can match no transform rule, and are then stored unmasked; to mask \
-             them too, add a last rule without a subject",
+             them too, add a last rule without a subject and without when",
             uncovered.join(", ")
         );
         Finding::info(Code::SubjectUnmasked, text)

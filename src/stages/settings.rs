@@ -154,16 +154,19 @@ pub(super) fn warn_of_unreachable<'a>(
     }
 }
 
-/// As [`warn_of_unreachable`], for rules that hide something: it would be stored.
+/// As [`warn_of_unreachable`], for rules that hide something: it would be stored. Each subject
+/// comes with whether its rule has a condition, which lets messages pass to later rules.
 pub(super) fn refuse_unreachable<'a>(
-    subjects: impl Iterator<Item = &'a SubjectPattern>,
+    subjects: impl Iterator<Item = (&'a SubjectPattern, bool)>,
     remedy: &str,
     checks: &mut Checks<'_>,
 ) {
     let subjects: Vec<_> = subjects.collect();
-    for (index, subject) in subjects.iter().enumerate() {
+    for (index, (subject, _)) in subjects.iter().enumerate() {
         let mut earlier = subjects.iter().take(index);
-        if let Some(wider) = earlier.position(|other| other.covers(subject)) {
+        if let Some(wider) =
+            earlier.position(|(other, has_condition)| !has_condition && other.covers(subject))
+        {
             checks.refuse_together(
                 &[
                     &format!("rules[{index}].subject"),

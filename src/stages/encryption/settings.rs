@@ -126,7 +126,11 @@ impl EncryptionTable {
             return EncryptionSettings::default();
         }
         let subjects = self.rules.iter().map(|rule| &rule.subject);
-        refuse_unreachable(subjects, "put narrow subjects first", checks);
+        refuse_unreachable(
+            subjects.map(|subject| (subject, false)),
+            "put narrow subjects first",
+            checks,
+        );
         let rules = self.rules.iter().enumerate();
         let rules = rules.map(|(index, rule)| RuleSettings {
             subject: rule.subject.clone(),

@@ -1,5 +1,5 @@
 //! The stage after the checks: skips messages, and changes the body and headers that a sink gets
-//! (docs/guides/transform.md). The first rule that matches the subject applies.
+//! (docs/guides/transform.md). The first rule whose subject and condition match applies.
 //!
 //! The texts of its rejections have keys and paths of the configuration, and nothing of a message.
 
@@ -108,41 +108,46 @@ impl Transform {
         record: &Record,
         metadata: &SharedMetadata,
     ) -> Result<Effect, Box<Rejection>> {
-        match self.rule_for(record) {
-            Some(rule) => rule.apply(
-                with_metadata(record, metadata),
-                &self.shared,
-                &mut Trace::off(),
-            ),
-            None => Ok(Effect::Unchanged),
+        for rule in self.candidates(record) {
+            let record = with_metadata(record, metadata);
+            if let Some(outcome) = rule.apply(record, &self.shared, &mut Trace::off()) {
+                return outcome;
+            }
         }
+        Ok(Effect::Unchanged)
     }
 
     /// As [`apply`](Self::apply), with the result of each step, whatever the checks say.
     pub(super) fn explain(&self, record: &Record) -> Option<TransformReport> {
-        let rule = self.rule_for(record)?;
-        let mut trace = Trace::on();
-        let outcome = rule.apply(Cow::Borrowed(record), &self.shared, &mut trace);
-        Some(TransformReport {
-            rule: rule.key.clone(),
-            subject: rule.subject().to_string(),
-            steps: trace.into_steps(),
-            outcome,
+        self.candidates(record).find_map(|rule| {
+            let mut trace = Trace::on();
+            let outcome = rule.apply(Cow::Borrowed(record), &self.shared, &mut trace)?;
+            Some(TransformReport {
+                rule: rule.key.clone(),
+                subject: rule.subject().to_string(),
+                steps: trace.into_steps(),
+                outcome,
+            })
         })
     }
 
-    /// Whether a rule hides values in the body of this message.
+    /// Whether a rule can hide values in the body of this message.
     pub(super) fn hides_in_body(&self, envelope: &Envelope) -> bool {
-        self.rule_for(envelope).is_some_and(Rule::redacts_body)
+        self.candidates(envelope).any(Rule::redacts_body)
     }
 
     pub(super) fn readings(&self) -> impl Iterator<Item = Reading> {
         self.rules.iter().flat_map(|rule| rule.probes.readings())
     }
 
-    fn rule_for(&self, envelope: &Envelope) -> Option<&Rule> {
-        let mut rules = self.rules.iter();
-        rules.find(|rule| rule.subject().matches(&envelope.subject))
+    /// The rules for the subject, up to the first one without a condition.
+    fn candidates(&self, envelope: &Envelope) -> impl Iterator<Item = &Rule> {
+        let mut is_reachable = true;
+        let matching = self
+            .rules
+            .iter()
+            .filter(|rule| rule.subject().matches(&envelope.subject));
+        matching.take_while(move |rule| std::mem::replace(&mut is_reachable, rule.has_condition()))
     }
 }
 

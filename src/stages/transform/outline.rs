@@ -69,6 +69,9 @@ fn outline(key: &str, rule: &RuleSettings) -> RuleOutline {
         is_redacted: false,
     });
     let mut expressions = Vec::new();
+    if let Some(when) = &rule.when {
+        expressions.push((format!("{key}.when"), when.outline(), None));
+    }
     if let Some(keep) = &rule.keep {
         expressions.push((format!("{key}.keep"), keep.outline(), schema.clone()));
     }

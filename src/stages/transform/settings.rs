@@ -34,7 +34,7 @@ pub(crate) struct TransformTable {
     /// The maximum size of the output of each decoder in `decode`. At most 1 GiB.
     #[serde(with = "ByteSize")]
     max_decoded_bytes: usize,
-    /// The first rule that matches the subject applies. If no rule matches, the message stays
+    /// The first rule whose `subject` and `when` match applies. If no rule matches, the message stays
     /// unchanged. The steps of a rule run in this order: `decode`, `keep`, `payload`, `set`,
     /// `only`, `set_headers`, `hash`, `mask`, `remove`.
     #[schemars(extend("default" = []))]
@@ -58,6 +58,10 @@ impl Default for TransformTable {
 struct RuleTable {
     /// The subject pattern of the rule; `>` is every subject.
     subject: SubjectPattern,
+    /// A further condition for the rule, on the message before `decode`. If it is false, the next
+    /// rule is tried. If it fails, the message becomes a dead letter.
+    /// Example: `"coalesce(headers['Content-Encoding'], '') == 'zstd'"`.
+    when: Option<Expression>,
     /// The decoders for the payload, applied from left to right. List any compressions first, then at
     /// most one format to convert to JSON. See docs/guides/transform.md#decoding.
     /// Example: `["gzip", "protobuf"]`.
@@ -102,6 +106,7 @@ impl Default for RuleTable {
     fn default() -> Self {
         Self {
             subject: SubjectPattern::everything(),
+            when: None,
             decode: Vec::new(),
             protobuf: ProtobufSettings::default(),
             keep: None,
@@ -131,6 +136,7 @@ pub struct TransformSettings {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct RuleSettings {
     pub(super) subject: SubjectPattern,
+    pub(super) when: Option<Expression>,
     pub(super) decode: Option<DecodeSettings>,
     pub(super) keep: Option<Expression>,
     pub(super) otherwise: Option<Otherwise>,
@@ -191,7 +197,9 @@ impl TransformTable {
             return TransformSettings::default();
         }
         refuse_unreachable(
-            self.rules.iter().map(|rule| &rule.subject),
+            self.rules
+                .iter()
+                .map(|rule| (&rule.subject, rule.when.is_some())),
             "put all steps for a subject into one rule, and narrow subjects first",
             checks,
         );
@@ -235,6 +243,7 @@ impl RuleTable {
         let set = self.assignments(rule, checks);
         RuleSettings {
             subject: self.subject.clone(),
+            when: self.when.clone(),
             decode: DecodeSettings::read(
                 rule,
                 &self.decode,
@@ -360,7 +369,7 @@ impl RuleSettings {
     pub(super) fn expressions(&self) -> impl Iterator<Item = &Expression> {
         let values = self.set.iter().map(|assignment| &assignment.value);
         let headers = self.set_headers.iter().map(|header| &header.value);
-        (self.keep.iter().chain(&self.payload))
+        (self.when.iter().chain(&self.keep).chain(&self.payload))
             .chain(values)
             .chain(headers)
     }
@@ -429,6 +438,20 @@ impl TransformSettings {
         self.rules.iter().map(|rule| &rule.subject)
     }
 
+    /// The subjects of the rules that have no `when`.
+    pub(crate) fn unconditional_subjects(&self) -> impl Iterator<Item = &SubjectPattern> {
+        self.rules
+            .iter()
+            .filter(|rule| rule.when.is_none())
+            .map(|rule| &rule.subject)
+    }
+
+    pub(crate) fn has_condition(&self, index: usize) -> bool {
+        self.rules
+            .get(index)
+            .is_some_and(|rule| rule.when.is_some())
+    }
+
     /// Whether a rule has `hash`, `mask` or `remove`.
     pub(crate) fn hides_values(&self) -> bool {
         self.rules.iter().any(|rule| !rule.redactions.is_empty())
@@ -494,7 +517,7 @@ impl TransformSettings {
             if is_binary && rule.subject.overlaps(subjects) {
                 return Some(index);
             }
-            if rule.subject.covers(subjects) {
+            if rule.subject.covers(subjects) && rule.when.is_none() {
                 break;
             }
         }
@@ -515,12 +538,14 @@ impl TransformSettings {
             })
     }
 
-    /// Only the rule for this subject keeps its steps, so that no other needs its files.
+    /// Only the rules that can apply to this subject keep their steps, so that no other needs its
+    /// files.
     pub(crate) fn narrow_to(&mut self, subject: &str) {
-        let mut rules = self.rules.iter();
-        let chosen = rules.position(|rule| rule.subject.matches(subject));
-        for (index, rule) in self.rules.iter_mut().enumerate() {
-            if Some(index) != chosen {
+        let mut is_decided = false;
+        for rule in &mut self.rules {
+            if !is_decided && rule.subject.matches(subject) {
+                is_decided = rule.when.is_none();
+            } else {
                 rule.decode = None;
                 rule.redactions.clear();
             }

@@ -397,3 +397,31 @@ fn an_edited_body_is_strict_json_unless_set_nests_it_too_deeply() {
         assert_eq!(record.record().json().is_some(), is_json, "{steps}");
     }
 }
+
+#[test]
+fn a_false_condition_tries_the_next_rule_and_a_failed_one_rejects() {
+    let gate = gate(
+        r#"
+        when = "payload.private"
+        mask = ["payload.name"]
+        [[transform.rules]]
+        set.rule = "2"
+        "#,
+    );
+    assert_eq!(
+        outcome(&gate, body(r#"{"private":true,"name":"Ann"}"#)),
+        r#"{"private":true,"name":"***"}"#
+    );
+    assert_eq!(
+        outcome(&gate, body(r#"{"private":false}"#)),
+        r#"{"private":false,"rule":2}"#
+    );
+    let rejected = outcome(&gate, body(r#"{"name":"Ann"}"#));
+    assert!(
+        rejected.starts_with("expression_failed: transform.rules[0].when"),
+        "{rejected}"
+    );
+    assert!(gate.hides_in_body(&body("{}").build()));
+    let unreachable = load("transform.rules = [{ keep = 'true' }, { when = 'payload.a' }]");
+    assert!(unreachable.unwrap_err().contains("never reached"));
+}

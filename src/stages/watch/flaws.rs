@@ -46,7 +46,8 @@ pub(crate) fn flaws_of_paths(
     }
     // The sink's paths have one schema only if one rule decodes all messages.
     let sole_rule = transform.subjects().zip(&rules).next();
-    let sole_rule = sole_rule.filter(|(subject, _)| reach.is_within(subject));
+    let sole_rule =
+        sole_rule.filter(|(subject, _)| reach.is_within(subject) && !transform.has_condition(0));
     let schema = sole_rule.and_then(|(_, rule)| rule.result.as_ref());
     for (key, outline) in &context.sink_values {
         check(key, outline, schema, &mut flaws);

@@ -17,6 +17,8 @@ pub(crate) struct SubjectRule {
     pub(crate) section: &'static str,
     index: usize,
     pub(crate) subject: SubjectPattern,
+    /// The rule has `when`, so its subject alone does not say which messages it gets.
+    has_condition: bool,
 }
 
 impl SubjectRule {
@@ -27,7 +29,7 @@ impl SubjectRule {
 
     /// Whether no later rule of its section applies where this one does.
     pub(crate) fn is_exclusive(&self) -> bool {
-        !matches!(self.section, "pre_sink_policy" | "message_metadata")
+        !self.has_condition && !matches!(self.section, "pre_sink_policy" | "message_metadata")
     }
 }
 
@@ -39,6 +41,7 @@ pub(crate) fn subject_rules(settings: &GateSettings) -> Vec<SubjectRule> {
             section,
             index,
             subject: subject.clone(),
+            has_condition: section == "transform" && settings.transform.has_condition(index),
         }));
     };
     let metadata = &settings.metadata;

@@ -77,13 +77,19 @@ impl Rule {
         self.decoder.is_some() || self.settings.expressions().any(Expression::is_heavy)
     }
 
+    pub(super) const fn has_condition(&self) -> bool {
+        self.settings.when.is_some()
+    }
+
+    /// Returns `None` if the rule's condition is false. A condition that fails rejects the message,
+    /// since the next rule might store what this rule hides.
     pub(super) fn apply(
         &self,
         record: Cow<'_, Record>,
         shared: &Shared,
         trace: &mut Trace,
-    ) -> Result<Effect, Box<Rejection>> {
-        let mut run = RuleRun {
+    ) -> Option<Result<Effect, Box<Rejection>>> {
+        let run = RuleRun {
             rule: self,
             shared,
             trace,
@@ -91,6 +97,21 @@ impl Rule {
             has_added_nesting: false,
             change: None,
         };
+        if let Some(condition) = &self.settings.when {
+            match condition.holds(&record) {
+                Ok(true) => run.trace.note("when", condition, true),
+                Ok(false) => return None,
+                Err(failure) => return Some(Err(run.condition_rejection(&failure, &record))),
+            }
+        }
+        Some(self.run_steps(run, record))
+    }
+
+    fn run_steps(
+        &self,
+        mut run: RuleRun<'_>,
+        record: Cow<'_, Record>,
+    ) -> Result<Effect, Box<Rejection>> {
         let mut draft = Draft {
             record,
             has_new_body: false,

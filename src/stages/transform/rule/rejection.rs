@@ -34,6 +34,14 @@ impl RuleRun<'_> {
         rejection
     }
 
+    pub(super) fn condition_rejection(&self, failure: &Failure, record: &Record) -> Box<Rejection> {
+        let mut rejection = self.step_rejection("when", failure, record);
+        if let Failure::Missing(path) = failure {
+            rejection.detail += &format!("; if it is optional, write coalesce({path}, DEFAULT)");
+        }
+        rejection
+    }
+
     pub(super) fn edit_rejection(&self, step: impl Display, error: EditError) -> Box<Rejection> {
         match error {
             EditError::Mismatch { .. } => self.rejection(step, ReasonCode::PathMismatch, error),
