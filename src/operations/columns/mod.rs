@@ -1,20 +1,21 @@
-//! Proposes `columns` with types, from a sample of the stream.
+//! Proposes `columns` with types, from the schemas of the rules and a sample of the stream.
 
 mod lines;
 mod proposal;
 #[cfg(test)]
 mod tests;
 
-use self::proposal::Sample;
+use self::proposal::{MAX_DEPTH, Sample};
 use super::preview::{Keys, Outcome, Previewer, SinkCheck, Stages};
 use super::sample::{self, Selection};
 use crate::base::json;
+use crate::base::subject::SubjectPattern;
 use crate::base::text::counted;
 use crate::config::Settings;
 use crate::dead_letter::Redaction;
 use crate::message::envelope::{SourceNames, bucket_of, is_command};
 use crate::message::expression::RowExpression;
-use crate::message::record::Record;
+use crate::message::record::{PathStep, Record};
 use crate::nats::{Connection, NatsError};
 use crate::sinks::TableOutline;
 use crate::stages::GateError;
@@ -125,10 +126,37 @@ impl Proposer {
                 None => NoSample::Empty(stream.clone()),
             });
         }
+        self.apply_schemas(settings, &mut sample);
         let sink = settings.sink.chosen();
         let has_builtin_table = self.table.values.is_empty()
             && sink.check_destination(&source).await.has_builtin_columns;
         Ok(self.write(&sample, settings, has_builtin_table))
+    }
+
+    fn apply_schemas(&self, settings: &Settings, sample: &mut Sample) {
+        let filters = settings.consumer.filter_subjects.iter();
+        let filters: Vec<_> = filters
+            .filter_map(|filter| SubjectPattern::parse(filter).ok())
+            .collect();
+        let declared_at = |path: &[PathStep]| {
+            settings
+                .gate
+                .transform
+                .declared_at(&filters, path, MAX_DEPTH)
+        };
+        for body in declared_at(&[]) {
+            sample.declare_body(body);
+        }
+        if let Some(array) = self
+            .table
+            .rows
+            .as_ref()
+            .and_then(|rows| rows.as_path()?.payload_steps())
+        {
+            for item in declared_at(&[array, &[PathStep::Item(0)]].concat()) {
+                sample.declare_item(item);
+            }
+        }
     }
 
     /// `has_builtin_table`: jetsink has already created the table, without `columns`.

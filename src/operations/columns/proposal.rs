@@ -7,12 +7,13 @@ use crate::base::clock::Timestamp;
 use crate::base::json;
 use crate::base::text::counted;
 use crate::base::value::{DataType, Digits};
+use crate::message::proposal::declared::Declared;
 use crate::message::proposal::shape::Shape;
 use crate::message::record::JsonBody;
 use crate::sinks::TableOutline;
 
 /// Deeper objects become one JSON column.
-const MAX_DEPTH: usize = 3;
+pub(super) const MAX_DEPTH: usize = 3;
 /// An inner object with more keys is a map whose keys are data, and becomes one JSON column.
 const MAX_INNER_FIELDS: usize = 30;
 /// The same for the body itself.
@@ -44,7 +45,7 @@ pub(super) struct Field {
     /// How many messages have a value other than null.
     pub(super) values: usize,
     pub(super) shape: Shape,
-    /// The type that a schema in the messages gives it.
+    /// The type that a schema gives it.
     pub(super) declared: Option<DataType>,
     /// The stream sequence of the newest such schema.
     declared_at: u64,
@@ -97,6 +98,16 @@ impl Sample {
         }
     }
 
+    /// Lets a schema decide the fields and types of the body. Call it after the last message.
+    pub(super) fn declare_body(&mut self, declared: Declared) {
+        self.body.declare(declared, MAX_FIELDS);
+    }
+
+    /// The same for the items of `rows`.
+    pub(super) fn declare_item(&mut self, declared: Declared) {
+        self.item.declare(declared, MAX_FIELDS);
+    }
+
     /// Whether each body is an array of objects.
     pub(super) fn has_only_batches(&self) -> bool {
         self.arrays == self.messages() && self.item.has_columns_within()
@@ -115,11 +126,13 @@ impl Sample {
             return self.finish(lines);
         }
         lines.add_fields(&self.body, "payload");
-        if table.rows.is_some() && self.item.values > 0 {
+        let has_items =
+            self.item.values > 0 || self.item.declared.is_some() || self.item.has_columns_within();
+        if table.rows.is_some() && has_items {
             lines.add_fields(&self.item, "item");
         }
         let mut text = self.finish(lines);
-        if table.rows.is_some() && self.item.values == 0 {
+        if table.rows.is_some() && !has_items {
             text.push_str("# The setting rows gives no item in these messages.\n");
         }
         if not_json > 0 {
@@ -190,6 +203,34 @@ impl Field {
             }
             if let Some((_, child)) = self.children.iter_mut().find(|(known, _)| *known == name) {
                 child.add(value, stored_at, depth + 1);
+            }
+        }
+    }
+
+    fn declare(&mut self, declared: Declared, max_fields: usize) {
+        let data_type = match declared {
+            Declared::Object(fields) if !self.is_leaf && fields.len() <= max_fields => {
+                return self.declare_fields(fields);
+            }
+            Declared::Object(_) => DataType::Json,
+            Declared::Value(data_type) => data_type,
+        };
+        // The schemas of two rules can disagree.
+        let differs = self
+            .declared
+            .as_ref()
+            .is_some_and(|known| *known != data_type);
+        self.declared = Some(if differs { DataType::Json } else { data_type });
+        self.make_leaf();
+    }
+
+    fn declare_fields(&mut self, fields: Vec<(String, Declared)>) {
+        for (name, declared) in fields {
+            if !self.children.iter().any(|(known, _)| *known == name) {
+                self.children.push((name.clone(), Self::default()));
+            }
+            if let Some((_, child)) = self.children.iter_mut().find(|(known, _)| *known == name) {
+                child.declare(declared, MAX_INNER_FIELDS);
             }
         }
     }

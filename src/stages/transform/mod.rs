@@ -4,6 +4,7 @@
 //! The texts of its rejections have keys and paths of the configuration, and nothing of a message.
 
 mod changes;
+mod declared;
 mod decode;
 mod edit;
 mod hash;

@@ -5,6 +5,7 @@ use super::edit::Step;
 use super::settings::{RuleSettings, TransformSettings};
 use super::target::Target;
 use crate::message::expression::Outline;
+use crate::message::proposal::declared::Declared;
 use crate::message::record::{PathStep, ValueType};
 
 /// The body that a Protobuf message gives, after the steps so far.
@@ -20,6 +21,12 @@ pub(crate) struct BodySchema {
 }
 
 impl BodySchema {
+    /// What the schema declares at a path, before `set` and the later steps.
+    pub(super) fn declared_at(&self, steps: &[PathStep], depth: usize) -> Option<Declared> {
+        self.message
+            .declared_at(&[self.root.as_slice(), steps].concat(), depth)
+    }
+
     pub(crate) fn type_at(&self, steps: &[PathStep]) -> Result<ValueType, NotInSchema> {
         if matches!(steps.first(), Some(PathStep::Field(name)) if self.assigned.contains(name)) {
             return Ok(ValueType::Unknown);

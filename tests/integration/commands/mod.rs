@@ -11,5 +11,6 @@ mod first_steps;
 pub(crate) mod folder;
 mod input_files;
 mod message_tools;
+mod protobuf_columns;
 mod restore;
 mod run;

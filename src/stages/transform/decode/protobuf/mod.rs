@@ -4,6 +4,7 @@
 //! whole message before any limit applies, follows an `Any` in an `Any` to any depth, truncates
 //! integers, and writes maps in a random order, so that a redelivered message would differ.
 
+mod columns;
 mod converter;
 mod index;
 mod paths;
@@ -23,6 +24,7 @@ pub(crate) use self::schema::SchemaError;
 use super::error::Failure;
 use super::{Decoded, ProtobufSettings};
 use crate::base::text::counted;
+use crate::message::proposal::declared::Declared;
 use crate::message::record::{PathStep, ValueType};
 
 /// The type of the bodies of a rule.
@@ -37,6 +39,12 @@ impl MessageType {
     /// The type of the value at a path into the JSON.
     pub(crate) fn type_at(&self, steps: &[PathStep]) -> Result<ValueType, NotInSchema> {
         paths::type_at(&self.0, steps)
+    }
+
+    /// The value at a path, with its fields up to `depth` levels deep.
+    pub(crate) fn declared_at(&self, steps: &[PathStep], depth: usize) -> Option<Declared> {
+        let node = paths::node_at(&self.0, steps).ok()??;
+        Some(columns::declared(&node, depth))
     }
 
     pub(super) fn to_json(&self, input: &[u8], limit: usize) -> Result<Decoded, Failure> {

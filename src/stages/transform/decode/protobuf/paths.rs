@@ -13,7 +13,7 @@ pub(crate) struct NotInSchema {
     pub(crate) nearest: Option<String>,
 }
 
-enum Node {
+pub(super) enum Node {
     Single(Kind),
     List(Kind),
     Map(Kind),
@@ -23,17 +23,29 @@ pub(super) fn type_at(
     root: &MessageDescriptor,
     steps: &[PathStep],
 ) -> Result<ValueType, NotInSchema> {
+    Ok(match node_at(root, steps)? {
+        Some(Node::Single(kind)) => type_of(&kind),
+        Some(Node::List(_) | Node::Map(_)) => ValueType::Container,
+        None => ValueType::Unknown,
+    })
+}
+
+/// `None` within a well-known type or an extension.
+pub(super) fn node_at(
+    root: &MessageDescriptor,
+    steps: &[PathStep],
+) -> Result<Option<Node>, NotInSchema> {
     let mut node = Node::Single(Kind::Message(root.clone()));
     for step in steps {
         node = match (node, step) {
             (Node::Single(Kind::Message(message)), _) if WellKnown::of(&message).is_some() => {
-                return Ok(ValueType::Unknown);
+                return Ok(None);
             }
             (Node::Single(Kind::Message(message)), PathStep::Field(name)) => {
                 match message.get_field_by_name(name) {
                     Some(field) => Node::of(&field),
                     None if message.get_extension_by_json_name(name).is_some() => {
-                        return Ok(ValueType::Unknown);
+                        return Ok(None);
                     }
                     None => return Err(nearest_field(&message, name)),
                 }
@@ -46,14 +58,11 @@ pub(super) fn type_at(
             }
         };
     }
-    Ok(match node {
-        Node::Single(kind) => type_of(&kind),
-        Node::List(_) | Node::Map(_) => ValueType::Container,
-    })
+    Ok(Some(node))
 }
 
 impl Node {
-    fn of(field: &FieldDescriptor) -> Self {
+    pub(super) fn of(field: &FieldDescriptor) -> Self {
         let kind = field.kind();
         match kind.as_message().filter(|_| field.is_map()) {
             Some(entry) => Self::Map(entry.map_entry_value_field().kind()),

@@ -1,0 +1,75 @@
+//! The fields of Protobuf schemas that reach the sink, for `jetsink columns`.
+
+use super::edit::Step;
+use super::settings::{Method, RuleSettings, TransformSettings};
+use super::target::Target;
+use crate::base::subject::SubjectPattern;
+use crate::base::value::DataType;
+use crate::message::proposal::declared::Declared;
+use crate::message::record::PathStep;
+
+impl TransformSettings {
+    /// What each rule for these subject filters declares at a path of the stored payload, up to
+    /// `depth` levels deep. No filter stands for all subjects. Reads the Protobuf schemas.
+    pub(crate) fn declared_at(
+        &self,
+        filters: &[SubjectPattern],
+        path: &[PathStep],
+        depth: usize,
+    ) -> Vec<Declared> {
+        let steps: Vec<_> = path.iter().cloned().map(Step::from).collect();
+        let rules = self.rules.iter().zip(self.outlines()).filter(|(rule, _)| {
+            !rule.skips_all()
+                && (filters.is_empty()
+                    || filters.iter().any(|filter| filter.overlaps(&rule.subject)))
+        });
+        rules
+            .filter_map(|(rule, outline)| {
+                after_steps(rule, &steps, outline.result?.declared_at(path, depth)?)
+            })
+            .collect()
+    }
+}
+
+/// The value at `path` after the rule. `None` if the rule drops the value, or computes a new one,
+/// whose type only the sample shows.
+fn after_steps(rule: &RuleSettings, path: &[Step], declared: Declared) -> Option<Declared> {
+    let target = Target::Body(path.to_vec());
+    let is_assigned = rule.set.iter().any(|assignment| {
+        let names = assignment.names.iter().cloned().map(Step::Field);
+        Target::Body(names.collect()).covers(&target)
+    });
+    let hidden = rule
+        .redactions
+        .iter()
+        .find(|redaction| redaction.target.covers(&target));
+    if is_assigned
+        || rule
+            .only
+            .as_ref()
+            .is_some_and(|only| !only.can_keep(&target))
+    {
+        return None;
+    }
+    match (hidden.map(|redaction| redaction.method), declared) {
+        (Some(Method::Remove), _) => None,
+        (Some(Method::Hash | Method::Mask), _) => Some(Declared::Value(DataType::Text)),
+        (None, Declared::Object(fields)) => {
+            let fields = fields.into_iter().filter_map(|(name, field)| {
+                let path = [path, &[Step::Field(name.clone())]].concat();
+                Some((name, after_steps(rule, &path, field)?))
+            });
+            Some(Declared::Object(fields.collect()))
+        }
+        // A mask on the items of an array makes them text.
+        (None, Declared::Value(DataType::Array(_)))
+            if rule
+                .redactions
+                .iter()
+                .any(|redaction| target.covers(&redaction.target)) =>
+        {
+            Some(Declared::Value(DataType::Array(Box::new(DataType::Text))))
+        }
+        (None, value @ Declared::Value(_)) => Some(value),
+    }
+}

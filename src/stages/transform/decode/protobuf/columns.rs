@@ -1,0 +1,66 @@
+//! The column types that hold every value of a Protobuf schema, as the converter writes it.
+
+use prost_reflect::{Kind, MessageDescriptor};
+
+use super::paths::Node;
+use super::well_known::WellKnown;
+use crate::base::value::{DataType, Digits};
+use crate::message::proposal::declared::Declared;
+
+/// Messages that are nested more than `depth` levels deep become JSON, which also ends recursion.
+pub(super) fn declared(node: &Node, depth: usize) -> Declared {
+    if let Node::Single(Kind::Message(message)) = node
+        && WellKnown::of(message).is_none()
+        && let Some(depth) = depth.checked_sub(1)
+    {
+        let fields = message
+            .fields()
+            .map(|field| (field.name().to_owned(), declared(&Node::of(&field), depth)));
+        return Declared::Object(fields.collect());
+    }
+    Declared::Value(type_of_node(node))
+}
+
+fn type_of_node(node: &Node) -> DataType {
+    match node {
+        Node::Single(kind) => type_of(kind),
+        Node::List(kind) if type_of(kind) != DataType::Json => {
+            DataType::Array(Box::new(type_of(kind)))
+        }
+        Node::List(_) | Node::Map(_) => DataType::Json,
+    }
+}
+
+fn type_of(kind: &Kind) -> DataType {
+    match kind {
+        Kind::Message(message) => type_of_message(message),
+        Kind::Bool => DataType::Boolean,
+        Kind::String | Kind::Enum(_) => DataType::Text,
+        Kind::Bytes => DataType::Bytes,
+        Kind::Double | Kind::Float => DataType::Float,
+        // An integer column is signed, and holds only half of these values.
+        Kind::Uint64 | Kind::Fixed64 => DataType::Decimal(Some(Digits {
+            precision: 20,
+            scale: 0,
+        })),
+        Kind::Int32
+        | Kind::Int64
+        | Kind::Uint32
+        | Kind::Sint32
+        | Kind::Sint64
+        | Kind::Fixed32
+        | Kind::Sfixed32
+        | Kind::Sfixed64 => DataType::Integer,
+    }
+}
+
+fn type_of_message(message: &MessageDescriptor) -> DataType {
+    match (WellKnown::of(message), message.get_field(1)) {
+        (Some(WellKnown::Timestamp), _) => DataType::Timestamp,
+        (Some(WellKnown::Duration), _) => DataType::Text,
+        (Some(WellKnown::Wrapper), Some(field)) if field.kind().as_message().is_none() => {
+            type_of(&field.kind())
+        }
+        _ => DataType::Json,
+    }
+}

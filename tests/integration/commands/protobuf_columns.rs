@@ -1,0 +1,54 @@
+//! `jetsink columns` takes the fields and types of Protobuf messages from their schema.
+
+use crate::support::ServerKind;
+use crate::support::shell::{Shell, assert_ended};
+
+const SCHEMA: &str = r#"syntax = "proto3";
+    message Reading {
+        double leak = 1; optional string fault = 2; map<string, string> tags = 3; uint64 count = 4;
+        Place place = 5; optional int32 pin = 6; optional string secret = 7; repeated bytes frames = 8;
+    }
+    message Place { float height = 1; Place within = 2; }"#;
+const RULE: &str = r#"
+    [[transform.rules]]
+    decode = ["protobuf"]
+    protobuf = { proto_files = ["reading.proto"], message = "Reading" }
+    mask = ["payload.pin"]
+    remove = ["payload.secret"]
+"#;
+
+#[tokio::test]
+async fn fields_that_the_sample_lacks_get_columns_unless_the_rule_removes_them() {
+    let shell = Shell::new(ServerKind::New).await;
+    std::fs::write(shell.path("reading.proto"), SCHEMA).unwrap();
+    std::fs::write(shell.path("rule"), RULE).unwrap();
+    let leak_and_tag = [
+        b"\x09",
+        &0.5_f64.to_le_bytes()[..],
+        b"\x1a\x06\x0a\x01k\x12\x01v",
+    ]
+    .concat();
+    shell.client.publish("orders.new", leak_and_tag).await;
+    let propose = "jetsink init --stream ORDERS --to sqlite:r.db && cat rule >> jetsink.toml && jetsink columns | tee columns";
+    let proposal = shell.run(propose).await.assert_success().text();
+    for (field, data_type) in [
+        ("leak", "float"),
+        ("fault", "text"),
+        ("tags", "json"),
+        ("count", "decimal(20,0)"),
+        ("place.height", "float"),
+        ("place.within.within", "json"),
+        ("pin", "text"),
+        ("frames", "bytes[]"),
+    ] {
+        let line = format!(r#"from = "payload.{field}", type = "{data_type}""#);
+        assert!(proposal.contains(&line), "{line}\n{proposal}");
+    }
+    assert!(!proposal.contains("secret"), "{proposal}");
+    let ran = shell
+        .run(
+            "cat columns >> jetsink.toml && jetsink dlq init >/dev/null && jetsink run --until-end",
+        )
+        .await;
+    assert_ended(&ran, 0, "1 stored");
+}
