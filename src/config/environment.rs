@@ -9,9 +9,9 @@ use std::ffi::OsString;
 
 use super::assignment::{Assignment, Target};
 use super::keys::{self, Table};
-use super::nearest;
 use super::problem::{Place, printable};
 use super::written::{Findings, Written};
+use super::{nearest, quotes};
 use crate::base::secret::Secret;
 use crate::base::value::InvalidValue;
 use crate::base::variable::without_final_line_break;
@@ -149,6 +149,10 @@ fn assign(
             nearest::remedy(path, table, written.sink(table)),
         )
     })?;
+    quotes::check(text.expose(), &target)?;
+    if let Some(warning) = quotes::warning(text.expose(), target.kind) {
+        findings.warnings.push(format!("{place}: {path} {warning}"));
+    }
     let Some(parsed) = assignment.parse(target.kind)? else {
         return Ok(());
     };

@@ -30,6 +30,7 @@ mod nearest;
 mod overrides;
 mod partitions;
 mod problem;
+mod quotes;
 mod redrive_advice;
 mod settings;
 mod spelling;

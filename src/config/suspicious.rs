@@ -47,6 +47,8 @@ pub(super) fn warning(path: &str, text: &str, form: Form) -> Option<&'static str
         Some(
             "* is not a wildcard here, so the headers that it would match are passed on; list each name",
         )
+    } else if HIDDEN_HEADERS.contains(&name) && text.contains(['"', '{', '}', ',', ' ']) {
+        Some("is not a header name, so it hides no header; list each name alone")
     } else if RESPONSE_FIELDS.contains(&name)
         && (text.starts_with(['.', '/']) || text.starts_with("$.") || text.contains('['))
     {

@@ -7,6 +7,7 @@ mod documents;
 mod gate;
 mod languages;
 mod pairs;
+mod quotes;
 mod spellings;
 mod texts;
 

@@ -1,0 +1,74 @@
+//! Quotes that were copied into a variable or `--set`. They are part of the value there, and
+//! `docker run --env-file` does not remove them either.
+
+use super::assignment::Target;
+use super::keys::Kind;
+use crate::base::value::{Form, InvalidValue};
+use crate::message::expression::RowExpression;
+
+const QUOTES: [(char, char); 4] = [('"', '"'), ('\'', '\''), ('“', '”'), ('‘', '’')];
+
+/// Refuses quotes, and braces around a list, where they cannot be meant.
+pub(super) fn check(text: &str, target: &Target<'_>) -> Result<(), InvalidValue> {
+    let text = text.trim();
+    let is_plain_list = matches!(target.kind, Kind::List(member) if matches!(**member, Kind::Text(_) | Kind::Choice(_)))
+        && !text.starts_with('[');
+    let what = if unquoted(text).is_some() && !can_be_meant(target) {
+        "is in quotes, which would become part of the value"
+    } else if is_plain_list && text.starts_with('{') && text.ends_with('}') {
+        "is a list in braces, which would become part of its members"
+    } else if is_plain_list && text.split(',').any(|member| unquoted(member).is_some()) {
+        "has a member in quotes, which would become part of that member"
+    } else {
+        return Ok(());
+    };
+    // The value itself can be a secret, so the remedy has an example.
+    let remedy = format!("remove them, as in KEY={}", example(target.kind));
+    Err(InvalidValue::new(what, remedy))
+}
+
+/// The warning for an expression in quotes, which is a constant.
+pub(super) fn warning(text: &str, kind: &Kind) -> Option<&'static str> {
+    let inner = unquoted(text).filter(|_| is_expression(kind))?;
+    let reads_message = !RowExpression::parse(inner).ok()?.outline().reads.is_empty();
+    reads_message.then_some("is in quotes, so every message gives this same text; to read the message, remove the quotes")
+}
+
+fn unquoted(text: &str) -> Option<&str> {
+    QUOTES
+        .iter()
+        .find_map(|(opening, closing)| text.trim().strip_prefix(*opening)?.strip_suffix(*closing))
+}
+
+/// Expressions have string literals. Secrets, header values and other free texts are passed on.
+fn can_be_meant(target: &Target<'_>) -> bool {
+    let is_free_entry = target.entry.is_some()
+        && matches!(
+            target.kind,
+            Kind::Text(Form::Line | Form::Template | Form::TextOrNothing)
+        );
+    is_free_entry
+        || is_expression(target.kind)
+        || matches!(target.kind, Kind::Text(Form::SecretText))
+}
+
+fn is_expression(kind: &Kind) -> bool {
+    matches!(
+        kind.of_value(&"".into()),
+        Kind::Text(Form::Expression | Form::RowExpression)
+    )
+}
+
+fn example(kind: &Kind) -> &str {
+    match kind {
+        Kind::Boolean => "true",
+        Kind::Integer(_) | Kind::Number(_) => "100",
+        Kind::Choice(choices) => choices.first().map_or("value", String::as_str),
+        Kind::Text(Form::Duration | Form::DurationOrNever) => "30s",
+        Kind::Text(Form::Size) => "8MiB",
+        Kind::List(member) if matches!(**member, Kind::Table(_)) => "[{ key = \"value\" }]",
+        Kind::List(_) => "a,b or KEY=[\"a\", \"b\"]",
+        Kind::Map(_) | Kind::Table(_) => "{ name = \"value\" }",
+        Kind::Text(_) | Kind::ShortOrLong { .. } | Kind::Anything => "value",
+    }
+}
