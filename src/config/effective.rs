@@ -288,7 +288,7 @@ pub(super) fn redacted(value: &Value, kind: &Kind) -> Value {
             // Headers and parameters of requests. Other tables, such as columns, hold no secrets.
             let is_free_text = matches!(**member, Kind::Text(Form::Template | Form::Line));
             let shown = |name: &str, value| {
-                if is_free_text && names_credential(name) {
+                if is_free_text && is_secret_entry(name) {
                     REDACTED.into()
                 } else {
                     redacted(value, member)
@@ -302,6 +302,15 @@ pub(super) fn redacted(value: &Value, kind: &Kind) -> Value {
         (Kind::Text(form), Value::String(text)) => shown(text, *form).into(),
         _ => value.clone(),
     }
+}
+
+/// Whether a header, a parameter or a variable of this name can have a secret as its value.
+pub(super) fn is_secret_entry(name: &str) -> bool {
+    let lower = name.to_ascii_lowercase();
+    names_credential(name)
+        || ["_pwd", "_pass", "passwd", "assertion"]
+            .iter()
+            .any(|ending| lower.ends_with(ending))
 }
 
 /// A header can carry a key whatever its name: if a variable or a flag sets it, or if it has a

@@ -6,7 +6,6 @@ use super::assignment::{Parsed, Target};
 use super::keys::{self, Kind};
 use super::written::Findings;
 use super::{Environment, Place, effective, spelling};
-use crate::base::secret::names_credential;
 use crate::base::value::Form;
 
 /// A key, or one entry of a map, with its value.
@@ -71,14 +70,21 @@ fn split(place: &Place, target: &Target<'_>, parsed: &Parsed) -> Vec<Override> {
 }
 
 fn is_secret(entry: Option<&str>, value: &Value, kind: &Kind) -> bool {
-    match (kind, value) {
+    match (kind.of_value(value), value) {
         (Kind::List(member), Value::Array(members)) => {
             members.iter().any(|value| is_secret(None, value, member))
         }
         (Kind::Text(Form::Server), Value::String(url)) => url.contains(['@', '?']),
         (Kind::Text(Form::Url), Value::String(url)) if is_database_without_password(url) => false,
-        (Kind::Text(Form::Url | Form::SecretText), _) => effective::redacted(value, kind) != *value,
-        (Kind::Text(Form::Template | Form::Line), _) => entry.is_some_and(names_credential),
+        (Kind::Table(table), Value::Object(values)) => values.iter().any(|(name, value)| {
+            table
+                .get(name)
+                .is_some_and(|key| is_secret(None, value, &key.kind))
+        }),
+        (Kind::Text(Form::Template | Form::Line), _) => {
+            entry.is_some_and(effective::is_secret_entry)
+        }
+        (Kind::Text(_), _) => effective::redacted(value, kind) != *value,
         _ => false,
     }
 }

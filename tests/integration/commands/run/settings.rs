@@ -212,3 +212,16 @@ async fn check_reports_the_rejections_of_a_size_limit_without_any_rule() {
         .await;
     assert_ended(&run, 0, "4 stored");
 }
+
+#[tokio::test]
+async fn init_does_not_write_a_secret_that_was_given_as_a_name() {
+    let shell = Shell::new(ServerKind::New).await;
+    let secret = "q7Zt41Kx9mB2vLr8";
+    for key in ["headers_env", "headers_file"] {
+        let line = format!(
+            "jetsink init --stream ORDERS --to http://127.0.0.1:1/ --set sink.http.{key}={secret} -o {key}.toml && cat {key}.toml"
+        );
+        let shown = shell.run(&line).await.assert_success().combined();
+        assert!(!shown.contains(secret), "{shown}");
+    }
+}
