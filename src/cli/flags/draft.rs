@@ -4,9 +4,9 @@ use std::process::ExitCode;
 
 use sha2::{Digest as _, Sha256};
 
-use super::PipelineFlags;
 use super::server::{Secrets, Server};
 use super::text::Text;
+use super::{PipelineFlags, route};
 use crate::base::text::shell_word;
 use crate::base::value::{InvalidValue, Url};
 use crate::cli::output::to_stderr;
@@ -59,7 +59,13 @@ impl Draft {
         let mut subjects = flags.subject.clone();
         subjects.sort();
         subjects.dedup();
-        let derived = || durable_name(stream, &subjects, sink, &destination);
+        let assignments = flags.assignments_for(sink)?;
+        let route = if flags.names_durable() {
+            Vec::new()
+        } else {
+            route::lines(&assignments, sink, &destination)?
+        };
+        let derived = || durable_name(stream, &subjects, sink, &destination, &route);
         let from_sequence = flags.from_sequence.map(Start::Sequence);
         Ok(Self {
             server: Server::new(&flags.connection()),
@@ -71,7 +77,7 @@ impl Draft {
             start: flags.since.map(Start::Time).or(from_sequence),
             is_backfill: false,
             may_lack_columns: false,
-            assignments: flags.assignments_for(sink)?,
+            assignments,
             sink: Some((sink, destination)),
             dead_letter: dead_letter_subject(flags, stream),
             admin: flags.admin.clone(),
@@ -257,8 +263,16 @@ fn plain_name(stream: &str) -> String {
 }
 
 /// Users rely on this name across releases: another one would deliver the whole stream again.
-fn durable_name(stream: &str, subjects: &[String], sink: &str, to: &Destination) -> String {
-    let parts = [stream, &subjects.join(" "), sink, to.identity()];
+fn durable_name(
+    stream: &str,
+    subjects: &[String],
+    sink: &str,
+    to: &Destination,
+    route: &[String],
+) -> String {
+    let subjects = subjects.join(" ");
+    let mut parts = vec![stream, &subjects, sink, to.identity()];
+    parts.extend(route.iter().map(String::as_str));
     let digest = Sha256::digest(parts.join("\n"));
     let digest: String = digest
         .iter()

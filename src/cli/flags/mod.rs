@@ -7,11 +7,13 @@
 //! |---|---|
 //! | `server` | the `[nats]` section that the flags for the connection stand for |
 //! | `settings` | `--set`, `--header` and `--format` |
+//! | `route` | what `--set` adds to the derived name of the durable |
 //! | `draft` | the configuration that the flags stand for |
 //! | `survey` | asks the server what the flags cannot say |
 //! | `text` | writes a configuration, and names the flag behind a wrong key |
 
 mod draft;
+mod route;
 mod server;
 mod settings;
 mod survey;

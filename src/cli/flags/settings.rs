@@ -45,8 +45,19 @@ impl FormatFlag {
 }
 
 impl PipelineFlags {
-    /// What `--set` and `--durable` change in a configuration.
+    /// What `--set` and `--durable` change in a configuration that has its own durable.
     pub(in crate::cli) fn assignments(&self) -> Result<Vec<Assignment>, ExitCode> {
+        let assignments = self.parse_assignments()?;
+        match assignments
+            .iter()
+            .find(|assignment| changes_route(&assignment.path))
+        {
+            Some(route) if !self.names_durable() => Err(needs_durable(&route.path)),
+            Some(_) | None => Ok(assignments),
+        }
+    }
+
+    fn parse_assignments(&self) -> Result<Vec<Assignment>, ExitCode> {
         let mut assignments = Vec::new();
         for setting in &self.set {
             let (key, value) = split(setting.expose(), '=').ok_or_else(|| {
@@ -57,15 +68,6 @@ impl PipelineFlags {
             })?;
             assignments.push(Assignment::of_flag("--set", key, value));
         }
-        let mut keys = assignments.iter().map(|assignment| &*assignment.path);
-        let route = keys.find(|key| SOURCE_KEYS.contains(key) || chooses_destination(key));
-        if let Some(key) = route.filter(|_| !self.names_durable()) {
-            let text = format!(
-                "--set {key} changes the source or the destination, so two jobs could share a durable \
-                 and split its messages; name the durable with --durable"
-            );
-            return Err(fail(EXIT_USAGE, &text));
-        }
         if let Some(durable) = self.durable.as_ref().filter(|_| !self.set.is_empty()) {
             assignments.insert(
                 0,
@@ -75,7 +77,7 @@ impl PipelineFlags {
         Ok(assignments)
     }
 
-    /// The same with `--format` and `--header`, for this sink.
+    /// What `--set`, `--durable`, `--format` and `--header` change in the pipeline of `--to`.
     pub(super) fn assignments_for(&self, sink: &str) -> Result<Vec<Assignment>, ExitCode> {
         let mut assignments = Vec::new();
         if let Some(format) = &self.format {
@@ -103,7 +105,7 @@ impl PipelineFlags {
             let path = format!("sink.{sink}.headers.{}", name.to_ascii_lowercase());
             assignments.push(Assignment::of_flag(HEADER_FLAG, path, value));
         }
-        assignments.extend(self.assignments()?);
+        assignments.extend(self.parse_assignments()?);
         Ok(assignments)
     }
 
@@ -121,6 +123,20 @@ impl PipelineFlags {
             .rev()
             .find_map(|(name, value)| (name == key).then_some(value))
     }
+}
+
+/// Whether the key chooses the source or the destination.
+pub(super) fn changes_route(key: &str) -> bool {
+    SOURCE_KEYS.contains(&key) || chooses_destination(key)
+}
+
+/// Reports that no name can be derived for the durable.
+pub(super) fn needs_durable(key: &str) -> ExitCode {
+    let text = format!(
+        "--set {key} changes the source or the destination, so two jobs could share a durable \
+         and split its messages; name the durable with --durable"
+    );
+    fail(EXIT_USAGE, &text)
 }
 
 /// Splits a name from its value. Errors quote the name, so it must look like a name.

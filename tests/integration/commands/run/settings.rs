@@ -174,19 +174,35 @@ async fn a_setting_that_changes_the_source_or_the_destination_needs_a_durable() 
         .run("jetsink init --stream ORDERS --to out && jetsink dlq init")
         .await
         .assert_success();
-    for (durable, flags) in [
-        (
-            "a",
-            "--stream ORDERS --to a --set consumer.filter_subjects=orders.new",
-        ),
-        ("b", "--set sink.file.directory=b"),
+    for flags in [
+        "--set sink.file.directory=b",
+        "--stream ORDERS --to http://127.0.0.1:1/ --set sink.http.url_env=HOOK_URL",
     ] {
-        let line = format!("jetsink run --until-end {flags}");
-        assert_ended(&shell.run(&line).await, 2, "--durable");
         assert_ended(
-            &shell.run(&format!("{line} --durable {durable}")).await,
-            0,
+            &shell.run(&format!("jetsink run --until-end {flags}")).await,
+            2,
+            "--durable",
+        );
+    }
+    for (flags, stored) in [
+        ("--set sink.file.directory=b --durable b", "2 stored"),
+        (
+            "--stream ORDERS --to a --set sink.file.directory=c",
             "2 stored",
+        ),
+        (
+            "--stream ORDERS --to a --set sink.file.directory=d",
+            "2 stored",
+        ),
+        (
+            "--stream ORDERS --to a --set sink.file.directory=./d/",
+            "no message left",
+        ),
+    ] {
+        assert_ended(
+            &shell.run(&format!("jetsink run --until-end {flags}")).await,
+            0,
+            stored,
         );
     }
 }

@@ -1,0 +1,126 @@
+//! What `--set` adds to the derived name of a durable, if it changes the source or the destination.
+//! Two jobs with one durable would each get a part of the messages.
+//!
+//! Users rely on that name across releases, so the lines that this module makes must never change.
+
+use std::process::ExitCode;
+
+use serde_json::Value;
+
+use super::settings::{changes_route, needs_durable};
+use crate::config::{Assignment, Environment, Override};
+use crate::sinks::{Address, Destination};
+
+/// One line for each setting of the source or the destination that differs from `--to`. Variables
+/// count only beside such a `--set`, so that commands without one keep their durables.
+pub(super) fn lines(
+    assignments: &[Assignment],
+    sink: &str,
+    to: &Destination,
+) -> Result<Vec<String>, ExitCode> {
+    // Another server has durables of its own.
+    let counts = |key: &str| changes_route(key) && !key.starts_with("nats.");
+    if !assignments
+        .iter()
+        .any(|assignment| counts(&assignment.path))
+    {
+        return Ok(Vec::new());
+    }
+    let mut environment = Environment::of_process();
+    environment.flags = assignments.to_vec();
+    let mut lines = Vec::new();
+    for Override { key, value, .. } in environment.overrides() {
+        if !counts(&key) {
+            continue;
+        }
+        let name = key.rsplit('.').next().unwrap_or_default();
+        // The URL is in a secret, which can change without a change of the command.
+        if name.starts_with("url_") {
+            return Err(needs_durable(&key));
+        }
+        let value = resolved(name, &value);
+        let repeats_to = to.keys().into_iter().any(|(given, text)| {
+            key == format!("sink.{sink}.{given}") && value == resolved(given, &text.into())
+        });
+        if !repeats_to {
+            lines.push(format!("{key}={value}"));
+        }
+    }
+    lines.sort();
+    Ok(lines)
+}
+
+/// The value without credentials, with absolute paths and sorted lists.
+fn resolved(name: &str, value: &Value) -> Value {
+    if let Value::Array(members) = value {
+        let mut members: Vec<_> = members
+            .iter()
+            .map(|member| resolved(name, member))
+            .collect();
+        // The order of a program's arguments matters.
+        if name != "command" {
+            members.sort_by_cached_key(ToString::to_string);
+        }
+        return members.into();
+    }
+    let Some(text) = value.as_str() else {
+        return value.clone();
+    };
+    let address = Address::new(text, "");
+    let normalized = match name {
+        "directory" | "path" => address.path().ok(),
+        "url" => address
+            .resolve()
+            .ok()
+            .map(|(_, to)| to.identity().to_owned()),
+        "servers" | "nodes" => text
+            .rsplit("://")
+            .next()
+            .and_then(|rest| rest.rsplit('@').next())
+            .map(str::to_owned),
+        _ => None,
+    };
+    normalized
+        .unwrap_or_else(|| without_credentials(text))
+        .into()
+}
+
+fn without_credentials(text: &str) -> String {
+    match url::Url::parse(text) {
+        Ok(url) if url.has_host() => {
+            url[url::Position::BeforeHost..url::Position::AfterPath].to_owned()
+        }
+        Ok(_) | Err(_) => text.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn lines_of(key: &str, value: &str) -> Vec<String> {
+        let (sink, to) = Address::new("stream:COPY/{subject}", "").resolve().unwrap();
+        lines(&[Assignment::of_flag("--set", key, value)], sink, &to).unwrap()
+    }
+
+    #[test]
+    fn a_name_depends_on_the_route_and_not_on_its_spelling_or_secrets() {
+        for servers in ["nats://a:1,nats://b:2", "tls://user:pw@b:2, a:1"] {
+            assert_eq!(
+                lines_of("sink.nats.servers", servers),
+                [r#"sink.nats.servers=["a:1","b:2"]"#]
+            );
+        }
+        assert_eq!(
+            lines_of("sink.exec.command", "cp,b,a"),
+            [r#"sink.exec.command=["cp","b","a"]"#]
+        );
+        for (key, value) in [
+            ("nats.servers", "a"),
+            ("delivery.batch_size", "5"),
+            ("sink.nats.stream", "COPY"),
+        ] {
+            assert_eq!(lines_of(key, value), [""; 0]);
+        }
+    }
+}
