@@ -44,6 +44,10 @@ impl Comparison {
         }
     }
 
+    pub(super) const fn is_backfill(&self) -> bool {
+        self.backfill.is_some()
+    }
+
     /// Compares a durable that has just been bound, before anything is pulled.
     pub(super) async fn at_bind(&self, bound: &BoundConsumer, sink: &dyn Sink) {
         let previous = self.durable.lock().replace((*bound.info).clone());

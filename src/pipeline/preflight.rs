@@ -231,6 +231,7 @@ pub(super) async fn check_bound(
         past,
         findings: destination_findings,
         remembers_for,
+        copies,
         // The open sink has reported these itself.
         to_be_created: _,
         ..
@@ -252,6 +253,11 @@ pub(super) async fn check_bound(
     facts.created_now = bound.created_now;
     let mut findings = inspect(&plan, &facts);
     findings.extend(destination_findings);
+    if let Some(copies) = copies {
+        let filters = super::filters_in_effect(settings, Some(&bound.info));
+        let can_end_loop = comparison.is_backfill() || settings.gate.transform.can_skip();
+        findings.extend(copies.assess(bound.stream.as_deref(), &filters, can_end_loop));
+    }
     // Uses the stream as it was at the bind: somebody has perhaps created it again since then.
     let keeps_settled = bound
         .stream

@@ -8,6 +8,7 @@ mod absent;
 pub(crate) mod archive;
 #[cfg(feature = "clickhouse")]
 pub mod clickhouse;
+mod copy_route;
 #[cfg(feature = "elasticsearch")]
 pub mod elasticsearch;
 /// The sink that docs/guides/writing-a-sink.md builds.
@@ -51,6 +52,7 @@ mod stored_sequences;
 
 pub(crate) use self::nats::{RestoreTarget, StreamCopy};
 pub(crate) use absent::NO_SINK;
+pub use copy_route::CopyRoute;
 pub(crate) use exec::tester as plugin_tester;
 pub use fill::{ColumnFill, Filled};
 pub use kit::disk::Partition;

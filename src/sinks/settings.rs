@@ -333,6 +333,8 @@ pub struct DestinationCheck {
     pub rows: RowCheck,
     /// The table exists, and has the columns that jetsink creates without the setting `columns`.
     pub has_builtin_columns: bool,
+    /// The destination is a stream, which the pipeline compares with its source.
+    pub copies: Option<super::CopyRoute>,
 }
 
 type TryRecord = dyn Fn(&Record) -> Result<Vec<Finding>, Refusal> + Send + Sync;

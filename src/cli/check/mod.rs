@@ -399,10 +399,13 @@ async fn inspect_server(
     let stream = facts.stream.found();
     if !plan.watches && plan.partition.is_none_or(|partition| partition == 0) {
         let durable = facts.durable.found();
+        let filters = filters_in_effect(&settings, durable);
+        if let Some(copies) = &destination.copies {
+            findings.extend(copies.assess(stream, &filters, settings.gate.transform.can_skip()));
+        }
         findings.extend(review_rules(&settings, &reach(&settings, stream, durable)));
         findings.sort_by_key(|finding| std::cmp::Reverse(finding.level));
         if stream.is_some() {
-            let filters = filters_in_effect(&settings, durable);
             findings.extend(
                 Box::pin(trial::run(
                     &connection,

@@ -16,13 +16,16 @@ use crate::base::value::{Checks, Name, Server};
 use crate::delivery::{BoxFuture, Sink};
 use crate::diagnostics::{Code, Finding};
 use crate::disposition::Refusal;
+use crate::jetstream::api::StreamInfo;
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::{BrokerRecord, Record, Template};
 use crate::nats::{
     Connection, ConnectionSettings, JetStreamApi, LastTrouble, NatsError, SignIn, TlsSettings,
     apply_context, apply_urls,
 };
-use crate::sinks::{BatchDefaults, DestinationCheck, OpenError, Shorthand, SinkSettings};
+use crate::sinks::{
+    BatchDefaults, CopyRoute, DestinationCheck, OpenError, Shorthand, SinkSettings,
+};
 
 /// Copies messages into another stream. See docs/guides/nats-sink.md.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -125,6 +128,26 @@ impl NatsSettings {
         }
     }
 
+    fn route_to(&self, target: &StreamInfo) -> CopyRoute {
+        let prefix = self.subject.prefix();
+        let only_adds_tokens = (prefix.is_empty() || prefix.ends_with('.'))
+            && self.subject.to_string() == format!("{prefix}{{subject}}");
+        let servers = self
+            .connection()
+            .map(|connection| connection.servers)
+            .unwrap_or_default();
+        let is_shared = self.publishes_to_own_servers()
+            || servers
+                .iter()
+                .any(|server| self.own_servers.servers.contains(server));
+        CopyRoute {
+            target: Box::new(target.clone()),
+            pattern: self.pattern(),
+            subject_prefix: only_adds_tokens.then(|| prefix.to_owned()),
+            shared_servers: is_shared.then(|| without_credentials(&servers).join(", ")),
+        }
+    }
+
     /// A pattern for all subjects that the template can give.
     pub(super) fn pattern(&self) -> String {
         if self.subject.is_fixed() {
@@ -184,7 +207,12 @@ impl SinkSettings for NatsSettings {
     }
 
     fn destination(&self) -> String {
-        format!("into stream {}", self.stream)
+        let servers = match &self.context {
+            Some(context) => format!("the server of context {context}"),
+            None if self.servers.is_empty() => "the same server".to_owned(),
+            None => without_credentials(&self.servers).join(", "),
+        };
+        format!("into stream {} at {servers}", self.stream)
     }
 
     /// Each batch ends with a wait for the last confirmations, so large batches are faster.
@@ -225,7 +253,7 @@ impl SinkSettings for NatsSettings {
 
     fn check_destination<'a>(
         &'a self,
-        source: &'a Arc<SourceNames>,
+        _source: &'a Arc<SourceNames>,
     ) -> BoxFuture<'a, DestinationCheck> {
         Box::pin(async move {
             let connection = match self.connect(Arc::default()).await {
@@ -245,16 +273,11 @@ impl SinkSettings for NatsSettings {
             };
             let found = connection.stream(&self.stream).await;
             connection.close(Duration::from_secs(1)).await;
-            let mut check = target::check(&self.stream, &self.pattern(), found);
-            if self.publishes_to_own_servers() && self.stream == source.stream {
-                let seen = format!("the nats sink copies stream {} into itself", self.stream);
-                let remedy = "exclude the subjects of the copies with consumer.filter_subjects, or \
-                     jetsink copies them again";
-                check
-                    .findings
-                    .push(Finding::warning(Code::SinkStream, seen, remedy));
+            let copies = found.as_ref().ok().map(|target| self.route_to(target));
+            DestinationCheck {
+                copies,
+                ..target::check(&self.stream, &self.pattern(), found)
             }
-            check
         })
     }
 
@@ -269,6 +292,13 @@ impl SinkSettings for NatsSettings {
             Ok(Arc::new(NatsSink::new(connection, last_error, self)) as _)
         })
     }
+}
+
+fn without_credentials(servers: &[String]) -> Vec<String> {
+    servers
+        .iter()
+        .map(|server| server_url::redact(server))
+        .collect()
 }
 
 /// Does not show the servers: a URL can contain a password.

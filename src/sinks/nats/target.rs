@@ -33,14 +33,6 @@ pub(super) fn check(
                     "change the stream; messages wait until it accepts them",
                 ));
             }
-            if !Target::new(&stream).captures_all(pattern) {
-                let seen = format!("stream {name} does not capture all subjects of {pattern}");
-                let remedy =
-                    "add the missing subjects to the stream, or their messages become dead letters";
-                check
-                    .findings
-                    .push(Finding::warning(Code::SinkStream, seen, remedy));
-            }
             if let Some(fault) = may_forget(config) {
                 let seen = format!(
                     "stream {name} {fault}: a crash of its server can lose messages that jetsink has settled"
@@ -111,12 +103,6 @@ impl Target {
     /// Whether the stream stores messages with this subject.
     pub(super) fn captures(&self, subject: &str) -> bool {
         self.subjects.iter().any(|own| own.matches(subject))
-    }
-
-    /// Whether the stream stores every message whose subject matches the pattern.
-    fn captures_all(&self, pattern: &str) -> bool {
-        SubjectPattern::parse(pattern)
-            .is_ok_and(|wanted| self.subjects.iter().any(|own| own.covers(&wanted)))
     }
 
     /// Whether the stream can store a message whose subject matches the pattern.
@@ -198,7 +184,6 @@ mod tests {
     fn only_subjects_that_the_stream_captures_are_stored() {
         let target = Target::new(&stream(StreamConfig::default()));
         assert!(target.captures("archive.a.b") && !target.captures("archive"));
-        assert!(target.captures_all("archive.>") && !target.captures_all(">"));
         assert!(target.captures_some(">") && !target.captures_some("copies.>"));
     }
 }
