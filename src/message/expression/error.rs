@@ -144,6 +144,8 @@ impl fmt::Display for Position {
 pub(crate) enum Failure {
     #[error("the payload is not JSON")]
     NotJson,
+    #[error("the payload is not UTF-8 text")]
+    NotUtf8,
     /// With the path, as the configuration has it.
     #[error("the message has no {0}")]
     Missing(String),

@@ -160,6 +160,11 @@ impl<'a> Scope<'a> {
 
     pub(super) fn missing(&self, index: usize) -> Failure {
         Failure::Missing(match self.program.variables.get(index) {
+            Some(Variable::Message(path, Aspect::Value))
+                if path.reads_body() && !path.is_within_payload() =>
+            {
+                return Failure::NotUtf8;
+            }
             Some(Variable::Message(path, _)) => path.to_string(),
             Some(Variable::ItemValue(path) | Variable::ItemPresence(path)) => path.text.clone(),
             None => String::new(),

@@ -425,3 +425,10 @@ fn a_false_condition_tries_the_next_rule_and_a_failed_one_rejects() {
     let unreachable = load("transform.rules = [{ keep = 'true' }, { when = 'payload.a' }]");
     assert!(unreachable.unwrap_err().contains("never reached"));
 }
+
+#[test]
+fn a_line_of_csv_loses_its_byte_order_mark_and_must_be_utf8() {
+    let gate = gate("payload = 'csv.decode(payload)'");
+    assert_eq!(outcome(&gate, body("\u{feff}7,Ann\r\n")), r#"["7","Ann"]"#);
+    assert!(outcome(&gate, envelope(1).payload(&b"8,Ren\xe9"[..])).ends_with("not UTF-8 text"));
+}

@@ -26,7 +26,8 @@ fn decode<'a>(call: &Call<'_, 'a>) -> Outcome<'a> {
         .strip_suffix('\n')
         .map_or(&*text, |line| line.strip_suffix('\r').unwrap_or(line));
     let mut fields = Vec::new();
-    let mut rest = Some(line);
+    // Windows programs begin a file with a byte order mark.
+    let mut rest = Some(line.trim_start_matches('\u{feff}'));
     while let Some(start) = rest {
         call.meter.charge(1)?;
         let (field, after) = first_field(start, separator)
