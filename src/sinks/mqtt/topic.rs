@@ -5,7 +5,7 @@ use super::settings::MqttSettings;
 use crate::base::reason::ReasonCode;
 use crate::disposition::{Destination, Refusal};
 use crate::message::envelope::subject_to_topic;
-use crate::message::record::{Record, Template};
+use crate::message::record::{BrokerRecord, Record, Template};
 
 /// Bytes of a topic: its length on the wire has two bytes.
 const MAX_TOPIC_BYTES: usize = 65_535;
@@ -37,6 +37,7 @@ pub(super) struct Topics {
     /// The template gives each message a topic of its own.
     are_unique: bool,
     are_per_field: bool,
+    record: BrokerRecord,
 }
 
 impl Topics {
@@ -50,6 +51,7 @@ impl Topics {
             needs_body: settings.retain && !settings.delete_retained,
             are_unique: settings.topic.as_ref().is_some_and(Template::is_unique),
             are_per_field: settings.topic_per_field,
+            record: settings.record,
         }
     }
 
@@ -64,7 +66,7 @@ impl Topics {
 
     pub(super) fn target_of(&self, record: &Record) -> Result<Target, Refusal> {
         if !self.are_per_field {
-            self.check_deletion("the payload", &record.payload)?;
+            self.check_deletion("the payload", &self.record.message(record).payload)?;
             return Ok(Target {
                 topic: self.topic_of(record)?,
                 fields: Vec::new(),
@@ -168,6 +170,27 @@ mod tests {
             ))
             .map(|target| target.topic)
             .map_err(|refusal| refusal.detail)
+    }
+
+    #[test]
+    fn a_raw_empty_string_does_not_delete_a_retained_message() {
+        let mut record = Record::new(envelope(1).build());
+        record.transform(&mut crate::message::record::Content {
+            payload: Some("\"\"".into()),
+            is_computed: true,
+            ..Default::default()
+        });
+        for (form, is_refused) in [(BrokerRecord::Raw, true), (BrokerRecord::Payload, false)] {
+            let settings = MqttSettings {
+                retain: true,
+                record: form,
+                ..MqttSettings::default()
+            };
+            assert_eq!(
+                Topics::new(&settings).target_of(&record).is_err(),
+                is_refused
+            );
+        }
     }
 
     #[test]
