@@ -310,10 +310,10 @@ impl Tokens {
             .get("expires_in")
             .and_then(|lifetime| {
                 lifetime
-                    .as_u64()
+                    .as_f64()
                     .or_else(|| lifetime.as_str()?.parse().ok())
             })
-            .map(Duration::from_secs);
+            .and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
         let renew_after =
             lifetime.map(|lifetime| lifetime.saturating_sub(RENEWAL_MARGIN).max(lifetime / 2));
         let token = AccessToken {
