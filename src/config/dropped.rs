@@ -1,5 +1,7 @@
 //! Warns where a section replaces that of an extended file, and so drops what protected the data.
 //!
+//! What is dropped here are inherited settings, such as masks. No message is dropped.
+//!
 //! The values are not checked yet, and those of the replaced section never are. So this module
 //! reads them loosely.
 

@@ -1,4 +1,6 @@
 //! Checks the transform and the filters against a sink that keeps the newest message of each key.
+//!
+//! Such a table or index *mirrors* the current state. JetStream's mirror streams are unrelated.
 
 use std::collections::BTreeSet;
 

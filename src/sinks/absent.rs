@@ -1,5 +1,7 @@
 //! The placeholder sink of a watcher: a pipeline that only turns the failed messages of another
 //! application's durable into dead letters. The public types `Settings` and `Ports` require a sink.
+//!
+//! The sink is absent by design. For the sinks that a build leaves out, see `registry.rs`.
 
 use std::future::ready;
 use std::sync::Arc;

@@ -1,5 +1,7 @@
 //! Finds out whether batches are throttled because of their rate or because of some messages.
 //!
+//! This is production code: the running daemon makes the test.
+//!
 //! With a backlog every batch can contain a message that is always throttled. The rate then falls
 //! so low that the search for those messages takes minutes. A low rate limit looks alike, so
 //! jetsink tests for a moment whether the destination accepts more requests without a limit.

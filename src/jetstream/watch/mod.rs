@@ -1,6 +1,9 @@
 //! Compares a snapshot of a stream and its durable with the previous snapshot. Pure. The pipeline
 //! takes a snapshot every `delivery.watch_interval`, shows it as metrics and logs the [`Notice`]s.
 //! A notice comes only when something changes.
+//!
+//! This module watches the stream. `stages/watch` watches rules, and a *watcher* is a pipeline
+//! without a sink.
 
 mod changes;
 mod interest;

@@ -1,5 +1,8 @@
 //! The ports of a pipeline that watches the durable of an application: it never pulls from that
 //! durable, and takes only the messages that the server gave up on.
+//!
+//! Such a pipeline is a *watcher*. It has nothing to do with `jetstream/watch` and `stages/watch`,
+//! which monitor an ordinary pipeline.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,6 @@
 //! Test cases: previews messages, and compares the results with the expected ones.
+//!
+//! These are the cases that a user writes for `jetsink test`, not tests of jetsink itself.
 
 mod difference;
 mod rows;

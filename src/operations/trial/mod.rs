@@ -1,5 +1,8 @@
 //! Tries the rules and columns of a configuration on recent messages, without consuming them.
 //!
+//! This is the dry run of `jetsink check --connect`. The runner's *trial* is something else: a real
+//! write after a failure.
+//!
 //! A sample proves no mistake, so its findings are for information, unless a table warns of a
 //! value. They have counts and paths, and no value of a message.
 

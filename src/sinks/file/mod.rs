@@ -2,6 +2,8 @@
 //! age. Each segment has an index in `.jetsink/`, with one frame for each batch that lists its
 //! messages. The indexes serve deduplication and the repair after a crash.
 //!
+//! The sink in `sinks/files` is a different one: it writes a separate file for every message.
+//!
 //! # Invariants
 //! - A record is reported only when its data, the header of the index and the names of both files
 //!   are synced. For a payload its frame in the index is synced too, since a payload does not name

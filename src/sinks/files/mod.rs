@@ -1,5 +1,7 @@
 //! The files sink: one file for every message.
 //!
+//! The sink in `sinks/file` is a different one: it appends many messages to each file.
+//!
 //! The name of a file is made from the identity of its message. So a second delivery finds the
 //! file, and jetsink has nothing else to remember. jetsink writes a file again only if it contains
 //! just the beginning of its record, as after an interrupted copy.

@@ -1,6 +1,9 @@
 //! Notices rules and paths that do not fit the messages, such as a misspelt subject or a field that
 //! a producer has renamed.
 //!
+//! This module watches rules. `jetstream/watch` watches the stream, and a *watcher* is a pipeline
+//! without a sink.
+//!
 //! `subjects` and `flaws` compare the configuration with the stream and with schemas, which proves
 //! a mistake. Each `probe` counts the matches of one rule or path, which only suggests one. No text
 //! of these has a key or a value of a message. `unmapped` names the fields that no column reads.

@@ -65,8 +65,13 @@ impl ModelAcker {
                 Settled::Unconfirmed(settlements)
             }
             (Sent::Kept, Confirm::Last | Confirm::Every) => {
-                if self.server.carries(self.id, CONFIRMATION_TIMEOUT).await
-                    && self.server.look(|state, _| state.is_bound_life(self.id))
+                if self
+                    .server
+                    .await_connection(self.id, CONFIRMATION_TIMEOUT)
+                    .await
+                    && self
+                        .server
+                        .without_waking(|state, _| state.is_bound_life(self.id))
                 {
                     Settled::Done
                 } else {
@@ -88,7 +93,10 @@ impl Acker for ModelAcker {
             .with(|state, now| state.extend(self.id, &leases, now));
         Box::pin(async move {
             confirm == Confirm::Nothing
-                || (self.server.carries(self.id, CONFIRMATION_TIMEOUT).await
+                || (self
+                    .server
+                    .await_connection(self.id, CONFIRMATION_TIMEOUT)
+                    .await
                     && self.server.cuts(self.id) == cuts)
         })
     }

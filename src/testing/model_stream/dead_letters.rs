@@ -95,7 +95,7 @@ impl ModelPublisher {
         envelope: &Envelope,
         rejection: &Rejection,
     ) -> Result<PublishReceipt, DeadLetterError> {
-        if !self.server.carries(self.id, PUBLISH_TIMEOUT).await {
+        if !self.server.await_connection(self.id, PUBLISH_TIMEOUT).await {
             return Err(DeadLetterError::Unconfirmed);
         }
         let letter = DeadLetter {
@@ -103,7 +103,7 @@ impl ModelPublisher {
             reason: rejection.reason,
             delivery_count: envelope.delivery_count,
         };
-        let (conduct, latency) = self.server.look(|state, _| {
+        let (conduct, latency) = self.server.without_waking(|state, _| {
             state.dead_letters.tries += 1;
             (
                 state.dead_letters.conduct.towards(envelope),

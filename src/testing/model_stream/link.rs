@@ -86,7 +86,7 @@ impl ModelConnection {
     #[must_use]
     pub fn is_alive(&self) -> bool {
         self.server
-            .look(|state, _| state.links.get(&self.id).is_some_and(|link| link.alive))
+            .without_waking(|state, _| state.links.get(&self.id).is_some_and(|link| link.alive))
     }
 
     /// Cuts the connection. Data that has arrived stays, data on its way is lost.
@@ -140,7 +140,7 @@ impl State {
             broken: false,
             inbox: std::collections::VecDeque::new(),
             outbox: Vec::new(),
-            counted: self
+            client_pulls: self
                 .durable_config
                 .quorum_latency
                 .map(|_| OpenPulls::new(PULL_LIMITS)),
@@ -156,8 +156,8 @@ impl State {
         if let Some(link) = self.links.get_mut(&id) {
             link.up = false;
             link.cuts += 1;
-            if let Some(counted) = &mut link.counted {
-                counted.forget();
+            if let Some(client_pulls) = &mut link.client_pulls {
+                client_pulls.forget();
             }
             link.inbox.retain(|(at, _)| *at <= now);
         }
@@ -180,6 +180,6 @@ impl State {
 impl ModelServer {
     /// How often this connection was cut.
     pub(super) fn cuts(&self, id: ConnectionId) -> u64 {
-        self.look(|state, _| state.links.get(&id).map_or(u64::MAX, |link| link.cuts))
+        self.without_waking(|state, _| state.links.get(&id).map_or(u64::MAX, |link| link.cuts))
     }
 }

@@ -124,12 +124,12 @@ impl ModelServer {
     }
 
     /// Like [`Self::with`], but wakes nobody.
-    fn look<T>(&self, look: impl FnOnce(&mut State, Instant) -> T) -> T {
+    fn without_waking<T>(&self, action: impl FnOnce(&mut State, Instant) -> T) -> T {
         let now = Instant::now();
         let mut state = self.lock();
         state.count_look(now);
         state.advance(now);
-        look(&mut state, now)
+        action(&mut state, now)
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {

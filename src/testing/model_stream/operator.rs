@@ -60,31 +60,31 @@ impl ModelServer {
     /// The dead letters that are stored.
     #[must_use]
     pub fn dead_letters(&self) -> Vec<DeadLetter> {
-        self.look(|state, _| state.dead_letters.letters.clone())
+        self.without_waking(|state, _| state.dead_letters.letters.clone())
     }
 
     /// How often a dead letter was published, also if the stream refused it.
     #[must_use]
     pub fn dead_letter_tries(&self) -> u64 {
-        self.look(|state, _| state.dead_letters.tries)
+        self.without_waking(|state, _| state.dead_letters.tries)
     }
 
     /// The state of the durable, as the server reports it; `None` if the durable does not exist.
     #[must_use]
     pub fn facts(&self) -> Option<ConsumerFacts> {
-        self.look(|state, _| Some(state.durable.as_ref()?.facts(state.stream.as_ref()?)))
+        self.without_waking(|state, _| Some(state.durable.as_ref()?.facts(state.stream.as_ref()?)))
     }
 
     /// The messages the stream keeps.
     #[must_use]
     pub fn kept(&self) -> Vec<Identity> {
-        self.look(|state, _| state.stream.iter().flat_map(Stream::identities).collect())
+        self.without_waking(|state, _| state.stream.iter().flat_map(Stream::identities).collect())
     }
 
     /// How many unsettled messages the server has last delivered on this connection.
     #[must_use]
     pub fn held_by(&self, id: ConnectionId) -> usize {
-        self.look(|state, _| {
+        self.without_waking(|state, _| {
             state
                 .durable
                 .as_ref()
@@ -95,7 +95,7 @@ impl ModelServer {
     /// Deliveries that have left the server and have not arrived at a daemon.
     #[must_use]
     pub fn under_way(&self) -> usize {
-        self.look(|state, _| {
+        self.without_waking(|state, _| {
             let frames = state
                 .links
                 .values()
@@ -110,7 +110,7 @@ impl ModelServer {
     /// Sequences that are delivered and unsettled.
     #[must_use]
     pub fn unsettled(&self) -> Vec<u64> {
-        self.look(|state, _| state.durable.iter().flat_map(Durable::pending).collect())
+        self.without_waking(|state, _| state.durable.iter().flat_map(Durable::pending).collect())
     }
 
     /// The server redelivers a message at once although its ack wait runs, as a new leader does.
@@ -178,7 +178,7 @@ impl ModelServer {
     /// A copy of stream and durable. [`Self::roll_back`] can restore it.
     #[must_use]
     pub fn snapshot(&self) -> Snapshot {
-        self.look(|state, _| Snapshot {
+        self.without_waking(|state, _| Snapshot {
             stream: state.stream.clone(),
             durable: state.durable.clone(),
         })

@@ -18,7 +18,7 @@ use crate::testing::journal::Step;
 /// Pulls that one source keeps open at once.
 const MAX_OPEN_PULLS: usize = 4;
 /// How long the source waits for a connection before it reports an error.
-const FLOOR: Duration = Duration::from_millis(250);
+const CONNECTION_TIMEOUT: Duration = Duration::from_millis(250);
 /// Deadline of a request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -41,14 +41,14 @@ impl ModelSource {
     }
 
     async fn receive(&self, budget: Budget) -> Result<Vec<Received>, SourceError> {
-        let give_up = Instant::now() + FLOOR;
+        let give_up = Instant::now() + CONNECTION_TIMEOUT;
         let expires = self.expires.min(self.expiry_limit.unwrap_or(Duration::MAX));
         loop {
             let mut changed = std::pin::pin!(self.server.changed.notified());
             changed.as_mut().enable();
             let until = match self
                 .server
-                .look(|state, now| state.pull(self.id, budget, expires, now))
+                .without_waking(|state, now| state.pull(self.id, budget, expires, now))
             {
                 Found::Deliveries(deliveries) => {
                     self.note_taken_in(&deliveries);
@@ -92,7 +92,8 @@ impl Source for ModelSource {
     }
 
     fn open_pulls(&self) -> usize {
-        self.server.look(|state, _| state.open_pulls(self.id))
+        self.server
+            .without_waking(|state, _| state.open_pulls(self.id))
     }
 
     fn limit_expiry(&mut self, limit: Option<Duration>) {
@@ -102,7 +103,7 @@ impl Source for ModelSource {
     fn take_rest(&mut self) -> Vec<Received> {
         let (rest, _) = self
             .server
-            .look(|state, now| state.take_arrived(self.id, now));
+            .without_waking(|state, now| state.take_arrived(self.id, now));
         self.note_taken_in(&rest);
         rest
     }
@@ -132,13 +133,13 @@ impl State {
         Presence::Stored
     }
 
-    fn counted(&self, id: ConnectionId) -> Option<&OpenPulls> {
-        self.links.get(&id)?.counted.as_ref()
+    fn client_pulls(&self, id: ConnectionId) -> Option<&OpenPulls> {
+        self.links.get(&id)?.client_pulls.as_ref()
     }
 
     fn open_pulls(&self, id: ConnectionId) -> usize {
-        if let Some(counted) = self.counted(id) {
-            return counted.count();
+        if let Some(client_pulls) = self.client_pulls(id) {
+            return client_pulls.count();
         }
         let open = self.durable.iter().flat_map(|durable| &durable.pulls);
         let ending = self.links.get(&id).into_iter().flat_map(|link| &link.inbox);
@@ -194,13 +195,13 @@ impl State {
         if ended {
             return Found::Deliveries(Vec::new());
         }
-        self.ask(id, budget, expires, now);
+        self.send_pull(id, budget, expires, now);
         let arrival = self
             .links
             .get(&id)
             .and_then(|link| link.inbox.front())
             .map(|(at, _)| *at);
-        let deadline = self.counted(id).and_then(OpenPulls::next_deadline);
+        let deadline = self.client_pulls(id).and_then(OpenPulls::next_deadline);
         let wakes = [arrival.or(deadline), self.next_due()];
         Found::Nothing(wakes.into_iter().flatten().min())
     }
@@ -214,32 +215,32 @@ impl State {
         while link.inbox.front().is_some_and(|(at, _)| *at <= now) {
             match link.inbox.pop_front() {
                 Some((_, Frame::Delivery(envelope, incarnation))) => {
-                    if let Some(counted) = &mut link.counted {
-                        counted.arrived(envelope.weight());
+                    if let Some(client_pulls) = &mut link.client_pulls {
+                        client_pulls.arrived(envelope.weight());
                     }
                     found.push(builders::received(*envelope, incarnation));
                 }
                 Some((_, Frame::PullEnded { number, unused })) => {
-                    ended |= link.counted.as_mut().is_none_or(|counted| {
-                        let before = counted.count();
-                        counted.ended(number, Some(unused), now) == End::Empty
-                            || counted.count() < before
+                    ended |= link.client_pulls.as_mut().is_none_or(|client_pulls| {
+                        let open_before = client_pulls.count();
+                        client_pulls.ended(number, Some(unused), now) == End::Empty
+                            || client_pulls.count() < open_before
                     });
                 }
                 None => break,
             }
         }
         // The real source also keeps its pulls while a slow link still carries data.
-        if let Some(counted) = link.counted.as_mut().filter(|_| link.inbox.is_empty()) {
-            let before = counted.count();
-            counted.expire(now);
-            ended |= counted.count() < before;
+        if let Some(client_pulls) = link.client_pulls.as_mut().filter(|_| link.inbox.is_empty()) {
+            let open_before = client_pulls.count();
+            client_pulls.expire(now);
+            ended |= client_pulls.count() < open_before;
         }
         (found, ended)
     }
 
     /// Sends one more pull for what the budget leaves free.
-    fn ask(&mut self, id: ConnectionId, budget: Budget, expires: Duration, now: Instant) {
+    fn send_pull(&mut self, id: ConnectionId, budget: Budget, expires: Duration, now: Instant) {
         let Some((number, size)) = self.next_pull(id, budget, expires, now) else {
             return;
         };
@@ -264,14 +265,14 @@ impl State {
         expires: Duration,
         now: Instant,
     ) -> Option<(u64, Budget)> {
-        if let Some(counted) = &mut self.links.get_mut(&id)?.counted {
-            let ask = counted.next(budget)?;
+        if let Some(client_pulls) = &mut self.links.get_mut(&id)?.client_pulls {
+            let ask = client_pulls.next(budget)?;
             let size = Budget {
                 messages: ask.messages,
                 bytes: ask.bytes,
             };
             return (size.bytes >= self.largest).then(|| {
-                counted.sent(ask, now, expires + GRACE);
+                client_pulls.sent(ask, now, expires + GRACE);
                 (ask.number, size)
             });
         }
@@ -296,14 +297,14 @@ impl ModelWatch {
         Self { server, id }
     }
 
-    async fn ask(&self) -> Result<ConsumerFacts, SourceError> {
-        if !self.server.carries(self.id, REQUEST_TIMEOUT).await {
+    async fn request_facts(&self) -> Result<ConsumerFacts, SourceError> {
+        if !self.server.await_connection(self.id, REQUEST_TIMEOUT).await {
             return Err(SourceError::Again {
                 detail: "no answer to consumer info".into(),
             });
         }
         self.server
-            .look(|state, _| match (&state.durable, &state.stream) {
+            .without_waking(|state, _| match (&state.durable, &state.stream) {
                 (Some(durable), Some(stream)) => Ok(durable.facts(stream)),
                 _ => Err(SourceError::Gone {
                     detail: "consumer not found".into(),
@@ -314,15 +315,15 @@ impl ModelWatch {
 
 impl ConsumerWatch for ModelWatch {
     fn facts(&self) -> BoxFuture<'_, Result<ConsumerFacts, SourceError>> {
-        Box::pin(self.ask())
+        Box::pin(self.request_facts())
     }
 
     fn presence(&self, messages: Vec<Identity>) -> BoxFuture<'_, Vec<Presence>> {
         Box::pin(async move {
-            if !self.server.carries(self.id, REQUEST_TIMEOUT).await {
+            if !self.server.await_connection(self.id, REQUEST_TIMEOUT).await {
                 return vec![Presence::Unknown; messages.len()];
             }
-            self.server.look(|state, _| {
+            self.server.without_waking(|state, _| {
                 messages
                     .iter()
                     .map(|own| state.presence(*own, self.id))
@@ -334,12 +335,12 @@ impl ConsumerWatch for ModelWatch {
 
 impl ModelServer {
     /// Waits until this daemon has a connection, but not longer than `longest_wait`. Never returns if the daemon was killed.
-    pub(super) async fn carries(&self, id: ConnectionId, longest_wait: Duration) -> bool {
+    pub(super) async fn await_connection(&self, id: ConnectionId, longest_wait: Duration) -> bool {
         let give_up = Instant::now() + longest_wait;
         loop {
             let mut changed = std::pin::pin!(self.changed.notified());
             changed.as_mut().enable();
-            let (alive, up) = self.look(|state, _| {
+            let (alive, up) = self.without_waking(|state, _| {
                 state
                     .links
                     .get(&id)

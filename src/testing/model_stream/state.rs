@@ -71,7 +71,7 @@ pub(super) struct Link {
     pub(super) outbox: Vec<Command>,
     /// For a replicated durable, the client's count of its pulls. Otherwise the source sees the
     /// pulls at the server.
-    pub(super) counted: Option<OpenPulls>,
+    pub(super) client_pulls: Option<OpenPulls>,
 }
 
 #[derive(Debug)]

@@ -348,7 +348,7 @@ async fn a_cut_connection_keeps_its_settlements_and_loses_what_was_on_its_way() 
     assert_eq!(
         facts_of(&pull(&mut source).await),
         [(2, 2)],
-        "the lost delivery was counted"
+        "the lost delivery was client_pulls"
     );
     assert_eq!(
         server.facts().unwrap().ack_pending,

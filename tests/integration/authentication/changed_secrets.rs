@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use async_nats::ConnectOptions;
 use nkeys::KeyPair;
 
-use super::fixture::carried;
+use super::fixture::assert_messages_flow;
 use super::{Account, Operator, Way};
 use crate::support::{Client, Rig, RigPlan};
 
@@ -29,7 +29,7 @@ impl Change {
     async fn run(mut self) {
         let mut daemon = self.way.start(&self.rig);
         daemon.ready().await;
-        carried(&self.rig).await;
+        assert_messages_flow(&self.rig).await;
 
         self.rig.server.configure(&self.configuration);
         self.rig.server.stop().await;
@@ -46,8 +46,8 @@ impl Change {
             .await;
         fs::write(&self.file, &self.new_secret).unwrap();
         daemon.ready().await;
-        carried(&self.rig).await;
-        self.way.hidden("log", &daemon.log());
+        assert_messages_flow(&self.rig).await;
+        self.way.assert_no_secret_in("log", &daemon.log());
         daemon.stop().await;
     }
 }
@@ -198,7 +198,7 @@ async fn a_server_that_only_reads_its_file_anew() {
         .secret("CANARY-OLD");
     let mut daemon = way.start(&rig);
     daemon.ready().await;
-    carried(&rig).await;
+    assert_messages_flow(&rig).await;
     rig.server.configure(&configuration("CANARY-NEW"));
     rig.server.reload();
     daemon.not_ready_because("disconnected").await;
@@ -206,6 +206,6 @@ async fn a_server_that_only_reads_its_file_anew() {
         .await;
     fs::write(&file, "CANARY-NEW").unwrap();
     daemon.ready().await;
-    carried(&rig).await;
+    assert_messages_flow(&rig).await;
     daemon.stop().await;
 }

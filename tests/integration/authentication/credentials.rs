@@ -1,6 +1,6 @@
 //! Credentials: a JWT that an account has signed, and the seed of its user.
 
-use super::fixture::carried;
+use super::fixture::assert_messages_flow;
 use super::jwts::now;
 use super::tls::Site as TlsSite;
 use super::{Account, Operator, User, Way};
@@ -108,7 +108,7 @@ async fn a_jwt_that_expires_under_way_is_said_and_a_new_one_is_taken() {
     let way = site.way(&site.account.user("sink", Some(now() + 30)));
     let mut daemon = way.start(&site.rig);
     daemon.ready().await;
-    carried(&site.rig).await;
+    assert_messages_flow(&site.rig).await;
     daemon.not_ready_because("disconnected").await;
     way.says(
         &mut daemon,
@@ -126,8 +126,8 @@ async fn a_jwt_that_expires_under_way_is_said_and_a_new_one_is_taken() {
 
     let way = site.way(&site.account.user("sink", None));
     daemon.ready().await;
-    carried(&site.rig).await;
-    way.hidden("log", &daemon.log());
+    assert_messages_flow(&site.rig).await;
+    way.assert_no_secret_in("log", &daemon.log());
     daemon.stop().await;
 }
 
@@ -138,7 +138,7 @@ async fn a_user_that_is_revoked_under_way_is_said_and_a_new_one_is_taken() {
     let way = site.way(&user);
     let mut daemon = way.start(&site.rig);
     daemon.ready().await;
-    carried(&site.rig).await;
+    assert_messages_flow(&site.rig).await;
 
     site.account.revoke(&user);
     site.reload();
@@ -156,8 +156,8 @@ async fn a_user_that_is_revoked_under_way_is_said_and_a_new_one_is_taken() {
 
     let way = site.way(&site.account.user("sink", None));
     daemon.ready().await;
-    carried(&site.rig).await;
-    way.hidden("log", &daemon.log());
+    assert_messages_flow(&site.rig).await;
+    way.assert_no_secret_in("log", &daemon.log());
     daemon.stop().await;
 }
 

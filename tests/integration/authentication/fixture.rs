@@ -76,10 +76,10 @@ impl Way {
     pub(super) async fn carries(&self, rig: &Rig) {
         let mut daemon = self.start(rig);
         daemon.ready().await;
-        carried(rig).await;
+        assert_messages_flow(rig).await;
         self.hides(&mut daemon).await;
         for letter in rig.client.messages("DLQ").await {
-            self.hidden(
+            self.assert_no_secret_in(
                 "dead letter",
                 &format!("{}{}", letter.headers, letter.json()),
             );
@@ -124,16 +124,16 @@ impl Way {
             .lines()
             .any(|line| words.iter().all(|word| line.contains(word)));
         assert!(told, "{words:?} in one line of\n{log}");
-        self.hidden("log", &log);
+        self.assert_no_secret_in("log", &log);
     }
 
     async fn hides(&self, daemon: &mut Daemon) {
-        self.hidden("log", &daemon.log());
-        self.hidden("metrics", &daemon.metrics_text().await.unwrap());
-        self.hidden("health", &daemon.readiness().await.unwrap().body);
+        self.assert_no_secret_in("log", &daemon.log());
+        self.assert_no_secret_in("metrics", &daemon.metrics_text().await.unwrap());
+        self.assert_no_secret_in("health", &daemon.readiness().await.unwrap().body);
     }
 
-    pub(super) fn hidden(&self, place: &str, text: &str) {
+    pub(super) fn assert_no_secret_in(&self, place: &str, text: &str) {
         for secret in &self.secrets {
             assert!(
                 !text.contains(secret.as_str()),
@@ -149,7 +149,7 @@ fn unquoted(log: &str) -> String {
 }
 
 /// Publishes messages and checks that the daemon writes the small ones, dead-letters the large one, and settles all of them.
-pub(super) async fn carried(rig: &Rig) {
+pub(super) async fn assert_messages_flow(rig: &Rig) {
     let good = rig.client.publish_many("src.a", small(3)).await;
     let bad = rig.client.publish_many("src.a", oversized(1)).await;
     rig.drained().await;

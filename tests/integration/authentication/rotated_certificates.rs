@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use super::fixture::carried;
+use super::fixture::assert_messages_flow;
 use super::tls::Site;
 use super::{Authority, Way};
 use crate::support::{Client, Rig};
@@ -21,7 +21,7 @@ async fn new_certificates_of_both_sides_count_from_the_next_connection_on() {
     let way: Way = site.way_with_certificate();
     let mut daemon = way.start(&rig);
     daemon.ready().await;
-    carried(&rig).await;
+    assert_messages_flow(&rig).await;
 
     // A new CA signs new certificates for the server and the daemon. The files of the daemon are replaced last.
     site.authority = Authority::new("CA");
@@ -44,7 +44,7 @@ async fn new_certificates_of_both_sides_count_from_the_next_connection_on() {
     rig.server.restart().await;
     rig.client = Client::connect(&rig.server, site.options()).await;
     daemon.ready().await;
-    carried(&rig).await;
+    assert_messages_flow(&rig).await;
     let way = way.secret(&new_client.secret());
 
     // The daemon's files have the old certificates again. The daemon must report them, and connect without a restart when they
@@ -73,7 +73,7 @@ async fn new_certificates_of_both_sides_count_from_the_next_connection_on() {
     daemon.ready().await;
     restarted(&mut rig, &site).await;
     daemon.ready().await;
-    carried(&rig).await;
-    way.hidden("log", &daemon.log());
+    assert_messages_flow(&rig).await;
+    way.assert_no_secret_in("log", &daemon.log());
     daemon.stop().await;
 }

@@ -3,7 +3,7 @@
 use async_nats::ConnectOptions;
 
 use super::Way;
-use super::fixture::carried;
+use super::fixture::assert_messages_flow;
 use super::tls::Site;
 use crate::support::{
     Client, Rig, RigPlan, Server, ServerPlan, ensure, eventually, eventually_promptly, free_port,
@@ -26,7 +26,7 @@ async fn servers_that_are_down_or_have_no_address_are_passed_over() {
     );
     let mut daemon = all.start(&rig);
     daemon.ready().await;
-    carried(&rig).await;
+    assert_messages_flow(&rig).await;
 
     // The only server of the list that runs is stopped, and started again.
     let mut rig = rig;
@@ -38,7 +38,7 @@ async fn servers_that_are_down_or_have_no_address_are_passed_over() {
     .await;
     rig.server.restart().await;
     daemon.ready().await;
-    carried(&rig).await;
+    assert_messages_flow(&rig).await;
     daemon.stop().await;
 }
 
@@ -89,7 +89,7 @@ async fn a_list_may_mix_servers_with_and_without_tls() {
     secured.kill();
     let mut daemon = way.start(&rig);
     daemon.ready().await;
-    carried(&rig).await;
+    assert_messages_flow(&rig).await;
 
     // The daemon must connect to the server with TLS, and later to the other one again.
     secured.restart().await;
@@ -106,7 +106,7 @@ async fn a_list_may_mix_servers_with_and_without_tls() {
     secured.stop().await;
     rig.client = Client::connect(&rig.server, ConnectOptions::new()).await;
     daemon.ready().await;
-    carried(&rig).await;
+    assert_messages_flow(&rig).await;
     daemon.stop().await;
 }
 
@@ -177,7 +177,7 @@ async fn discovered_servers_do_not_undo_tls() {
     let way = site.way().set("nats.servers", vec![with_tls]);
     let mut daemon = way.start(&rig);
     daemon.ready().await;
-    carried(&rig).await;
+    assert_messages_flow(&rig).await;
     rig.server.kill();
     way.says(
         &mut daemon,

@@ -71,7 +71,8 @@ pub(crate) async fn newest_first(
             remaining -= 1;
         }
     }
-    // The first parts of seemingly orphaned parts may be among the messages that were not read.
+    // A large dead letter has several parts, and a part without its first part is an orphan. If the
+    // scan stopped early, that first part may be among the older messages, so no orphan is certain.
     if high >= first && high > 0 {
         tally.orphans = 0;
     }

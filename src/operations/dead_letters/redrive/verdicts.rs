@@ -42,7 +42,8 @@ pub(crate) struct Counts {
 /// Follows the messages of a redrive at the durables of the configured pipelines.
 #[derive(Debug)]
 pub(super) struct Verdicts {
-    /// By the index of the pipeline, or why its durable cannot be followed.
+    /// By the index of the pipeline, or why its durable cannot be followed. `Kept` is the error
+    /// that concerns only some dead letters, and does not end the redrive.
     durables: Vec<Result<Awaited, Kept>>,
     /// Messages that no durable is followed for.
     unfollowed: u64,
@@ -71,16 +72,19 @@ impl Verdicts {
 
     /// Notes a copy that a stream has confirmed. In a folder, each dead letter is followed at its own
     /// pipeline. The pipeline of a single file is followed once for each copy.
+    ///
+    /// `reuses_earlier_copy`: an earlier dead letter has the same original, so one copy serves both.
     pub(super) async fn sent(
         &mut self,
         session: &Session,
         letter: &Letter,
         subject: &str,
         stored: &Confirmed,
-        is_shared: bool,
+        reuses_earlier_copy: bool,
     ) {
         let index = match session.pipelines.single() {
-            Some(_) if is_shared => return,
+            // The only pipeline already awaits this copy.
+            Some(_) if reuses_earlier_copy => return,
             Some(_) => Ok(0),
             None => session
                 .pipelines
@@ -89,7 +93,7 @@ impl Verdicts {
         };
         let why = match index.map(|index| self.durables.get_mut(index)) {
             Ok(Some(Ok(awaited))) => {
-                if is_shared {
+                if reuses_earlier_copy {
                     // The pipeline may have rejected the copy before the last search.
                     awaited.search_from = awaited
                         .search_from

@@ -58,10 +58,15 @@ struct Cell {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     Missing,
+    /// Text without a JSON type, such as a subject or a header.
     Text,
+    /// The content of a JSON string, without quotes and escapes.
     String,
+    /// Any other JSON value, as it is written.
     Json,
-    Body { is_json: Option<bool> },
+    Body {
+        is_json: Option<bool>,
+    },
 }
 
 /// A value as the message has it.

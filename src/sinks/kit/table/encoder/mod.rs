@@ -351,6 +351,7 @@ fn refuse_placeholder(column: &Column, kind: Kind, value: &[u8]) -> Result<(), R
     if !is_field || value.len() < unavailable::MIN_BYTES {
         return Ok(());
     }
+    // Debezium writes its placeholder as a JSON string. `Text` is a subject or a header.
     let is_placeholder = match kind {
         Kind::String => unavailable::is_text(value),
         Kind::Json => str::from_utf8(value).is_ok_and(unavailable::is_within),
