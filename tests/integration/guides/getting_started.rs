@@ -15,7 +15,7 @@ const HOW_IT_WORKS: &str = include_str!("../../../docs/how-it-works.md");
 /// The only commands that are not run, each with the reason.
 const NOT_RUN: [(&str, &str); 9] = [
     (
-        "jetsink init --watch '*' && jetsink dlq init -c watchers && jetsink run -c watchers",
+        "jetsink init --watch '*' --admin 127.0.0.1:9464 && jetsink dlq init -c watchers && jetsink run -c watchers",
         "needs an application, as in commands/run/watchers.rs",
     ),
     ("cargo build", "builds jetsink"),
@@ -209,8 +209,9 @@ async fn a_newcomer_gets_from_nothing_to_a_redriven_dead_letter() {
 
 #[tokio::test]
 async fn the_readme_redrives_an_order_and_archives_the_stream() {
-    let result = "grep -q 'ring twice' orders/*.ndjson && grep -q order-1 archive/*.ndjson";
-    run(&format!("{STREAM}{}\n{result}", script(README))).await;
+    let result = "grep -q 'ring twice' orders/*.ndjson && grep -q orders.first orders.db*";
+    let first = "nats request orders.first 17 || exit 1\n";
+    run(&format!("{STREAM}{first}{}\n{result}", script(README))).await;
 }
 
 #[tokio::test]
