@@ -148,6 +148,12 @@ impl Effective {
         self
     }
 
+    /// Forgets the keys that have no value, most of which belong to other sinks.
+    pub(super) fn forget_unset_keys(&mut self) {
+        let is_set = |entry: &&Entry| entry.value.is_some() || entry.origin != Origin::Default;
+        self.entries = self.entries.iter().filter(is_set).cloned().collect();
+    }
+
     /// Every key, sorted.
     #[must_use]
     pub fn entries(&self) -> &[Entry] {

@@ -127,7 +127,7 @@ impl<'a> Binder<'a> {
 
     /// Binds the durable, on the open connection if there is one.
     pub(super) async fn connect_and_bind(&mut self) -> Result<NewBinding, NatsError> {
-        let connection = self.connect().await?;
+        let connection = Box::pin(self.connect()).await?;
         let bound = Box::pin(self.bind(&connection)).await?;
         if let Some(stream) = &bound.stream {
             connection
@@ -139,7 +139,7 @@ impl<'a> Binder<'a> {
             Box::pin(self.comparison.at_bind(&bound, &*self.sink)).await;
             tasks.spawn(self.comparison().follow_sink(Arc::clone(&self.sink)));
         }
-        let publisher = self.publisher(&bound, &mut tasks).await?;
+        let publisher = Box::pin(self.publisher(&bound, &mut tasks)).await?;
         let delivery = &self.settings.delivery;
         let watches = self.settings.consumer.watches();
         let durable = if watches {
@@ -157,7 +157,7 @@ impl<'a> Binder<'a> {
             let source = IsolatingSource::open(&bound, pulls, given_up).await?;
             (Box::new(source) as _, Arc::new(bound.clone()) as _)
         };
-        tasks.spawn(bound.clone().watch_quorum());
+        tasks.spawn(Box::pin(bound.clone().watch_quorum()));
         if let Some(dead_letter) = &self.settings.dead_letter {
             let may_create = self.settings.consumer.may_create();
             let state = Arc::clone(&self.advisories);
@@ -170,7 +170,10 @@ impl<'a> Binder<'a> {
                 sink,
                 state,
             );
-            tasks.spawn(advisories.for_watcher(watches).run(delivery.watch_interval));
+            // Spawning copies a future several times, and a thread keeps the stack that it has used.
+            tasks.spawn(Box::pin(
+                advisories.for_watcher(watches).run(delivery.watch_interval),
+            ));
         }
         let binding = Binding {
             source,
@@ -280,7 +283,7 @@ impl<'a> Binder<'a> {
         let publisher = Arc::new(publisher.with_encryption(Arc::clone(&self.letter_encryption)));
         if self.settings.dead_letter.is_none() {
             let publisher = Arc::new(AwaitedPublisher::new(publisher));
-            tasks.spawn(Arc::clone(&publisher).watch());
+            tasks.spawn(Box::pin(Arc::clone(&publisher).watch()));
             return Ok(publisher);
         }
         match publisher.look().await {
@@ -296,7 +299,7 @@ impl<'a> Binder<'a> {
             }
             checked => checked?,
         }
-        tasks.spawn(Arc::clone(&publisher).watch());
+        tasks.spawn(Box::pin(Arc::clone(&publisher).watch()));
         Ok(publisher)
     }
 }

@@ -240,11 +240,11 @@ impl BindingLoop<'_> {
             }
         });
         if reads_stream {
-            tasks.spawn(watch.run());
+            tasks.spawn(Box::pin(watch.run()));
             if let Some(watch) =
                 InterestWatch::new(&consumer, self.settings, self.metrics, self.health)
             {
-                tasks.spawn(watch.run());
+                tasks.spawn(Box::pin(watch.run()));
             }
         } else {
             watcher::report_presence(&consumer, self.settings, self.health);

@@ -215,6 +215,8 @@ fn check(
     }
     let mut loaded = super::check(layers?, &path, environment)?;
     loaded.settings.location = super::Location::in_directory(&path, environment);
+    // A directory can have hundreds of files, and no command shows their keys.
+    loaded.effective.forget_unset_keys();
     let file = PipelineFile { path, loaded };
     if file.loaded.settings.partitioned.is_some() {
         let invalid = InvalidValue::new(
