@@ -63,6 +63,8 @@ pub(crate) struct ColumnLimits {
     pub(crate) width_of: fn(&DataType) -> usize,
     /// Whether a decimal is shown with all digits of its type, so that it should have a size.
     pub(crate) pads_decimals: bool,
+    /// Whether a decimal beyond 64-bit signed integers loses digits.
+    pub(crate) rounds_decimals: bool,
 }
 
 impl ColumnLimits {
@@ -71,7 +73,24 @@ impl ColumnLimits {
         row_width: 1900,
         width_of: |_| 1,
         pads_decimals: false,
+        rounds_decimals: false,
     };
+
+    /// The type to propose for the type that a schema declares.
+    pub(crate) fn lossless(&self, declared: DataType) -> DataType {
+        let is_long_integer = matches!(
+            declared,
+            DataType::Decimal(Some(Digits {
+                precision: 19..,
+                scale: 0
+            }))
+        );
+        if is_long_integer && self.rounds_decimals {
+            DataType::Text
+        } else {
+            declared
+        }
+    }
 
     /// The type to propose instead of `data_type`. A decimal gets the size that it has in Parquet.
     pub(crate) fn sized(&self, data_type: &DataType) -> Option<DataType> {

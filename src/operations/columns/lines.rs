@@ -119,9 +119,12 @@ impl<'a> Lines<'a> {
             return;
         }
         let limits = &self.table.limits;
-        let data_type = field.declared.clone();
-        let data_type = data_type.unwrap_or_else(|| field.shape.data_type());
-        let options = match (&field.declared, limits.sized(&data_type)) {
+        let declared = field
+            .declared
+            .clone()
+            .map(|declared| limits.lossless(declared));
+        let data_type = declared.clone().unwrap_or_else(|| field.shape.data_type());
+        let options = match (&declared, limits.sized(&data_type)) {
             (Some(declared), _) => declared_options(declared),
             (None, Some(sized)) => field.shape.options_with(name, &sized),
             (None, None) => field.shape.options(name),

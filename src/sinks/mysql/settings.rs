@@ -84,6 +84,7 @@ impl SqlSettings for MysqlSettings {
         row_width: 6800,
         width_of: super::types::bytes_in_row,
         pads_decimals: true,
+        rounds_decimals: false,
     };
 
     /// MySQL and MariaDB have the same types.

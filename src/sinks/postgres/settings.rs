@@ -83,6 +83,7 @@ impl SqlSettings for PostgresSettings {
         row_width: 7700,
         width_of: super::types::bytes_in_row,
         pads_decimals: false,
+        rounds_decimals: false,
     };
 
     fn dialect() -> Dialect<'static> {

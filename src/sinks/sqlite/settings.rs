@@ -18,7 +18,7 @@ use crate::sinks::kit::table::{
     Database, Dialect, KeySyntax, Layout, Repertoire, Replacement, SqlSettings, Syntax, Table,
     TableSettings, TextRules, Updater, quoted,
 };
-use crate::sinks::{DestinationCheck, ReadBackError, Shorthand};
+use crate::sinks::{ColumnLimits, DestinationCheck, ReadBackError, Shorthand};
 
 pub(super) const DIALECT: Dialect<'_> = Dialect {
     number: "integer",
@@ -83,6 +83,10 @@ impl SqliteSettings {
 
 impl SqlSettings for SqliteSettings {
     const SHORTHAND: Shorthand = super::shorthand::SHORTHAND;
+    const COLUMN_LIMITS: ColumnLimits = ColumnLimits {
+        rounds_decimals: true,
+        ..ColumnLimits::DEFAULT
+    };
 
     fn dialect() -> Dialect<'static> {
         DIALECT

@@ -35,7 +35,8 @@ async fn fields_that_the_sample_lacks_get_columns_unless_the_rule_removes_them()
         ("leak", "float"),
         ("fault", "text"),
         ("tags", "json"),
-        ("count", "decimal(20,0)"),
+        // SQLite would round a large uint64 in a decimal column.
+        ("count", "text"),
         ("place.height", "float"),
         ("place.within.within", "json"),
         ("pin", "text"),
