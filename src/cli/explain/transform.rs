@@ -85,7 +85,7 @@ impl Block {
         if let (Some(rule), Some(subject)) = (&self.rule, &self.subject) {
             lines.push(format!("  {rule} \"{subject}\""));
         } else if self.finding.detail.is_none() {
-            lines.push("  no rule matches the subject, so the message stays unchanged".to_owned());
+            lines.push("  no rule matches, so the message stays unchanged".to_owned());
         }
         for StepReport {
             step,

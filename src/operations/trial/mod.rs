@@ -247,7 +247,7 @@ impl Trial {
     fn without_match(&self, reading: &Reading) -> String {
         let text = reading.without_match(&counted(reading.counts.examined, "sampled message"));
         let nearest = self.fields.nearest(&reading.target);
-        match nearest.filter(|_| reading.role != Role::Keep) {
+        match nearest.filter(|_| !matches!(reading.role, Role::Keep | Role::Condition)) {
             Some(field) => format!("{text}; a similar field is {field}"),
             None => text,
         }
@@ -286,6 +286,7 @@ fn with_matches(reading: &Reading) -> Option<String> {
     match reading.role {
         // The line of the rule has these counts.
         Role::Subject | Role::Keep => None,
+        Role::Condition => Some(format!("{key}: {target} is true for {messages}")),
         Role::Read | Role::ReadInBranch => Some(format!("{key}: {target} is in {messages}")),
         Role::Hide => {
             let values = counted(counts.values, "value");

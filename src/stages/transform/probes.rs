@@ -1,4 +1,4 @@
-//! The probes (match counters) of one rule: one for its `keep`, and one for each of its paths.
+//! The probes (match counters) of one rule: for its `when`, its `keep`, and each of its paths.
 
 use super::settings::RuleSettings;
 use crate::stages::watch::{PathProbes, Probe, Reading, Role, Sampler};
@@ -6,6 +6,7 @@ use crate::stages::watch::{PathProbes, Probe, Reading, Role, Sampler};
 #[derive(Debug)]
 pub(super) struct RuleProbes {
     pub(super) sampler: Sampler,
+    pub(super) when: Option<Probe>,
     pub(super) keep_paths: PathProbes,
     pub(super) keep: Option<Probe>,
     pub(super) payload_paths: PathProbes,
@@ -46,6 +47,10 @@ impl RuleProbes {
         });
         Self {
             sampler: Sampler::default(),
+            when: rule
+                .when
+                .as_ref()
+                .map(|when| Probe::new(Role::Condition, format!("{key}.when"), when.to_string())),
             keep_paths,
             // Skipping all messages of a subject is what this rule is for.
             keep: keep.filter(|_| !rule.skips_all()),
@@ -56,7 +61,8 @@ impl RuleProbes {
     }
 
     pub(super) fn readings(&self) -> impl Iterator<Item = Reading> {
-        (self.keep_paths.readings())
+        (self.when.iter().map(Probe::reading))
+            .chain(self.keep_paths.readings())
             .chain(self.keep.iter().map(Probe::reading))
             .chain(self.payload_paths.readings())
             .chain(self.set_paths.readings())

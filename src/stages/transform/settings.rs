@@ -196,10 +196,16 @@ impl TransformTable {
         if self.rules.is_empty() {
             return TransformSettings::default();
         }
+        // A `when` that is invalid has its own error, and is missing from the rule.
+        let has_condition = |index: usize| checks.is_written(&format!("rules[{index}].when"));
+        let subjects: Vec<_> = self
+            .rules
+            .iter()
+            .enumerate()
+            .map(|(index, rule)| (&rule.subject, rule.when.is_some() || has_condition(index)))
+            .collect();
         refuse_unreachable(
-            self.rules
-                .iter()
-                .map(|rule| (&rule.subject, rule.when.is_some())),
+            subjects.into_iter(),
             "put all steps for a subject into one rule, and narrow subjects first",
             checks,
         );

@@ -432,3 +432,24 @@ fn a_line_of_csv_loses_its_byte_order_mark_and_must_be_utf8() {
     assert_eq!(outcome(&gate, body("\u{feff}7,Ann\r\n")), r#"["7","Ann"]"#);
     assert!(outcome(&gate, envelope(1).payload(&b"8,Ren\xe9"[..])).ends_with("not UTF-8 text"));
 }
+
+#[test]
+fn a_condition_that_is_never_true_is_reported() {
+    let gate = gate("when = 'has(payload.privat)'\nmask = ['payload.name']");
+    outcome(&gate, body(r#"{"private":true,"name":"Ann"}"#));
+    let mismatches = gate.mismatches(crate::stages::watch::Horizon::Final);
+    assert_eq!(
+        mismatches[0].text,
+        "transform.rules[0].when: has(payload.privat) is true for none of 1 message"
+    );
+}
+
+#[test]
+fn an_invalid_condition_does_not_make_later_rules_unreachable() {
+    let error =
+        load("transform.rules = [{ when = 'payload.a ==' }, { keep = 'true' }]").unwrap_err();
+    assert!(
+        error.contains("rules[0].when") && !error.contains("never reached"),
+        "{error}"
+    );
+}

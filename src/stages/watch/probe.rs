@@ -43,6 +43,8 @@ impl Sampler {
 pub(crate) enum Role {
     /// The subject of a rule matches.
     Subject,
+    /// A `when` is true.
+    Condition,
     /// A `keep` is true.
     Keep,
     /// The message has the value that an expression, a column or a template reads.
@@ -208,6 +210,7 @@ impl Reading {
         let Self { key, target, .. } = self;
         match self.role {
             Role::Subject => format!("{key}: subject {target} matched none of {messages}"),
+            Role::Condition => format!("{key}: {target} is true for none of {messages}"),
             Role::Keep => format!("{key} skips everything: {target} kept none of {messages}"),
             Role::Read | Role::ReadInBranch => {
                 format!("{key} finds no value: {target} matched none of {messages}")

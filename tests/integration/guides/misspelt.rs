@@ -274,6 +274,7 @@ fn headers(subject: &str, payload: &[u8], (key_id, key): &(&str, SigningKey)) ->
         ("ce-time", "2026-01-01T00:00:00Z"),
         ("Authorization", "made-up"),
         ("Trace-Id", "t"),
+        ("Content-Encoding", "zstd"),
     ] {
         headers.insert(name, value);
     }

@@ -98,7 +98,11 @@ impl Rule {
             change: None,
         };
         if let Some(condition) = &self.settings.when {
-            match condition.holds(&record) {
+            let holds = condition.holds(&record);
+            if let (Some(probe), Ok(is_true)) = (&self.probes.when, &holds) {
+                probe.note(usize::from(*is_true), run.weight);
+            }
+            match holds {
                 Ok(true) => run.trace.note("when", condition, true),
                 Ok(false) => return None,
                 Err(failure) => return Some(Err(run.condition_rejection(&failure, &record))),
