@@ -9,8 +9,10 @@ const PROCESS_BYTES: usize = 96 << 20;
 /// A sink holds an encoded and often a compressed copy of a batch, and the allocator keeps freed
 /// memory for a while.
 const COPIES_PER_MESSAGE: usize = 4;
-/// A watcher with its connection, while its application has few failures.
-const IDLE_WATCHER_BYTES: usize = 1 << 20;
+/// A pipeline or watcher without messages (docs/internals/performance.md#idle-pipelines).
+const IDLE_PIPELINE_BYTES: usize = 1 << 20;
+/// The program while all of its pipelines are idle.
+const IDLE_PROCESS_BYTES: usize = 48 << 20;
 
 /// The bytes of messages that a pipeline can have in memory.
 pub(crate) const fn of_messages(settings: &Settings) -> usize {
@@ -19,6 +21,23 @@ pub(crate) const fn of_messages(settings: &Settings) -> usize {
         .batch_bytes
         .saturating_mul(delivery.max_in_flight_batches);
     batches.saturating_add(delivery.parked_bytes)
+}
+
+/// The memory of a daemon while the pipelines of these configuration files have no messages.
+pub(crate) fn while_idle<'a>(files: impl Iterator<Item = &'a Settings>) -> usize {
+    files
+        .map(|settings| pipelines_of(settings).saturating_mul(IDLE_PIPELINE_BYTES))
+        .fold(IDLE_PROCESS_BYTES, usize::saturating_add)
+}
+
+/// A file with partitions has a pipeline for each partition that this daemon normally runs.
+fn pipelines_of(settings: &Settings) -> usize {
+    let count = settings.consumer.partitions.count.unwrap_or(1);
+    let daemons = settings
+        .partitioned
+        .as_ref()
+        .map_or(1, |partitioned| partitioned.daemons);
+    usize::try_from(count.div_ceil(daemons.max(1))).unwrap_or(usize::MAX)
 }
 
 pub(crate) fn in_mebibytes(bytes: usize) -> String {
@@ -32,21 +51,15 @@ pub(crate) struct Peak {
 }
 
 impl Peak {
-    /// Estimates the peak for these configuration files. A file with partitions counts once for
-    /// each partition that this daemon normally runs. Of the watchers, only one is assumed to have
-    /// a flood of failures.
+    /// Estimates the peak for these configuration files. Of the watchers, only one is assumed to
+    /// have a flood of failures.
     pub(crate) fn of<'a>(files: impl IntoIterator<Item = &'a Settings>) -> Self {
         let mut has_watcher = false;
         let bytes_per_file = files.into_iter().map(|settings| {
             if settings.consumer.watches() && std::mem::replace(&mut has_watcher, true) {
-                return IDLE_WATCHER_BYTES;
+                return IDLE_PIPELINE_BYTES;
             }
-            let count = settings.consumer.partitions.count.unwrap_or(1);
-            let daemons = settings
-                .partitioned
-                .as_ref()
-                .map_or(1, |partitioned| partitioned.daemons);
-            let pipelines = usize::try_from(count.div_ceil(daemons.max(1))).unwrap_or(usize::MAX);
+            let pipelines = pipelines_of(settings);
             of_messages(settings).saturating_mul(pipelines.saturating_mul(COPIES_PER_MESSAGE))
         });
         Self {

@@ -17,7 +17,7 @@ use crate::config::Settings;
 use crate::config::folder::{Folder, reads_same_stream};
 use crate::diagnostics::Finding;
 use crate::jetstream::preflight::overlap_on_work_queue;
-use crate::pipeline::memory::{Peak, in_mebibytes, of_messages};
+use crate::pipeline::memory::{Peak, in_mebibytes, of_messages, while_idle};
 
 /// How many pipelines are checked at the server at once.
 pub(super) const CONCURRENCY: usize = 8;
@@ -85,8 +85,9 @@ fn summary(folder: &Folder, problems: &[String]) -> String {
         ""
     };
     format!(
-        "plan for {} of memory{assumption}\nconfiguration is valid: {}, with up to {} of messages in memory",
+        "plan for {} of memory{assumption}; without messages, the daemon needs about {}\nconfiguration is valid: {}, with up to {} of messages in memory",
         Peak::of(all()),
+        in_mebibytes(while_idle(all())),
         counted(folder.pipelines.len(), "pipeline"),
         in_mebibytes(all().map(of_messages).fold(0, usize::saturating_add)),
     )
