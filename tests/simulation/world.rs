@@ -528,9 +528,7 @@ impl World {
 
     /// Messages to deliver or to settle; `None` when the durable is gone.
     pub(crate) fn backlog(&self) -> Option<u64> {
-        self.server
-            .facts()
-            .map(|facts| facts.pending + facts.ack_pending as u64)
+        self.server.backlog()
     }
 
     /// How many messages all daemons have in memory, by their own count. After a purge the server counts fewer.

@@ -340,6 +340,10 @@ impl Durable {
         self.memory.pending.values().filter(held).count()
     }
 
+    pub(super) fn backlog(&self, stream: &Stream) -> u64 {
+        stream.count_after(self.memory.delivered) + self.memory.pending.len() as u64
+    }
+
     pub(super) fn facts(&self, stream: &Stream) -> ConsumerFacts {
         let memory = &self.memory;
         ConsumerFacts {

@@ -75,6 +75,14 @@ impl ModelServer {
         self.without_waking(|state, _| Some(state.durable.as_ref()?.facts(state.stream.as_ref()?)))
     }
 
+    /// The number of undelivered and unsettled messages. This is far cheaper than [`Self::facts`].
+    #[must_use]
+    pub fn backlog(&self) -> Option<u64> {
+        self.without_waking(|state, _| {
+            Some(state.durable.as_ref()?.backlog(state.stream.as_ref()?))
+        })
+    }
+
     /// The messages the stream keeps.
     #[must_use]
     pub fn kept(&self) -> Vec<Identity> {
