@@ -31,6 +31,12 @@ mod workload;
 #[cfg(test)]
 mod world;
 
+/// The size of a scenario: the nightly stage repeats scenarios with more seeds or for longer.
+#[cfg(test)]
+fn scaled(usual: u64, nightly: u64) -> u64 {
+    std::env::var_os("JETSINK_NIGHTLY").map_or(usual, |_| nightly)
+}
+
 #[cfg(test)]
 mod seeds {
     use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -122,16 +128,15 @@ mod seeds {
             .unwrap_or(otherwise)
     }
 
-    /// The nightly stage runs this many seeds, the full suite a fifth of them, and `cargo test` a
+    /// The nightly stage runs this many seeds, the full suite a tenth of them, and `cargo test` a
     /// twentieth.
     fn seeds(nightly: u64) -> Vec<u64> {
-        let usual = if std::env::var_os("JETSINK_NIGHTLY").is_some() {
-            nightly
-        } else if cfg!(feature = "_full-tests") {
-            nightly.div_ceil(5)
+        let divisor = if cfg!(feature = "_full-tests") {
+            10
         } else {
-            nightly.div_ceil(20)
+            20
         };
+        let usual = crate::scaled(nightly.div_ceil(divisor), nightly);
         let start = number("JETSINK_SIM_START", 1);
         (start..start + number("JETSINK_SIM_SEEDS", usual)).collect()
     }

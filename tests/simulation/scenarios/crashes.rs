@@ -222,7 +222,7 @@ async fn neighbours_of_poison_pay_nothing_while_other_messages_keep_coming() {
 
 #[tokio::test(start_paused = true)]
 async fn poison_anywhere_is_dead_lettered_and_its_neighbours_are_not() {
-    for seed in 1..=40 {
+    for seed in 1..=crate::scaled(8, 40) {
         let mut rng = Rng::seeded(seed);
         let neighbours = usize::try_from(5 + rng.below(400)).expect("a small number");
         let position = usize::try_from(rng.below(neighbours as u64)).expect("a small number");

@@ -47,7 +47,7 @@ async fn flapping(daemons: usize, action: TemporaryFailureAction) {
     publish(&world, 20);
     world.warehouses[0].set_latency(Duration::from_secs(2));
     world.start_all();
-    let end = Instant::now() + Duration::from_secs(4 * 3_600);
+    let end = Instant::now() + Duration::from_secs(crate::scaled(2, 4) * 3_600);
     while Instant::now() < end {
         world.warehouses[0].set_conduct(Conduct::DownToWrites);
         world

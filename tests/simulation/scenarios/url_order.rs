@@ -62,12 +62,7 @@ fn assert_order(world: &World) {
 
 #[test]
 fn the_order_survives_random_failures_outages_kills_and_stops() {
-    let seeds = if std::env::var_os("JETSINK_NIGHTLY").is_some() {
-        300
-    } else {
-        12
-    };
-    for seed in 1..=seeds {
+    for seed in 1..=crate::scaled(12, 300) {
         // The tasks of a world end only with their runtime.
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         runtime
