@@ -97,7 +97,7 @@ pub struct DeliverySettings {
     pub shutdown_timeout: Duration,
     /// How often jetsink asks the server for the state of the stream and the durable, for example
     /// to notice that either was changed or deleted. Unless you set this key, a
-    /// [quiet pipeline](docs/guides/monitoring.md#quiet-pipelines) asks once a minute.
+    /// pipeline that has been idle for two minutes asks once a minute.
     #[serde(with = "ConfigDuration")]
     pub watch_interval: Duration,
     /// Probe the destination every 6 seconds while no message arrives, so that readiness shows an
