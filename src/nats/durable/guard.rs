@@ -28,6 +28,7 @@ use crate::nats::client::connect::Connection;
 use crate::nats::durable::absent;
 use crate::nats::durable::cumulative::Cumulative;
 use crate::nats::durable::high_water_mark::HighWaterMark;
+use crate::nats::durable::resends::{RESEND_INTERVAL, ResendBudget};
 use crate::nats::durable::settled::RecentSettlements;
 use crate::nats::error::ApiError;
 use crate::nats::reply::DeliveryFacts;
@@ -70,8 +71,6 @@ const VERIFY_RETRY_DELAY: Duration = Duration::from_millis(250);
 /// How often a lost connection is checked while a request waits for it, and for how long.
 const RECONNECT_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// If no response comes within this time, jetsink sends the request once more.
-const RESEND_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Changes of these fields do not matter to a daemon that runs.
 const HARMLESS_FIELDS: [&str; 4] = [
@@ -84,6 +83,8 @@ const HARMLESS_FIELDS: [&str; 4] = [
 /// A response to CONSUMER.INFO.
 #[derive(Clone, Debug)]
 pub(in crate::nats) struct Polled {
+    /// `None` for the response with which the binding began.
+    requested_at: Option<Instant>,
     pub(in crate::nats) at: Instant,
     pub(in crate::nats) info: Arc<ConsumerInfo>,
 }
@@ -109,6 +110,7 @@ pub(in crate::nats) struct Guard {
     verified: parking_lot::Mutex<Arc<ConsumerInfo>>,
     /// The latest response about the durable, whoever asked.
     latest: watch::Sender<Polled>,
+    resends: parking_lot::Mutex<ResendBudget>,
     /// Why the binding has ended, once it has.
     ended: OnceLock<Lost>,
     verification_lock: Mutex<()>,
@@ -157,10 +159,12 @@ impl Guard {
             verified_connects: AtomicU64::new(if has_nothing_to_compare { connects } else { 0 }),
             high_water_mark: parking_lot::Mutex::new(high_water_mark),
             latest: watch::Sender::new(Polled {
+                requested_at: None,
                 at: Instant::now(),
                 info: Arc::clone(&info),
             }),
             verified: parking_lot::Mutex::new(info),
+            resends: parking_lot::Mutex::default(),
             ended: OnceLock::new(),
             verification_lock: Mutex::default(),
             last_consumer_sequence: AtomicU64::new(0),
@@ -339,36 +343,51 @@ impl Guard {
         ))
     }
 
-    /// Sends CONSUMER.INFO. During an election nobody receives the request, and the new leader does
-    /// not get it later. So it is sent again and again, and the first response counts.
+    /// Sends CONSUMER.INFO, and resends it while the budget allows (`resends.rs`). Returns the first
+    /// response to a request that any task has sent since this call.
     pub(in crate::nats) async fn fetch_info(&self) -> Result<ConsumerInfo, ApiError> {
+        let called_at = Instant::now();
+        let is_fresh = |polled: &Polled| polled.requested_at.is_some_and(|at| at > called_at);
+        let mut responses = self.responses();
         let mut requests = FuturesUnordered::new();
+        self.resends.lock().note_request(called_at);
+        requests.push(Box::pin(self.request_info()));
         loop {
-            let request = self
-                .connection
-                .api
-                .consumer(&self.names.stream, &self.names.consumer);
-            // `link` measures the round trip, which helps to size the pulls.
-            requests.push(self.connection.link.measure(request));
-            if let Ok(Some(response)) = timeout(RESEND_INTERVAL, requests.next()).await {
-                let response = match response {
-                    Err(ApiError::ConsumerNotFound | ApiError::StreamNotFound)
-                        if absent::is_stand_in(&self.verified_info()) =>
-                    {
-                        Ok(absent::stand_in(&self.names.consumer))
-                    }
-                    response => response,
-                };
-                if let Ok(info) = &response {
-                    let info = Arc::new(info.clone());
-                    self.latest.send_replace(Polled {
-                        at: Instant::now(),
-                        info,
-                    });
-                }
-                return response;
+            tokio::select! {
+                biased;
+                Some(response) = requests.next() => return response,
+                Ok(polled) = responses.wait_for(is_fresh) => return Ok((*polled.info).clone()),
+                () = sleep(RESEND_INTERVAL) => {}
+            }
+            if self.resends.lock().try_take(Instant::now()) {
+                requests.push(Box::pin(self.request_info()));
             }
         }
+    }
+
+    /// Sends CONSUMER.INFO once, and passes a successful response to the other tasks.
+    async fn request_info(&self) -> Result<ConsumerInfo, ApiError> {
+        let requested_at = Instant::now();
+        let request = self
+            .connection
+            .api
+            .consumer(&self.names.stream, &self.names.consumer);
+        // `link` measures the round trip, which helps to size the pulls.
+        let info = match self.connection.link.measure(request).await {
+            Err(ApiError::ConsumerNotFound | ApiError::StreamNotFound)
+                if absent::is_stand_in(&self.verified_info()) =>
+            {
+                absent::stand_in(&self.names.consumer)
+            }
+            response => response?,
+        };
+        self.resends.lock().note_response(requested_at.elapsed());
+        self.latest.send_replace(Polled {
+            requested_at: Some(requested_at),
+            at: Instant::now(),
+            info: Arc::new(info.clone()),
+        });
+        Ok(info)
     }
 
     /// Subscribes to the responses of [`fetch_info`](Self::fetch_info), so that one request serves

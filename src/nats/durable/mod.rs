@@ -14,6 +14,7 @@ pub(super) mod namesake;
 pub(super) mod plan;
 mod quorum;
 pub(super) mod reconcile;
+mod resends;
 mod settled;
 mod sole_client;
 pub(super) mod watch;

@@ -1,8 +1,12 @@
 //! Readiness reports that a server does not respond, or that a write hangs.
 
-use serde_json::json;
+use std::time::Duration;
 
-use crate::support::{Daemon, Rig, RigPlan, Trace, on_both, small};
+use futures_util::StreamExt as _;
+use serde_json::json;
+use tokio::time::Instant;
+
+use crate::support::{Daemon, Proxy, Rig, RigPlan, Trace, on_both, pace, small};
 
 #[tokio::test]
 async fn a_server_that_stands_still_is_told_although_the_connection_is_there() {
@@ -21,6 +25,45 @@ async fn a_server_that_stands_still_is_told_although_the_connection_is_there() {
         daemon.stop().await;
     })
     .await;
+}
+
+/// With a thousand pipelines, several requests a second from each would keep a server overloaded.
+#[tokio::test]
+async fn a_server_that_does_not_respond_gets_few_requests() {
+    let rig = Rig::start().await;
+    let proxy = Proxy::start(rig.server.port()).await;
+    let mut settings = rig.settings();
+    settings
+        .set("nats.servers", vec![proxy.url()])
+        .set("nats.ping_interval", "1m")
+        .set("nats.request_timeout", "5s")
+        .set("delivery.watch_interval", "10s");
+    let mut daemon = Daemon::start(&settings, &[]);
+    daemon.ready().await;
+
+    let began = Instant::now();
+    let requests = rig
+        .client
+        .core()
+        .subscribe("$JS.API.CONSUMER.INFO.SRC.w")
+        .await
+        .unwrap();
+    proxy.hold_answers_after(0);
+    let requests = requests
+        .take_until(pace(Duration::from_secs(35)))
+        .count()
+        .await;
+    let seconds = usize::try_from(began.elapsed().as_secs()).unwrap();
+    assert!(
+        (1..=seconds).contains(&requests),
+        "{requests} requests in {seconds} s"
+    );
+
+    proxy.open();
+    let expected = rig.client.publish_many("src.a", small(5)).await;
+    rig.sink_holds(&expected).await;
+    daemon.ready().await;
+    daemon.stop().await;
 }
 
 #[tokio::test]
