@@ -154,7 +154,7 @@ impl<'a> Binder<'a> {
         let (source, watch) = if watches {
             Watched::open(&bound, given_up).await?
         } else {
-            let source = IsolatingSource::open(&bound, pulls, given_up).await?;
+            let source = Box::pin(IsolatingSource::open(&bound, pulls, given_up)).await?;
             (Box::new(source) as _, Arc::new(bound.clone()) as _)
         };
         tasks.spawn(Box::pin(bound.clone().watch_quorum()));
@@ -252,7 +252,7 @@ impl<'a> Binder<'a> {
             wanted_ack_pending: wanted_ack_pending(self.settings),
             quarantine: Arc::clone(&self.quarantine),
         };
-        let mut bound = bind(connection, &self.settings.consumer, plan).await?;
+        let mut bound = Box::pin(bind(connection, &self.settings.consumer, plan)).await?;
         bound.own_pulls = self.own_pulls.clone();
         for warning in &bound.warnings {
             warn!("{warning}");

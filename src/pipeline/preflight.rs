@@ -170,7 +170,7 @@ pub(super) async fn check_before_binding(
         // failures while the watcher waits for its durable.
         let plan = plan(settings);
         let reader = FactsReader::new(connection, REQUEST_TIMEOUT);
-        let facts = reader.read(&settings.consumer, &plan, Vec::new()).await;
+        let facts = Box::pin(reader.read(&settings.consumer, &plan, Vec::new())).await;
         return fail_on_refusal(&inspect(&plan, &facts));
     }
     if !settings.consumer.may_create() {
@@ -186,13 +186,13 @@ pub(super) async fn check_before_binding(
     };
     let reader = FactsReader::new(connection, REQUEST_TIMEOUT);
     let needs_create_or_update = async || {
-        let facts = reader.read_durable(&settings.consumer, &plan).await;
+        let facts = Box::pin(reader.read_durable(&settings.consumer, &plan)).await;
         facts.wanted.is_some() || facts.cannot_make.is_some()
     };
     if !needs_create_or_update().await {
         return Ok(());
     }
-    let facts = reader.read(&settings.consumer, &plan, Vec::new()).await;
+    let facts = Box::pin(reader.read(&settings.consumer, &plan, Vec::new())).await;
     match fail_on_refusal(&inspect(&plan, &facts)) {
         // If another daemon created the durable while jetsink read the state of the server, the
         // values contradict each other.
@@ -246,9 +246,9 @@ pub(super) async fn check_bound(
             .as_ref()
             .is_some_and(|stream| stream.config.removes_schedules())
     {
-        reader.read(&settings.consumer, &plan, Vec::new()).await
+        Box::pin(reader.read(&settings.consumer, &plan, Vec::new())).await
     } else {
-        reader.read_durable(&settings.consumer, &plan).await
+        Box::pin(reader.read_durable(&settings.consumer, &plan)).await
     };
     facts.created_now = bound.created_now;
     let mut findings = inspect(&plan, &facts);

@@ -15,6 +15,8 @@ use crate::base::pipeline_name;
 
 /// How long a pipeline's end waits for its threads. A write can hang in the kernel.
 const JOIN_TIMEOUT: Duration = Duration::from_millis(500);
+/// A pipeline has few sockets. Tokio would reserve memory for the events of a thousand.
+const IO_EVENTS_PER_TICK: usize = 64;
 
 /// A runtime that can be dropped within another one.
 #[derive(Debug)]
@@ -28,6 +30,7 @@ impl Threads {
     pub(in crate::daemon) fn start(name: &str, workers: usize) -> io::Result<Self> {
         let mut builder = Builder::new_multi_thread();
         builder.worker_threads(workers).thread_name(name);
+        builder.max_io_events_per_tick(IO_EVENTS_PER_TICK);
         let name = Arc::<str>::from(name);
         builder.on_thread_start(move || pipeline_name::set(Some(Arc::clone(&name))));
         // Tokio panics if the system refuses a worker thread.

@@ -182,7 +182,9 @@ impl Api {
         operation: &str,
         arguments: &Value,
     ) -> Result<Bytes, ApiError> {
-        Ok(self.request(operation, arguments, None).await?.payload)
+        // Without the box, every task that ever sends a request would reserve room for this future.
+        let response = Box::pin(self.request(operation, arguments, None)).await?;
+        Ok(response.payload)
     }
 
     /// Sends a request and returns the whole response. A response with a subject of its own, such
@@ -206,7 +208,7 @@ impl Api {
         let earlier_denials = self.denied.count();
         let response = self.link.timeout(
             self.timeout,
-            self.client.send_request(subject.clone(), request),
+            Box::pin(self.client.send_request(subject.clone(), request)),
         );
         let subjects = [subject.as_str()];
         let response = tokio::select! {

@@ -77,6 +77,9 @@ impl Observer for LastTrouble {
 /// Messages that a subscription buffers. The open pulls of a pipeline ask for far less.
 const SUBSCRIPTION_CAPACITY: usize = 65_536;
 const CLIENT_CAPACITY: usize = 8_192;
+/// Under load, the client's buffers have this size anyway. Its default would only double the first
+/// buffer, which an idle pipeline keeps for ever.
+const READ_BUFFER_BYTES: u16 = 32 << 10;
 
 /// The timeout for the client to take a message. Without a connection its queue fills up.
 pub(in crate::nats) const SEND_TIMEOUT: Duration = Duration::from_secs(5);
@@ -363,6 +366,7 @@ fn options(settings: &ConnectionSettings, events: Events) -> ConnectOptions {
     .ping_interval(settings.ping_interval)
     .subscription_capacity(SUBSCRIPTION_CAPACITY)
     .client_capacity(CLIENT_CAPACITY)
+    .read_buffer_capacity(READ_BUFFER_BYTES)
     .reconnect_delay_callback(move |attempt| reconnect_delay.before(attempt))
     .reconnect_to_server_callback(move |servers, _info| {
         failure_reporter.begin_pass(&servers);
