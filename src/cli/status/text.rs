@@ -33,7 +33,16 @@ pub(super) fn headings(pipelines: &[(&str, &Status)]) -> [String; 7] {
         let [name, .., summary] = &mut headings;
         (*name, *summary) = ("PARTITION", "ROLE");
     }
+    if has_only_watchers(pipelines) {
+        let [_, _, rate, ..] = &mut headings;
+        *rate = "FAILING";
+    }
     headings.map(String::from)
+}
+
+/// A watcher stores nothing, so a table of watchers shows the rate of failures instead.
+fn has_only_watchers(pipelines: &[(&str, &Status)]) -> bool {
+    !pipelines.is_empty() && pipelines.iter().all(|(_, status)| status.watches)
 }
 
 /// What `jetsink status` prints.
@@ -89,10 +98,7 @@ fn of_pipeline(status: &Status) -> Vec<String> {
 }
 
 fn of_folder(verdict: &str, pipelines: &[(&str, &Status)]) -> Vec<String> {
-    let rows: Vec<_> = pipelines
-        .iter()
-        .map(|(name, status)| row(name, status))
-        .collect();
+    let rows = rows(pipelines);
     let widths = widths(&rows, pipelines);
     let mut lines = vec![verdict.to_owned(), String::new()];
     for row in [headings(pipelines)].iter().chain(&rows) {
@@ -116,12 +122,24 @@ fn of_folder(verdict: &str, pipelines: &[(&str, &Status)]) -> Vec<String> {
     lines
 }
 
-/// The cells of a pipeline below [`HEADINGS`].
-pub(super) fn row(name: &str, status: &Status) -> [String; 7] {
+/// The cells of each pipeline below [`headings`].
+pub(super) fn rows(pipelines: &[(&str, &Status)]) -> Vec<[String; 7]> {
+    let rate = if has_only_watchers(pipelines) {
+        |status: &Status| human::rate(status.rates.rejected)
+    } else {
+        Status::stored_rate
+    };
+    pipelines
+        .iter()
+        .map(|(name, status)| row(name, status, rate(status)))
+        .collect()
+}
+
+fn row(name: &str, status: &Status, rate: String) -> [String; 7] {
     [
         name.to_owned(),
         status.state().to_lowercase(),
-        status.stored_rate(),
+        rate,
         status.waiting(),
         status.rejected_count(),
         status.depth(),

@@ -69,10 +69,7 @@ fn title_line(view: &View, pipelines: &[(&str, &Status)]) -> Line<'static> {
 
 fn draw_table(frame: &mut Frame<'_>, area: Rect, view: &View, pipelines: &[(&str, &Status)]) {
     let is_stale = view.failure.is_some();
-    let cells: Vec<_> = pipelines
-        .iter()
-        .map(|(name, status)| text::row(name, status))
-        .collect();
+    let cells = text::rows(pipelines);
     let [name, state, stored, waiting, rejected, letters, _] =
         text::widths(&cells, pipelines).map(|width| {
             u16::try_from(width)

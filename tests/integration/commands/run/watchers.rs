@@ -85,6 +85,11 @@ async fn all_watchers_share_two_streams_and_a_second_run_adds_new_durables() {
         for warning in ["application_fails", "no_max_deliver"] {
             has_metric(&daemon, "jetsink_warning", &[warning], 1.0).await;
         }
+        let (_, table) = daemon.status(&[]).await;
+        assert!(
+            table.contains("FAILING") && !table.contains("STORED"),
+            "{table}"
+        );
         let ran = shell.run("jetsink dlq redrive -c watchers --yes").await;
         assert_ended(&ran, 0, "--keep-message-id");
         has_depths(&daemon, 0.0, 0.0).await;
