@@ -1,5 +1,5 @@
 //! One spelling (a normal form) for UUIDs and numbers in a key that is stored as text, and the SQL
-//! that migrates an older table to it (docs/guides/tables.md#spellings-of-a-key).
+//! that migrates an older table to it (docs/internals/guarantees.md#keys-in-text-columns).
 //!
 //! In a table whose rows have other spellings, a normal form would give their keys a second row. So
 //! jetsink uses a form only in a table that has its mark: a constraint or index with a known name.
