@@ -11,7 +11,6 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
-use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, warn};
 
@@ -201,16 +200,16 @@ impl Task {
             warn!("{warning}");
         }
         let Telemetry { metrics, health } = self.telemetry.clone();
-        let made = spawn_blocking(move || Pipeline::new(settings, metrics, health, spans));
-        let mut pipeline = match made.await {
-            Ok(Ok(pipeline)) => pipeline,
-            Ok(Err(error)) => {
+        // This call reads files, but the runtime has no other task yet. A separate thread would
+        // leave a mostly empty heap behind for each pipeline (adr/0018).
+        let mut pipeline = match Pipeline::new(settings, metrics, health, spans) {
+            Ok(pipeline) => pipeline,
+            Err(error) => {
                 let error = chain(&error);
                 error!(error, "the pipeline cannot start");
                 self.telemetry.health.note_fatal(error);
                 return Exit::Configuration;
             }
-            Err(_panic) => return Exit::Software,
         };
         pipeline.take_turns(turns);
         pipeline.share_polls(&self.polls);
