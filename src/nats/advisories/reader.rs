@@ -73,6 +73,8 @@ enum ReadFailure {
     NoStream,
     /// The user may not ask which stream captures the advisories.
     LookupDenied(String),
+    /// The server is slow, or a leaf node has dropped the lookup without reporting a denial.
+    LookupTimedOut(String),
     Failed(String),
 }
 
@@ -171,7 +173,10 @@ impl AdvisoryReader {
     async fn read_until_failure(&self) -> Result<String, ReadFailure> {
         let stream = match self.find_stream().await {
             Ok(stream) => stream.ok_or(ReadFailure::NoStream)?,
-            Err(NatsError::Api(error @ (ApiError::TimedOut(_) | ApiError::Denied(_)))) => {
+            Err(NatsError::Api(error @ ApiError::TimedOut(_))) => {
+                return Err(ReadFailure::LookupTimedOut(error.to_string()));
+            }
+            Err(NatsError::Api(error @ ApiError::Denied(_))) => {
                 return Err(ReadFailure::LookupDenied(error.to_string()));
             }
             Err(error) => return Err(error.into()),
@@ -231,7 +236,7 @@ impl AdvisoryReader {
             ReadFailure::NoStream => "no stream captures the advisories of the durable: a message that somebody else terminates gets no dead \
                               letter (jetsink dlq init -c FILE creates the stream)"
                 .to_owned(),
-            ReadFailure::LookupDenied(detail) => format!(
+            ReadFailure::LookupDenied(detail) | ReadFailure::LookupTimedOut(detail) => format!(
                 "jetsink cannot find out which stream captures the advisories of the durable: {detail}. Set \
                  dead_letter.advisory_stream"
             ),
@@ -243,10 +248,17 @@ impl AdvisoryReader {
         let is_new = std::mem::replace(&mut *self.state.last_logged.lock(), text.clone()) != text;
         match failure {
             _ if !is_new => debug!("{text}"),
-            ReadFailure::NoStream | ReadFailure::LookupDenied(_) if max_deliver <= 0 => {
+            ReadFailure::NoStream
+            | ReadFailure::LookupDenied(_)
+            | ReadFailure::LookupTimedOut(_)
+                if max_deliver <= 0 =>
+            {
                 info!("{text}")
             }
-            ReadFailure::NoStream | ReadFailure::LookupDenied(_) | ReadFailure::Failed(_) => {
+            ReadFailure::NoStream
+            | ReadFailure::LookupDenied(_)
+            | ReadFailure::LookupTimedOut(_)
+            | ReadFailure::Failed(_) => {
                 warn!("{text}")
             }
         }

@@ -507,3 +507,18 @@ async fn a_lowered_limit_is_found_on_a_work_queue_where_the_server_is_silent() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn a_lookup_of_the_stream_that_times_out_is_soon_repeated() {
+    let rig = Rig::start().await;
+    let mut settings = rig.settings();
+    settings.set("nats.ping_interval", "1m");
+    let mut daemon = Daemon::start(&settings, &[]);
+    daemon.ready().await;
+    rig.server.pause();
+    daemon.logs("cannot find out which stream captures").await;
+    rig.server.resume();
+    make_advisories(&rig).await;
+    is_bound(&daemon, 1.0).await;
+    daemon.stop().await;
+}
