@@ -10,7 +10,7 @@ const PROCESS_BYTES: usize = 96 << 20;
 /// memory for a while.
 const COPIES_PER_MESSAGE: usize = 4;
 /// A pipeline or watcher without messages (docs/internals/performance.md#idle-pipelines).
-const IDLE_PIPELINE_BYTES: usize = 1 << 20;
+const IDLE_PIPELINE_BYTES: usize = 896 << 10;
 /// The program while all of its pipelines are idle.
 const IDLE_PROCESS_BYTES: usize = 48 << 20;
 
