@@ -20,3 +20,6 @@ mod of_c631c79;
 #[rustfmt::skip]
 #[path = "releases/5407b93/library/paths.rs"]
 mod of_5407b93;
+#[rustfmt::skip]
+#[path = "releases/f9cc5e0/library/paths.rs"]
+mod of_f9cc5e0;
