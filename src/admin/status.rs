@@ -196,6 +196,7 @@ impl Status {
             if let Some(remedy) = for_watcher(&problem.reason).filter(|_| health.is_watcher()) {
                 problem.remedy = remedy.into();
             }
+            problem.add_resize_command(health);
         }
         // The oldest reason often causes the others. `starting` only waits for them, so it is last.
         reasons.sort_by_key(|one| (one.is_start(), one.since.clone()));
@@ -293,6 +294,18 @@ impl Reason {
             since: rfc3339(why.since),
             detail: why.detail,
             remedy: remedy.into(),
+        }
+    }
+
+    fn add_resize_command(&mut self, health: &Health) {
+        let codes = [
+            Warning::DeadLettersFill.as_str(),
+            NotReady::DeadLetterUnavailable.as_str(),
+        ];
+        if codes.iter().any(|code| *code == self.reason)
+            && let Some(command) = health.resize_command()
+        {
+            self.remedy = format!("{} To raise the limit, run: {command}", self.remedy);
         }
     }
 

@@ -78,8 +78,8 @@ conditions! {
         DeadLetterUnavailable = "dead_letter_unavailable" {
             title: "Dead letters cannot be stored",
             part: DeadLetters,
-            remedy: "Create a missing stream with jetsink dlq init. Make room in a full one with \
-                jetsink dlq redrive or discard, or raise its limit. Otherwise rejected messages \
+            remedy: "Create a missing stream with jetsink dlq init. Raise the limit of a full \
+                stream, or redrive or discard its letters. Otherwise rejected messages \
                 fill the memory, and the flow stops.",
         },
         /// A message was rejected and there is no dead-letter subject. The message stays on its

@@ -125,8 +125,7 @@ conditions! {
             title: "The dead-letter stream is nearly full",
             part: DeadLetters,
             lifetime: Polled,
-            remedy: "Discard the dead letters that nobody needs, or raise the limit: nats stream \
-                edit STREAM --max-bytes SIZE.",
+            remedy: "Raise the limit, or discard the dead letters that nobody needs.",
         },
         /// A work queue holds messages that [exceeded
         /// `max_deliver`](docs/guides/dead-letters.md#messages-that-exceeded-max_deliver).

@@ -79,6 +79,10 @@ impl Observer for ConnectionObserver {
         self.health.raise(warning, "", text);
     }
 
+    fn dead_letter_resize_command(&self, command: Option<String>) {
+        self.health.note_resize_command(command);
+    }
+
     fn permission_violation(&self, text: &str) {
         self.metrics.permission_violations.increment();
         let mut names = OPTIONAL_OPERATIONS

@@ -365,6 +365,25 @@ pub(crate) fn resize_command(stream: &str, limit: &str, value: u64) -> String {
     )
 }
 
+/// The command that doubles the limit which the stream is closest to. Old servers delete messages
+/// if a limit falls below the stored amount, so the new limit is above that too.
+pub(crate) fn enlarge_command(stream: &StreamInfo) -> Option<String> {
+    let (what, limit, stored) = stream
+        .fills()
+        .into_iter()
+        .filter_map(|(what, limit, stored)| Some((what, limit?, stored)))
+        .max_by_key(|(_, limit, stored)| percent(*stored, *limit))?;
+    Some(resize_command(
+        &stream.config.name,
+        what,
+        doubled(limit, stored),
+    ))
+}
+
+fn doubled(limit: u64, stored: u64) -> u64 {
+    limit.max(stored).saturating_mul(2)
+}
+
 fn check_usage(stream: &StreamInfo, findings: &mut Vec<Finding>) {
     let StreamConfig { name, discard, .. } = &stream.config;
     for (what, limit, stored) in stream.fills() {
@@ -376,7 +395,7 @@ fn check_usage(stream: &StreamInfo, findings: &mut Vec<Finding>) {
             );
             let remedy = format!(
                 "redrive or discard dead letters (jetsink dlq), or raise the limit: {}",
-                resize_command(name, what, limit.saturating_mul(2))
+                resize_command(name, what, doubled(limit, stored))
             );
             findings.push(Finding::warning(Code::DeadLetterNearlyFull, seen, remedy));
         }

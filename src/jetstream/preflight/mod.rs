@@ -29,11 +29,11 @@ pub use account::{NO_JETSTREAM_REMEDY, answered_once};
 pub use ack_all::{ack_all_needs_own_api, ack_all_refused, judge_ack_all};
 pub use creation::{IMPOSED_REMEDY, imposed_threshold, namesake, vanished_durable};
 pub(crate) use creation::{refused_dry_run, waiting_work_queue};
-pub(crate) use dead_letters::resize_command;
 pub use dead_letters::{
     LettersStream, assess_stream as judge_dead_letter_stream, captured_elsewhere,
     limits as limits_in_words, loses_messages, may_forget, missing as missing_dead_letter_stream,
 };
+pub(crate) use dead_letters::{enlarge_command, resize_command};
 pub use facts::{
     DeadLetterFacts, Exhausted, Facts, FetchResult, NoJetStream, Outcome, ServerFacts, Trial,
     percent,

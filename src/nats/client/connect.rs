@@ -46,6 +46,9 @@ pub trait Observer: Send + Sync + std::fmt::Debug {
     /// The server denied a permission. It reports this to the connection, and not in a response to
     /// the request (docs/internals/architecture.md#connection-and-permissions).
     fn permission_violation(&self, _text: &str) {}
+    /// Receives the command that raises the limit of the dead-letter stream, or `None` if that
+    /// stream has no limit.
+    fn dead_letter_resize_command(&self, _command: Option<String>) {}
 }
 
 /// Ignores everything.

@@ -7,7 +7,7 @@ use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::diagnostics::{Finding, Level};
 use crate::jetstream::api::{StreamConfig, StreamInfo};
 use crate::jetstream::preflight::{
-    LettersStream, captured_elsewhere, judge_dead_letter_stream, limits_in_words,
+    LettersStream, captured_elsewhere, enlarge_command, judge_dead_letter_stream, limits_in_words,
     missing_dead_letter_stream, percent,
 };
 use crate::nats::client::connect::Connection;
@@ -24,6 +24,8 @@ pub(super) struct DeadLetterStream {
     pub(super) domain: Option<String>,
     /// The largest message that it accepts, if it has such a limit.
     pub(super) max_message_bytes: Option<usize>,
+    /// Its `max_bytes`, if it has such a limit.
+    pub(super) max_bytes: Option<usize>,
     /// Its limits in words; `None` where the server does not say them.
     pub(super) limits: Option<String>,
     /// The number of its messages and its last sequence, if the server says them.
@@ -133,6 +135,9 @@ impl NatsPublisher {
                 .stream_limit_fill
                 .set_hundredths(StreamLimit::DeadLetterBytes, bytes);
         });
+        connection
+            .observer
+            .dead_letter_resize_command(enlarge_command(&info));
         let source = self.bound.stream.as_ref().map(|stream| &stream.config);
         let letters = LettersStream {
             pattern: pattern.as_str(),
@@ -165,6 +170,9 @@ impl NatsPublisher {
             domain: info.domain,
             contents: Some((info.state.messages, info.state.last_seq)),
             max_message_bytes,
+            max_bytes: usize::try_from(info.config.max_bytes)
+                .ok()
+                .filter(|limit| *limit > 0),
             limits: Some(limits_in_words(&info.config)),
             warnings,
             availability,
@@ -204,7 +212,7 @@ const MIN_LETTER_BYTES: u64 = 500;
 fn describe_if_full(stream: &StreamInfo) -> Option<String> {
     let filled = stream.full(MIN_LETTER_BYTES)?;
     Some(format!(
-        "dead-letter stream {} is full: {filled}; redrive or discard dead letters (jetsink dlq), or raise the limit",
+        "dead-letter stream {} is full: {filled}; raise the limit, or redrive or discard dead letters (jetsink dlq)",
         stream.config.name
     ))
 }

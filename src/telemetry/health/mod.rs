@@ -67,6 +67,8 @@ struct Shared {
     is_watcher: AtomicBool,
     /// How to redrive the dead letters of the pipeline, as the end of a sentence.
     redrive_advice: Mutex<Option<String>>,
+    /// The command that raises the limit of the dead-letter stream.
+    resize_command: Mutex<Option<String>>,
     /// Why the pipeline has to end.
     fatal: Mutex<Option<String>>,
     /// Set if this is the health of a partition.
@@ -98,6 +100,7 @@ impl Health {
                 has_ended: AtomicBool::new(false),
                 is_watcher: AtomicBool::new(false),
                 redrive_advice: Mutex::default(),
+                resize_command: Mutex::default(),
                 fatal: Mutex::default(),
                 assignment: Mutex::default(),
                 missing_columns: Mutex::default(),
@@ -234,6 +237,15 @@ impl Health {
             || text.to_owned(),
             |advice| format!("{text} After the repair, {advice}"),
         )
+    }
+
+    pub(crate) fn note_resize_command(&self, command: Option<String>) {
+        *self.shared.resize_command.lock() = command;
+    }
+
+    /// The command that raises the limit of the dead-letter stream, if that stream has a limit.
+    pub(crate) fn resize_command(&self) -> Option<String> {
+        self.shared.resize_command.lock().clone()
     }
 
     pub(crate) fn is_watcher(&self) -> bool {

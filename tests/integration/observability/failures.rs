@@ -182,6 +182,11 @@ mod timing {
         let mut daemon = started(&mut rig.settings_for_small()).await;
         rig.client.publish_many("src.a", oversized(4)).await;
         all_name_in_time(&mut daemon, WARNING, "dead_letters_fill").await;
+        let (_, status) = daemon.status(&[]).await;
+        assert!(
+            status.contains("nats stream edit DLQ --max-msgs 10"),
+            "{status}"
+        );
         rig.client.publish_many("src.a", oversized(4)).await;
         all_name_in_time(&mut daemon, REASON, "dead_letter_unavailable").await;
     }
