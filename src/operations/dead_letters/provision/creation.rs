@@ -27,7 +27,7 @@ const SUBJECTS_OVERLAP: u64 = 10065;
 const NOT_CLUSTERED: u64 = 10074;
 const MAX_BYTES_REQUIRED: u64 = 10113;
 const NO_SUCH_TIER: u64 = 10120;
-const MAX_BYTES_TOO_LARGE: u64 = 10122;
+pub(super) const MAX_BYTES_TOO_LARGE: u64 = 10122;
 
 /// Creates the stream. Returns the plan that the server has accepted.
 pub(super) async fn create(
@@ -37,9 +37,6 @@ pub(super) async fn create(
 ) -> Result<StreamPlan, DlqError> {
     let largest = largest_default(account, wanted.replicas);
     let mut plan = wanted.clone();
-    if !plan.has_chosen_size {
-        plan.max_bytes = plan.max_bytes.map(|bytes| bytes.min(largest));
-    }
     loop {
         let Err(error) = create_stream(connection, &plan.name, &plan.config()).await else {
             return Ok(plan);
@@ -75,8 +72,8 @@ fn largest_default(account: &AccountInfo, replicas: u32) -> u64 {
 fn relax_default(plan: &mut StreamPlan, error: u64, largest: u64) -> bool {
     match (error, plan.max_bytes) {
         (MAX_BYTES_REQUIRED, None) => plan.max_bytes = Some(DEFAULT_BYTES.min(largest)),
-        (MAX_BYTES_TOO_LARGE | INSUFFICIENT_STORAGE | NO_SUITABLE_PEERS, Some(bytes))
-            if !plan.has_chosen_size && bytes > plan.min_default_bytes =>
+        (_, Some(bytes))
+            if lacks_storage(error) && !plan.has_chosen_size && bytes > plan.min_default_bytes =>
         {
             plan.max_bytes = Some((bytes / 2).max(plan.min_default_bytes));
         }
@@ -88,6 +85,14 @@ fn relax_default(plan: &mut StreamPlan, error: u64, largest: u64) -> bool {
         _ => return false,
     }
     true
+}
+
+/// Whether the server refuses a stream with this error for its size.
+pub(super) const fn lacks_storage(error: u64) -> bool {
+    matches!(
+        error,
+        MAX_BYTES_TOO_LARGE | INSUFFICIENT_STORAGE | NO_SUITABLE_PEERS
+    )
 }
 
 /// The flag that helps against an error.

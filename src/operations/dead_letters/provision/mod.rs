@@ -209,9 +209,10 @@ impl Provision<'_> {
     ) -> Result<(), DlqError> {
         let name = &plan.name;
         let Some(mut config) = stream_configuration(self.connection, name).await? else {
-            let created = match plan.max_bytes {
-                Some(_) => create(self.connection, plan, &self.account).await?,
-                None => Box::pin(self.create_with_default_size(plan)).await?,
+            let created = if plan.has_chosen_size {
+                create(self.connection, plan, &self.account).await?
+            } else {
+                Box::pin(self.create_with_default_size(plan)).await?
             };
             self.events.push(Event::Ready(format!(
                 "created stream {name} for {}",

@@ -1,63 +1,140 @@
-//! Gives a new dead-letter stream a size limit, so that an incident cannot fill the server and stop
-//! every producer.
+//! Gives a new stream its share of the storage. With that limit an incident cannot fill the server,
+//! and the reservation leaves room for other streams.
 
-use super::creation::{DEFAULT_BYTES, STORAGE_DIVISOR, create};
+use super::creation::{DEFAULT_BYTES, MAX_BYTES_TOO_LARGE, STORAGE_DIVISOR, create, lacks_storage};
 use super::streams::StreamPlan;
 use super::{Event, Provision};
 use crate::base::error::chain;
 use crate::jetstream::api::{AccountInfo, StreamConfig};
 use crate::jetstream::preflight::resize_command;
-use crate::nats::{NatsError, stream_configuration, update_stream};
+use crate::nats::{ApiError, NatsError, stream_configuration, update_stream};
 use crate::operations::dead_letters::DlqError;
 
 /// What a dead letter needs beside its payload in Base64.
 const LETTER_OVERHEAD_BYTES: u64 = 128 << 10;
+/// The size of a stream whose share is not known yet. It stays if the user may not update streams.
+const INITIAL_BYTES: u64 = 64 << 20;
+
+/// The bounds of a stream's default size.
+#[derive(Clone, Copy)]
+struct SizeBounds {
+    min: u64,
+    max: u64,
+}
+
+impl SizeBounds {
+    fn share_of(self, storage: u64) -> u64 {
+        (storage / STORAGE_DIVISOR).min(self.max).max(self.min)
+    }
+}
 
 impl Provision<'_> {
-    /// Returns the plan that the server has accepted.
+    /// Creates a stream whose size no flag has set. Returns the plan that the server has accepted.
     pub(super) async fn create_with_default_size(
         &mut self,
         wanted: &StreamPlan,
     ) -> Result<StreamPlan, DlqError> {
-        let largest_letter = self.connection.max_payload() as u64 * 4 / 3 + LETTER_OVERHEAD_BYTES;
-        let share = |storage: u64| {
-            (storage / STORAGE_DIVISOR)
-                .min(DEFAULT_BYTES)
-                .max(largest_letter)
+        let bounds = match wanted.max_bytes {
+            Some(max) => SizeBounds {
+                min: wanted.min_default_bytes,
+                max,
+            },
+            // A dead-letter stream must have room for the largest letter.
+            None => SizeBounds {
+                min: self.connection.max_payload() as u64 * 4 / 3 + LETTER_OVERHEAD_BYTES,
+                max: DEFAULT_BYTES,
+            },
         };
-        let stated = unreserved(&self.account, wanted.replicas);
-        // A server does not state its own limit, but refuses a reservation beyond it.
-        let first_size = stated.map_or(DEFAULT_BYTES * STORAGE_DIVISOR, share);
+        let quota = unreserved(&self.account, wanted.replicas);
+        let first_size = match quota {
+            Some(storage) => bounds.share_of(storage),
+            None => INITIAL_BYTES.max(bounds.min),
+        };
         let plan = StreamPlan {
             max_bytes: Some(first_size),
-            min_default_bytes: largest_letter,
+            min_default_bytes: bounds.min,
             ..wanted.clone()
         };
         let name = &wanted.name;
         let mut created = match create(self.connection, &plan, &AccountInfo::default()).await {
-            Err(DlqError::NotCreated { .. }) => {
+            Err(DlqError::NotCreated { .. }) if wanted.max_bytes.is_none() => {
                 let created = create(self.connection, wanted, &self.account).await?;
                 self.events.push(Event::Warning(format!(
                     "warning: no storage is left to reserve for stream {name}; free some, then run: {}",
-                    resize_command(name, "max_bytes", largest_letter)
+                    resize_command(name, "max_bytes", bounds.min)
                 )));
                 return Ok(created);
             }
             created => created?,
         };
-        let reserved = created.max_bytes.unwrap_or(first_size);
-        let size = share(reserved);
-        if stated.is_none() && size < reserved {
-            match self.resize(name, size).await {
-                Ok(()) => created.max_bytes = Some(size),
-                Err(error) => self.events.push(Event::Warning(format!(
-                    "warning: stream {name} still reserves {reserved} bytes ({}); run: {}",
-                    chain(&error),
-                    resize_command(name, "max_bytes", size)
-                ))),
-            }
+        if quota.is_none() {
+            let reserved = created.max_bytes.unwrap_or(first_size);
+            created.max_bytes = Some(self.resize_to_share(name, reserved, bounds).await);
         }
         Ok(created)
+    }
+
+    /// Returns the size that the stream has afterwards.
+    async fn resize_to_share(&mut self, name: &str, initial: u64, bounds: SizeBounds) -> u64 {
+        let (reserved, last_refusal) = match self.reserve_most(name, initial, bounds).await {
+            Ok(found) => found,
+            Err(error) => {
+                let advised = if initial < INITIAL_BYTES {
+                    bounds.share_of(initial)
+                } else {
+                    bounds.max
+                };
+                self.warn_of_size(name, &error, advised);
+                return initial;
+            }
+        };
+        let mut share = bounds.share_of(reserved);
+        if last_refusal == Some(MAX_BYTES_TOO_LARGE) {
+            // A limit for each stream does not mean that storage is scarce.
+            share = share.max(initial);
+        }
+        if share != reserved
+            && let Err(error) = self.resize(name, share).await
+        {
+            self.warn_of_size(name, &error, share);
+            return reserved;
+        }
+        share
+    }
+
+    /// A server does not state its own limit, but refuses a reservation beyond it. So this function
+    /// enlarges the stream as far as the server allows. It returns that size, and the error code for
+    /// the next larger size.
+    async fn reserve_most(
+        &self,
+        name: &str,
+        initial: u64,
+        bounds: SizeBounds,
+    ) -> Result<(u64, Option<u64>), NatsError> {
+        let mut size = bounds.max * STORAGE_DIVISOR;
+        let mut last_refusal = None;
+        while size > initial {
+            match self.resize(name, size).await {
+                Ok(()) => return Ok((size, last_refusal)),
+                Err(NatsError::Api(ApiError::Refused(refusal) | ApiError::Server(refusal)))
+                    if lacks_storage(refusal.err_code) =>
+                {
+                    last_refusal = Some(refusal.err_code);
+                    size /= 2;
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok((initial, last_refusal))
+    }
+
+    fn warn_of_size(&mut self, name: &str, error: &NatsError, advised_bytes: u64) {
+        self.events.push(Event::Warning(format!(
+            "warning: stream {name} cannot be resized ({}); if the server can spare the storage, \
+             run this before the stream fills: {}",
+            chain(error),
+            resize_command(name, "max_bytes", advised_bytes)
+        )));
     }
 
     async fn resize(&self, name: &str, bytes: u64) -> Result<(), NatsError> {

@@ -53,7 +53,7 @@ async fn sizes_give_way_to_the_limit_of_a_stream() {
             "{refused:?}"
         );
         let ran = init(&rig, &[]).await.assert_success();
-        assert!(ran.err.contains("stream DLQ has max_bytes 8388608; --max-bytes"), "{}", ran.err);
+        assert!(ran.err.contains("stream DLQ has max_bytes 67108864; --max-bytes"), "{}", ran.err);
         assert_eq!(field(&rig, ADVISORIES, "max_bytes").await, 64 * MIB);
         assert_eq!(
             rig.client.consumer_info(ADVISORIES, "jetsink-SRC-w").await["config"]["max_ack_pending"],
@@ -154,4 +154,20 @@ async fn the_default_size_is_a_share_of_a_server_that_states_no_limit() {
         }
     })
     .await;
+}
+
+#[tokio::test]
+async fn a_user_who_may_not_update_streams_gets_small_streams_and_the_command() {
+    let users = r#"no_auth_user: setup
+        authorization { users: [{ user: setup, password: secret, permissions: { publish: { deny: ["$JS.API.STREAM.UPDATE.>"] } } }] }"#;
+    let rig = limited(ServerKind::New, users).await;
+    let ran = init(&rig, &[]).await.assert_success();
+    assert!(
+        ran.err
+            .contains("nats stream edit DLQ --max-bytes 1073741824"),
+        "{ran:?}"
+    );
+    for stream in ["DLQ", ADVISORIES] {
+        assert_eq!(field(&rig, stream, "max_bytes").await, 64 * MIB);
+    }
 }
