@@ -32,7 +32,9 @@ pub struct Admitted {
     /// fail.
     last_failure: Option<Box<(Destination, FaultContext)>>,
     /// The key whose newer records wait for as long as this state lives.
-    claimed_key: Option<Arc<u64>>,
+    pub(super) claimed_key: Option<Arc<u64>>,
+    /// Whether the delivery comes from [`Rejected::readmit`].
+    pub(super) was_rejected: bool,
 }
 
 impl Admitted {
@@ -52,6 +54,7 @@ impl Admitted {
             warning,
             last_failure: None,
             claimed_key: None,
+            was_rejected: false,
         }
     }
 
@@ -115,7 +118,7 @@ impl Admitted {
     }
 
     /// Notes the record's [key](Sink::order_key). The result lives until the record is stored,
-    /// rejected or given back.
+    /// dead-lettered or given back.
     pub(crate) fn claim_key(&mut self, key: u64) -> Weak<u64> {
         Arc::downgrade(self.claimed_key.get_or_insert_with(|| Arc::new(key)))
     }
@@ -173,7 +176,10 @@ impl Admitted {
         if let Some(mut original) = self.original {
             original.swap(&mut envelope);
         }
-        Rejected::new(envelope, self.handle, rejection)
+        let mut rejected = Rejected::new(envelope, self.handle, rejection);
+        rejected.claimed_key = self.claimed_key;
+        rejected.is_repeat = self.was_rejected;
+        rejected
     }
 
     /// Rejects a record that the sink refused.

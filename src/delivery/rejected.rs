@@ -1,6 +1,9 @@
 //! A delivery that must not be written, and the proof that its dead letter is stored.
 
-use super::ports::{DeadLetterError, DeadLetterPublisher, PublishReceipt};
+use std::sync::{Arc, Weak};
+
+use super::admitted::Admitted;
+use super::ports::{DeadLetterError, DeadLetterPublisher, Effect, Gate, PublishReceipt, Verdict};
 use super::received::Received;
 use super::settlement::{Handle, Settlement, SettlementKind};
 use crate::base::clock::Timestamp;
@@ -8,6 +11,7 @@ use crate::base::position::Position;
 use crate::base::reason::{ErrorType, ReasonCode, Stage};
 use crate::disposition::{Quote, Refusal};
 use crate::message::envelope::{Envelope, Identity};
+use crate::message::record::Record;
 
 /// Why a message was rejected, as its dead letter says it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,6 +65,10 @@ pub struct Rejected {
     envelope: Box<Envelope>,
     handle: Handle,
     rejection: Rejection,
+    /// The key whose newer records wait until the dead letter is confirmed.
+    pub(super) claimed_key: Option<Arc<u64>>,
+    /// Whether the delivery was rejected before, and then readmitted.
+    pub(super) is_repeat: bool,
 }
 
 impl Rejected {
@@ -69,7 +77,50 @@ impl Rejected {
             envelope: Box::new(envelope),
             handle,
             rejection,
+            claimed_key: None,
+            is_repeat: false,
         }
+    }
+
+    /// As [`Admitted::claim_key`].
+    pub(crate) fn claim_key(&mut self, key: u64) -> Weak<u64> {
+        Arc::downgrade(self.claimed_key.get_or_insert_with(|| Arc::new(key)))
+    }
+
+    pub(crate) fn claimed_key(&self) -> Option<u64> {
+        self.claimed_key.as_deref().copied()
+    }
+
+    /// Lets newer records of the key pass, although the message has no dead letter yet.
+    pub(crate) fn release_key(&mut self) {
+        self.claimed_key = None;
+    }
+
+    /// Whether the delivery was rejected before, and then [readmitted](Self::readmit).
+    pub(crate) const fn is_repeat(&self) -> bool {
+        self.is_repeat
+    }
+
+    /// The message as it arrived, before any transform.
+    pub(crate) fn to_record(&self) -> Record {
+        Record::new(Envelope::clone(&self.envelope))
+    }
+
+    /// Runs the checks and the transform again, for another write. Returns the delivery unchanged
+    /// if the gate no longer lets it pass.
+    pub(crate) fn readmit(self: Box<Self>, gate: &dyn Gate) -> Result<Admitted, Box<Self>> {
+        let mut record = Box::new(self.to_record());
+        let judgement = gate.check_record(&record);
+        let content = match (judgement.verdict, judgement.effect) {
+            (Verdict::Rejected(_), _) | (_, Effect::Skipped) => return Err(self),
+            (_, Effect::Unchanged) => None,
+            (_, Effect::Changed(content)) => Some(content),
+        };
+        record.set_metadata(judgement.metadata);
+        let mut admitted = Admitted::new(record, content, self.handle, None);
+        admitted.claimed_key = self.claimed_key;
+        admitted.was_rejected = true;
+        Ok(admitted)
     }
 
     /// What is known about the message.

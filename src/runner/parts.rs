@@ -62,7 +62,8 @@ impl Parts {
         let writer = Arc::new(Writer::new(sink, &context, &settler));
         let attribution = FailureAttribution::new(&context, &writer, &settler, &parking);
         let max_bytes = settings.batch_bytes.min(sink.limits().max_bytes);
-        let checker = Checker::new(gate, max_bytes, &context, &settler, &parking);
+        let key_order = attribution.key_order.clone();
+        let checker = Checker::new(gate, max_bytes, key_order, &context, &settler, &parking);
         let rounds = Rounds::new(checker, &context, writer, attribution, &settler, &parking);
         let unread_settler =
             UnreadSettler::new(sink, settings.write_timeout, &settler, &parking, metrics);
@@ -72,7 +73,7 @@ impl Parts {
             output: Output::new(rounds, &context),
             breaker: Breaker::new(&parking, &context),
             dead_letters: DeadLetters::new(&parking),
-            publish_queue: PublishQueue::new(&parking, &context),
+            publish_queue: PublishQueue::new(gate, &parking, &context),
             settler,
             context,
         }

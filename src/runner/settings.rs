@@ -124,6 +124,9 @@ pub struct DeliverySettings {
     /// The messages of each destination keep their order, even if `order` is `any`.
     #[serde(skip)]
     pub keeps_destination_order: bool,
+    /// Whether a late write of an old message can replace a newer value in the sink.
+    #[serde(skip)]
+    pub last_write_wins: bool,
 }
 
 /// Confirmation of acknowledgements.
@@ -201,11 +204,23 @@ impl Default for DeliverySettings {
             breaker: None,
             partial_outages: PartialOutages::default(),
             keeps_destination_order: false,
+            last_write_wins: false,
         }
     }
 }
 
 impl DeliverySettings {
+    /// Whether the messages of a key or URL keep their order even if writes fail.
+    pub(crate) fn keeps_order_of_keys(&self) -> bool {
+        let is_ordered = self.strict || self.partial_outages.needs_key_order;
+        self.keeps_destination_order || (is_ordered && self.order != Order::Any)
+    }
+
+    /// Whether the sink may send the messages of a batch at the same time.
+    pub(crate) fn allows_concurrent_requests(&self) -> bool {
+        self.order == Order::Any && !self.strict
+    }
+
     /// Finds values that are wrong, or do not fit together.
     pub fn check_values(&self, checks: &mut Checks<'_>) {
         for (key, bytes) in [

@@ -281,8 +281,13 @@ impl UnackedMessages {
         let Contents { entries, usage, .. } = &mut *self.lock();
         if let Some(entry) = entries.get_mut(identity) {
             entry.weight += bytes;
-            usage.batches.bytes += bytes;
+            usage.share_of(entry).bytes += bytes;
         }
+    }
+
+    /// Notes that a rejected message gets another write. A parked message keeps its room.
+    pub(super) fn note_readmitted(&self, identity: Identity) {
+        let _bytes = self.mark([identity], |entry| entry.rejected = None);
     }
 
     /// Changes the entries of these messages. Returns their bytes.
@@ -603,12 +608,16 @@ impl Contents {
 }
 
 impl Load {
-    fn release(&mut self, entry: &Entry) {
-        let share = if entry.parked {
+    const fn share_of(&mut self, entry: &Entry) -> &mut Budget {
+        if entry.parked {
             &mut self.parked
         } else {
             &mut self.batches
-        };
+        }
+    }
+
+    fn release(&mut self, entry: &Entry) {
+        let share = self.share_of(entry);
         share.messages = share.messages.saturating_sub(1);
         share.bytes = share.bytes.saturating_sub(entry.weight);
     }

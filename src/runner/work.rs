@@ -43,6 +43,15 @@ impl From<PendingRetry> for Work {
 }
 
 impl Work {
+    /// A record that has passed the checks, and has no failures.
+    pub(super) fn untried(record: Admitted) -> Self {
+        Self::from(PendingRetry {
+            record,
+            history: RetryHistory::default(),
+            due: Instant::now(),
+        })
+    }
+
     pub(super) const fn envelope(&self) -> &Envelope {
         match self {
             Self::New(received) => received.envelope(),

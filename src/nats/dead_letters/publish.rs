@@ -191,6 +191,10 @@ impl NatsPublisher {
             }
             DeadLetterError::TooLarge(limits_to_raise(error, &stream, server_limit))
         })?;
+        if let Err(error) = require_capacity(&parts, &stream) {
+            self.verified_connection.store(0, Ordering::Release);
+            return Err(error);
+        }
         let subject = self.subject.of(rejection);
         let mut receipt = Err(DeadLetterError::Unconfirmed);
         for (number, part) in parts.iter().enumerate() {
@@ -204,6 +208,10 @@ impl NatsPublisher {
                         receipt,
                     ))
                     .await
+                }
+                // The stream has the earlier parts, so the letter is not refused as a whole.
+                Err(DeadLetterError::Refused(detail)) if number > 0 => {
+                    Err(DeadLetterError::Unavailable(detail))
                 }
                 receipt => receipt,
             };
@@ -296,6 +304,17 @@ fn verification_error(error: NatsError) -> DeadLetterError {
         | NatsError::StreamReplaced(_)
         | NatsError::Malformed { .. }
         | NatsError::Drift { .. } => DeadLetterError::Unavailable(error.to_string()),
+    }
+}
+
+/// Fails for a letter that would not fit even into the empty stream.
+fn require_capacity(parts: &[Part], stream: &DeadLetterStream) -> Result<(), DeadLetterError> {
+    let needed: usize = parts.iter().map(|part| part.body.len()).sum();
+    match stream.max_bytes {
+        Some(limit) if limit < needed => Err(DeadLetterError::TooLarge(format!(
+            "it has over {needed} bytes; raise max_bytes of the dead-letter stream, which is {limit}"
+        ))),
+        Some(_) | None => Ok(()),
     }
 }
 

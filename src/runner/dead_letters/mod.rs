@@ -10,6 +10,8 @@ mod notices;
 mod parking;
 mod publish_queue;
 mod rejections;
+mod schedule;
+mod waiting_letter;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,8 +19,9 @@ use std::sync::Arc;
 pub(super) use self::notices::Event;
 pub(super) use self::parking::Parking;
 pub(super) use self::publish_queue::PublishQueue;
-use crate::delivery::Rejected;
+use crate::delivery::{Admitted, Rejected};
 use crate::diagnostics::NotReady;
+use crate::runner::work::Work;
 
 /// What the loop knows about rejected messages.
 #[derive(Debug)]
@@ -42,6 +45,13 @@ impl DeadLetters {
     pub(super) fn take_rejected(&self) -> impl Iterator<Item = Box<Rejected>> + use<> {
         let (incoming, _released) = self.parking.take_incoming();
         incoming.into_iter().map(|incoming| incoming.rejected)
+    }
+
+    /// Takes the refused messages that get another write, oldest first.
+    pub(super) fn take_readmitted(&self) -> Vec<Work> {
+        let mut records = self.parking.take_readmitted();
+        records.sort_unstable_by_key(Admitted::identity);
+        records.into_iter().map(Work::untried).collect()
     }
 
     /// Why dead letters are not confirmed, for readiness.

@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 
 use super::notices::{Event, RejectionLog};
 use super::rejections::RejectionWindow;
-use crate::delivery::{Rejected, Rejection};
+use crate::delivery::{Admitted, Rejected, Rejection};
 use crate::diagnostics::NotReady;
 use crate::message::envelope::Envelope;
 use crate::runner::context::Context;
@@ -34,6 +34,8 @@ struct State {
     incoming: VecDeque<Incoming>,
     /// How many withheld messages can be published although the breaker is open.
     released: usize,
+    /// Refused messages that get another write, and that the loop has not taken yet.
+    readmitted: Vec<Admitted>,
     backlog: Backlog,
     /// Why dead letters are not confirmed, for readiness.
     problems: BTreeMap<NotReady, Arc<str>>,
@@ -47,6 +49,8 @@ pub(super) struct Incoming {
     pub(super) rejected: Box<Rejected>,
     /// The breaker is open, so the dead letter must wait.
     pub(super) withheld: bool,
+    /// Whether the sink may have stored a newer message of the same key already.
+    pub(super) is_overtaken: bool,
 }
 
 /// The rejected messages that make no progress in the publish queue.
@@ -72,18 +76,38 @@ impl Parking {
 
     /// Takes a rejected message, counts it, and has its dead letter published.
     pub(in crate::runner) fn reject(&self, rejected: impl Into<Box<Rejected>>) {
-        let rejected = rejected.into();
-        let rejection = rejected.rejection();
-        self.context
-            .metrics
-            .messages_rejected
-            .increment((rejection.stage, rejection.reason));
+        let is_overtaken = false;
+        self.enqueue(rejected.into(), is_overtaken);
+    }
+
+    /// Logs and rejects a refused message whose write has stored newer messages, perhaps of the
+    /// same key. Such a message gets no further write.
+    pub(in crate::runner) fn reject_overtaken(&self, rejected: Rejected) {
+        self.log(Event::Refused, rejected.envelope(), rejected.rejection());
+        let is_overtaken = true;
+        self.enqueue(Box::new(rejected), is_overtaken);
+    }
+
+    fn enqueue(&self, mut rejected: Box<Rejected>, is_overtaken: bool) {
         let was_open = self.rejections.is_tripped();
-        let withheld = self.rejections.note_rejected(rejection.stage);
-        self.state
-            .lock()
-            .incoming
-            .push_back(Incoming { rejected, withheld });
+        let mut withheld = false;
+        if !rejected.is_repeat() {
+            let Rejection { stage, reason, .. } = *rejected.rejection();
+            self.context
+                .metrics
+                .messages_rejected
+                .increment((stage, reason));
+            withheld = self.rejections.note_rejected(stage);
+        }
+        if withheld {
+            // The trial that closes the breaker can need newer messages of this key.
+            rejected.release_key();
+        }
+        self.state.lock().incoming.push_back(Incoming {
+            rejected,
+            withheld,
+            is_overtaken,
+        });
         self.wake_publisher.notify_one();
         if !was_open && self.rejections.is_tripped() {
             self.wake_loop();
@@ -128,6 +152,15 @@ impl Parking {
     pub(in crate::runner) fn release_withheld(&self, count: usize) {
         self.state.lock().released = count;
         self.wake_publisher.notify_one();
+    }
+
+    pub(super) fn add_readmitted(&self, record: Admitted) {
+        self.context.unacked.note_readmitted(record.identity());
+        self.state.lock().readmitted.push(record);
+    }
+
+    pub(super) fn take_readmitted(&self) -> Vec<Admitted> {
+        std::mem::take(&mut self.state.lock().readmitted)
     }
 
     pub(super) fn backlog(&self) -> Backlog {

@@ -1,16 +1,12 @@
-//! Decides when each dead letter is published. While the stream confirms, many publishes run at
-//! once.
+//! Publishes the dead letters, many at once, in the order that `schedule.rs` gives.
 //!
-//! One failure does not show whether the dead letter or the stream is to blame. The stream can
-//! refuse one letter for its size and confirm all others. So each failed letter has its own growing
-//! delay. While the stream confirms nothing, one letter at a time is tried, also with growing
-//! delays, and the others wait under their leases. New letters and failed letters are tried
-//! separately, so letters that fail again and again do not delay the new ones.
+//! While the stream refuses letters, the messages that the sink has refused are *readmitted* from
+//! time to time. After a repair the sink stores them, and they need no letter.
 //!
 //! A waiting message is *parked* if the parking limit allows: it then frees its *permit*, its room
 //! among the batches, so that pulling continues.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,10 +18,11 @@ use tokio::time::{Instant, sleep_until};
 use tracing::{debug, error, info, warn};
 
 use super::parking::{Backlog, Incoming, Parking};
+use super::schedule::{PublishSchedule, TryKind};
+use super::waiting_letter::{LetterState, WaitingLetter};
 use crate::base::log_throttle::LogThrottle;
-use crate::delivery::{DeadLetterError, DeadLettered, Rejected};
+use crate::delivery::{DeadLetterError, DeadLettered, Gate, Rejected};
 use crate::diagnostics::NotReady;
-use crate::message::envelope::Identity;
 use crate::runner::context::Context;
 use crate::runner::settlement::Settler;
 use crate::telemetry::PublishFailure;
@@ -45,105 +42,55 @@ const CYCLE_DELAY: Duration = Duration::from_secs(1);
 /// The result of one try.
 struct PublishResult {
     outcome: Result<DeadLettered, (Box<Rejected>, DeadLetterError)>,
-    /// How often publishing this dead letter has failed before.
-    failures: u32,
+    attempt: PublishAttempt,
+}
+
+#[derive(Clone, Copy)]
+struct PublishAttempt {
+    /// The state of the letter before this try.
+    state: LetterState,
+    kind: TryKind,
     began: Instant,
-}
-
-/// A rejected message that waits for its dead letter. If the parking limit allows, it gives its
-/// batch permit back. Otherwise it keeps the permit.
-struct Waiting {
-    rejected: Box<Rejected>,
-    parked: bool,
-    /// How many tries have failed.
-    failures: u32,
-}
-
-impl Waiting {
-    /// Copies the payload, which otherwise keeps a shared receive buffer in memory. Only worth its
-    /// cost if the message waits long.
-    fn prepare_for_long_wait(&mut self) {
-        if self.parked {
-            self.rejected.detach_payload();
-        }
-    }
-}
-
-/// When new dead letters, or failed letters, can be tried.
-struct Pace {
-    /// Failures in a row. 0 means that the stream confirms.
-    failures: u32,
-    /// The earliest time of the next try. A try that began before this time and fails is not
-    /// counted as another failure, since dead letters that are published together fail together.
-    next: Instant,
-    in_flight: usize,
-}
-
-impl Pace {
-    fn may_begin(&self, now: Instant) -> bool {
-        self.failures == 0 || (self.in_flight == 0 && self.next <= now)
-    }
-
-    /// When a dead letter that is due at `due` can be tried. `None`: the result of another try must
-    /// come first.
-    fn next_wake(&self, due: Instant) -> Option<Instant> {
-        if self.failures == 0 {
-            Some(due)
-        } else {
-            (self.in_flight == 0).then(|| due.max(self.next))
-        }
-    }
-
-    fn note_success(&mut self, now: Instant) {
-        if self.failures > 0 {
-            self.failures = 0;
-            self.next = now;
-        }
-    }
 }
 
 /// All rejected messages that wait for their dead letter.
 pub(in crate::runner) struct PublishQueue {
     /// The publishes that are running.
     publishing: FuturesUnordered<BoxFuture<'static, PublishResult>>,
-    /// Dead letters that were never tried.
-    waiting: VecDeque<Waiting>,
-    /// Dead letters that have failed, sorted by the time of their next try.
-    failed: BTreeMap<(Instant, Identity), Waiting>,
+    schedule: PublishSchedule,
     /// How many dead letters have failed and are not confirmed yet, including those that are being
     /// tried.
     failing: usize,
     /// Rejections that wait until the breaker closes.
-    withheld: VecDeque<Waiting>,
+    withheld: VecDeque<WaitingLetter>,
     /// Confirmed dead letters whose original messages are not settled yet.
     confirmed: Vec<DeadLettered>,
-    first_tries: Pace,
-    retries: Pace,
+    /// When refused messages are readmitted next. `None` unless the stream refuses letters.
+    readmit_at: Option<Instant>,
     /// The parking limit is reached and has been logged.
     is_parking_full: bool,
     letter_problem_log: LogThrottle<1>,
+    gate: Arc<dyn Gate>,
     parking: Arc<Parking>,
     context: Arc<Context>,
 }
 
 impl PublishQueue {
-    pub(in crate::runner) fn new(parking: &Arc<Parking>, context: &Arc<Context>) -> Self {
-        let pace = || Pace {
-            failures: 0,
-            next: Instant::now(),
-            in_flight: 0,
-        };
+    pub(in crate::runner) fn new(
+        gate: &Arc<dyn Gate>,
+        parking: &Arc<Parking>,
+        context: &Arc<Context>,
+    ) -> Self {
         Self {
             publishing: FuturesUnordered::new(),
-            waiting: VecDeque::new(),
-            failed: BTreeMap::new(),
+            schedule: PublishSchedule::new(Instant::now()),
             failing: 0,
             withheld: VecDeque::new(),
             confirmed: Vec::new(),
-            first_tries: pace(),
-            retries: pace(),
+            readmit_at: None,
             is_parking_full: false,
             letter_problem_log: LogThrottle::default(),
+            gate: Arc::clone(gate),
             parking: Arc::clone(parking),
             context: Arc::clone(context),
         }
@@ -154,6 +101,7 @@ impl PublishQueue {
         let mut settling = FuturesUnordered::new();
         loop {
             self.accept_incoming();
+            self.readmit_if_due();
             self.start();
             let may_settle = settling.len() < MAX_SETTLING || settler.is_ack_all();
             if !self.confirmed.is_empty() && may_settle {
@@ -180,21 +128,31 @@ impl PublishQueue {
         if incoming.is_empty() && !releases_withheld {
             return;
         }
-        for Incoming { rejected, withheld } in incoming {
-            let failures = 0;
-            let mut waiting = self.park(rejected, failures);
-            if withheld || self.is_stream_failing() {
-                waiting.prepare_for_long_wait();
-            }
-            let queue = if withheld {
-                &mut self.withheld
-            } else {
-                &mut self.waiting
+        let now = Instant::now();
+        for Incoming {
+            rejected,
+            withheld,
+            is_overtaken,
+        } in incoming
+        {
+            let state = LetterState {
+                is_overtaken,
+                ..LetterState::default()
             };
-            queue.push_back(waiting);
+            let mut letter = WaitingLetter { rejected, state };
+            letter.park(&self.context.unacked);
+            if withheld || self.schedule.is_stream_failing() {
+                letter.prepare_for_long_wait();
+            }
+            if withheld {
+                self.withheld.push_back(letter);
+            } else {
+                self.schedule.insert(letter, now);
+            }
         }
-        self.waiting
-            .extend(self.withheld.drain(..released.min(self.withheld.len())));
+        for letter in self.withheld.drain(..released.min(self.withheld.len())) {
+            self.schedule.insert(letter, now);
+        }
         self.context
             .metrics
             .withheld_messages
@@ -202,109 +160,87 @@ impl PublishQueue {
         self.report_backlog();
     }
 
-    fn park(&self, rejected: Box<Rejected>, failures: u32) -> Waiting {
-        let parked = self
-            .context
-            .unacked
-            .park(rejected.identity(), rejected.rejection().reason);
-        Waiting {
-            rejected,
-            parked,
-            failures,
+    /// Returns the refused messages to the loop for another write, once in `delivery.retry.max`.
+    fn readmit_if_due(&mut self) {
+        let now = Instant::now();
+        if self.readmit_at.take_if(|at| *at <= now).is_none() {
+            return;
         }
-    }
-
-    /// Whether the stream has failed more than once in a row, so that new dead letters will wait
-    /// long.
-    const fn is_stream_failing(&self) -> bool {
-        self.first_tries.failures > 1
+        if self.context.binding.is_rebinding_forbidden() {
+            // The graceful stop has begun.
+            return;
+        }
+        if self.failing == 0 && self.schedule.len() == 0 && self.publishing.is_empty() {
+            // No readmitted message has come back.
+            self.parking.clear_problems();
+        }
+        let settings = &self.context.settings;
+        let letters = self
+            .schedule
+            .take_stalled(|letter| letter.may_write_again(settings));
+        for WaitingLetter { rejected, state } in letters {
+            match rejected.readmit(&*self.gate) {
+                Ok(record) => {
+                    self.failing = self.failing.saturating_sub(usize::from(state.failures > 0));
+                    self.readmit_at = Some(now + settings.retry.max);
+                    self.parking.add_readmitted(record);
+                }
+                Err(rejected) => self.schedule.insert(WaitingLetter { rejected, state }, now),
+            }
+        }
+        self.report_backlog();
     }
 
     /// Starts all publishes that can start now.
     fn start(&mut self) {
-        let now = Instant::now();
+        let began = Instant::now();
         while self.publishing.len() < MAX_IN_FLIGHT
-            && self.retries.may_begin(now)
-            && let Some(entry) = self.failed.first_entry()
-            && entry.key().0 <= now
+            && let Some((WaitingLetter { rejected, state }, kind)) = self.schedule.take_next(began)
         {
-            let waiting = entry.remove();
-            self.publish(waiting, now);
-        }
-        while self.publishing.len() < MAX_IN_FLIGHT
-            && self.first_tries.may_begin(now)
-            && let Some(waiting) = self.waiting.pop_front()
-        {
-            self.publish(waiting, now);
-        }
-    }
-
-    fn publish(&mut self, waiting: Waiting, began: Instant) {
-        let Waiting {
-            rejected, failures, ..
-        } = waiting;
-        self.pace(failures).in_flight += 1;
-        let context = Arc::clone(&self.context);
-        self.publishing.push(Box::pin(async move {
-            let failed_at = context.clock.now();
-            let publisher = context.binding.publisher();
-            let outcome = rejected.dead_letter(&*publisher, failed_at).await;
-            PublishResult {
-                outcome,
-                failures,
-                began,
-            }
-        }));
-    }
-
-    /// The pace that applies to a dead letter with this many failures.
-    const fn pace(&mut self, failures: u32) -> &mut Pace {
-        if failures == 0 {
-            &mut self.first_tries
-        } else {
-            &mut self.retries
+            let attempt = PublishAttempt { state, kind, began };
+            let context = Arc::clone(&self.context);
+            self.publishing.push(Box::pin(async move {
+                let failed_at = context.clock.now();
+                let publisher = context.binding.publisher();
+                let outcome = rejected.dead_letter(&*publisher, failed_at).await;
+                PublishResult { outcome, attempt }
+            }));
         }
     }
 
-    /// When the next publish can start, if nothing else happens before.
+    /// When the queue has work, if nothing else happens before.
     fn next_wake(&self) -> Option<Instant> {
         if self.publishing.len() >= MAX_IN_FLIGHT {
             return None;
         }
-        let next_retry = self
-            .failed
-            .first_key_value()
-            .and_then(|((due, _), _)| self.retries.next_wake(*due));
-        let first = if self.waiting.is_empty() {
-            None
-        } else {
-            self.first_tries.next_wake(self.first_tries.next)
-        };
-        next_retry.into_iter().chain(first).min()
+        self.schedule
+            .next_wake()
+            .into_iter()
+            .chain(self.readmit_at)
+            .min()
     }
 
     /// Handles one result, and all others that are ready.
     fn handle_results(&mut self, first: PublishResult) {
         let before = self.confirmed.len();
+        let mut has_confirmed_oldest = false;
         let mut next = Some(first);
-        while let Some(PublishResult {
-            outcome,
-            failures,
-            began,
-        }) = next
-        {
-            let pace = self.pace(failures);
-            pace.in_flight = pace.in_flight.saturating_sub(1);
+        while let Some(PublishResult { outcome, attempt }) = next {
             match outcome {
                 Ok(dead_lettered) => {
+                    has_confirmed_oldest |= self
+                        .schedule
+                        .end_try(dead_lettered.identity(), attempt.kind);
                     self.context
                         .metrics
                         .dead_letter_seconds
-                        .observe(began.elapsed());
+                        .observe(attempt.began.elapsed());
                     self.confirmed.push(dead_lettered);
-                    self.failing = self.failing.saturating_sub(usize::from(failures > 0));
+                    self.failing = self
+                        .failing
+                        .saturating_sub(usize::from(attempt.state.failures > 0));
                 }
-                Err((rejected, error)) => self.note_failure(rejected, &error, failures, began),
+                Err((rejected, error)) => self.note_failure(rejected, &error, attempt),
             }
             next = self.publishing.next().now_or_never().flatten();
         }
@@ -321,24 +257,26 @@ impl PublishQueue {
             .filter(|letter| letter.receipt().duplicate)
             .count();
         self.context.metrics.dead_letters_duplicate.add(duplicates);
-        let now = Instant::now();
-        self.first_tries.note_success(now);
-        self.retries.note_success(now);
+        self.schedule
+            .note_success(has_confirmed_oldest, Instant::now());
         if self.failing == 0 {
+            self.readmit_at = None;
             self.parking.clear_problems();
-            self.parking.wake_loop();
         }
+        // The confirmed messages no longer claim their keys.
+        self.parking.wake_loop();
     }
 
     fn note_failure(
         &mut self,
-        rejected: Box<Rejected>,
+        mut rejected: Box<Rejected>,
         error: &DeadLetterError,
-        failures: u32,
-        began: Instant,
+        attempt: PublishAttempt,
     ) {
         let now = Instant::now();
         let sequence = rejected.identity().sequence;
+        let failures = attempt.state.failures;
+        self.schedule.end_try(rejected.identity(), attempt.kind);
         let (kind, reason, fixed_delay) = classify_failure(error);
         self.context
             .metrics
@@ -353,7 +291,7 @@ impl PublishQueue {
             reason,
             format!("dead_letter_publish_failed: {error}{parking_note}"),
         );
-        let was_failing = self.is_stream_failing();
+        let was_failing = self.schedule.is_stream_failing();
         let failures_now = failures.saturating_add(1);
         let delay = if let Some(delay) = fixed_delay {
             // Logged at most once for each dead letter. Readiness keeps reporting it.
@@ -361,60 +299,62 @@ impl PublishQueue {
                 let subject = &rejected.envelope().subject;
                 error!(stream_sequence = sequence, subject, %error, "dead_letter_publish_failed: the message stays on its stream, and jetsink tries again later");
             }
+            rejected.release_key();
             delay
         } else {
-            if began >= self.pace(failures).next {
+            let delay_after = |in_a_row| self.context.delays.retry(in_a_row);
+            if self
+                .schedule
+                .note_stream_failure(attempt.kind, attempt.began, now, delay_after)
+            {
                 warn!(stream_sequence = sequence, %error, failures = failures_now, "dead_letter_publish_failed: jetsink keeps the message and tries again");
-                self.back_off(failures, now);
             } else {
                 debug!(stream_sequence = sequence, %error, failures = failures_now, "dead_letter_publish_failed: jetsink keeps the message and tries again");
             }
             self.context.delays.retry(failures_now)
         };
-        if self.is_stream_failing() && !was_failing {
-            self.waiting
-                .iter_mut()
-                .for_each(Waiting::prepare_for_long_wait);
+        if self.schedule.is_stream_failing() && !was_failing {
+            self.schedule
+                .letters_mut()
+                .for_each(WaitingLetter::prepare_for_long_wait);
         }
-        let mut waiting = self.park(rejected, failures_now);
-        waiting.prepare_for_long_wait();
+        let is_refused = matches!(error, DeadLetterError::Refused(_));
+        if is_refused {
+            self.readmit_at
+                .get_or_insert(now + self.context.settings.retry.max);
+        }
+        let has_own_problem = fixed_delay.is_some();
+        let state = LetterState {
+            failures: failures_now,
+            has_own_problem,
+            may_be_stored: attempt.state.may_be_stored || !(is_refused || has_own_problem),
+            ..attempt.state
+        };
+        let mut letter = WaitingLetter { rejected, state };
+        letter.park(&self.context.unacked);
+        letter.prepare_for_long_wait();
         self.failing += usize::from(failures == 0);
-        self.failed
-            .insert((now + delay, waiting.rejected.identity()), waiting);
+        self.schedule.insert(letter, now + delay);
         self.report_backlog();
-    }
-
-    /// Delays the next first try if `failures` is 0, and the next retry otherwise.
-    fn back_off(&mut self, failures: u32, now: Instant) {
-        let in_a_row = self.pace(failures).failures.saturating_add(1);
-        let next = now + self.context.delays.retry(in_a_row);
-        let pace = self.pace(failures);
-        pace.failures = in_a_row;
-        pace.next = next;
     }
 
     /// There is room among the parked messages again: waiting messages give their batch permits
     /// back.
     fn park_again(&mut self) {
-        let will_wait_long = self.is_stream_failing();
-        let failed = self.failed.values_mut().map(|waiting| (waiting, true));
-        let new = self
-            .waiting
-            .iter_mut()
-            .map(|waiting| (waiting, will_wait_long));
-        let withheld = self.withheld.iter_mut().map(|waiting| (waiting, true));
-        for (waiting, will_wait_long) in failed.chain(new).chain(withheld) {
+        let is_stream_failing = self.schedule.is_stream_failing();
+        let scheduled = self.schedule.letters_mut().map(|letter| {
+            let will_wait_long = is_stream_failing || letter.state.failures > 0;
+            (letter, will_wait_long)
+        });
+        let withheld = self.withheld.iter_mut().map(|letter| (letter, true));
+        for (letter, will_wait_long) in scheduled.chain(withheld) {
             if self.context.unacked.is_parking_full() {
                 break;
             }
-            if !waiting.parked {
-                let rejected = &waiting.rejected;
-                waiting.parked = self
-                    .context
-                    .unacked
-                    .park(rejected.identity(), rejected.rejection().reason);
+            if !letter.state.is_parked {
+                letter.park(&self.context.unacked);
                 if will_wait_long {
-                    waiting.prepare_for_long_wait();
+                    letter.prepare_for_long_wait();
                 }
             }
         }
@@ -426,9 +366,11 @@ impl PublishQueue {
         // While the stream confirms, the batch permits limit the messages enough. Otherwise a burst
         // of rejections would stop the pulls again and again. Withheld rejections do not stop
         // pulling by themselves: a trial of the breaker needs messages.
-        let new = (self.first_tries.failures > 0).then_some(&self.waiting);
-        let waiting = new.into_iter().flatten().chain(self.failed.values());
-        let unparked = waiting.clone().filter(|waiting| !waiting.parked).count();
+        let waiting = self.schedule.stalled();
+        let unparked = waiting
+            .clone()
+            .filter(|letter| !letter.state.is_parked)
+            .count();
         let stalled = waiting.count() + self.withheld.len();
         self.parking.set_backlog(Backlog { stalled, unparked });
         self.update_parking_full(unparked > 0);
@@ -442,7 +384,7 @@ impl PublishQueue {
             return;
         }
         self.is_parking_full = is_full;
-        let waiting = self.waiting.len() + self.failed.len();
+        let waiting = self.schedule.len();
         let detail = if is_full {
             warn!(
                 waiting,

@@ -181,6 +181,10 @@ impl Runner {
 
     /// Starts every round that can start now.
     fn start_due_rounds(&mut self) {
+        let readmitted = self.dead_letters.take_readmitted();
+        if !readmitted.is_empty() {
+            self.output.put_back(readmitted);
+        }
         self.recover_from_freeze();
         if self.settler.freeze().is_recovering() || self.output.status().hold.is_some() {
             return;
@@ -239,6 +243,11 @@ impl Runner {
     fn backfill_limit(&self) -> usize {
         let backfill = self.backfill.as_deref();
         backfill.map_or(usize::MAX, Backfill::wanted)
+    }
+
+    /// Whether records may be waiting behind a rejected message whose dead letter is stalled.
+    fn has_keys_behind_dead_letters(&self) -> bool {
+        self.output.has_followers() && self.dead_letters.stalled() > 0
     }
 
     fn messages_in_memory(&self) -> usize {

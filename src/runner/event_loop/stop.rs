@@ -135,7 +135,8 @@ impl Runner {
         if self.context.binding.get().is_none() {
             return;
         }
-        if self.output.is_blocked() || self.breaker.is_open() {
+        if self.output.is_blocked() || self.breaker.is_open() || self.has_keys_behind_dead_letters()
+        {
             self.intake.give_back_pending_lookups();
             self.output.give_back_all();
         } else {

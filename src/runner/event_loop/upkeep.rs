@@ -58,6 +58,7 @@ impl Runner {
             waits: self.flow_control.is_held_up()
                 || self.breaker.is_open()
                 || waits_for_dead_letter
+                || self.has_keys_behind_dead_letters()
                 || self.probation_turn.is_held_up(Instant::now())
                 || self.intake.catch_up().is_waiting()
                 || self.output.waits_for_destination(),

@@ -24,6 +24,7 @@ use crate::disposition::RetryHistory;
 use crate::message::envelope::Identity;
 use crate::runner::context::Context;
 use crate::runner::dead_letters::{Event, Parking};
+use crate::runner::queues::KeyOrder;
 use crate::runner::settlement::Settler;
 use crate::runner::work::{PendingRetry, Work};
 
@@ -39,6 +40,7 @@ pub(super) struct Admission {
     pub(super) skipped: Vec<Skipped>,
     /// The messages that follow `records`, in their order.
     pub(super) postponed: Vec<Work>,
+    has_rejected: bool,
 }
 
 /// How many threads of the pool a slow gate gets.
@@ -73,6 +75,7 @@ pub(in crate::runner) struct Checker {
     gate_threads: Semaphore,
     /// The size of a batch.
     max_bytes: usize,
+    key_order: Option<Arc<KeyOrder>>,
     context: Arc<Context>,
     settler: Arc<Settler>,
     parking: Arc<Parking>,
@@ -82,6 +85,7 @@ impl Checker {
     pub(in crate::runner) fn new(
         gate: &Arc<dyn Gate>,
         max_bytes: usize,
+        key_order: Option<Arc<KeyOrder>>,
         context: &Arc<Context>,
         settler: &Arc<Settler>,
         parking: &Arc<Parking>,
@@ -91,6 +95,7 @@ impl Checker {
             gate: Arc::clone(gate),
             gate_threads: Semaphore::new(cores),
             max_bytes,
+            key_order,
             context: Arc::clone(context),
             settler: Arc::clone(settler),
             parking: Arc::clone(parking),
@@ -122,6 +127,11 @@ impl Checker {
         if has_new {
             self.context.metrics.check_seconds.observe(began.elapsed());
         }
+        if admission.has_rejected
+            && let Some(key_order) = &self.key_order
+        {
+            key_order.remove_ended_claims();
+        }
         admission
     }
 
@@ -135,7 +145,11 @@ impl Checker {
                 self.parking.note_passed();
                 admission.skipped.push(skipped);
             }
-            Checked::New(Screened::Rejected(rejected)) => {
+            Checked::New(Screened::Rejected(mut rejected)) => {
+                admission.has_rejected = true;
+                if let Some(key_order) = &self.key_order {
+                    key_order.claim_rejected(&mut rejected);
+                }
                 self.parking.log_and_reject(Event::Rejected, rejected);
             }
         }

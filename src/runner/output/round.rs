@@ -211,14 +211,7 @@ impl Rounds {
         &self,
         records: Vec<Admitted>,
     ) -> (Vec<Committed>, Vec<PendingRetry>) {
-        let untried = |record| {
-            Work::from(PendingRetry {
-                record,
-                history: RetryHistory::default(),
-                due: Instant::now(),
-            })
-        };
-        let batch = ReadyBatch::out_of_turn(records.into_iter().map(untried).collect());
+        let batch = ReadyBatch::out_of_turn(records.into_iter().map(Work::untried).collect());
         let outcome = self.run(batch, Purpose::Replay).await;
         let failed = outcome.retries.into_iter().filter_map(Work::into_retry);
         (outcome.unacknowledged, failed.collect())

@@ -115,6 +115,11 @@ impl Output {
         self.queues.pending_retries().count() + self.running.late_requests()
     }
 
+    /// Whether records wait for an older message of their key.
+    pub(in crate::runner) fn has_followers(&self) -> bool {
+        !self.queues.followers.is_empty()
+    }
+
     /// How many records use the waiting room while they wait for an older record of their
     /// destination. One slow or failing destination must not take the permits of all others.
     pub(in crate::runner) fn followers_in_waiting_room(&self) -> usize {

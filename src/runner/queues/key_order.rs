@@ -6,6 +6,9 @@
 //!
 //! With concurrent requests, every record claims its key before it is sent, and only the oldest
 //! claim of a key may be sent. Batches then take turns only to make their claims.
+//!
+//! A rejected message keeps its claim until its dead letter is confirmed. Until then the server can
+//! redeliver it, and a repaired pipeline would store it behind the newer records.
 
 use std::collections::{BTreeMap, HashMap};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -16,8 +19,9 @@ use std::sync::{Arc, Weak};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
-use crate::delivery::{Admitted, Order, Sink};
+use crate::delivery::{Admitted, Order, Rejected, Sink};
 use crate::message::envelope::Identity;
+use crate::message::record::Record;
 use crate::runner::settings::DeliverySettings;
 use crate::runner::work::PendingRetry;
 
@@ -42,7 +46,7 @@ pub(in crate::runner) struct KeyOrder {
 #[derive(Debug)]
 struct Claim {
     /// A weak reference to the key hash that the record owns. Its value is never read: the claim
-    /// ends when the record is dropped, because it was stored, rejected or given back.
+    /// ends when the record is dropped, because it was stored, dead-lettered or given back.
     record_liveness: Weak<u64>,
     /// The record is back in its lane, so newer ones can line up behind it.
     is_in_lane: bool,
@@ -80,10 +84,13 @@ impl KeyOrder {
     }
 
     fn key_of(&self, record: &Admitted) -> Option<u64> {
-        if let Some(key) = record.claimed_key() {
-            return Some(key);
-        }
-        let key = self.sink.order_key(record.record())?;
+        record
+            .claimed_key()
+            .or_else(|| self.compute_key(record.record()))
+    }
+
+    fn compute_key(&self, record: &Record) -> Option<u64> {
+        let key = self.sink.order_key(record)?;
         if !self.is_per_subject {
             return Some(key);
         }
@@ -119,15 +126,39 @@ impl KeyOrder {
         let Some(key) = self.key_of(record) else {
             return;
         };
+        self.insert(key, record.identity(), record.claim_key(key));
+    }
+
+    /// Keeps newer records behind a message that the gate has rejected. No transform may read such
+    /// a message, so its key comes from the message as it arrived.
+    pub(in crate::runner) fn claim_rejected(&self, rejected: &mut Rejected) {
+        let key = rejected
+            .claimed_key()
+            .or_else(|| self.compute_key(&Record::new(rejected.envelope().clone())));
+        if let Some(key) = key {
+            self.insert(key, rejected.identity(), rejected.claim_key(key));
+        }
+    }
+
+    fn insert(&self, key: u64, identity: Identity, record_liveness: Weak<u64>) {
         let mut claims = self.claims.lock();
         let key_claims = claims.entry(key).or_default();
-        let earlier = key_claims.get(&record.identity());
+        let earlier = key_claims.get(&identity);
         let claim = Claim {
             since: earlier.map_or_else(Instant::now, |claim| claim.since),
-            record_liveness: record.claim_key(key),
+            record_liveness,
             is_in_lane: false,
         };
-        key_claims.insert(record.identity(), claim);
+        key_claims.insert(identity, claim);
+    }
+
+    /// Frees the memory of all claims that have ended. Without this, a run of rejected messages
+    /// would leave its claims behind until the next write.
+    pub(in crate::runner) fn remove_ended_claims(&self) {
+        self.claims.lock().retain(|_, key_claims| {
+            key_claims.retain(|_, claim| claim.is_alive());
+            !key_claims.is_empty()
+        });
     }
 
     /// Since when the record has claimed its key.

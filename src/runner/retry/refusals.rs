@@ -108,7 +108,11 @@ impl Refusals {
         let now = Instant::now();
         // In strict order, a refused message must not get another try behind a newer message.
         let stored = committed.iter().map(|record| record.identity().sequence);
-        let overtaken_below = stored.max().filter(|_| self.context.settings.strict);
+        let overtaken_below = stored.max();
+        let settings = &self.context.settings;
+        // Concurrent requests never have the same key.
+        let may_share_keys =
+            settings.keeps_order_of_keys() && !settings.allows_concurrent_requests();
         let mut others = Vec::new();
         for (record, fault) in failed {
             let (Fault::Refused(refusal) | Fault::RefusedSomewhere(refusal)) = fault else {
@@ -116,9 +120,11 @@ impl Refusals {
                 continue;
             };
             let is_overtaken = overtaken_below.is_some_and(|end| record.identity().sequence < end);
-            let is_final = round.are_final || is_overtaken;
+            let is_final = round.are_final || (is_overtaken && settings.strict);
             if !is_final && self.note_refused(&mut self.state.lock(), &record, now) {
                 others.push((record, Fault::Refused(refusal)));
+            } else if is_overtaken && may_share_keys {
+                self.parking.reject_overtaken(record.refuse(refusal));
             } else {
                 reject(&self.parking, record, refusal);
             }

@@ -8,6 +8,8 @@ mod crashes;
 #[cfg(feature = "_full-tests")]
 mod dead_letters_down;
 #[cfg(feature = "_full-tests")]
+mod dead_letters_full;
+#[cfg(feature = "_full-tests")]
 mod long_outages;
 mod order;
 #[cfg(feature = "_full-tests")]

@@ -1,0 +1,55 @@
+//! A rejected message that waits for its dead letter.
+
+use crate::base::reason::Stage;
+use crate::delivery::{Order, Rejected};
+use crate::runner::settings::DeliverySettings;
+use crate::runner::unacked::UnackedMessages;
+
+pub(super) struct WaitingLetter {
+    pub(super) rejected: Box<Rejected>,
+    pub(super) state: LetterState,
+}
+
+/// What has happened to a dead letter so far.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct LetterState {
+    /// Whether the message has given its batch permit back.
+    pub(super) is_parked: bool,
+    /// How many publishes have failed.
+    pub(super) failures: u32,
+    /// Whether the last failure says nothing about other letters, as for a letter that is too large.
+    pub(super) has_own_problem: bool,
+    /// Whether a failed publish can have stored the letter all the same.
+    pub(super) may_be_stored: bool,
+    /// Whether the sink may have stored a newer message of the same key.
+    pub(super) is_overtaken: bool,
+}
+
+impl WaitingLetter {
+    /// Frees the batch permit of the message, if the parking limit allows.
+    pub(super) fn park(&mut self, unacked: &UnackedMessages) {
+        let reason = self.rejected.rejection().reason;
+        self.state.is_parked = unacked.park(self.rejected.identity(), reason);
+    }
+
+    /// Copies the payload, which otherwise keeps a shared receive buffer in memory. Only worth its
+    /// cost if the message waits long.
+    pub(super) fn prepare_for_long_wait(&mut self) {
+        if self.state.is_parked {
+            self.rejected.detach_payload();
+        }
+    }
+
+    /// Whether the sink can get the message again without harm: the message must not end up both
+    /// stored and dead-lettered, and must not break an order.
+    pub(super) fn may_write_again(&self, settings: &DeliverySettings) -> bool {
+        let has_order = settings.strict
+            || settings.keeps_order_of_keys()
+            || (settings.last_write_wins && settings.order != Order::Any);
+        let holds_claim = self.rejected.claimed_key().is_some() && !self.state.is_overtaken;
+        self.rejected.rejection().stage == Stage::Sink
+            && !self.state.may_be_stored
+            && !self.state.has_own_problem
+            && (holds_claim || !has_order)
+    }
+}
