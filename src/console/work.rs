@@ -21,7 +21,7 @@ use crate::operations::dead_letters::pipelines::{Pipeline, Pipelines};
 use crate::operations::dead_letters::previewed::Previewed;
 use crate::operations::dead_letters::reader::Letters;
 use crate::operations::dead_letters::redrive::{
-    self, Edit, Planned, Prediction, PublishOptions, Route,
+    self, Edit, Planned, Prediction, PublishOptions, Route, Safety, SafetyCounts,
 };
 use crate::operations::dead_letters::selection::Chosen;
 use crate::operations::dead_letters::session::Session;
@@ -151,6 +151,8 @@ pub(super) struct Preview {
     pub(super) causes: Counts,
     /// Dead letters that have the same original as an earlier one.
     pub(super) shared_copies: u64,
+    /// Of a redrive that can replace values: the letters by their class.
+    pub(super) safety: Option<SafetyCounts>,
     /// The run uses the configuration of its preview.
     pipelines: Pipelines,
 }
@@ -168,6 +170,7 @@ impl Preview {
             rejected_again: 0,
             causes: Counts::within(CAUSES_BYTES),
             shared_copies: 0,
+            safety: None,
             pipelines,
         }
     }
@@ -240,6 +243,7 @@ impl Work {
                 // Browsers send each line break of a text area as CRLF.
                 edit: params.verbatim("payload").map(|text| Edit {
                     payload: text.replace("\r\n", "\n").into(),
+                    is_forced: false,
                 }),
             },
             Some("discard") => {
@@ -287,11 +291,12 @@ impl Work {
                     chosen,
                     limit: self.limit,
                     route: route.clone(),
+                    accepted: Safety::Safe,
                     edit: edit.clone(),
                     rate: *rate,
                     is_dry_run: true,
                 };
-                let planned: &mut Planned<'_> = &mut |letter, destination| {
+                let planned: &mut Planned<'_> = &mut |letter, _, destination| {
                     match destination {
                         Ok(planned) => preview.add(letter, Some(&planned.prediction)),
                         Err(why) => preview.add_kept(letter, &why.0),
@@ -302,6 +307,7 @@ impl Work {
                 let report = Box::pin(plan.run(&mut session, planned)).await?;
                 report.ended?;
                 preview.shared_copies = report.outcome.shared_copies;
+                preview.safety = report.outcome.safety;
                 report.tally
             }
             Action::Discard { because } => {
@@ -336,6 +342,7 @@ impl Work {
                     chosen,
                     limit: u64::MAX,
                     route: route.clone(),
+                    accepted: Safety::Safe,
                     edit: edit.clone(),
                     rate: *rate,
                     is_dry_run: false,
@@ -376,7 +383,7 @@ fn route(params: &Params, default_route: RedriveRoute) -> Result<Route, InputErr
         None => default_route,
     };
     Ok(match chosen {
-        RedriveRoute::Pipeline => Route::ThroughPipeline { overwrite: false },
+        RedriveRoute::Pipeline => Route::ThroughPipeline,
         RedriveRoute::Publish => Route::Publish {
             options: PublishOptions {
                 to: params
@@ -409,7 +416,7 @@ async fn run_redrive(
     figures: &mut Figures,
 ) -> Result<u64, DlqError> {
     let plan = request.plan(session).await?;
-    let report = Box::pin(plan.run(session, &mut |_, _| Ok(()))).await?;
+    let report = Box::pin(plan.run(session, &mut |_, _, _| Ok(()))).await?;
     let outcome = report.outcome;
     figures.done("redriven", outcome.redriven);
     if outcome.already_there > 0 {

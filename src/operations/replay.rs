@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 use crate::base::clock::SystemClock;
 use crate::base::error::chain;
 use crate::config::Settings;
-use crate::delivery::{BoxFuture, Gate, Sink, StreamAge, StreamEnd};
+use crate::delivery::{BoxFuture, Gate, Order, Sink, StreamAge, StreamEnd};
 use crate::diagnostics::NotReady;
 use crate::message::envelope::SourceNames;
 use crate::nats::Connection;
@@ -104,7 +104,14 @@ impl OpenReplay {
             clock: Arc::new(SystemClock),
             spans: None,
         };
-        let replay = Replay::new(ports, settings.delivery.rate_limit, &Arc::new(metrics));
+        let delivery = &settings.delivery;
+        // Only a redrive keeps two messages of one target out of the same batch.
+        let order = if purpose == Purpose::Redrive && delivery.allows_concurrent_requests() {
+            Order::Any
+        } else {
+            Order::Stream
+        };
+        let replay = Replay::new(ports, delivery.rate_limit, order, &Arc::new(metrics));
         let replay = match purpose {
             Purpose::Redrive => replay.passing_over_failing_destinations(),
             Purpose::Repair | Purpose::Restore(_) => replay,

@@ -19,7 +19,7 @@ use super::ports::Ports;
 use super::settings::DeliverySettings;
 use super::work::PendingRetry;
 use crate::base::activity::Activity;
-use crate::delivery::{Admitted, Committed, Recalled, Received, Rejected, Sink};
+use crate::delivery::{Admitted, Committed, Order, Recalled, Received, Rejected, Sink};
 use crate::disposition::{Cause, Destination};
 use crate::message::envelope::{Envelope, Identity};
 use crate::telemetry::Metrics;
@@ -86,10 +86,16 @@ pub(crate) struct WriteError {
 pub(crate) struct RecallError;
 
 impl Replay {
-    /// `rate_limit` is `delivery.rate_limit`.
-    pub(crate) fn new(ports: Ports, rate_limit: Option<f64>, metrics: &Arc<Metrics>) -> Self {
+    /// `rate_limit` is `delivery.rate_limit`. `order` applies within each batch.
+    pub(crate) fn new(
+        ports: Ports,
+        rate_limit: Option<f64>,
+        order: Order,
+        metrics: &Arc<Metrics>,
+    ) -> Self {
         let settings = DeliverySettings {
             rate_limit,
+            order,
             write_timeout: WRITE_TIMEOUT,
             // Without a delivery there is no lease to extend, and no ownership to wait for.
             in_progress: false,
@@ -299,7 +305,12 @@ mod tests {
             clock: Arc::new(SystemClock),
             spans: None,
         };
-        let mut replay = Replay::new(ports, None, &Arc::new(Metrics::new().unwrap()));
+        let mut replay = Replay::new(
+            ports,
+            None,
+            Order::Stream,
+            &Arc::new(Metrics::new().unwrap()),
+        );
         for sequence in 1..=count {
             let received = builders::envelope(sequence).received();
             assert!(replay.has_room_for(received.envelope()));

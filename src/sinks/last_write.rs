@@ -12,10 +12,54 @@ pub trait LastWriteWins: Send + Sync {
     fn applies_to<'a>(&'a mut self, _record: &'a Record) -> BoxFuture<'a, bool> {
         Box::pin(std::future::ready(true))
     }
+
+    /// Whether a write changes only a part of its target, as PATCH does. A newer write then does
+    /// not make up for a missing older write.
+    fn is_partial(&self) -> bool {
+        false
+    }
+
+    /// Whether all messages of one subject have the same target.
+    fn follows_from_subject(&self) -> bool {
+        false
+    }
+
+    /// False if records with different targets can get the same hash, because a secret is missing.
+    fn is_exact(&self) -> bool {
+        true
+    }
 }
 
 impl<F: Fn(&Record) -> Option<u64> + Send + Sync> LastWriteWins for F {
     fn target(&self, record: &Record) -> Option<u64> {
         self(record)
+    }
+}
+
+/// The targets of a sink that computes them from a template.
+pub(super) struct TemplateTargets<F> {
+    /// Computes [`LastWriteWins::target`]. `None` if the template is in an unreadable secret.
+    pub(super) target: Option<F>,
+    pub(super) is_partial: bool,
+    pub(super) follows_from_subject: bool,
+}
+
+impl<F: Fn(&Record) -> Option<u64> + Send + Sync> LastWriteWins for TemplateTargets<F> {
+    fn target(&self, record: &Record) -> Option<u64> {
+        self.target
+            .as_ref()
+            .map_or(Some(0), |target| target(record))
+    }
+
+    fn is_partial(&self) -> bool {
+        self.is_partial
+    }
+
+    fn follows_from_subject(&self) -> bool {
+        self.follows_from_subject
+    }
+
+    fn is_exact(&self) -> bool {
+        self.target.is_some()
     }
 }

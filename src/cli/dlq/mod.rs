@@ -116,7 +116,10 @@ impl Failure {
             }
             DlqError::Nats(NatsError::Settings(_)) => EXIT_CONFIG,
             DlqError::Nats(_) | DlqError::NotCreated { .. } => EXIT_UNAVAILABLE,
-            DlqError::Output(_) | DlqError::Kept(_) | DlqError::Refused(_) => 1,
+            DlqError::Output(_)
+            | DlqError::Kept(_)
+            | DlqError::Stalled(_)
+            | DlqError::Refused(_) => 1,
         };
         fail(code, &format!("jetsink dlq: {}", chain(error)))
     }

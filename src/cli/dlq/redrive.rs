@@ -22,7 +22,7 @@ use crate::operations::dead_letters::Kept;
 use crate::operations::dead_letters::letter::Letter;
 use crate::operations::dead_letters::redrive::{
     Counts, DEFAULT_MAX_REDRIVES, Destination, Edit, Outcome, PublishOptions, Report, Request,
-    Route,
+    Route, Safety,
 };
 
 /// No server accepts a larger message.
@@ -36,7 +36,13 @@ pub(in crate::cli) struct Arguments {
     /// Publish to this stream; by default each message goes to the stream of its original, or to the one that captures --to
     #[arg(long, value_name = "NAME")]
     to_stream: Option<String>,
-    /// Send a message even if it can replace a newer value, or make the stream remove unread messages
+    /// Also send dead letters for which a newer value cannot be ruled out; outdated letters still stay
+    #[arg(long)]
+    include_uncertain: bool,
+    /// Do not wait for the consumers, even if the limits of the stream then remove unread messages
+    #[arg(long)]
+    no_pacing: bool,
+    /// Send even outdated dead letters, which replace newer values; includes --include-uncertain and --no-pacing
     #[arg(long)]
     overwrite: bool,
     /// Keep the dead letters of messages that were already redriven this many times
@@ -54,6 +60,9 @@ pub(in crate::cli) struct Arguments {
         conflicts_with = "without_headers"
     )]
     payload: Option<PathBuf>,
+    /// Send a --payload that is empty or no longer JSON, even if the original is then lost
+    #[arg(long, requires = "payload")]
+    force_payload: bool,
     /// Send the payload only
     #[arg(long)]
     without_headers: bool,
@@ -86,14 +95,12 @@ pub(in crate::cli) struct Arguments {
 impl Arguments {
     fn request(&self) -> Result<Request, Failure> {
         let route = if self.through_pipeline {
-            Route::ThroughPipeline {
-                overwrite: self.overwrite,
-            }
+            Route::ThroughPipeline
         } else {
             let options = PublishOptions {
                 to: self.to.clone(),
                 to_stream: self.to_stream.clone(),
-                overwrite: self.overwrite,
+                is_paced: !(self.no_pacing || self.overwrite),
                 max_redrives: self.max_redrives,
                 keep_message_id: self.keep_message_id,
                 without_headers: self.without_headers,
@@ -103,23 +110,36 @@ impl Arguments {
                 wait: self.wait,
             }
         };
+        let accepted = if self.overwrite {
+            Safety::Outdated
+        } else if self.include_uncertain {
+            Safety::Uncertain
+        } else {
+            Safety::Safe
+        };
         Ok(Request {
             chosen: self.change.chosen.chosen()?,
             limit: self.change.limit(),
             route,
-            edit: self.payload.as_deref().map(read_edit).transpose()?,
+            accepted,
+            edit: self
+                .payload
+                .as_deref()
+                .map(|path| read_edit(path, self.force_payload))
+                .transpose()?,
             rate: self.rate,
             is_dry_run: self.dry_run,
         })
     }
 }
 
-fn read_edit(path: &Path) -> Result<Edit, Failure> {
+fn read_edit(path: &Path, is_forced: bool) -> Result<Edit, Failure> {
     let payload = Input::argument(path).bytes(MAX_PAYLOAD_BYTES);
     let payload = payload
         .map_err(|error| Failure::refused(format!("--payload {}: {error}", path.display())))?;
     Ok(Edit {
         payload: payload.into(),
+        is_forced,
     })
 }
 
@@ -147,9 +167,15 @@ async fn run_on(arguments: &Arguments, target: Target) -> Result<(), Failure> {
         let durables = plan.inspect(&mut session).await?;
         ask(&session, "redrive", &how, &durables)?;
     }
-    let mut print_line = |letter: &Letter, destination: &Result<Destination, Kept>| {
-        terminal.print(&line(letter, destination, arguments.format))
-    };
+    let mut print_line =
+        |letter: &Letter, safety: Safety, destination: &Result<Destination, Kept>| {
+            terminal.print(&line(
+                letter,
+                (!arguments.overwrite).then_some(safety),
+                destination,
+                arguments.format,
+            ))
+        };
     let Report {
         outcome,
         durables,
@@ -211,6 +237,7 @@ fn dry_run_summary(outcome: &Outcome, how: &str, has_pipelines: bool) -> String 
             outcome.unchecked
         ));
     }
+    text.extend(outcome.safety.map(|counts| format!("; {counts}")));
     text + "\n"
 }
 
@@ -245,20 +272,30 @@ fn summary(outcome: &Outcome, format: Format) -> String {
             "; accepted {accepted}, rejected again {rejected_again}, undecided {undecided}"
         ));
     }
+    text.extend(outcome.safety.map(|counts| format!("; {counts}")));
     text.push('\n');
     text
 }
 
 /// The line of a dead letter in a dry run.
-fn line(letter: &Letter, destination: &Result<Destination, Kept>, format: Format) -> String {
+fn line(
+    letter: &Letter,
+    safety: Option<Safety>,
+    destination: &Result<Destination, Kept>,
+    format: Format,
+) -> String {
     let sequence = letter.sequence;
     let in_words = |rejection: &Rejection| format!("{}: {}", rejection.reason, rejection.detail);
     let sent = match destination {
-Ok(destination) => destination.expected_refusal().map_or(Ok(destination), |refusal| {
-Err(format!("refused by the sink: {} (unless the table has other column types than the configuration)", in_words(refusal)))
-}),
-Err(why) => Err(why.to_string()),
-};
+        Ok(destination) => match destination.expected_refusal() {
+            Some(refusal) => Err(format!(
+                "refused by the sink: {} (unless the table has other column types than the configuration)",
+                in_words(refusal)
+            )),
+            None => Ok(destination),
+        },
+        Err(why) => Err(why.to_string()),
+    };
     let planned = sent.as_ref().ok();
     let rejection = planned
         .and_then(|planned| planned.prediction.rejection())
@@ -267,6 +304,7 @@ Err(why) => Err(why.to_string()),
         return json_line(json!({
             "sequence": sequence,
             "redrive": sent.is_ok(),
+            "safety": safety,
             "to": planned.and_then(|planned| planned.subject.as_ref()),
             "to_stream": planned.and_then(|planned| planned.stream.as_ref()),
             "from_source_stream": planned.is_some_and(|planned| planned.from_source_stream),

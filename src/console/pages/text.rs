@@ -29,9 +29,18 @@ pub(in crate::console) fn long(text: &str) -> String {
 }
 
 /// The flags that the form of a redrive has a control for, with its label.
-const CONTROLS: [(&str, &str); 7] = [
+const CONTROLS: [(&str, &str); 10] = [
     ("subject with --to", "subject with “Another subject”"),
     ("--overwrite", "jetsink dlq redrive --overwrite"),
+    (
+        "--include-uncertain",
+        "jetsink dlq redrive --include-uncertain",
+    ),
+    ("--no-pacing", "jetsink dlq redrive --no-pacing"),
+    (
+        "pass --force-payload",
+        "run jetsink dlq redrive with --force-payload",
+    ),
     ("--keep-message-id", "“Keep the message ids”"),
     ("--through-pipeline", "“Directly into the sink”"),
     ("--wait", "“Wait for the pipeline”"),

@@ -61,6 +61,8 @@ pub const MESSAGE_ID_HEADERS: [&str; 3] = ["Nats-Msg-Id", "Nats-Message-Id", "me
 pub const REDRIVE_ID: &str = "jetsink.redrive.";
 /// The header that says how often a message was redriven.
 pub(crate) const REDRIVE_COUNT_HEADER: &str = "Jetsink-Redrive-Count";
+/// The header that marks a message whose payload an operator has replaced.
+pub(crate) const EDITED_HEADER: &str = "Jetsink-Edited";
 
 /// The `Nats-Msg-Id` of a message that the NATS sink has copied begins with this. The stream and the durable, the sequence and the
 /// time of its original follow.

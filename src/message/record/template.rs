@@ -274,7 +274,6 @@ impl Template {
     }
 
     /// Whether no two messages get the same text.
-    #[cfg(any(feature = "http", feature = "kafka", feature = "mqtt"))]
     pub(crate) fn is_unique(&self) -> bool {
         let unique = [
             "stream_sequence",
@@ -285,6 +284,12 @@ impl Template {
         self.parts.iter().any(
             |part| matches!(part, Part::Value(path) if unique.contains(&path.to_string().as_str())),
         )
+    }
+
+    /// Whether all messages of one subject get the same text.
+    pub(crate) fn follows_from_subject(&self) -> bool {
+        let has_time = self.parts.iter().any(|part| matches!(part, Part::Time(_)));
+        !has_time && self.paths().all(FieldPath::follows_from_subject)
     }
 
     /// Whether the text depends on the payload of the message.

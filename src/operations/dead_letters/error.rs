@@ -28,6 +28,9 @@ pub(crate) enum DlqError {
     Output(#[from] io::Error),
     #[error(transparent)]
     Kept(#[from] Kept),
+    /// A redrive has waited in vain for room in a stream.
+    #[error("{0}")]
+    Stalled(String),
     /// The request is wrong, or something that it names does not exist or cannot be used.
     #[error("{0}")]
     Refused(String),

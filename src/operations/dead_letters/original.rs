@@ -117,6 +117,11 @@ impl Originals {
         }
     }
 
+    /// Whether the source stream is known to have the original.
+    pub(super) async fn is_stored(&mut self, letter: &Recovered) -> bool {
+        self.stored(letter).await.is_ok()
+    }
+
     async fn stored(&mut self, letter: &Recovered) -> Result<Message, Absence> {
         let summary = &letter.summary;
         let (Some(stream), Some(sequence)) = (&summary.stream, summary.stream_sequence) else {

@@ -21,7 +21,7 @@ use super::url::UrlTemplate;
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::base::json;
 use crate::disposition::{Destination, Fault, Refusal};
-use crate::message::envelope::{Envelope, TRACEPARENT, TraceParent};
+use crate::message::envelope::{EDITED_HEADER, Envelope, TRACEPARENT, TraceParent};
 use crate::message::expression::Expression;
 use crate::message::record::{FillError, Record, RecordContent, RecordEncoder, Template};
 use crate::sinks::kit::web_client::WebClient;
@@ -325,7 +325,23 @@ fn message_id(envelope: &Envelope) -> String {
     }
     let Timestamp(stored_at) = envelope.stored_at;
     let _written = write!(id, "-{}-{stored_at}", envelope.stream_sequence);
+    if is_direct_edit(envelope) {
+        id.push_str("-edited-");
+        push_digest(&mut id, Sha256::new_with_prefix(&envelope.payload));
+    }
     id
+}
+
+/// Whether a redrive writes a corrected payload directly into the sink. No durable has delivered
+/// such a message, and it has the sequence and the time of the original that the endpoint refused.
+fn is_direct_edit(envelope: &Envelope) -> bool {
+    envelope.consumer_sequence == 0 && envelope.headers.get(EDITED_HEADER).is_some()
+}
+
+fn push_digest(id: &mut String, digest: Sha256) {
+    for byte in digest.finalize().iter().take(16) {
+        let _written = write!(id, "{byte:02x}");
+    }
 }
 
 /// Names exactly these messages.
@@ -334,11 +350,12 @@ fn batch_id(messages: &[&Record]) -> String {
     for message in messages {
         identities.update(message.stream_sequence.to_be_bytes());
         identities.update(message.stored_at.0.to_be_bytes());
+        if is_direct_edit(message) {
+            identities.update(&message.payload);
+        }
     }
     let mut id = "jetsink-batch-".to_owned();
-    for byte in identities.finalize().iter().take(16) {
-        let _written = write!(id, "{byte:02x}");
-    }
+    push_digest(&mut id, identities);
     id
 }
 

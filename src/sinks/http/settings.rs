@@ -24,6 +24,7 @@ use crate::message::record::{PayloadMode, Record, RecordContent, Template};
 use crate::sinks::kit::oauth::OAuth2Settings;
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
+use crate::sinks::last_write::TemplateTargets;
 use crate::sinks::{
     BatchDefaults, DestinationCheck, LastWriteWins, OpenError, Shorthand, SinkSettings,
 };
@@ -340,16 +341,24 @@ impl SinkSettings for HttpSettings {
         if self.method == Method::Post && self.delete_when.is_none() {
             return None;
         }
-        let Ok(url) = self.url_template() else {
-            // A URL in a secret that this user cannot read may be the same for any two messages.
-            return Some(Box::new(|_: &Record| Some(0)));
+        let url = self.url_template().ok();
+        let follows_from_subject = match &url {
+            Some(UrlTemplate::PerMessage(template)) if !template.is_unique() => {
+                // The headers of a batch are a part of its destination.
+                template.follows_from_subject()
+                    && (self.batch == Batching::None
+                        || self.headers.values().all(Template::follows_from_subject))
+            }
+            Some(_) => return None,
+            None => false,
         };
-        if !matches!(&url, UrlTemplate::PerMessage(template) if !template.is_unique()) {
-            return None;
-        }
         let settings = self.clone();
-        Some(Box::new(move |record: &Record| {
-            destination(&settings, &url, record).ok()?.as_order_key()
+        Some(Box::new(TemplateTargets {
+            target: url.map(|url| {
+                move |record: &Record| destination(&settings, &url, record).ok()?.as_order_key()
+            }),
+            is_partial: self.method == Method::Patch,
+            follows_from_subject,
         }))
     }
 

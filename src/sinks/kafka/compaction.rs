@@ -8,7 +8,7 @@ use super::limits::TopicConfig;
 use super::record::Encoder;
 use super::settings::KafkaSettings;
 use crate::delivery::BoxFuture;
-use crate::message::record::Record;
+use crate::message::record::{Record, Template};
 use crate::sinks::LastWriteWins;
 
 pub(super) struct Compaction {
@@ -43,6 +43,15 @@ impl Compaction {
 impl LastWriteWins for Compaction {
     fn target(&self, record: &Record) -> Option<u64> {
         self.encoder.order_key(record)
+    }
+
+    fn follows_from_subject(&self) -> bool {
+        let settings = self.clients.settings();
+        settings.topic.follows_from_subject()
+            && settings
+                .key
+                .as_ref()
+                .is_none_or(Template::follows_from_subject)
     }
 
     /// A topic whose settings cannot be read counts as compacted.

@@ -21,6 +21,7 @@ use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::{BrokerRecord, Record, Template};
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
+use crate::sinks::last_write::TemplateTargets;
 use crate::sinks::{
     BatchDefaults, DestinationCheck, ExclusiveUse, LastWriteWins, OpenError, Shorthand,
     SinkSettings,
@@ -330,10 +331,17 @@ impl SinkSettings for MqttSettings {
             return None;
         }
         let topics = Topics::new(self);
-        Some(Box::new(move |record: &Record| {
-            topics
-                .destination(&topics.target_of(record).ok()?.topic)
-                .as_order_key()
+        Some(Box::new(TemplateTargets {
+            target: Some(move |record: &Record| {
+                topics
+                    .destination(&topics.target_of(record).ok()?.topic)
+                    .as_order_key()
+            }),
+            is_partial: self.topic_per_field,
+            follows_from_subject: self
+                .topic
+                .as_ref()
+                .is_none_or(Template::follows_from_subject),
         }))
     }
 

@@ -15,16 +15,17 @@ use crate::base::value::secret::secret_setting;
 use crate::base::value::{Checks, Name, Server};
 use crate::delivery::{BoxFuture, Sink};
 use crate::diagnostics::{Code, Finding};
-use crate::disposition::Refusal;
+use crate::disposition::{Destination, Refusal};
 use crate::jetstream::api::StreamInfo;
-use crate::message::envelope::{Envelope, SourceNames};
+use crate::message::envelope::{Envelope, SourceNames, bucket_of};
 use crate::message::record::{BrokerRecord, Record, Template};
 use crate::nats::{
     Connection, ConnectionSettings, JetStreamApi, LastTrouble, NatsError, SignIn, TlsSettings,
     apply_context, apply_urls,
 };
+use crate::sinks::last_write::TemplateTargets;
 use crate::sinks::{
-    BatchDefaults, CopyRoute, DestinationCheck, OpenError, Shorthand, SinkSettings,
+    BatchDefaults, CopyRoute, DestinationCheck, LastWriteWins, OpenError, Shorthand, SinkSettings,
 };
 
 /// Copies messages into another stream. See docs/guides/nats-sink.md.
@@ -239,6 +240,22 @@ impl SinkSettings for NatsSettings {
             self.pattern(),
             format!("{}.STREAM.INFO.{}", api.prefix(), self.stream),
         ]
+    }
+
+    fn last_write_wins(&self) -> Option<Box<dyn LastWriteWins>> {
+        if bucket_of(&self.stream).is_none() || self.subject.is_unique() {
+            return None;
+        }
+        let template = self.subject.clone();
+        Some(Box::new(TemplateTargets {
+            target: Some(move |record: &Record| {
+                let mut subject = String::new();
+                template.fill(record, &mut subject).ok()?;
+                Destination::named(&subject).as_order_key()
+            }),
+            is_partial: false,
+            follows_from_subject: self.subject.follows_from_subject(),
+        }))
     }
 
     fn keys_reading_body(&self) -> Vec<String> {

@@ -26,6 +26,8 @@ use crate::nats::{NatsError, StreamMessage};
 /// How many messages before and after a part jetsink searches first for the other parts. Each further search is this many times
 /// as wide.
 const SEARCH_RADIUS: u64 = 8;
+/// How many named dead letters are read together.
+const MAX_NAMED_AHEAD: usize = 500;
 
 /// What the progress of a reader counts.
 #[derive(Clone, Copy, Debug)]
@@ -40,6 +42,8 @@ pub(crate) struct Letters {
     selection: Selection,
     /// Sequences that the operator has named. If there are any, the selection does not apply.
     named: VecDeque<u64>,
+    /// Whether a named sequence without a message is skipped. Otherwise it is an error.
+    skips_missing: bool,
     /// If set, no other dead letter is returned.
     only: Option<Arc<Previewed>>,
     /// The last sequence that a dead letter may begin at.
@@ -77,6 +81,16 @@ impl Letters {
             Chosen::Selected(selection) => Self::selected(selection, session).await?,
             Chosen::Previewed(previewed) => Self::only(previewed, session),
         })
+    }
+
+    /// The dead letters with these sequences, in this order, as far as they still exist.
+    pub(super) fn in_order(sequences: Vec<u64>) -> Self {
+        Self {
+            total: sequences.len() as u64,
+            named: sequences.into(),
+            skips_missing: true,
+            ..Self::following(&Selection::default(), 0)
+        }
     }
 
     /// All selected dead letters.
@@ -138,6 +152,7 @@ impl Letters {
         Self {
             selection: selection.clone(),
             named: VecDeque::new(),
+            skips_missing: false,
             only: None,
             last: after,
             parts_up_to: after,
@@ -175,22 +190,30 @@ impl Letters {
 
     /// The next letter; `None` at the end. A named sequence without a dead letter is an error.
     pub(crate) async fn next(&mut self, session: &mut Session) -> Result<Option<Found>, DlqError> {
-        if let Some(sequence) = self.named.pop_front() {
+        while let Some(sequence) = self.named.pop_front() {
+            if self.is_stopped(session) {
+                return Ok(None);
+            }
             self.assembler.tally.messages += 1;
             self.returned += 1;
             self.report(session);
             let message = self.read_named(session, sequence).await?;
+            if message.is_none() && self.skips_missing {
+                continue;
+            }
             // Boxed, since it calls this function again.
             let found = Box::pin(complete(session, sequence, message)).await?;
             // The operator may have named several parts of one dead letter.
-            self.named.retain(|other| !found.0.others.contains(other));
-            self.read
-                .retain(|other| !found.0.others.contains(&other.sequence));
+            let parts = &found.0.others;
+            if !parts.is_empty() {
+                self.named.retain(|other| !parts.contains(other));
+                self.read.retain(|other| !parts.contains(&other.sequence));
+            }
             return Ok(Some(found));
         }
         self.is_midway = true;
         loop {
-            if self.measure.is_some() && session.stop.is_cancelled() {
+            if self.is_stopped(session) {
                 return Ok(None);
             }
             let (letter, message) = if let Some(letter) = self.assembler.pop_whole() {
@@ -228,6 +251,10 @@ impl Letters {
         }
     }
 
+    fn is_stopped(&self, session: &Session) -> bool {
+        self.measure.is_some() && session.stop.is_cancelled()
+    }
+
     fn is_chosen(&self, letter: &Letter) -> bool {
         self.selection.fits(&letter.summary, letter.stored_at)
             && self.only.as_ref().is_none_or(|only| only.contains(letter))
@@ -254,7 +281,7 @@ impl Letters {
         }
         let following = self.named.iter().copied();
         let sequences = std::iter::once(sequence).chain(following);
-        let sequences: Vec<_> = sequences.take(self.ahead).collect();
+        let sequences: Vec<_> = sequences.take(self.ahead.min(MAX_NAMED_AHEAD)).collect();
         self.read = session.pages.get_many(sequences).await?.into();
         let is_there = self
             .read

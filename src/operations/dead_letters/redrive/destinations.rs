@@ -6,11 +6,12 @@ use std::time::Duration;
 use serde_json::Value;
 use tokio::time::Instant;
 
+use super::Safety;
 use super::message::{COUNT, MESSAGE_ID, PublishOptions};
 use crate::base::subject::{SubjectPattern, partition_of};
 use crate::base::text::on_one_line;
 use crate::dead_letter::Summary;
-use crate::jetstream::api::{ConsumerInfo, StreamInfo, SubjectTransform};
+use crate::jetstream::api::{ConsumerInfo, StreamConfig, StreamInfo, SubjectTransform};
 use crate::jetstream::preflight::{FetchResult, forgets, refuses};
 use crate::nats::{
     ApiError, Confirmed, Connection, FactsReader, PublishTarget, Stored, StreamMessage,
@@ -23,9 +24,7 @@ use crate::operations::message::Message;
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 /// A stream that keeps at most this many messages of each subject stores current values, not a history. A key-value bucket keeps
 /// at most 64.
-pub(super) const MAX_VALUES_PER_KEY: i64 = 64;
-/// The advice where a message must not become the newest one of its subject.
-const OVERWRITE_ADVICE: &str = "--through-pipeline writes it into the sink and publishes nothing, --overwrite publishes it anyway";
+const MAX_VALUES_PER_KEY: i64 = 64;
 const EXPECTED_NEWEST: &str = "Nats-Expected-Last-Subject-Sequence";
 
 /// What is known about the streams.
@@ -53,6 +52,34 @@ pub(super) struct Addressed {
     /// The stream that must confirm it; `None` for any. jetsink compares the PubAck, and sends no `Nats-Expected-Stream`: a stream
     /// that captures a `republish` would drop the message.
     pub(super) stream: Option<String>,
+}
+
+/// Why a copy must not become the newest message of its subject.
+#[derive(Debug)]
+pub(super) struct BucketConflict {
+    pub(super) safety: Safety,
+    pub(super) cause: String,
+}
+
+impl BucketConflict {
+    const fn outdated(cause: String) -> Self {
+        Self {
+            safety: Safety::Outdated,
+            cause,
+        }
+    }
+
+    const fn uncertain(cause: String) -> Self {
+        Self {
+            safety: Safety::Uncertain,
+            cause,
+        }
+    }
+}
+
+/// Whether the stream stores the current values of its subjects, as a key-value bucket does.
+pub(super) fn keeps_current_values(config: &StreamConfig) -> bool {
+    (1..=MAX_VALUES_PER_KEY).contains(&config.max_msgs_per_subject)
 }
 
 /// Why a PubAck does not prove that a message is kept.
@@ -150,7 +177,7 @@ impl Destinations {
     pub(super) async fn check(
         &mut self,
         original: &Summary,
-        mut message: Message,
+        message: Message,
         options: &PublishOptions,
     ) -> Result<Addressed, Kept> {
         let captured = self.capturing(&message.subject).await;
@@ -163,7 +190,6 @@ impl Destinations {
                 stream: None,
             });
         };
-        let reader = StreamReader::new(&self.connection, &stream);
         let Some(facts) = self.facts_of(&stream).await else {
             return Ok(Addressed {
                 message,
@@ -194,30 +220,39 @@ impl Destinations {
         {
             return Err(Kept(format!("{}: {why}", on_one_line(&message.subject))));
         }
-        let newest = if options.overwrite {
-            None
-        } else {
-            facts
-                .expected_newest(&reader, &stream, original, &message)
-                .await?
+        Ok(Addressed {
+            message,
+            stream: Some(stream),
+        })
+    }
+
+    /// Checks that a copy replaces no newer value in a key-value bucket, and has the server repeat
+    /// that check, since a newer message can arrive first.
+    pub(super) async fn protect_bucket(
+        &mut self,
+        original: &Summary,
+        stream: &str,
+        message: &mut Message,
+    ) -> Result<(), BucketConflict> {
+        let reader = StreamReader::new(&self.connection, stream);
+        let Some(facts) = self.facts_of(stream).await else {
+            return Ok(());
         };
-        // The server checks this too, since a newer message can arrive first.
-        if let Some(newest) = newest
-            && !self.republishes(&stream).await
+        if let Some(newest) = facts
+            .expected_newest(&reader, stream, original, message)
+            .await?
+            && !self.republishes(stream).await
             && !message.expect(
                 EXPECTED_NEWEST,
                 newest.to_string(),
                 self.connection.max_payload(),
             )
         {
-            return Err(Kept(format!(
-                "it fills max_payload, so the server cannot be asked to check that it replaces no newer message; {OVERWRITE_ADVICE}"
-            )));
+            return Err(BucketConflict::uncertain(
+                "it fills max_payload, so the server cannot be asked to check that it replaces no newer message".into(),
+            ));
         }
-        Ok(Addressed {
-            message,
-            stream: Some(stream),
-        })
+        Ok(())
     }
 
     /// Whether the stream republishes its messages. They keep their conditions, so a stream that captures them would drop them.
@@ -374,18 +409,18 @@ impl StreamFacts {
         stream: &str,
         original: &Summary,
         message: &Message,
-    ) -> Result<Option<u64>, Kept> {
+    ) -> Result<Option<u64>, BucketConflict> {
         let config = match &self.stream {
             FetchResult::Found(found) => &found.config,
             FetchResult::Unseen(why) => {
-                return Err(Kept(format!(
-                    "it may replace a newer message, since stream {} cannot be read: {why}; {OVERWRITE_ADVICE}",
+                return Err(BucketConflict::uncertain(format!(
+                    "it may replace a newer message, since stream {} cannot be read: {why}",
                     on_one_line(stream)
                 )));
             }
             FetchResult::Missing | FetchResult::NotAsked => return Ok(None),
         };
-        if !(1..=MAX_VALUES_PER_KEY).contains(&config.max_msgs_per_subject) {
+        if !keeps_current_values(config) {
             return Ok(None);
         }
         let keeps = format!(
@@ -397,8 +432,8 @@ impl StreamFacts {
         let must_be_there = returns_to_source && config.keeps_what_is_settled();
         let is_stored_name = |transform| returns_to_source && !lacks_partition(original, transform);
         if !config.own_transform().is_none_or(is_stored_name) {
-            return Err(Kept(format!(
-                "{keeps} and renames subjects, so its newest message is not known; {OVERWRITE_ADVICE}"
+            return Err(BucketConflict::uncertain(format!(
+                "{keeps} and renames subjects, so its newest message is not known"
             )));
         }
         match reader.last(&message.subject).await {
@@ -411,18 +446,20 @@ impl StreamFacts {
                         .stored_at
                         .is_none_or(|stored_at| last.stored_at >= stored_at) =>
             {
-                Err(Kept(format!(
-                    "{keeps}, and the newest one is message {}: this one would replace it; {OVERWRITE_ADVICE}",
+                Err(BucketConflict::outdated(format!(
+                    "{keeps}, and the newest one is message {}: this one would replace it",
                     last.sequence
                 )))
             }
             Ok(last) => Ok(Some(last.sequence)),
-            Err(ApiError::MessageNotFound) if must_be_there => Err(Kept(format!(
-                "{keeps}, and this message was deleted there or has expired: a redrive would bring it back; {OVERWRITE_ADVICE}"
-            ))),
+            Err(ApiError::MessageNotFound) if must_be_there => {
+                Err(BucketConflict::outdated(format!(
+                    "{keeps}, and this message was deleted there or has expired: a redrive would bring it back"
+                )))
+            }
             Err(ApiError::MessageNotFound) => Ok(Some(0)),
-            Err(error) => Err(Kept(format!(
-                "{keeps}, and the newest one cannot be read: {error}; {OVERWRITE_ADVICE}"
+            Err(error) => Err(BucketConflict::uncertain(format!(
+                "{keeps}, and the newest one cannot be read: {error}"
             ))),
         }
     }

@@ -3,22 +3,24 @@
 use std::fmt;
 
 use bytes::Bytes;
+use serde::de::IgnoredAny;
 
-use super::Prediction;
+use super::destinations::keeps_current_values;
+use super::pass::Pass;
 use super::recipients::is_from_watcher;
+use super::{Prediction, Route};
 use crate::base::clock::{Clock as _, SystemClock};
 use crate::dead_letter::{Recovered, Summary};
-use crate::message::envelope::Headers;
+use crate::message::envelope::{EDITED_HEADER, Headers};
 use crate::operations::dead_letters::Kept;
 use crate::operations::dead_letters::session::Session;
 use crate::operations::discards::DiscardRecorder;
 
-/// Marks a message whose payload an operator has replaced.
-pub(super) const EDITED_HEADER: &str = "Jetsink-Edited";
-
 #[derive(Clone)]
 pub(crate) struct Edit {
     pub(crate) payload: Bytes,
+    /// Send the payload even if it looks like an accident, and no copy of the original remains.
+    pub(crate) is_forced: bool,
 }
 
 /// Shows the size only.
@@ -29,16 +31,74 @@ impl fmt::Debug for Edit {
 }
 
 impl Edit {
-    /// An edit needs no original payload. An encrypted letter still needs its key.
-    pub(super) fn complete(&self, letter: &mut Recovered) {
+    /// Puts the new payload into the letter, so an edit needs no original payload. Fails if that
+    /// looks like an accident that would destroy the only copy of the original.
+    pub(super) async fn complete(
+        &self,
+        pass: &mut Pass<'_>,
+        letter: &mut Recovered,
+    ) -> Result<(), Kept> {
+        if !self.is_forced
+            && let Some(flaw) = letter
+                .body
+                .as_ref()
+                .and_then(|original| self.flaw(original))
+            && !outlasts_redrive(pass, letter).await
+        {
+            return Err(Kept(format!(
+                "the new payload {flaw}, and the dead letter may be the last copy of the original; \
+                 correct the payload, or pass --force-payload to give up the original"
+            )));
+        }
         letter.body = Some(self.payload.clone());
+        Ok(())
+    }
+
+    /// Why the new payload looks like the output of a failed tool.
+    fn flaw(&self, original: &[u8]) -> Option<&'static str> {
+        let is_json = |payload: &[u8]| serde_json::from_slice::<IgnoredAny>(payload).is_ok();
+        if self.payload.trim_ascii().is_empty() && !original.trim_ascii().is_empty() {
+            Some("is empty")
+        } else if is_json(original) && !is_json(&self.payload) {
+            Some("is not JSON (in UTF-8, without a byte order mark) although the original was")
+        } else {
+            None
+        }
     }
 
     pub(super) fn apply(&self, headers: &mut Headers, payload: &mut Bytes) {
         payload.clone_from(&self.payload);
+        for (name, value) in std::mem::replace(headers, Headers::new()).iter() {
+            if !(name.eq_ignore_ascii_case("Content-Encoding") && lacks_encoding(payload, value)) {
+                headers.append(name, value.clone());
+            }
+        }
         if headers.get(EDITED_HEADER).is_none() {
             headers.append(EDITED_HEADER, "true");
         }
+    }
+}
+
+/// Whether the source stream will still have the original after the redrive.
+async fn outlasts_redrive(pass: &mut Pass<'_>, letter: &Recovered) -> bool {
+    if let (Route::Publish { .. }, Some(name)) = (&pass.request.route, &letter.summary.stream)
+        && let Ok(stream) = pass.session.connection.stream(name).await
+        && keeps_current_values(&stream.config)
+    {
+        // The copy can take the original's place.
+        return false;
+    }
+    pass.originals.is_stored(letter).await
+}
+
+/// Whether a `Content-Encoding` names a compression that the payload does not have.
+fn lacks_encoding(payload: &[u8], encoding: &[u8]) -> bool {
+    match encoding.trim_ascii().to_ascii_lowercase().as_slice() {
+        b"gzip" | b"x-gzip" => !payload.starts_with(&[0x1f, 0x8b]),
+        b"zstd" => !payload.starts_with(&[0x28, 0xb5, 0x2f, 0xfd]),
+        // These formats need not begin with a signature, but their output is not text.
+        b"deflate" | b"br" => std::str::from_utf8(payload).is_ok(),
+        _ => false,
     }
 }
 
@@ -82,5 +142,54 @@ pub(super) async fn record(session: &Session, letter: &Summary) {
             "warning: no record says that the message was {because}: {}",
             error.cause()
         ));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const fn edit(payload: &'static [u8]) -> Edit {
+        Edit {
+            payload: Bytes::from_static(payload),
+            is_forced: false,
+        }
+    }
+
+    #[test]
+    fn only_an_empty_payload_or_broken_json_looks_like_an_accident() {
+        for (original, new, is_flawed) in [
+            ("{}", "", true),
+            ("text", "\n", true),
+            ("{}", "{", true),
+            ("{}", "\u{feff}{}", true),
+            ("{}", "[1]\r\n", false),
+            ("{", "text", false),
+            ("", "", false),
+        ] {
+            let flaw = edit(new.as_bytes()).flaw(original.as_bytes());
+            assert_eq!(flaw.is_some(), is_flawed, "{new:?}");
+        }
+    }
+
+    #[test]
+    fn an_edit_keeps_only_an_encoding_that_its_bytes_can_have() {
+        for (encoding, payload, stays) in [
+            ("GZIP", b"{}".as_slice(), false),
+            ("gzip", b"\x1f\x8b\x08", true),
+            ("zstd", b"\x1f\x8b\x08", false),
+            ("deflate", b"{}", false),
+            ("deflate", b"\x78\x9c", true),
+            ("utf-8", b"{}", true),
+        ] {
+            let mut headers = Headers::new();
+            headers.append("content-encoding", encoding);
+            edit(payload).apply(&mut headers, &mut Bytes::new());
+            assert_eq!(
+                headers.get("content-encoding").is_some(),
+                stays,
+                "{encoding}"
+            );
+        }
     }
 }

@@ -3,12 +3,13 @@
 
 use std::sync::Arc;
 
+use super::overwrites::Checked;
 use super::pass::{Pass, Redriven, Taken};
 use super::{Destination, Prediction, skips};
 use crate::base::error::chain;
 use crate::base::reason::ReasonCode;
 use crate::config::Settings;
-use crate::dead_letter::Recovered;
+use crate::dead_letter::{Recovered, Summary};
 use crate::delivery::Rejection;
 use crate::message::envelope::{Envelope, Identity, SourceNames};
 use crate::nats::replayed;
@@ -26,6 +27,8 @@ use crate::stages::Gate;
 const MAX_FOUND: usize = 256;
 /// Where the last write wins, small batches keep each write close to its check for newer messages.
 const MAX_OVERWRITING: usize = 16;
+/// The same limit if the writes of a batch are concurrent.
+const MAX_CONCURRENT_OVERWRITING: usize = 192;
 
 pub(super) struct Lane {
     pipeline: Pipeline,
@@ -109,23 +112,14 @@ impl Lane {
             shares_copy: false,
             prediction: Prediction::Unchecked,
         };
-        let overwriting = self
-            .batched
-            .iter()
-            .filter(|(_, taken)| taken.checked.can_overwrite());
-        if overwriting.count() >= MAX_OVERWRITING
-            || matches!(&self.mode, Mode::Write(open) if !open.replay.has_room_for(&envelope))
-        {
-            self.write(pass).await?;
-            self.require_working()?;
-        }
-        let checked = pass
-            .overwrites
-            .check_write(pass.session, &recovered.summary, &envelope)
+        let checked = self
+            .check_for_batch(pass, &recovered.summary, &envelope)
             .await?;
         let replay = match &mut self.mode {
             Mode::DryRun(previewer) => {
-                return predict(envelope, previewer).map(|prediction| Destination {
+                let prediction = predict(envelope, previewer)?;
+                pass.overwrites.note_confirmed(&checked);
+                return Ok(Destination {
                     prediction,
                     ..destination
                 });
@@ -147,13 +141,17 @@ impl Lane {
             }
         };
         match added {
-            Added::Batched => self.batched.push((identity, taken)),
+            Added::Batched => {
+                pass.overwrites.note_sent(&taken.checked);
+                self.batched.push((identity, taken));
+            }
             Added::AlreadyStored(_) if pass.request.edit.is_some() => {
                 return Err(DlqError::kept(
                     "the sink has this message already, so the new payload is not written",
                 ));
             }
             Added::AlreadyStored(proof) => {
+                pass.overwrites.note_confirmed(&taken.checked);
                 self.found.push(Redriven::found_in_sink(taken, &proof));
                 if self.found.len() >= MAX_FOUND {
                     pass.delete(&std::mem::take(&mut self.found)).await?;
@@ -163,6 +161,54 @@ impl Lane {
             Added::Rejected(rejected) => return Err(rejected_again(rejected.rejection())),
         }
         Ok(destination)
+    }
+
+    /// Checks that a message replaces no newer value. Writes the batch first if it is full, or has
+    /// an older message of the same target.
+    async fn check_for_batch(
+        &mut self,
+        pass: &mut Pass<'_>,
+        letter: &Summary,
+        envelope: &Envelope,
+    ) -> Result<Checked, DlqError> {
+        let mut checked = pass
+            .overwrites
+            .check_write(pass.session, letter, envelope)
+            .await;
+        let shares_target = self
+            .batched
+            .iter()
+            .any(|(_, taken)| taken.checked.shares_target(&checked));
+        if shares_target || !self.has_room_for(envelope) {
+            self.write(pass).await?;
+            self.require_working()?;
+            checked = pass
+                .overwrites
+                .check_write(pass.session, letter, envelope)
+                .await;
+        }
+        Ok(pass.require_sendable(checked)?)
+    }
+
+    fn has_room_for(&self, envelope: &Envelope) -> bool {
+        let Mode::Write(open) = &self.mode else {
+            return true;
+        };
+        let limit = if self
+            .pipeline
+            .settings()
+            .delivery
+            .allows_concurrent_requests()
+        {
+            MAX_CONCURRENT_OVERWRITING
+        } else {
+            MAX_OVERWRITING
+        };
+        let overwriting = self
+            .batched
+            .iter()
+            .filter(|(_, taken)| taken.checked.can_overwrite());
+        overwriting.count() < limit && open.replay.has_room_for(envelope)
     }
 
     /// Writes the batch, and deletes the dead letters whose messages are committed.

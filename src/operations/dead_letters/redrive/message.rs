@@ -14,14 +14,13 @@ use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
 
 use super::copies::OriginalId;
-use super::edit::EDITED_HEADER;
 use crate::base::clock::Timestamp;
 use crate::base::subject::{LONGEST_SUBJECT, is_service};
 use crate::base::text::on_one_line;
 use crate::config::parse_duration;
 use crate::message::envelope::{
-    Headers, ORIGIN_HEADERS, ORIGINAL_ID_HEADER, Origin, REDRIVE_COUNT_HEADER, REDRIVE_ID,
-    is_command, is_id_of_jetsink,
+    EDITED_HEADER, Headers, ORIGIN_HEADERS, ORIGINAL_ID_HEADER, Origin, REDRIVE_COUNT_HEADER,
+    REDRIVE_ID, is_command, is_id_of_jetsink,
 };
 use crate::operations::dead_letters::Kept;
 use crate::operations::message::Message;
@@ -83,8 +82,8 @@ pub(crate) struct PublishOptions {
     pub(crate) to: Option<String>,
     /// The stream that must confirm, instead of the original's or the one that captures `to`.
     pub(crate) to_stream: Option<String>,
-    /// Send a message even if it replaces a newer one of its subject.
-    pub(crate) overwrite: bool,
+    /// Send a copy only when it makes the stream remove no unread message.
+    pub(crate) is_paced: bool,
     /// A message that was redriven this often is left alone.
     pub(crate) max_redrives: u64,
     /// Repeat the original's `Nats-Msg-Id`.
@@ -97,7 +96,7 @@ impl Default for PublishOptions {
         Self {
             to: None,
             to_stream: None,
-            overwrite: false,
+            is_paced: true,
             max_redrives: DEFAULT_MAX_REDRIVES,
             keep_message_id: false,
             without_headers: false,
@@ -268,16 +267,19 @@ fn copy_id(letter: Source<'_>, count: u64, subject: &str, options: &PublishOptio
     )
 }
 
+/// The bytes of a message as the server counts them; without headers there is no block.
+pub(super) fn wire_bytes(headers: &Headers, payload: &[u8]) -> usize {
+    let block = if headers.is_empty() {
+        0
+    } else {
+        "NATS/1.0\r\n\r\n".len()
+    };
+    block + headers.total_bytes() + headers.len() * ": \r\n".len() + payload.len()
+}
+
 impl Message {
-    /// Bytes as the server counts them; without headers there is no block.
     pub(super) fn wire_bytes(&self) -> usize {
-        let headers = &self.headers;
-        let block = if headers.is_empty() {
-            0
-        } else {
-            "NATS/1.0\r\n\r\n".len()
-        };
-        block + headers.total_bytes() + headers.len() * ": \r\n".len() + self.payload.len()
+        wire_bytes(&self.headers, &self.payload)
     }
 
     /// Adds a condition that the server checks. Returns `false` where there is no room for it.

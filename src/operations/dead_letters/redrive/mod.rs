@@ -1,7 +1,8 @@
 //! Sends originals again: to their subject, to another subject, or through the pipeline into its
 //! sink.
 //!
-//! One pass reads the dead letters in their order. For each, [`Originals`] finds the complete
+//! One pass reads the dead letters in their order, or in that of their originals where the last write wins.
+//! For each, [`Originals`] finds the complete
 //! message. Then `publish` sends it to a stream, or `pipeline` writes it into the sink. jetsink deletes a letter only when its
 //! message is confirmed. If the command is killed and run again, it publishes the originals of the remaining letters again with
 //! the same message ids, and the stream recognises the repeats. An id comes from the original, so the letters of
@@ -14,12 +15,15 @@ mod edit;
 mod forecast;
 mod lane;
 mod message;
+#[cfg(test)]
+mod model_test;
 mod overwrites;
 mod pacing;
 mod pass;
 mod pipeline;
 mod publish;
 mod recipients;
+mod safety;
 mod skips;
 mod verdicts;
 
@@ -32,11 +36,12 @@ use tokio::time::Instant;
 pub(crate) use self::edit::Edit;
 pub(crate) use self::forecast::{Prediction, forecast};
 pub(crate) use self::message::{DEFAULT_MAX_REDRIVES, PublishOptions};
-use self::overwrites::Overwrites;
+use self::overwrites::{Overwrites, survey};
 pub(crate) use self::pass::Outcome;
 use self::pass::Pass;
 use self::pipeline::ThroughPipeline;
 use self::publish::Publisher;
+pub(crate) use self::safety::{Safety, SafetyCounts};
 pub(crate) use self::verdicts::Counts;
 use super::durables::Durables;
 use super::letter::{Found, Letter};
@@ -45,6 +50,7 @@ use super::reader::{Letters, Tally};
 use super::selection::Chosen;
 use super::session::Session;
 use super::{DlqError, Kept, separate_kept};
+use crate::base::text::counted;
 use crate::delivery::Rejection;
 use crate::nats::Requests;
 use crate::operations::pacer::Pacer;
@@ -59,6 +65,8 @@ pub(crate) struct Request {
     /// The most messages to send.
     pub(crate) limit: u64,
     pub(crate) route: Route,
+    /// The worst class of letters to send. With `Outdated`, no letter is checked.
+    pub(crate) accepted: Safety,
     /// Needs exactly one chosen dead letter.
     pub(crate) edit: Option<Edit>,
     /// The most messages to send in a second. Not zero.
@@ -76,10 +84,7 @@ pub(crate) enum Route {
         wait: Option<Duration>,
     },
     /// Through the checks of the pipeline that has made the dead letter, and into its sink.
-    ThroughPipeline {
-        /// Write a message even if it can replace a newer value.
-        overwrite: bool,
-    },
+    ThroughPipeline,
 }
 
 /// A redrive that can begin. Nothing is sent yet, and no sink is open, since it may take a lock.
@@ -101,9 +106,10 @@ pub(crate) struct Report {
     pub(crate) ended: Result<(), DlqError>,
 }
 
-/// Receives each dead letter of a dry run, with where its message would go or why it would stay.
+/// Receives each dead letter of a dry run, with its class, and where its message would go or why it
+/// would stay.
 pub(crate) type Planned<'a> =
-    dyn FnMut(&Letter, &Result<Destination, Kept>) -> io::Result<()> + Send + 'a;
+    dyn FnMut(&Letter, Safety, &Result<Destination, Kept>) -> io::Result<()> + Send + 'a;
 
 /// Where a message goes, for the dry run.
 pub(crate) struct Destination {
@@ -179,17 +185,10 @@ impl Sender {
 }
 
 impl Route {
-    const fn may_overwrite(&self) -> bool {
-        match self {
-            Self::Publish { options, .. } => options.overwrite,
-            Self::ThroughPipeline { overwrite } => *overwrite,
-        }
-    }
-
     /// Where the messages go, such as `to their original subjects`.
     pub(crate) fn in_words(&self) -> String {
         match self {
-            Self::ThroughPipeline { .. } => "through the pipeline".to_owned(),
+            Self::ThroughPipeline => "through the pipeline".to_owned(),
             Self::Publish { options, .. } => match &options.to {
                 Some(to) => format!("to {to}"),
                 None => "to their original subjects".to_owned(),
@@ -234,18 +233,31 @@ impl Plan {
         planned: &mut Planned<'_>,
     ) -> Result<Report, DlqError> {
         let Self { request, publisher } = self;
-        let letters = Letters::chosen(&request.chosen, session).await?;
-        let mut letters = letters.at_rate(request.rate);
-        let requests = Requests::open(&session.connection).await?;
-        let overwrites = if request.route.may_overwrite() {
-            Overwrites::default()
-        } else {
-            Box::pin(Overwrites::open(session)).await?
+        let mut letters = Letters::chosen(&request.chosen, session).await?;
+        let mut pass = Pass {
+            originals: Originals::new(&session.connection),
+            overwrites: Box::pin(Overwrites::open(session, &request)).await?,
+            requests: Requests::open(&session.connection).await?,
+            session,
+            request: &request,
+            is_dry_run: request.is_dry_run,
+            outcome: Outcome::default(),
+            safety: Safety::Safe,
+            safety_counts: SafetyCounts::default(),
+            durables: Durables::default(),
         };
+        let mut survey_tally = None;
+        if pass.overwrites.needs_order() {
+            let (sorted, tally) = Box::pin(survey(&mut pass, letters)).await?;
+            letters = sorted;
+            survey_tally = Some(tally);
+            // What the survey has read ahead is in another order, and can be out of date.
+            pass.originals = Originals::new(&pass.session.connection);
+        }
         let mut sender = match publisher {
             Some(publisher) => Sender::Publish(publisher),
             None => Sender::Pipeline(Box::new(
-                ThroughPipeline::open(session, request.is_dry_run).await?,
+                ThroughPipeline::open(pass.session, request.is_dry_run).await?,
             )),
         };
         let phase = if request.is_dry_run {
@@ -253,17 +265,8 @@ impl Plan {
         } else {
             "redriving"
         };
-        letters.begin_phase(phase, request.limit, session);
-        let mut pass = Pass {
-            originals: Originals::new(&session.connection),
-            session,
-            request: &request,
-            overwrites,
-            requests,
-            is_dry_run: request.is_dry_run,
-            outcome: Outcome::default(),
-            durables: Durables::default(),
-        };
+        let mut letters = letters.at_rate(request.rate);
+        letters.begin_phase(phase, request.limit, pass.session);
         let mut selected = RoaringTreemap::new();
         let sent = request
             .redrive_all(&mut pass, &mut sender, &mut letters, &mut selected, planned)
@@ -271,10 +274,11 @@ impl Plan {
         // Also after an error: the dead letters of messages in flight are deleted only when those
         // are confirmed.
         let confirmed = sender.end(&mut pass, &selected).await;
+        pass.finish();
         Ok(Report {
             outcome: pass.outcome,
             durables: pass.durables,
-            tally: letters.tally(),
+            tally: survey_tally.unwrap_or_else(|| letters.tally()),
             uses_stdout: matches!(&sender, Sender::Pipeline(pipeline) if pipeline.writes_to_stdout()),
             ended: sent.and(confirmed),
         })
@@ -319,7 +323,7 @@ impl Request {
             Route::Publish { options, wait } => Some(Box::new(
                 Publisher::open(session, options.clone(), *wait).await?,
             )),
-            Route::ThroughPipeline { .. } => None,
+            Route::ThroughPipeline => None,
         };
         Ok(Plan {
             request: self,
@@ -344,7 +348,19 @@ impl Request {
             };
             selected.insert(letter.sequence);
             pacer.wait().await;
-            let destination = separate_kept(sender.redrive(pass, (letter.clone(), message)).await)?;
+            pass.safety = Safety::Safe;
+            let destination = match sender.redrive(pass, (letter.clone(), message)).await {
+                Err(DlqError::Stalled(cause)) => {
+                    let unsent = count_unsent(pass.session, letters, self.limit - sent).await?;
+                    pass.outcome.kept += unsent;
+                    let unsent = counted(unsent, "dead letter");
+                    return Err(DlqError::Stalled(format!(
+                        "stopped with {unsent} left: {cause}"
+                    )));
+                }
+                result => separate_kept(result)?,
+            };
+            pass.safety_counts.add(pass.safety);
             pass.originals.read_ahead(letters);
             if destination.is_ok() {
                 sent += 1;
@@ -352,7 +368,7 @@ impl Request {
             }
             if pass.is_dry_run {
                 pass.count_planned(&letter, destination.as_ref().ok());
-                planned(&letter, &destination)?;
+                planned(&letter, pass.safety, &destination)?;
             } else if let Err(why) = destination {
                 pass.keep(&letter, &why.0);
             }
@@ -363,6 +379,19 @@ impl Request {
         }
         Ok(())
     }
+}
+
+/// Counts the current letter and the remaining ones, up to a limit.
+async fn count_unsent(
+    session: &mut Session,
+    letters: &mut Letters,
+    limit: u64,
+) -> Result<u64, DlqError> {
+    let mut count = 1;
+    while count < limit && letters.next(session).await?.is_some() {
+        count += 1;
+    }
+    Ok(count)
 }
 
 /// The partition that a durable of this name would have (`ConsumerSettings::durable_of`).

@@ -6,16 +6,16 @@ use tokio::time::Instant;
 
 use super::overwrites::{Checked, Overwrites};
 use super::verdicts::Counts;
-use super::{Destination, Prediction, Request, edit};
+use super::{Destination, Prediction, Request, Safety, SafetyCounts, edit};
 use crate::dead_letter::Recovered;
 use crate::delivery::Committed;
 use crate::nats::{Confirmed, Requests, StreamMessage};
-use crate::operations::dead_letters::DlqError;
 use crate::operations::dead_letters::delete::{Deletion, delete};
 use crate::operations::dead_letters::durables::Durables;
 use crate::operations::dead_letters::letter::Letter;
 use crate::operations::dead_letters::original::Originals;
 use crate::operations::dead_letters::session::Session;
+use crate::operations::dead_letters::{DlqError, Kept};
 
 /// Counts of what was done.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
@@ -30,7 +30,7 @@ pub(crate) struct Outcome {
     pub(crate) replaced: u64,
     /// Not sent or not confirmed, so the dead letter stays.
     pub(crate) kept: u64,
-    /// Sent while a newer message for the same target arrived.
+    /// Sent, and may have replaced a newer value.
     pub(crate) raced: u64,
     /// Confirmed, but the dead letter could not be deleted.
     pub(crate) not_deleted: u64,
@@ -42,6 +42,9 @@ pub(crate) struct Outcome {
     /// In a dry run: messages that would be sent, and that no known pipeline has checked.
     #[serde(skip)]
     pub(crate) unchecked: u64,
+    /// The letters by their class. `None` where no message can replace a value, and with `--overwrite`.
+    #[serde(flatten)]
+    pub(crate) safety: Option<SafetyCounts>,
     /// What the pipeline did with them, with `--wait`.
     #[serde(flatten)]
     pub(crate) verdicts: Option<Counts>,
@@ -56,6 +59,9 @@ pub(super) struct Pass<'a> {
     pub(super) requests: Requests,
     pub(super) is_dry_run: bool,
     pub(super) outcome: Outcome,
+    /// The class of the letter that is being sent.
+    pub(super) safety: Safety,
+    pub(super) safety_counts: SafetyCounts,
     /// Of the confirmed messages, or of those that a dry run would send.
     pub(super) durables: Durables,
 }
@@ -140,9 +146,34 @@ impl Pass<'_> {
     ) -> Result<Recovered, DlqError> {
         let mut recovered = letter.original(self.session, stored).await?;
         if let Some(edit) = &self.request.edit {
-            edit.complete(&mut recovered);
+            Box::pin(edit.complete(self, &mut recovered)).await?;
         }
         Ok(recovered)
+    }
+
+    /// Notes the result of a check of the current letter. The worst result counts.
+    pub(super) fn classify(&mut self, safety: Safety) {
+        self.safety = self.safety.max(safety);
+    }
+
+    /// Classifies the current letter, and fails if a guard keeps it.
+    pub(super) fn require_sendable(&mut self, mut checked: Checked) -> Result<Checked, Kept> {
+        self.classify(checked.safety);
+        checked.kept.take().map_or(Ok(checked), Err)
+    }
+
+    /// Completes the counts, and warns of each target that the redrive has left at an older value.
+    pub(super) fn finish(&mut self) {
+        let counts = self.safety_counts;
+        if self.overwrites.classifies() || counts.outdated + counts.uncertain > 0 {
+            self.outcome.safety = Some(counts);
+        }
+        if self.overwrites.classifies() && !self.is_dry_run {
+            for text in self.overwrites.not_rewritten() {
+                self.outcome.raced += 1;
+                self.session.reporter.say(&format!("warning: {text}"));
+            }
+        }
     }
 
     pub(super) fn keep(&mut self, letter: &Letter, why: &str) {
@@ -170,6 +201,7 @@ impl Pass<'_> {
     async fn report_races(&mut self, confirmed: &[Redriven]) {
         let confirmed_at = Instant::now();
         for Redriven { taken, receipt } in confirmed {
+            self.overwrites.note_confirmed(&taken.checked);
             let copy = match receipt {
                 Receipt::Published(sequence) => Some(*sequence),
                 Receipt::Written => None,

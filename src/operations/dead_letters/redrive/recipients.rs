@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::Safety;
 use crate::base::reason::ReasonCode;
 use crate::dead_letter::Summary;
 use crate::jetstream::api::ConsumerInfo;
@@ -102,5 +103,18 @@ pub(super) fn is_from_watcher(session: &Session, letter: &Summary) -> bool {
         Err(_) => reasons
             .iter()
             .any(|reason| letter.reason.as_deref() == Some(reason.as_str())),
+    }
+}
+
+/// What to do with a letter whose published copy could replace a newer value elsewhere.
+pub(super) fn advice_against_copy(session: &Session, letter: &Summary, safety: Safety) -> String {
+    const DIRECT: &str = "--through-pipeline writes it only into the sink of its own pipeline";
+    if is_from_watcher(session, letter) {
+        return safety.override_advice().to_owned();
+    }
+    match session.pipelines.of_letter(letter) {
+        Ok((_, pipeline)) if pipeline.settings().redrives_through_pipeline() => DIRECT.to_owned(),
+        Ok(_) => format!("{DIRECT}; stop that pipeline first"),
+        Err(_) => format!("{DIRECT}, and needs that pipeline's file (-c FILE)"),
     }
 }

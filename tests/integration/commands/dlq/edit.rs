@@ -1,7 +1,11 @@
 //! `dlq redrive --payload`.
 
+use axum::http::StatusCode;
+use axum::response::IntoResponse as _;
+use parking_lot::Mutex;
+
 use crate::support::audit::{audit, store};
-use crate::support::{Jetsink, Rig, dlq_command, records};
+use crate::support::{Endpoint, Jetsink, Rig, RigPlan, dlq_command, records};
 
 #[tokio::test]
 async fn a_new_payload_is_checked_marked_and_recorded() {
@@ -53,4 +57,55 @@ async fn a_new_payload_is_checked_marked_and_recorded() {
         );
         assert_eq!(audit(&settings, &[]).await["clean"], true);
     }
+}
+
+#[tokio::test]
+async fn a_broken_payload_needs_force_only_if_the_original_would_be_lost() {
+    for (retention, payload, flags, stays) in [
+        ("workqueue", "", "", true),
+        ("workqueue", "{", "--through-pipeline", true),
+        ("workqueue", "", "--force-payload", false),
+        ("workqueue", "[]", "", false),
+        ("limits", "", "", false),
+    ] {
+        let rig = RigPlan::default()
+            .source("retention", retention)
+            .start()
+            .await;
+        rig.reject(&rig.settings(), &["{}"]).await;
+        let command = Jetsink::line(&format!("dlq redrive 1 --payload - --yes {flags}"));
+        let ran = command.input(payload).run_with(&rig.settings()).await;
+        assert_eq!(ran.err.contains("--force-payload"), stays, "{ran:?}");
+        assert_eq!(rig.dead_letters().await.len(), usize::from(stays));
+    }
+}
+
+#[tokio::test]
+async fn a_corrected_request_has_its_own_idempotency_key() {
+    let rig = Rig::start().await;
+    let endpoint = Endpoint::start();
+    let refused_key = Mutex::new(None);
+    endpoint.answer(move |request| {
+        let key = &request.headers["Idempotency-Key"];
+        if *refused_key.lock().get_or_insert_with(|| key.clone()) == *key {
+            StatusCode::UNPROCESSABLE_ENTITY.into_response()
+        } else {
+            StatusCode::OK.into_response()
+        }
+    });
+    let mut settings = rig.settings();
+    settings
+        .unset("sink")
+        .set("sink.type", "http")
+        .set("sink.http.url", endpoint.url());
+    rig.client.publish("src.a", "[-5]").await;
+    store(&rig, &settings).await;
+    let redrive = "dlq redrive 1 --through-pipeline --yes";
+    assert_eq!(
+        Jetsink::line(redrive).run_with(&settings).await.code,
+        Some(1)
+    );
+    let edit = Jetsink::line(&format!("{redrive} --payload -")).input("[5]");
+    edit.run_with(&settings).await.assert_success();
+    assert_eq!(endpoint.accepted()[0].body, "[5]");
 }

@@ -146,9 +146,7 @@ async fn follow_incident(retention: &str, destination: Destination) {
     rig.client.drained("SRC", "other").await;
 
     // A message stays if a newer one has its URL, or may have had it and has left the stream.
-    let is_safe = |n: &u64| {
-        retention == "limits" && (REFUSED + UPDATED - CAPACITY..=REFUSED - UPDATED).contains(n)
-    };
+    let is_safe = |n: &u64| retention == "limits" && *n <= REFUSED - UPDATED;
     let kept: Vec<_> = (1..=REFUSED)
         .filter(|n| matches!(destination, Destination::Put(_)) && !is_safe(n))
         .collect();

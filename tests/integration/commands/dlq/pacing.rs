@@ -2,6 +2,7 @@
 
 use serde_json::json;
 
+use crate::support::audit::store;
 use crate::support::{Rig, RigPlan, jetsink, records};
 
 const REDRIVE: &[&str] = &["dlq", "redrive", "--yes"];
@@ -56,7 +57,22 @@ async fn without_a_daemon_only_what_is_safe_is_sent() {
             (kept, Some((kept > 0).into())),
             "{value}: {ran:?}"
         );
-        jetsink(&rig.settings(), &[REDRIVE, &["--overwrite"]].concat())
+        if kept > 0 {
+            let words = [
+                &format!("{kept} dead letters"),
+                limit,
+                "consumer ",
+                "--no-pacing",
+            ];
+            assert!(words.iter().all(|words| ran.err.contains(words)), "{ran:?}");
+            assert!(ran.text().contains(&format!("kept {kept}")), "{ran:?}");
+        }
+        let flag = if value == 20 {
+            "--overwrite"
+        } else {
+            "--no-pacing"
+        };
+        jetsink(&rig.settings(), &[REDRIVE, &[flag]].concat())
             .await
             .assert_success();
         assert_eq!(
@@ -65,4 +81,22 @@ async fn without_a_daemon_only_what_is_safe_is_sent() {
         );
     }))
     .await;
+}
+
+#[tokio::test]
+async fn unread_messages_hold_nothing_back_while_the_copies_fit() {
+    for (limit, value) in [("max_bytes", 150_000), ("max_msgs_per_subject", 100)] {
+        let rig = RigPlan::default().source(limit, value).start().await;
+        rig.client
+            .publish_many("src.old", vec!["x".repeat(70).into(); 1500])
+            .await;
+        store(&rig, &rig.settings()).await;
+        rig.reject(&rig.settings(), &["x".repeat(200).as_str(); 60])
+            .await;
+        for number in 0..120 {
+            rig.client.publish(&format!("src.{number}"), "unread").await;
+        }
+        jetsink(&rig.settings(), REDRIVE).await.assert_success();
+        assert_eq!(rig.dead_letters().await, [0u64; 0], "{limit}");
+    }
 }

@@ -77,12 +77,7 @@ async fn a_newer_value_of_a_key_is_not_replaced() {
         .await;
     rejected(&rig, "src.limits", &[], "{\"max\":10}").await;
     rig.client.publish("src.limits", "{\"max\":500}").await;
-    assert_kept(
-        &rig,
-        &[],
-        &["message 2", "--through-pipeline", "--overwrite"],
-    )
-    .await;
+    assert_kept(&rig, &[], &["message 2", "--through-pipeline"]).await;
     rig.client.api("STREAM.PURGE.SRC", &Value::Null).await;
     assert_kept(&rig, &[], &["was deleted there or has expired"]).await;
     dlq(

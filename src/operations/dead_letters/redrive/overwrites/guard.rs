@@ -1,61 +1,67 @@
-//! Searches the stream of one pipeline for newer messages with the target of a redriven message.
+//! Reads the stream of one pipeline, and computes the targets of its messages and dead letters.
 
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::versions::{Conflict, Versions};
+use super::conflict::Conflict;
+use super::versions::{
+    LetterFacts, MessageFacts, TargetWrite, VersionRules, Versions, WriteDecision, WritePath,
+    version_of,
+};
+use crate::base::clock::Timestamp;
 use crate::base::error::chain;
+use crate::base::reason::Stage;
 use crate::base::subject::{partition_of, without_partition};
 use crate::config::Settings;
+use crate::dead_letter::Recovered;
 use crate::jetstream::api::ConsumerConfig;
 use crate::message::envelope::{Envelope, Identity, SourceNames};
 use crate::message::record::Record;
-use crate::nats::{FactsReader, NatsError, StreamScanner};
+use crate::nats::{FactsReader, NatsError, StreamMessage, StreamScanner};
 use crate::operations::dead_letters::DlqError;
+use crate::operations::dead_letters::original::original_in_letter;
+use crate::operations::dead_letters::redrive::{Request, Route, Safety};
 use crate::operations::dead_letters::session::Session;
+use crate::operations::message::Message;
 use crate::operations::preview::{Keys, Outcome, Previewer, SinkCheck, Stages};
 use crate::sinks::LastWriteWins;
 
 /// New messages are read after this time.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(100);
-/// Dead letters are only roughly in the order of their originals, so reading begins this early.
-const LOOKBACK_SEQUENCES: u64 = 256;
+/// A stop does not end a read of up to this many messages, so the writes in flight are still checked.
+const SHORT_READ: u64 = 256;
 
 pub(super) struct Guard {
     source: Arc<SourceNames>,
     /// Only its filters count.
     durable: ConsumerConfig,
     has_partitions: bool,
+    /// Messages from before this time were in an earlier stream of the same name.
+    pub(super) exists_since: Timestamp,
+    is_concurrent: bool,
     previewer: Previewer,
     sink: Box<dyn LastWriteWins>,
-    versions: Versions,
+    pub(super) versions: Versions,
     /// `Err` once the stream could not be read, so that no further letter waits for it.
     read: Result<Option<ReadPart>, String>,
-}
-
-/// A write that has passed the check.
-#[derive(Clone, Copy)]
-pub(super) struct Write {
-    target: u64,
-    version: u64,
 }
 
 /// The part of the stream that `versions` knows.
 #[derive(Clone, Copy)]
 struct ReadPart {
-    after: u64,
+    first: u64,
     last: u64,
-    /// Messages from before this time were in an earlier stream of the same name.
-    exists_since: i64,
     at: Instant,
 }
 
 impl Guard {
     pub(super) async fn open(
         session: &Session,
+        request: &Request,
         settings: &Settings,
         sink: Box<dyn LastWriteWins>,
     ) -> Result<Self, DlqError> {
@@ -75,17 +81,45 @@ impl Guard {
                 durable.clone_from(&found.config);
             }
         }
-        // Without the key for `hash`, all hashed targets look equal, which errs on the safe side.
+        // Without the key for `hash`, all hashed targets look equal.
         let open = |keys| Previewer::open(settings, Stages::TransformOnly, keys);
-        let previewer = open(Keys::ExceptEncryption).or_else(|_| open(Keys::SignaturesOnly));
+        let with_hash_key = open(Keys::ExceptEncryption);
+        let are_targets_exact = with_hash_key.is_ok() && sink.is_exact();
+        let previewer = with_hash_key.or_else(|_| open(Keys::SignaturesOnly));
+
+        let stream = session.connection.stream(&consumer.stream).await;
+        let exists_since = match &stream {
+            // A mirror has the times of another stream.
+            Ok(stream) if stream.config.mirror.is_none() => stream.exists_since(),
+            Ok(_) | Err(_) => 0,
+        };
+        let evicts_by_subject = stream.as_ref().is_ok_and(|stream| {
+            stream.config.keeps_what_is_settled() && stream.config.evicts_per_subject()
+        });
+        let path = match request.route {
+            Route::ThroughPipeline => WritePath::Direct,
+            Route::Publish { .. } if settings.delivery.keeps_order_of_keys() => {
+                WritePath::OrderedCopies
+            }
+            Route::Publish { .. } => WritePath::UnorderedCopies,
+        };
         Ok(Self {
             source: SourceNames::shared(&consumer.stream, &consumer.durable),
             durable,
             has_partitions,
+            exists_since: Timestamp(exists_since),
+            is_concurrent: path == WritePath::Direct
+                && settings.delivery.allows_concurrent_requests(),
             previewer: previewer.map_err(|error| DlqError::refused(chain(&error)))?,
+            versions: Versions::new(VersionRules {
+                path,
+                accepted: request.accepted,
+                is_partial: sink.is_partial(),
+                are_targets_exact,
+                evicts_by_target: evicts_by_subject && sink.follows_from_subject(),
+            }),
             sink,
-            versions: Versions::default(),
-            read: Ok(None),
+            read: stream.map(|_| None).map_err(|error| chain(&error)),
         })
     }
 
@@ -93,98 +127,133 @@ impl Guard {
         &self.source
     }
 
+    /// Whether the redrive writes to different targets at the same time.
+    pub(super) const fn is_concurrent(&self) -> bool {
+        self.is_concurrent
+    }
+
     pub(super) fn receives(&self, stream: &str, subject: &str) -> bool {
         self.source.stream == stream && self.durable.delivers(subject)
     }
 
-    /// Notes a copy of this redrive, which the stream can remove before it is read here.
-    pub(super) fn note_copy(&mut self, sequence: u64) {
-        self.versions.add(sequence, 0, None);
+    /// Describes a dead letter of this durable. `complete` is its message, if that can be sent.
+    pub(super) fn letter_facts(
+        &self,
+        letter: &Recovered,
+        complete: Option<Message>,
+        rejected: Identity,
+        original: Identity,
+    ) -> LetterFacts {
+        let is_complete = complete.is_some();
+        let message = complete.or_else(|| original_in_letter(letter, true).ok());
+        let (target, reaches_sink) = message.map_or((None, false), |message| {
+            self.target_of(message.envelope(Arc::clone(&self.source)))
+        });
+        let was_never_stored = Stage::ALL.iter().any(|stage| {
+            *stage != Stage::Delivery && letter.summary.stage.as_deref() == Some(stage.as_str())
+        });
+        LetterFacts {
+            rejected: version_of(rejected, self.exists_since),
+            version: version_of(original, self.exists_since),
+            target,
+            may_be_stored: !was_never_stored,
+            is_in_run: is_complete && reaches_sink,
+        }
     }
 
-    /// `is_from_own_stream` says whether the identity of the message is one of the pipeline's stream.
+    /// Decides about a message. Returns `None` if it overwrites nothing. `is_from_own_stream` says
+    /// whether the identity of the message is one of the pipeline's stream.
     pub(super) async fn check(
         &mut self,
         session: &Session,
         message: Envelope,
         is_from_own_stream: bool,
-    ) -> Result<Option<Write>, Conflict> {
-        let original = first_original(&message);
-        let Some(record) = self.transformed(message) else {
-            return Ok(None);
-        };
-        let Some(target) = self.sink.target(&record) else {
-            return Ok(None);
-        };
+    ) -> Option<(TargetWrite, WriteDecision)> {
+        let version = self.version(&message);
+        let record = self.transformed(message)?;
+        let target = self.sink.target(&record)?;
         if !self.sink.applies_to(&record).await {
-            return Ok(None);
+            return None;
+        }
+        let mut write = TargetWrite {
+            target,
+            version,
+            checked_up_to: 0,
+        };
+        let accepted = self.versions.rules().accepted;
+        if accepted == Safety::Outdated {
+            return Some((write, WriteDecision::default()));
         }
         if !is_from_own_stream {
-            return Err(Conflict::Unknown(
-                "the original was not in that stream".into(),
-            ));
+            write.version.sequence = 0;
+            let conflict = Conflict::Unknown("the original was not in that stream".into());
+            let safety = conflict.safety();
+            let conflict = (safety > accepted).then_some(conflict);
+            return Some((write, WriteDecision { safety, conflict }));
         }
-        let read = self
-            .refresh(session, original.sequence, REFRESH_INTERVAL)
-            .await?;
-        if original.stored_at.0 < read.exists_since {
-            return Err(Conflict::Removed);
-        }
-        self.versions.check(target, original.sequence, read.last)?;
-        Ok(Some(Write {
-            target,
-            version: original.sequence,
-        }))
+        let first = self.versions.first_needed(target, version);
+        let read = self.refresh(session, first, REFRESH_INTERVAL).await;
+        write.checked_up_to = read.as_ref().map_or(0, |read| read.last);
+        Some((write, self.versions.decide(write, read.err())))
     }
 
-    /// Repeats a check, with all messages that the stream had when the write was confirmed.
-    pub(super) async fn check_again(
+    /// Searches the messages that arrived between the check of a write and its confirmation.
+    /// `copy` is the sequence of a published copy.
+    pub(super) async fn find_race(
         &mut self,
         session: &Session,
-        write: Write,
+        write: TargetWrite,
+        copy: Option<u64>,
         confirmed_at: Instant,
-    ) -> Result<(), Conflict> {
-        let read = self
-            .refresh(session, write.version, confirmed_at.elapsed())
-            .await?;
-        self.versions.check(write.target, write.version, read.last)
+    ) -> Option<Conflict> {
+        if write.checked_up_to == 0 {
+            // The operator has accepted a write without a check.
+            return None;
+        }
+        match self
+            .refresh(session, write.version.sequence, confirmed_at.elapsed())
+            .await
+        {
+            Ok(read) => self
+                .versions
+                .find_race(write, copy.unwrap_or(read.last).min(read.last)),
+            Err(why) => Some(Conflict::Unknown(why)),
+        }
     }
 
-    /// Reads the messages after this sequence, unless that was done within `max_age`.
+    /// Reads the messages from this sequence on, unless that was done within `max_age`.
     async fn refresh(
         &mut self,
         session: &Session,
         sequence: u64,
         max_age: Duration,
-    ) -> Result<ReadPart, Conflict> {
-        match self.read.clone().map_err(Conflict::Unknown)? {
-            Some(read) if read.after <= sequence && read.at.elapsed() < max_age => Ok(read),
+    ) -> Result<ReadPart, String> {
+        let sequence = sequence.max(1);
+        match self.read.clone()? {
+            Some(read) if read.first <= sequence && read.at.elapsed() < max_age => Ok(read),
             earlier => {
-                let read = Box::pin(self.read_after(session, sequence, earlier))
+                let read = Box::pin(self.read_from(session, sequence, earlier))
                     .await
                     .map_err(|error| chain(&error));
                 self.read = read.clone().map(Some);
-                read.map_err(Conflict::Unknown)
+                read
             }
         }
     }
 
     /// Reads what is still unknown between this sequence and the end of the stream.
-    async fn read_after(
+    async fn read_from(
         &mut self,
         session: &Session,
         sequence: u64,
         earlier: Option<ReadPart>,
     ) -> Result<ReadPart, NatsError> {
         let scanner = StreamScanner::open(&session.connection, &self.source.stream, |_| {}).await?;
-        let stream = scanner.stream();
-        let last = stream.state.last_seq;
-        let (mut after, known_last) = earlier.map_or((last, last), |read| (read.after, read.last));
-        if sequence < after {
+        let last = scanner.stream().state.last_seq;
+        let (first, known_last) = earlier.map_or((last + 1, last), |read| (read.first, read.last));
+        if sequence < first {
             session.reporter.stall("searching for newer messages");
-            let from = sequence.saturating_sub(LOOKBACK_SEQUENCES);
-            self.scan(session, &scanner, from + 1..=after).await?;
-            after = from;
+            self.scan(session, &scanner, sequence..=first - 1).await?;
         }
         self.scan(session, &scanner, known_last + 1..=last).await?;
         // A long scan leaves new messages behind it.
@@ -195,15 +264,9 @@ impl Guard {
             .state
             .last_seq;
         self.scan(session, &scanner, last + 1..=newest).await?;
-        let exists_since = if stream.config.mirror.is_some() {
-            0
-        } else {
-            stream.exists_since()
-        };
         Ok(ReadPart {
-            after,
+            first: first.min(sequence),
             last: newest,
-            exists_since,
             at: Instant::now(),
         })
     }
@@ -214,23 +277,55 @@ impl Guard {
         scanner: &StreamScanner<'_>,
         sequences: RangeInclusive<u64>,
     ) -> Result<(), NatsError> {
-        // The short reads for the writes in flight go on after a stop.
-        let may_stop = sequences.end().saturating_sub(*sequences.start()) > LOOKBACK_SEQUENCES;
+        let may_stop = sequences.end().saturating_sub(*sequences.start()) > SHORT_READ;
         let mut scan = scanner.range(sequences, None);
         while !(may_stop && session.stop.is_cancelled())
             && let Some(message) = scan.next().await?
         {
-            let mut message = message.into_envelope(&self.source, 1);
-            let partition = partition_of(&message.subject).filter(|_| self.has_partitions);
-            message.subject = without_partition(message.subject, partition);
-            let (sequence, version) = (message.stream_sequence, first_original(&message).sequence);
-            let delivered = Some(message).filter(|message| self.durable.delivers(&message.subject));
-            let target =
-                delivered.and_then(|message| self.sink.target(&self.transformed(message)?));
-            self.versions.add(sequence, version, target);
+            self.versions.add_message(self.message_facts(message));
         }
         scan.close().await;
         Ok(())
+    }
+
+    fn message_facts(&self, message: StreamMessage) -> MessageFacts {
+        let mut hasher = DefaultHasher::new();
+        message.subject.hash(&mut hasher);
+        let mut message = message.into_envelope(&self.source, 1);
+        if self.has_partitions {
+            let partition = partition_of(&message.subject);
+            message.subject = without_partition(message.subject, partition);
+        }
+        let identity = message.identity();
+        let version = self.version(&message);
+        let (target, reaches_sink) = if self.durable.delivers(&message.subject) {
+            self.target_of(message)
+        } else {
+            (None, false)
+        };
+        MessageFacts {
+            identity,
+            version,
+            target,
+            subject_hash: u32::try_from(hasher.finish() >> 32).unwrap_or(0),
+            reaches_sink,
+        }
+    }
+
+    fn version(&self, message: &Envelope) -> Identity {
+        let original = message
+            .identity()
+            .before_redrives(&message.headers, &message.source.stream);
+        version_of(original, self.exists_since)
+    }
+
+    /// Returns the target of a message, and whether the message reaches the sink. If it does not,
+    /// the target comes from the message as it arrived.
+    fn target_of(&self, message: Envelope) -> (Option<u64>, bool) {
+        match self.transformed(message.clone()) {
+            Some(record) => (self.sink.target(&record), true),
+            None => (self.sink.target(&Record::new(message)), false),
+        }
     }
 
     /// `None` if the message does not reach the sink.
@@ -240,10 +335,4 @@ impl Guard {
             Outcome::Skipped | Outcome::Rejected(_) | Outcome::Refused(_) => None,
         }
     }
-}
-
-fn first_original(message: &Envelope) -> Identity {
-    message
-        .identity()
-        .before_redrives(&message.headers, &message.source.stream)
 }

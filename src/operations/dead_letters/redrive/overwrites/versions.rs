@@ -1,76 +1,351 @@
-//! The newest message of each target, in the part of a stream that was read. Pure.
+//! Decides whether a redriven message may be written, from the messages of its stream and the dead
+//! letters of one durable (adr/0037). Pure.
 //!
-//! The *version* of a message is its stream sequence. A redriven copy has that of its original.
+//! The *version* of a message is its identity in the stream. A redriven copy has the version of its
+//! first original, and an original from an earlier stream of the same name has the sequence 0.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use roaring::RoaringTreemap;
 
-/// About 70 MiB.
+use super::conflict::Conflict;
+use crate::base::clock::Timestamp;
+use crate::message::envelope::Identity;
+use crate::operations::dead_letters::redrive::Safety;
+
+/// About 100 MiB.
 const MAX_TARGETS: usize = 3_500_000;
 
-/// Why a message must not be written again.
-#[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Conflict {
-    #[error("message {0} is newer and has the same target")]
-    Newer(u64),
-    #[error("the stream has removed newer messages, which may have had the same target")]
-    Removed,
-    #[error("the newer messages have too many targets to compare")]
-    TooManyTargets,
-    #[error("newer messages cannot be ruled out: {0}")]
-    Unknown(String),
+/// How the messages of a redrive reach the sink.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum WritePath {
+    /// The redrive writes the versions of a target one after another, and sees each result.
+    Direct,
+    /// A daemon gets copies, and keeps the order of each target.
+    OrderedCopies,
+    /// A daemon gets copies, and can store them in any order.
+    UnorderedCopies,
 }
 
-#[derive(Debug, Default)]
-pub(super) struct Versions {
-    newest: HashMap<u64, u64>,
-    /// The sequences whose messages are known.
-    seen: RoaringTreemap,
+/// What the pipeline, its stream and the operator's flags mean for the decisions.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct VersionRules {
+    pub(crate) path: WritePath,
+    /// The worst class of letters that is sent.
+    pub(crate) accepted: Safety,
+    /// A write changes only a part of its target.
+    pub(crate) is_partial: bool,
+    /// Equal hashes prove equal targets.
+    pub(crate) are_targets_exact: bool,
+    /// The target follows from the subject, and the stream removes each subject's oldest message first.
+    pub(crate) evicts_by_target: bool,
+}
+
+/// A dead letter of the durable.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LetterFacts {
+    /// The message that was rejected, which can be a copy.
+    pub(crate) rejected: Identity,
+    pub(crate) version: Identity,
+    pub(crate) target: Option<u64>,
+    /// The letter comes from a timeout or an unclear error.
+    pub(crate) may_be_stored: bool,
+    /// This redrive is going to send the letter.
+    pub(crate) is_in_run: bool,
+}
+
+/// A message of the stream.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct MessageFacts {
+    pub(crate) identity: Identity,
+    pub(crate) version: Identity,
+    pub(crate) target: Option<u64>,
+    pub(crate) subject_hash: u32,
+    /// False if the transform skips or rejects the message.
+    pub(crate) reaches_sink: bool,
+}
+
+/// The write of one version to its target.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct TargetWrite {
+    pub(crate) target: u64,
+    pub(crate) version: Identity,
+    /// The last sequence of the stream that the decision about the write knows.
+    pub(crate) checked_up_to: u64,
+}
+
+/// The class of a letter, and why it must stay if it must.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct WriteDecision {
+    pub(crate) safety: Safety,
+    pub(crate) conflict: Option<Conflict>,
+}
+
+/// What the stream shows of a target.
+#[derive(Clone, Copy, Debug)]
+struct TargetInStream {
+    /// The newest version without a dead letter, or 0.
+    newest_stored: u64,
+    subject_hash: u32,
+    has_several_subjects: bool,
+}
+
+/// What the dead letters and this redrive show of a target. Each field is the newest such version, or 0.
+#[derive(Clone, Copy, Debug, Default)]
+struct TargetInRun {
+    /// Has a letter that this redrive is going to send.
+    planned: u64,
+    /// May be stored, and this redrive will write it again and see the result.
+    rewritten: u64,
+    /// May be stored, and nothing ensures that it is written last.
+    may_be_stored: u64,
+    sent: u64,
+    confirmed: u64,
+}
+
+#[derive(Debug)]
+pub(crate) struct Versions {
+    rules: VersionRules,
+    in_stream: HashMap<u64, TargetInStream>,
+    in_run: BTreeMap<u64, TargetInRun>,
+    /// For each version with a dead letter, the sequence of its last rejected message.
+    rejected: HashMap<Identity, u64>,
+    /// For partial writes: the targets and versions of the letters that are not redriven yet.
+    unsent: BTreeSet<(u64, Identity)>,
+    /// For each target, the sequence of the first newer message that arrived after a write was sent.
+    late_arrivals: HashMap<u64, u64>,
+    /// The sequences that the stream still had when it was read.
+    retained: RoaringTreemap,
+    /// The sequences whose messages are known from the stream, a dead letter or this redrive.
+    known: RoaringTreemap,
 }
 
 impl Versions {
-    /// Notes a message of the stream. Without a target it overwrites nothing.
-    pub(super) fn add(&mut self, sequence: u64, version: u64, target: Option<u64>) {
-        self.seen.insert(sequence);
-        let is_tracked =
-            |target: &u64| self.newest.len() < MAX_TARGETS || self.newest.contains_key(target);
-        if let Some(target) = target.filter(is_tracked) {
-            let newest = self.newest.entry(target).or_default();
-            *newest = version.max(*newest);
+    pub(crate) fn new(rules: VersionRules) -> Self {
+        Self {
+            rules,
+            in_stream: HashMap::new(),
+            in_run: BTreeMap::new(),
+            rejected: HashMap::new(),
+            unsent: BTreeSet::new(),
+            late_arrivals: HashMap::new(),
+            retained: RoaringTreemap::new(),
+            known: RoaringTreemap::new(),
         }
     }
 
-    /// The stream must have been read from after `version` up to its `last` sequence.
-    pub(super) fn check(&self, target: u64, version: u64, last: u64) -> Result<(), Conflict> {
-        match self.newest.get(&target) {
-            Some(newest) if *newest > version => Err(Conflict::Newer(*newest)),
-            None if self.newest.len() >= MAX_TARGETS => Err(Conflict::TooManyTargets),
-            _ if last < version
-                || self.seen.rank(last) - self.seen.rank(version) < last - version =>
-            {
-                Err(Conflict::Removed)
-            }
-            _ => Ok(()),
+    pub(super) const fn rules(&self) -> VersionRules {
+        self.rules
+    }
+
+    /// Notes a dead letter. All letters must be added before the first message.
+    pub(crate) fn add_letter(&mut self, letter: LetterFacts) {
+        // The letter of a copy does not say what became of the original.
+        let may_be_stored = letter.may_be_stored || letter.rejected != letter.version;
+        if may_be_stored && letter.target.is_none() {
+            return;
         }
+        let version = letter.version.sequence;
+        let last_rejected = self.rejected.entry(letter.version).or_default();
+        *last_rejected = letter.rejected.sequence.max(*last_rejected);
+        self.known.extend([version, letter.rejected.sequence]);
+        let Some(target) = letter.target else {
+            return;
+        };
+        if self.rules.is_partial {
+            self.unsent.insert((target, letter.version));
+        }
+        let state = self.in_run.entry(target).or_default();
+        if letter.is_in_run {
+            state.planned = state.planned.max(version);
+        }
+        if may_be_stored && letter.is_in_run && self.rules.path == WritePath::Direct {
+            state.rewritten = state.rewritten.max(version);
+        } else if may_be_stored {
+            state.may_be_stored = state.may_be_stored.max(version);
+        }
+    }
+
+    /// Notes a message of the stream. Without a dead letter it counts as stored.
+    pub(crate) fn add_message(&mut self, message: MessageFacts) {
+        let sequence = message.identity.sequence;
+        self.known.insert(sequence);
+        self.retained.insert(sequence);
+        let Some(target) = message.target.filter(|target| self.can_track(*target)) else {
+            return;
+        };
+        let sent = self.run_state(target).sent;
+        let state = self.in_stream.entry(target).or_insert(TargetInStream {
+            newest_stored: 0,
+            subject_hash: message.subject_hash,
+            has_several_subjects: false,
+        });
+        state.has_several_subjects |= state.subject_hash != message.subject_hash;
+        let has_letter = self
+            .rejected
+            .get(&message.version)
+            .is_some_and(|last| sequence <= *last);
+        let version = message.version.sequence;
+        // A version up to `sent` is a copy of this redrive, or is older than such a copy.
+        if has_letter || !message.reaches_sink || version <= sent {
+            return;
+        }
+        state.newest_stored = state.newest_stored.max(version);
+        if sent > 0 {
+            self.late_arrivals.entry(target).or_insert(sequence);
+        }
+    }
+
+    /// Notes a copy of this redrive, which the stream can remove before it is read here.
+    pub(crate) fn add_copy(&mut self, sequence: u64) {
+        self.known.insert(sequence);
+    }
+
+    /// Decides about a write. The stream must have been read from [`Self::first_needed`] on. If that was
+    /// not possible, `unread` says why.
+    pub(crate) fn decide(&self, write: TargetWrite, unread: Option<String>) -> WriteDecision {
+        let conflict = self
+            .newer_in_stream(write)
+            .or_else(|| unread.map(Conflict::Unknown))
+            .or_else(|| self.gap_behind(write))
+            .or_else(|| self.other_letter(write));
+        let safety = conflict.as_ref().map_or(Safety::Safe, Conflict::safety);
+        let conflict = if safety > self.rules.accepted {
+            conflict
+        } else {
+            self.older_letter(write)
+        };
+        WriteDecision { safety, conflict }
+    }
+
+    fn newer_in_stream(&self, write: TargetWrite) -> Option<Conflict> {
+        if !self.can_track(write.target) {
+            return Some(Conflict::Unknown("they have too many targets".into()));
+        }
+        let newest = self
+            .newest_stored(write.target)
+            .max(self.run_state(write.target).sent);
+        if newest <= write.version.sequence {
+            None
+        } else if self.rules.are_targets_exact {
+            Some(Conflict::Newer(newest))
+        } else {
+            Some(Conflict::Unknown(
+                "their targets depend on a secret that cannot be read".into(),
+            ))
+        }
+    }
+
+    fn gap_behind(&self, write: TargetWrite) -> Option<Conflict> {
+        let version = write.version.sequence;
+        let is_from_this_stream = (1..=write.checked_up_to).contains(&version);
+        let has_gap = self.has_gap(version, write.checked_up_to) && !self.outlives_gaps(write);
+        (has_gap || !is_from_this_stream).then_some(Conflict::Removed)
+    }
+
+    /// Whether a message after the first sequence, and up to the second, is unknown.
+    fn has_gap(&self, after: u64, up_to: u64) -> bool {
+        up_to > after && self.known.rank(up_to) - self.known.rank(after) < up_to - after
+    }
+
+    /// Whether the stream would have removed the original before any newer message of its target.
+    fn outlives_gaps(&self, write: TargetWrite) -> bool {
+        let state = self.in_stream.get(&write.target);
+        self.rules.evicts_by_target
+            && self.retained.contains(write.version.sequence)
+            && state.is_some_and(|state| !state.has_several_subjects)
+    }
+
+    fn other_letter(&self, write: TargetWrite) -> Option<Conflict> {
+        let state = self.run_state(write.target);
+        let version = write.version.sequence;
+        let is_unordered = self.rules.path == WritePath::UnorderedCopies;
+        if state.may_be_stored > version {
+            Some(Conflict::MayBeStored(state.may_be_stored))
+        } else if is_unordered && state.planned > version {
+            Some(Conflict::Unordered(state.planned))
+        } else if is_unordered && (1..version).contains(&state.sent) {
+            Some(Conflict::Unordered(state.sent))
+        } else {
+            None
+        }
+    }
+
+    /// A partial write would outdate an older letter, whose part the target then lacks for good. A
+    /// letter that is outdated already holds nothing back.
+    fn older_letter(&self, write: TargetWrite) -> Option<Conflict> {
+        let older = self.previous_unsent(write.target, write.version)?;
+        let newest_stored = self.newest_stored(write.target);
+        let is_outdated = newest_stored > 0 && older <= newest_stored;
+        (!is_outdated).then_some(Conflict::BehindOlder(older))
+    }
+
+    fn previous_unsent(&self, target: u64, version: Identity) -> Option<u64> {
+        let (other_target, older) = self.unsent.range(..(target, version)).next_back()?;
+        (*other_target == target).then_some(older.sequence)
+    }
+
+    /// The sequence from which the stream must be read before a decision about this version.
+    pub(crate) fn first_needed(&self, target: u64, version: Identity) -> u64 {
+        self.previous_unsent(target, version)
+            .unwrap_or(version.sequence)
+    }
+
+    pub(crate) fn note_sent(&mut self, write: TargetWrite) {
+        let state = self.in_run.entry(write.target).or_default();
+        state.sent = state.sent.max(write.version.sequence);
+    }
+
+    pub(crate) fn note_confirmed(&mut self, write: TargetWrite) {
+        let state = self.in_run.entry(write.target).or_default();
+        state.confirmed = state.confirmed.max(write.version.sequence);
+        self.unsent.remove(&(write.target, write.version));
+    }
+
+    /// Finds a newer message that arrived between a decision and its write. `up_to` is the sequence
+    /// of the copy, or the end of the stream after a direct write.
+    pub(crate) fn find_race(&self, write: TargetWrite, up_to: u64) -> Option<Conflict> {
+        let arrival = self.late_arrivals.get(&write.target).copied();
+        if let Some(newer) = arrival.filter(|newer| *newer <= up_to) {
+            return Some(Conflict::Newer(newer));
+        }
+        let gaps_count = self.rules.accepted == Safety::Safe
+            && (arrival.is_some() || !self.outlives_gaps(write));
+        (gaps_count && self.has_gap(write.checked_up_to, up_to)).then_some(Conflict::Removed)
+    }
+
+    /// The versions that may have been stored, and that an older write has replaced without this
+    /// redrive writing them again.
+    pub(crate) fn not_rewritten(&self) -> impl Iterator<Item = u64> {
+        self.in_run
+            .values()
+            .filter(|state| (1..state.rewritten).contains(&state.confirmed))
+            .map(|state| state.rewritten)
+    }
+
+    fn can_track(&self, target: u64) -> bool {
+        self.in_stream.len() < MAX_TARGETS || self.in_stream.contains_key(&target)
+    }
+
+    fn newest_stored(&self, target: u64) -> u64 {
+        self.in_stream
+            .get(&target)
+            .map_or(0, |state| state.newest_stored)
+    }
+
+    fn run_state(&self, target: u64) -> TargetInRun {
+        self.in_run.get(&target).copied().unwrap_or_default()
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_newer_or_removed_message_conflicts_and_the_copy_of_an_older_one_does_not() {
-        let mut versions = Versions::default();
-        for (sequence, version, target) in [(5, 5, Some(70)), (6, 6, None), (7, 1, Some(80))] {
-            versions.add(sequence, version, target);
+/// The version of an original, in a stream that has existed since this time.
+pub(super) fn version_of(original: Identity, exists_since: Timestamp) -> Identity {
+    if original.stored_at < exists_since {
+        Identity {
+            sequence: 0,
+            ..original
         }
-        assert_eq!(versions.check(70, 4, 7), Err(Conflict::Newer(5)));
-        assert_eq!(versions.check(70, 5, 7), Ok(()));
-        assert_eq!(versions.check(80, 4, 7), Ok(()));
-        for (version, last) in [(3, 7), (4, 8), (9, 7)] {
-            assert_eq!(versions.check(80, version, last), Err(Conflict::Removed));
-        }
+    } else {
+        original
     }
 }

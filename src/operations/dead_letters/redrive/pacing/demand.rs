@@ -1,6 +1,6 @@
 //! Counts what a redrive is going to send.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use roaring::RoaringTreemap;
@@ -15,20 +15,42 @@ use crate::operations::dead_letters::session::Session;
 
 /// An estimate for the subject and the headers of a copy.
 const HEADER_BYTES: u64 = 400;
+/// A further subject counts as if all copies had it.
+pub(super) const MAX_SUBJECTS: usize = 500_000;
 
 /// The remaining dead letters of one source stream.
 #[derive(Debug, Default)]
-pub(super) struct Demand {
+pub(crate) struct Demand {
     pub(super) copies: Amount,
+    by_subject: HashMap<String, u64>,
     /// The durables whose dead letters the copies replace.
-    pub(super) durables: BTreeSet<String>,
+    pub(crate) durables: BTreeSet<String>,
 }
 
 impl Demand {
+    pub(crate) fn add_copy(&mut self, subject: &str, bytes: u64) {
+        self.copies = self.copies.plus(Amount { messages: 1, bytes });
+        if let Some(count) = self.by_subject.get_mut(subject) {
+            *count += 1;
+        } else if self.by_subject.len() < MAX_SUBJECTS {
+            self.by_subject.insert(subject.to_owned(), 1);
+        }
+    }
+
+    /// An upper bound for the number of copies with this subject.
+    pub(super) fn copies_to(&self, subject: &str) -> u64 {
+        self.by_subject
+            .get(subject)
+            .copied()
+            .unwrap_or(self.copies.messages)
+    }
+
+    /// `to` is the subject of all copies, if the operator has named one.
     pub(super) async fn count(
         session: &mut Session,
         request: &Request,
         source: Option<&String>,
+        to: Option<&str>,
         has_several_consumers: bool,
     ) -> Result<Self, DlqError> {
         let chosen = match &request.chosen {
@@ -54,8 +76,7 @@ impl Demand {
                 .is_none_or(|sequence| originals.insert(sequence))
             {
                 let bytes = summary.body_bytes.unwrap_or(0).saturating_add(HEADER_BYTES);
-                demand.copies.messages += 1;
-                demand.copies.bytes = demand.copies.bytes.saturating_add(bytes);
+                demand.add_copy(to.unwrap_or(&summary.subject), bytes);
             }
         }
         if has_several_consumers && request.replaces_unselected() {

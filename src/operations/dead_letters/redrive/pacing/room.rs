@@ -1,9 +1,9 @@
-//! How many copies a stream can take before its limits remove an unread message. Pure.
+//! The limits of a stream that can remove an unread message. Pure.
 
 use std::time::Duration;
 
 use crate::jetstream::api::{StreamConfig, StreamInfo, limit};
-use crate::operations::dead_letters::redrive::destinations::MAX_VALUES_PER_KEY;
+use crate::operations::dead_letters::redrive::destinations::keeps_current_values;
 
 /// With a lower `max_age`, copies are sent only as fast as their durables settle them.
 const SHORT_AGE: Duration = Duration::from_secs(3600);
@@ -12,9 +12,9 @@ pub(super) const MIN_OVERHEAD_BYTES: u64 = 16;
 pub(super) const MAX_OVERHEAD_BYTES: u64 = 40;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Amount {
-    pub(super) messages: u64,
-    pub(super) bytes: u64,
+pub(crate) struct Amount {
+    pub(crate) messages: u64,
+    pub(crate) bytes: u64,
 }
 
 impl Amount {
@@ -27,10 +27,10 @@ impl Amount {
         self.messages >= other.messages && self.bytes >= other.bytes
     }
 
-    pub(super) const fn minus(self, other: Self) -> Self {
+    pub(super) const fn plus(self, other: Self) -> Self {
         Self {
-            messages: self.messages.saturating_sub(other.messages),
-            bytes: self.bytes.saturating_sub(other.bytes),
+            messages: self.messages.saturating_add(other.messages),
+            bytes: self.bytes.saturating_add(other.bytes),
         }
     }
 
@@ -42,29 +42,36 @@ impl Amount {
     }
 }
 
-/// The limits under which reading makes room. A limit per subject counts as if all messages had
-/// the same subject.
+/// The limit per subject. A key-value bucket has none, because it is meant to replace its values.
+pub(super) fn subject_capacity(config: &StreamConfig) -> Option<u64> {
+    if config.evicts_per_subject() && !keeps_current_values(config) {
+        limit(config.max_msgs_per_subject)
+    } else {
+        None
+    }
+}
+
+/// The limits of the whole stream under which reading makes room.
 pub(super) fn capacity(config: &StreamConfig) -> Amount {
-    let per_subject = limit(config.max_msgs_per_subject).filter(|_| {
-        config.max_msgs_per_subject > MAX_VALUES_PER_KEY && config.evicts_per_subject()
-    });
     // Such a stream refuses copies once it is full, whatever its consumers do.
     let stays_full = config.keeps_what_is_settled() && config.discard == "new";
     let of_stream = |value| limit(value).filter(|_| !stays_full).unwrap_or(u64::MAX);
     Amount {
-        messages: of_stream(config.max_msgs).min(per_subject.unwrap_or(u64::MAX)),
+        messages: of_stream(config.max_msgs),
         bytes: of_stream(config.max_bytes),
     }
 }
 
-/// Whether the next few messages would make a limit of count or size remove older ones.
+/// Whether the next few messages could make a limit of count or size remove older ones.
 pub(super) fn is_full(stream: &StreamInfo) -> bool {
     let (messages, bytes) = (stream.state.messages, stream.state.bytes);
     let margin = (2 * bytes / messages.max(1)).max(bytes / 100);
-    !capacity(&stream.config).holds(Amount {
-        messages: messages + 1,
-        bytes: bytes + margin,
-    })
+    let may_fill_subject = subject_capacity(&stream.config).is_some_and(|limit| messages >= limit);
+    may_fill_subject
+        || !capacity(&stream.config).holds(Amount {
+            messages: messages + 1,
+            bytes: bytes + margin,
+        })
 }
 
 pub(super) fn short_age(config: &StreamConfig) -> Option<Duration> {
@@ -106,7 +113,7 @@ mod tests {
                 json!({ "retention": "workqueue", "max_msgs": 9, "discard": "new" }),
                 9,
             ),
-            (json!({ "max_msgs": 900, "max_msgs_per_subject": 100 }), 100),
+            (json!({ "max_msgs": 900, "max_msgs_per_subject": 100 }), 900),
             (json!({ "max_msgs_per_subject": 1 }), u64::MAX),
         ] {
             assert_eq!(capacity(&from_value(config).unwrap()).messages, messages);

@@ -1,95 +1,125 @@
-//! Reads a stream together with the positions of its consumers.
+//! Reads a stream together with the positions of its consumers, and measures its messages.
 
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 
-use super::room::{MIN_OVERHEAD_BYTES, is_full};
+use super::room::{MAX_OVERHEAD_BYTES, MIN_OVERHEAD_BYTES};
+use super::tail::UnreadTail;
+use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::jetstream::api::{ConsumerInfo, StreamInfo};
 use crate::jetstream::preflight::FetchResult;
-use crate::nats::{FactsReader, NatsError, StreamPages};
+use crate::nats::{FactsReader, NatsError, StreamPages, StreamScanner};
+use crate::operations::dead_letters::redrive::message::wire_bytes;
 use crate::operations::dead_letters::session::Session;
 
 /// How many of a stream's oldest messages are measured.
-const MEASURED_MESSAGES: usize = 256;
+const MEASURED_OLD_MESSAGES: usize = 256;
 
-pub(super) struct Usage {
-    pub(super) stream: StreamInfo,
-    pub(super) consumers: Vec<ConsumerInfo>,
-    pages: StreamPages,
+#[derive(Debug)]
+pub(crate) struct StreamUsage {
+    pub(crate) stream: StreamInfo,
+    pub(crate) consumers: Vec<ConsumerPosition>,
+    /// A lower bound for the size of the messages that no consumer needs.
+    pub(crate) settled_bytes: u64,
+    pub(crate) read_at: Timestamp,
 }
 
-impl Usage {
+#[derive(Debug)]
+pub(crate) struct ConsumerPosition {
+    pub(crate) info: ConsumerInfo,
+    /// The oldest sequence that the consumer still needs, or an earlier one.
+    pub(crate) first_unread: u64,
+}
+
+impl StreamUsage {
     /// Without the permission to list consumers, only the `durables` are read.
     pub(super) async fn read(
         session: &Session,
-        name: &str,
+        pages: &StreamPages,
         durables: &BTreeSet<String>,
     ) -> Result<Self, NatsError> {
+        let name = pages.stream();
         let reader = FactsReader::new(&session.connection, session.request_timeout);
-        let mut consumers = Vec::new();
+        let mut found = Vec::new();
         if let FetchResult::Found(all) = reader.consumers(name).await {
-            consumers = all;
+            found = all;
         } else {
             for durable in durables {
-                consumers.extend(reader.consumer(name, durable).await.found().cloned());
+                found.extend(reader.consumer(name, durable).await.found().cloned());
             }
         }
-        let (pages, _) = StreamPages::open(&session.connection, name).await?;
+        let stream = session.connection.stream(name).await?;
+        let mut consumers = Vec::new();
+        for info in found {
+            let first_unread = first_unread(pages, &info, stream.state.last_seq + 1).await;
+            consumers.push(ConsumerPosition { info, first_unread });
+        }
         Ok(Self {
-            stream: session.connection.stream(name).await?,
+            stream,
             consumers,
-            pages,
+            settled_bytes: 0,
+            read_at: SystemClock.now(),
         })
     }
 
-    /// The oldest sequence that the consumer still needs, or an earlier one.
-    pub(super) async fn first_unread(&self, consumer: &ConsumerInfo) -> u64 {
-        let end = self.stream.state.last_seq + 1;
-        let next = consumer.done_up_to() + 1;
-        if consumer.open() == 0 {
-            return end;
-        }
-        // The position of a consumer with a filter can be far behind its next message.
-        let mut matches = Vec::new();
-        for filter in consumer.config.filters() {
-            let found = self.pages.first_matching(next, &filter).await;
-            matches.push(found.map_or(next, |found| found.unwrap_or(end)));
-        }
-        matches.into_iter().min().unwrap_or(next)
-    }
-
-    /// The consumers whose messages the stream's limits are removing already.
-    pub(super) async fn overtaken(&self) -> BTreeSet<String> {
-        let first = self.stream.state.first_seq;
-        let mut names = BTreeSet::new();
-        // Acknowledgements and purges also move the start of a stream past a consumer's position.
-        if !is_full(&self.stream) {
-            return names;
-        }
-        for consumer in &self.consumers {
-            if consumer.open() > 0
-                && consumer.delivered.stream_seq + 1 < first
-                && self.first_unread(consumer).await <= first
-            {
-                names.insert(consumer.name.clone());
-            }
-        }
-        names
-    }
-
-    /// A lower bound for the size of the messages before this sequence.
-    pub(super) async fn bytes_before(&mut self, sequence: u64) -> u64 {
+    /// Measures the oldest messages before this sequence. For a small redrive, that saves reading
+    /// a long tail.
+    pub(super) async fn measure_settled(&mut self, pages: &mut StreamPages, first_unread: u64) {
         let first = self.stream.state.first_seq.max(1);
-        if sequence <= first {
-            return 0;
+        if first < first_unread
+            && let Ok(page) = pages
+                .read(first, first_unread - 1, MEASURED_OLD_MESSAGES)
+                .await
+        {
+            let sizes = page
+                .messages
+                .iter()
+                .map(|message| message.weight() as u64 + MIN_OVERHEAD_BYTES);
+            self.settled_bytes = sizes.sum();
         }
-        let page = self
-            .pages
-            .read(first, sequence - 1, MEASURED_MESSAGES)
-            .await;
-        let messages = page.map(|page| page.messages).unwrap_or_default();
-        messages
-            .iter()
-            .map(|message| message.weight() as u64 + MIN_OVERHEAD_BYTES)
-            .sum()
     }
+}
+
+/// Returns `end` if the consumer needs no message.
+async fn first_unread(pages: &StreamPages, consumer: &ConsumerInfo, end: u64) -> u64 {
+    let next = consumer.done_up_to() + 1;
+    if consumer.open() == 0 {
+        return end;
+    }
+    // The position of a consumer with a filter can be far behind its next message.
+    let mut matches = Vec::new();
+    for filter in consumer.config.filters() {
+        let found = pages.first_matching(next, &filter).await;
+        matches.push(found.map_or(next, |found| found.unwrap_or(end)));
+    }
+    matches.into_iter().min().unwrap_or(next)
+}
+
+/// Returns the tail at these sequences. `None` if they cannot be read, or the redrive is stopped.
+pub(super) async fn measure_tail(
+    session: &Session,
+    stream: &str,
+    mut tail: UnreadTail,
+    sequences: RangeInclusive<u64>,
+) -> Option<UnreadTail> {
+    let unknown = tail.move_to(sequences);
+    if unknown.is_empty() {
+        return Some(tail);
+    }
+    let scanner = StreamScanner::open(&session.connection, stream, |_| {})
+        .await
+        .ok()?;
+    let mut scan = scanner.range(unknown, None);
+    while !session.stop.is_cancelled()
+        && let Some(message) = scan.next().await.ok()?
+    {
+        let bytes = message.subject.len() + wire_bytes(&message.headers, &message.body);
+        tail.add(
+            message.sequence,
+            &message.subject,
+            bytes as u64 + MAX_OVERHEAD_BYTES,
+        );
+    }
+    scan.close().await;
+    (!session.stop.is_cancelled()).then_some(tail)
 }

@@ -1,7 +1,8 @@
-//! Redrives by publishing, in the order of the dead letters. Many messages are in flight at once. Then all confirmations are
+//! Redrives by publishing. Many messages are in flight at once. Then all confirmations are
 //! awaited, and the letters of the confirmed messages are deleted.
 
 mod confirm;
+mod safeguards;
 mod unselected;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -213,7 +214,7 @@ impl Publisher {
             let prediction = Forecasts::default().predict(pass.session, summary, &message);
             edit::require_accepted(pass.session, summary, &prediction)?;
         }
-        let addressed = match &copy {
+        let mut addressed = match &copy {
             Some(copy) => Addressed {
                 message,
                 stream: copy.stream().map(str::to_owned),
@@ -232,11 +233,14 @@ impl Publisher {
         }
         self.check_recipient(pass.session, summary).await?;
         let mut checked = Checked::default();
+        if let Some(stream) = &addressed.stream
+            && copy.is_none()
+        {
+            checked =
+                Box::pin(self.await_safe(pass, summary, stream, &mut addressed.message)).await?;
+        }
+        let subject = &addressed.message.subject;
         if let Some(stream) = &addressed.stream {
-            if copy.is_none() && !self.options.overwrite {
-                checked =
-                    Box::pin(self.await_safe(pass, summary, stream, &addressed.message)).await?;
-            }
             self.audience
                 .add(pass.session, summary, stream, subject)
                 .await;
@@ -259,6 +263,7 @@ impl Publisher {
             checked,
         };
         if pass.is_dry_run {
+            pass.overwrites.note_confirmed(&taken.checked);
             if let Some(forecasts) = &mut self.forecasts {
                 destination.prediction =
                     forecasts.predict(pass.session, summary, &addressed.message);
@@ -270,6 +275,7 @@ impl Publisher {
         } else if let Some(KnownCopy::Confirmed(stored)) = copy {
             self.share(pass, taken, subject, &stored).await?;
         } else {
+            pass.overwrites.note_sent(&taken.checked);
             self.send(pass, taken, addressed, original_id).await?;
         }
         Ok(destination)
@@ -295,42 +301,6 @@ impl Publisher {
             edit.apply(&mut original.headers, &mut original.payload);
         }
         Ok(original)
-    }
-
-    /// Waits until the copy displaces no unread message. Fails if it could revert a value.
-    async fn await_safe(
-        &mut self,
-        pass: &mut Pass<'_>,
-        letter: &Summary,
-        stream: &str,
-        copy: &Message,
-    ) -> Result<Checked, DlqError> {
-        let checked = pass
-            .overwrites
-            .check_copy(pass.session, letter, stream, copy)
-            .await?;
-        if !self.pacings.contains_key(stream)
-            && let Some(found) = self.destinations.stream(stream).await
-        {
-            self.pacings
-                .insert(stream.to_owned(), Pacing::open(pass, found, letter).await?);
-        }
-        if pass.is_dry_run
-            || self
-                .pacing(stream)
-                .is_none_or(|pacing| pacing.try_reserve(copy))
-        {
-            return Ok(checked);
-        }
-        self.confirm(pass).await?;
-        if let Some(pacing) = self.pacing(stream) {
-            pacing.reserve(pass.session, copy).await?;
-        }
-        // A newer message can have arrived during the wait.
-        Ok(pass
-            .overwrites
-            .check_copy(pass.session, letter, stream, copy)
-            .await?)
     }
 
     fn pacing(&mut self, stream: &str) -> Option<&mut Pacing> {

@@ -1,0 +1,70 @@
+//! Why a message is not sent to a sink in which the last write wins, and what the operator can do.
+
+use crate::operations::dead_letters::redrive::Safety;
+
+/// Why a message must not be written now. The numbers are sequences of the source stream.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Conflict {
+    #[error("message {0} is newer and has the same target")]
+    Newer(u64),
+    #[error("the stream has removed newer messages, which may have had the same target")]
+    Removed,
+    #[error(
+        "the newer message {0} has the same target, and may be stored although it has a dead letter"
+    )]
+    MayBeStored(u64),
+    #[error(
+        "message {0} has the same target, and the pipeline would not keep the order of the two copies"
+    )]
+    Unordered(u64),
+    #[error("the older message {0} changes a part of the same target, and is still a dead letter")]
+    BehindOlder(u64),
+    #[error("newer messages cannot be ruled out: {0}")]
+    Unknown(String),
+}
+
+/// What the operator can do about a conflict.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Remedy {
+    /// The target has a newer value, so only the operator knows whether the letter still matters.
+    Discard,
+    /// Redrive all letters of the target through the pipeline. This has no risk.
+    SendTogether,
+    /// Deal with the older letter first. This has no risk.
+    OlderFirst,
+    AcceptUncertainty,
+}
+
+impl Conflict {
+    pub(crate) const fn safety(&self) -> Safety {
+        match self {
+            Self::Newer(_) => Safety::Outdated,
+            Self::Removed | Self::MayBeStored(_) | Self::Unordered(_) | Self::Unknown(_) => {
+                Safety::Uncertain
+            }
+            Self::BehindOlder(_) => Safety::Safe,
+        }
+    }
+
+    pub(crate) const fn remedy(&self) -> Remedy {
+        match self {
+            Self::Newer(_) => Remedy::Discard,
+            Self::MayBeStored(_) | Self::Unordered(_) => Remedy::SendTogether,
+            Self::BehindOlder(_) => Remedy::OlderFirst,
+            Self::Removed | Self::Unknown(_) => Remedy::AcceptUncertainty,
+        }
+    }
+}
+
+impl Remedy {
+    pub(super) const fn in_words(self) -> &'static str {
+        match self {
+            Self::Discard => "discard this outdated dead letter, unless you still need its content",
+            Self::SendTogether => {
+                "redrive the remaining dead letters of the target in one run, with --through-pipeline"
+            }
+            Self::OlderFirst => "redrive or discard the older dead letter first",
+            Self::AcceptUncertainty => Safety::Uncertain.override_advice(),
+        }
+    }
+}

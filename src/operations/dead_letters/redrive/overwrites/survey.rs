@@ -1,0 +1,134 @@
+//! Reads the dead letters before anything is sent: the guards need all letters of their durables,
+//! and the chosen letters go in the order of their originals.
+
+use roaring::RoaringTreemap;
+
+use super::order::interleave;
+use super::versions::LetterFacts;
+use crate::message::envelope::Identity;
+use crate::operations::dead_letters::letter::Found;
+use crate::operations::dead_letters::reader::{Letters, Tally};
+use crate::operations::dead_letters::redrive::pass::Pass;
+use crate::operations::dead_letters::selection::Selection;
+use crate::operations::dead_letters::{DlqError, separate_kept};
+
+/// About 1 GiB. A dead-letter stream of the default size holds under a million letters.
+const MAX_LETTERS: usize = 4_000_000;
+
+#[derive(Clone, Copy)]
+struct SurveyedLetter {
+    sequence: u64,
+    position: (Identity, u64),
+    /// The index of the letter's pipeline, and the facts for its guard.
+    guarded: Option<(usize, LetterFacts)>,
+}
+
+/// Returns the chosen letters in the order for sending, and the counts of what was read.
+pub(in crate::operations::dead_letters::redrive) async fn survey(
+    pass: &mut Pass<'_>,
+    mut letters: Letters,
+) -> Result<(Letters, Tally), DlqError> {
+    letters.begin_phase("sorting", u64::MAX, pass.session);
+    let mut chosen = Vec::new();
+    while let Some(found) = letters.next(pass.session).await? {
+        if chosen.len() == MAX_LETTERS {
+            return Err(DlqError::refused(format!(
+                "a redrive can sort at most {MAX_LETTERS} dead letters; select fewer with --original-sequence"
+            )));
+        }
+        chosen.push(read(pass, found).await?);
+        pass.originals.read_ahead(&letters);
+    }
+    chosen.sort_by_key(|letter| letter.position);
+
+    let limit = usize::try_from(pass.request.limit)
+        .unwrap_or(usize::MAX)
+        .min(chosen.len());
+    for (number, letter) in chosen.iter().enumerate() {
+        add_to_guard(pass, letter, number < limit);
+    }
+    let has_others = (chosen.len() as u64) < pass.session.state.messages;
+    if has_others && !chosen.is_empty() && pass.overwrites.classifies() {
+        let sequences = chosen.iter().map(|letter| letter.sequence).collect();
+        add_unselected(pass, &sequences).await?;
+    }
+    interleave(chosen.split_at_mut(limit).0, |letter| {
+        let (index, facts) = letter.guarded?;
+        let guard = pass.overwrites.guards.get(&index)?;
+        if guard.is_concurrent() {
+            facts.target
+        } else {
+            None
+        }
+    });
+    let sequences = chosen.into_iter().map(|letter| letter.sequence).collect();
+    Ok((Letters::in_order(sequences), letters.tally()))
+}
+
+/// A letter beyond the limit stays unknown, so its message counts as stored.
+async fn add_unselected(pass: &mut Pass<'_>, chosen: &RoaringTreemap) -> Result<(), DlqError> {
+    let mut letters = Letters::selected(&Selection::default(), pass.session).await?;
+    letters.begin_phase("reading the other letters", u64::MAX, pass.session);
+    let mut count = chosen.len();
+    while count < MAX_LETTERS as u64
+        && let Some(found) = letters.next(pass.session).await?
+    {
+        let is_guarded = pass
+            .overwrites
+            .guard_of(pass.session, &found.0.summary)
+            .is_some();
+        if is_guarded && !chosen.contains(found.0.sequence) {
+            let letter = read(pass, found).await?;
+            add_to_guard(pass, &letter, false);
+            pass.originals.read_ahead(&letters);
+            count += 1;
+        }
+    }
+    Ok(())
+}
+
+fn add_to_guard(pass: &mut Pass<'_>, letter: &SurveyedLetter, is_chosen: bool) {
+    if let Some((index, mut facts)) = letter.guarded
+        && let Some(guard) = pass.overwrites.guards.get_mut(&index)
+    {
+        facts.is_in_run &= is_chosen;
+        guard.versions.add_letter(facts);
+    }
+}
+
+async fn read(pass: &mut Pass<'_>, (letter, stored): Found) -> Result<SurveyedLetter, DlqError> {
+    let summary = &letter.summary;
+    let rejected = Identity {
+        sequence: summary.stream_sequence.unwrap_or(0),
+        stored_at: summary.stored_at.unwrap_or(letter.stored_at),
+    };
+    let mut surveyed = SurveyedLetter {
+        sequence: letter.sequence,
+        position: pass.overwrites.position(summary, rejected),
+        guarded: None,
+    };
+    let Ok(recovered) = separate_kept(letter.original(pass.session, stored).await)? else {
+        return Ok(surveyed);
+    };
+    let guard = pass.overwrites.guard_of(pass.session, summary);
+    let message = match guard {
+        Some(_) => pass.originals.find_complete(&recovered, false).await.ok(),
+        None => None,
+    };
+    let headers = match &message {
+        Some(message) => Some(&message.headers),
+        None => recovered.headers.as_ref(),
+    };
+    let original = match (headers, &summary.stream) {
+        (Some(headers), Some(stream)) => rejected.before_redrives(headers, stream),
+        _ => rejected,
+    };
+    surveyed.position = pass.overwrites.position(summary, original);
+    surveyed.guarded = guard.map(|(index, guard)| {
+        (
+            index,
+            guard.letter_facts(&recovered, message, rejected, original),
+        )
+    });
+    Ok(surveyed)
+}

@@ -1,0 +1,96 @@
+//! Holds a copy back while it could revert a value, or make its stream remove an unread message.
+
+use super::Publisher;
+use crate::dead_letter::Summary;
+use crate::operations::dead_letters::DlqError;
+use crate::operations::dead_letters::redrive::Safety;
+use crate::operations::dead_letters::redrive::overwrites::Checked;
+use crate::operations::dead_letters::redrive::pacing::Pacing;
+use crate::operations::dead_letters::redrive::pass::Pass;
+use crate::operations::dead_letters::redrive::recipients::advice_against_copy;
+use crate::operations::message::Message;
+
+impl Publisher {
+    /// Waits until the copy displaces no unread message. Fails if it could revert a value.
+    pub(super) async fn await_safe(
+        &mut self,
+        pass: &mut Pass<'_>,
+        letter: &Summary,
+        stream: &str,
+        copy: &mut Message,
+    ) -> Result<Checked, DlqError> {
+        let accepted = pass.request.accepted;
+        if accepted != Safety::Outdated
+            && let Err(conflict) = self.destinations.protect_bucket(letter, stream, copy).await
+        {
+            pass.classify(conflict.safety);
+            if conflict.safety > accepted {
+                let advice = advice_against_copy(pass.session, letter, conflict.safety);
+                return Err(DlqError::kept(format!("{}; {advice}", conflict.cause)));
+            }
+        }
+        let mut checked = self.check_pipelines(pass, letter, stream, copy).await?;
+        if self.options.is_paced && self.await_room(pass, letter, stream, copy).await? {
+            // A newer message can have arrived during the wait.
+            checked = self.check_pipelines(pass, letter, stream, copy).await?;
+        }
+        if checked.is_partial
+            && let Some(forecasts) = &mut self.forecasts
+        {
+            checked.will_be_rejected = forecasts
+                .predict(pass.session, letter, copy)
+                .rejection()
+                .is_some();
+        }
+        Ok(checked)
+    }
+
+    async fn check_pipelines(
+        &mut self,
+        pass: &mut Pass<'_>,
+        letter: &Summary,
+        stream: &str,
+        copy: &Message,
+    ) -> Result<Checked, DlqError> {
+        let mut checked = pass
+            .overwrites
+            .check_copy(pass.session, letter, stream, copy)
+            .await;
+        if checked.may_change && !self.sent.is_empty() {
+            self.confirm(pass).await?;
+            checked = pass
+                .overwrites
+                .check_copy(pass.session, letter, stream, copy)
+                .await;
+        }
+        Ok(pass.require_sendable(checked)?)
+    }
+
+    /// Takes the room for a copy. Returns whether it had to wait for the server.
+    async fn await_room(
+        &mut self,
+        pass: &mut Pass<'_>,
+        letter: &Summary,
+        stream: &str,
+        copy: &Message,
+    ) -> Result<bool, DlqError> {
+        if !self.pacings.contains_key(stream)
+            && let Some(found) = self.destinations.stream(stream).await
+        {
+            let pacing = Pacing::open(pass, found, letter, self.options.to.as_deref()).await?;
+            self.pacings.insert(stream.to_owned(), pacing);
+        }
+        if pass.is_dry_run
+            || self
+                .pacing(stream)
+                .is_none_or(|pacing| pacing.try_reserve(copy))
+        {
+            return Ok(false);
+        }
+        self.confirm(pass).await?;
+        if let Some(pacing) = self.pacing(stream) {
+            pacing.reserve(pass.session, copy).await?;
+        }
+        Ok(true)
+    }
+}

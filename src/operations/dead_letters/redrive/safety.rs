@@ -1,0 +1,62 @@
+//! Whether the message of a dead letter can replace a newer value, and which risk the operator accepts.
+
+use std::fmt;
+
+use serde::Serialize;
+
+/// The class of a dead letter, from the best to the worst.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Safety {
+    /// The message replaces no newer value.
+    #[default]
+    Safe,
+    /// A newer value cannot be ruled out.
+    Uncertain,
+    /// The target has a newer value.
+    Outdated,
+}
+
+impl Safety {
+    /// How to send a letter of this class all the same, and at what risk.
+    pub(super) const fn override_advice(self) -> &'static str {
+        match self {
+            Self::Outdated => "--overwrite sends it anyway, and sets the newer value back",
+            Self::Safe | Self::Uncertain => {
+                "--include-uncertain sends it, at the risk of replacing a newer value"
+            }
+        }
+    }
+}
+
+/// The dead letters of a redrive by their class.
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+pub(crate) struct SafetyCounts {
+    pub(crate) safe: u64,
+    pub(crate) outdated: u64,
+    pub(crate) uncertain: u64,
+}
+
+impl SafetyCounts {
+    pub(super) const fn add(&mut self, safety: Safety) {
+        match safety {
+            Safety::Safe => self.safe += 1,
+            Safety::Outdated => self.outdated += 1,
+            Safety::Uncertain => self.uncertain += 1,
+        }
+    }
+}
+
+impl fmt::Display for SafetyCounts {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self {
+            safe,
+            outdated,
+            uncertain,
+        } = self;
+        write!(
+            formatter,
+            "{safe} safe, {outdated} outdated, {uncertain} uncertain"
+        )
+    }
+}
