@@ -130,9 +130,9 @@ impl RetryHistory {
         self.last.is_some_and(|last| successes > last.successes)
     }
 
-    /// Whether the record waits for its parent row together with many others.
-    pub(crate) const fn is_in_run_without_parents(&self) -> bool {
-        matches!(self.parent_wait, Some(ParentWait::InRun(_)))
+    /// When the wait for the record's parent row ends, if it has a limit. No evidence ends it earlier.
+    pub(crate) fn parent_deadline(&self) -> Option<Instant> {
+        self.parent_wait?.deadline()
     }
 
     pub(crate) const fn has_failed_alone(&self) -> bool {

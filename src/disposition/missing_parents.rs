@@ -16,9 +16,9 @@ use super::give_up::MAX_IN_A_ROW;
 pub(crate) enum ParentWait {
     /// No limit applies, so only evidence against the record ends the wait.
     Unlimited,
-    /// The wait ends at this time, or earlier with evidence against the record.
+    /// The wait ends at this time, which is the record's own.
     Alone(Instant),
-    /// The wait ends at this time, whatever the evidence says.
+    /// The wait ends at this time, which the whole run shares.
     InRun(Instant),
     /// The record gets a dead letter if its parent is still missing.
     Over,
@@ -42,9 +42,16 @@ struct Streak {
 }
 
 impl ParentWait {
+    pub(crate) const fn deadline(self) -> Option<Instant> {
+        match self {
+            Self::Alone(deadline) | Self::InRun(deadline) => Some(deadline),
+            Self::Unlimited | Self::Over => None,
+        }
+    }
+
     /// Whether the record should now get its last try.
     pub(crate) fn has_expired(self, now: Instant) -> bool {
-        matches!(self, Self::Alone(deadline) | Self::InRun(deadline) if deadline <= now)
+        self.deadline().is_some_and(|deadline| deadline <= now)
     }
 }
 

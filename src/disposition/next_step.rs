@@ -120,6 +120,13 @@ pub(crate) fn next_step(
         let deadline = deadline.filter(|deadline| *deadline > observation.now);
         due = due.min(deadline.unwrap_or(due));
     }
+    // A wait for a row ends with a try, which the backoff must not postpone.
+    let last_try = history
+        .parent_deadline()
+        .or_else(|| grace.filter(|_| rules.strict));
+    if let Some(last_try) = last_try.filter(|time| *time > observation.now) {
+        due = due.min(last_try);
+    }
     let pause = fault.retry_after().unwrap_or_default().min(MAX_WAIT);
     due = due.max(observation.now + pause);
     Step::Retry { history, due }
@@ -155,7 +162,7 @@ impl RetryHistory {
 /// Whether chance cannot explain the record's failures of this kind.
 fn is_at_fault(history: &RetryHistory, cause: Cause, rules: &Rules) -> bool {
     match cause {
-        Cause::Unclear if history.is_in_run_without_parents() => false,
+        Cause::Unclear if history.parent_deadline().is_some() => false,
         Cause::Unclear => {
             history.evidence.counted() >= rules.max_attempts && history.evidence.is_conclusive()
         }
@@ -212,7 +219,7 @@ fn backoff_step(
             history.busy_evidence.counted()
         }
     };
-    let needs_evidence = !history.is_at_fault && !history.is_in_run_without_parents();
+    let needs_evidence = !history.is_at_fault && history.parent_deadline().is_none();
     if observation.others_pass && counted >= rules.max_attempts && needs_evidence {
         return Some(EVIDENCE_STEP);
     }

@@ -1,5 +1,6 @@
 use super::*;
 use crate::base::reason::ReasonCode;
+use crate::disposition::ParentWait;
 use crate::disposition::evidence::Evidence;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -245,5 +246,30 @@ fn a_record_shares_the_fate_of_its_destination_unless_it_has_a_witness() {
             unclear().counted(3).at(DestinationState::PastLimit),
             retry(9, ANY),
         ),
+    ]);
+}
+
+#[test]
+fn a_row_without_its_parent_waits_exactly_until_its_deadline() {
+    let orphan = || {
+        failure(Fault::MissingReference { detail: "".into() })
+            .counted(18)
+            .with(|row| row.rules.max_delay = 10 * SECOND)
+    };
+    let with_seconds_left = |seconds: u32| {
+        orphan().with(|row| {
+            let deadline = row.observation.now + seconds * SECOND;
+            row.history.parent_wait = Some(ParentWait::Alone(deadline));
+        })
+    };
+    let strict = orphan().counted(0).with(|row| {
+        row.rules.strict = true;
+        row.rules.max_delay = 32 * SECOND;
+    });
+    check([
+        (orphan(), Then::Exhausted),
+        (with_seconds_left(600), retry(9, ANY)),
+        (with_seconds_left(3), retry(3, ANY)),
+        (strict, retry(2, ANY)),
     ]);
 }

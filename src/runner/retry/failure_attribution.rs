@@ -325,7 +325,7 @@ impl FailureAttribution {
             let history = write.history(record.identity());
             fault.is_unclear()
                 && history.may_be_bad
-                && !history.is_in_run_without_parents()
+                && history.parent_deadline().is_none()
                 && !self
                     .write_stats
                     .lock()
