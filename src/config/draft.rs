@@ -6,8 +6,8 @@ use super::extends::Layers;
 use super::{ConfigError, Environment, Loaded, Problem, check_except};
 use crate::base::secret::Secret;
 
-/// The keys of a sink that refer to its columns.
-const NEED_COLUMNS: [&str; 3] = ["key", "parent_key", "rows"];
+/// The keys of a sink that can be wrong only because it has no columns yet.
+const NEED_COLUMNS: [&str; 5] = ["columns", "key", "parent_key", "rows", "sql"];
 
 /// A configuration that is valid, apart from keys that refer to missing columns.
 pub(crate) struct Draft<'a> {

@@ -115,3 +115,24 @@ async fn debezium_deletes_remove_rows_in_sqlite_and_the_audit_is_clean() {
         .await;
     assert_eq!(audit(&settings, &[]).await["clean"], false);
 }
+
+#[tokio::test]
+async fn columns_are_proposed_for_a_ledger_in_sqlite() {
+    let database = Database::sqlite();
+    database.create("people (id int)").await;
+    let rig = Rig::start().await;
+    rig.client.publish("src.a", r#"{"id":1}"#).await;
+    for target in [
+        "table = 'people'",
+        "sql = ['INSERT INTO people VALUES (:id)']",
+    ] {
+        let recipe = format!("[sink.postgres]\nledger = 'applied'\n{target}");
+        let settings = database.pipeline(&rig, &recipe);
+        let proposal = jetsink(&settings, &["columns"])
+            .await
+            .assert_success()
+            .text();
+        assert!(proposal.contains("payload.id"), "{proposal}");
+        assert_eq!(jetsink(&settings, &["check"]).await.code, Some(78));
+    }
+}
