@@ -41,7 +41,7 @@ pub(crate) enum EventError {
     NoChange,
     #[error(
         "the source table was truncated, and jetsink cannot tell which rows to delete; remove the \
-         rows whose stream_sequence is below that of this message"
+         rows that the source no longer has, see docs/guides/table-recipes.md#debezium"
     )]
     Truncated,
     #[error(
