@@ -80,6 +80,10 @@ pub(super) fn validate(
         .sink
         .chosen_mut()
         .note_durable(&sections.consumer.durable);
+    sections
+        .sink
+        .chosen_mut()
+        .note_max_retry_delay(sections.delivery.retry.max);
     let sink = if sections.consumer.watches() {
         validator.section(ROOT, watcher::check);
         Box::new(SinkTable::absent())

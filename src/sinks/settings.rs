@@ -143,6 +143,9 @@ pub trait SinkSettings: Send + Sync {
     /// `check_values`.
     fn note_durable(&mut self, _durable: &str) {}
 
+    /// Learns `delivery.retry.max`. Called before `check_values`.
+    fn note_max_retry_delay(&mut self, _delay: Duration) {}
+
     /// For a sink that writes into a table: the first row of this message, if the table has the
     /// types that the configuration declares. It opens and writes nothing.
     ///

@@ -162,7 +162,7 @@ fn options(settings: &MysqlSettings, server: Server) -> Result<OptsBuilder, Stri
         // The library would otherwise move to a socket that the server names.
         .prefer_socket(false)
         // An update that changes no value has still found its row.
-        .client_found_rows(settings.table.requires_matches())
+        .client_found_rows(settings.table.needs_found_rows())
         .tcp_keepalive(Some(KEEPALIVE_INTERVAL))
         .ssl_opts(tls.transpose()?)
         .user(Some(server.user))

@@ -198,7 +198,9 @@ impl Classifier {
                 return Verdict::refused(detail);
             }
             // Locks, resource limits and cancelled statements.
-            (1205 | 1213 | 1226 | 1317 | 1637 | 1969 | 3024 | 3101, _) => Fault::throttled(detail),
+            (1205 | 1213 | 1226 | 1317 | 1637 | 1969 | 3024 | 3101 | 3572, _) => {
+                Fault::throttled(detail)
+            }
             (1927 | 4031, _) | (_, "08") => return Verdict::Failed(Failure::ConnectionLost),
             _ => Fault::transient(detail),
         };
@@ -290,7 +292,7 @@ const fn meaning(code: u16) -> &'static str {
         1130 => "no user of the server may connect from this host",
         1142 | 1143 | 1370 => "the user lacks a privilege",
         NO_SUCH_TABLE => "the table does not exist",
-        1205 => "another session holds a lock on the table or the row",
+        1205 | 3572 => "another session holds a lock on the table or the row",
         1213 | 3101 => "the transaction conflicts with that of another session",
         1216 | 1452 => "a row in another table is missing",
         1217 | 1451 => "a row in another table still refers to this row",

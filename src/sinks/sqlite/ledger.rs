@@ -1,27 +1,35 @@
 //! The connection for the setting `ledger`. Each of its methods runs on a thread that may block.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use rusqlite::types::ValueRef;
 use rusqlite::{Connection, Error, InterruptHandle, OpenFlags, ffi};
 use tokio::task::spawn_blocking;
+use tokio::time::sleep;
 
 use super::connection::{FileId, check_is_in_place, connect, file_id, read_table};
 use super::error::{cannot_use, fault_of, is_code, is_conflict};
+use super::gaps::{LastTransaction, rest_of_gap};
 use super::insert::bind;
 use super::settings::DIALECT;
 use super::{Sqlite, SqliteSettings};
+use crate::base::clock::{Clock as _, SystemClock};
 use crate::disposition::{Fault, Refusal};
 use crate::sinks::kit::table::ledger::{
-    Access, Connect, Description, Execution, Grammar, LedgerConnection, PartFailure, Statement,
-    TextRows,
+    Access, Connect, Description, Execution, FailureCause, Grammar, LedgerConnection, PartFailure,
+    Statement, TextRows,
 };
-use crate::sinks::kit::table::{Dialect, Layout, TableSettings, Value};
+use crate::sinks::kit::table::{Dialect, Layout, TableSettings, Value, literal};
+
+/// If taking the lock needs longer than this, another connection has held it.
+const NOTICEABLE_WAIT: Duration = Duration::from_millis(5);
 
 pub(in crate::sinks) struct SqliteLedger {
     file: Arc<Mutex<OpenFile>>,
     interrupt: InterruptHandle,
+    last_transaction: LastTransaction,
 }
 
 struct OpenFile {
@@ -37,6 +45,8 @@ type OwnedExecution = (usize, Vec<Value<'static>>);
 
 impl Connect for SqliteSettings {
     const GRAMMAR: Grammar = Grammar::Sqlite;
+    /// A transaction locks the whole file.
+    const MAX_TRANSACTION_DURATION: Duration = Duration::from_millis(40);
 
     type Plain = Sqlite;
     type Connection = SqliteLedger;
@@ -59,6 +69,7 @@ impl Connect for SqliteSettings {
                 connect(&settings, flags).map_err(|error| cannot_use(&settings, &error))?;
             Ok(SqliteLedger {
                 interrupt: connection.get_interrupt_handle(),
+                last_transaction: LastTransaction::default(),
                 file: Arc::new(Mutex::new(OpenFile {
                     connection,
                     id: file_id(&settings.path),
@@ -110,12 +121,9 @@ impl OpenFile {
             let statement =
                 statement.ok_or_else(|| Fault::sink_down("a statement is not prepared"))?;
             let mut failure = match self.execute(statement, values) {
-                Ok(false) if statement.must_match => PartFailure::no_match(index),
+                Ok(false) if statement.must_match() => PartFailure::no_match(index),
                 Ok(_) => continue,
-                Err(error) => PartFailure {
-                    is_conflict: is_conflict(&error),
-                    ..PartFailure::new(index, fault_of_statement(error))
-                },
+                Err(error) => failure_of_execution(index, error),
             };
             // This fails if RAISE(ROLLBACK) has ended the whole transaction.
             failure.is_undone = run("ROLLBACK TO jetsink_part; RELEASE jetsink_part").is_ok();
@@ -170,7 +178,20 @@ impl LedgerConnection for SqliteLedger {
         select: &str,
         _waits_for_locks: bool,
     ) -> Result<TextRows, Fault> {
+        sleep(self.last_transaction.pause(SystemClock.now())).await;
+        let began = SystemClock.now();
         self.query("BEGIN IMMEDIATE").await?;
+        // Another pipeline may have released the lock because a gap has begun.
+        let locked_at = SystemClock.now();
+        if locked_at > began.plus(NOTICEABLE_WAIT) {
+            let pause = rest_of_gap(locked_at);
+            if !pause.is_zero() {
+                self.query("ROLLBACK").await?;
+                sleep(pause).await;
+                self.query("BEGIN IMMEDIATE").await?;
+            }
+        }
+        self.last_transaction.began = SystemClock.now();
         self.query(select).await
     }
 
@@ -185,6 +206,14 @@ impl LedgerConnection for SqliteLedger {
             table: table.await?,
             ..Description::default()
         })
+    }
+
+    fn select_cascades(name: &str) -> String {
+        format!(
+            "SELECT DISTINCT name FROM sqlite_schema, pragma_foreign_key_list(name) \
+             WHERE type = 'table' AND \"table\" = {} COLLATE NOCASE AND on_delete NOT IN ('RESTRICT', 'NO ACTION')",
+            literal(name)
+        )
     }
 
     async fn table_version(&mut self, _name: &str) -> Result<String, Fault> {
@@ -217,14 +246,18 @@ impl LedgerConnection for SqliteLedger {
     }
 
     async fn commit(&mut self) -> Result<(), Fault> {
-        self.with_file(|file| {
-            file.connection.execute_batch("COMMIT").map_err(fault_of)?;
-            check_is_in_place(&file.settings.path, file.id)
-        })
-        .await
+        let committed = self
+            .with_file(|file| {
+                file.connection.execute_batch("COMMIT").map_err(fault_of)?;
+                check_is_in_place(&file.settings.path, file.id)
+            })
+            .await;
+        self.last_transaction.note_end(SystemClock.now());
+        committed
     }
 
     async fn roll_back(&mut self) -> Result<(), Fault> {
+        self.last_transaction.note_end(SystemClock.now());
         self.with_file(|file| {
             if file.connection.is_autocommit() {
                 return Ok(());
@@ -253,6 +286,27 @@ fn text(value: ValueRef<'_>) -> Option<String> {
         ValueRef::Integer(number) => Some(number.to_string()),
         ValueRef::Text(text) => Some(String::from_utf8_lossy(text).into_owned()),
         ValueRef::Null | ValueRef::Real(_) | ValueRef::Blob(_) => None,
+    }
+}
+
+fn failure_of_execution(index: usize, error: Error) -> PartFailure {
+    const FOREIGN_KEY_FAILED: &str = "FOREIGN KEY constraint failed";
+    // SQLite implements RESTRICT as a trigger, so only the text tells the two apart.
+    let is_restricted = is_code(&error, ffi::SQLITE_CONSTRAINT_TRIGGER)
+        && matches!(&error, Error::SqliteFailure(_, Some(text)) if text == FOREIGN_KEY_FAILED);
+    let (cause, fault) = if is_restricted {
+        let detail = FOREIGN_KEY_FAILED.to_owned();
+        (FailureCause::Restrict, Fault::MissingReference { detail })
+    } else if is_conflict(&error) {
+        (FailureCause::Conflict, fault_of(error))
+    } else if is_code(&error, ffi::SQLITE_CONSTRAINT_CHECK) {
+        (FailureCause::Check, fault_of(error))
+    } else {
+        (FailureCause::Other, fault_of_statement(error))
+    };
+    PartFailure {
+        cause,
+        ..PartFailure::new(index, fault)
     }
 }
 

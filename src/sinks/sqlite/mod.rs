@@ -4,6 +4,7 @@
 mod connection;
 mod error;
 mod fill;
+mod gaps;
 mod insert;
 mod inspection;
 mod ledger;

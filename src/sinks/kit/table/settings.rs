@@ -124,7 +124,7 @@ impl From<TableKeys> for TableSettings {
                     name: keys.ledger,
                     sql: keys.sql,
                     apply_pruned: keys.apply_pruned,
-                    durable: None,
+                    ..LedgerKeys::default()
                 },
                 ..RowMapping::default()
             },

@@ -1,6 +1,7 @@
 //! The one implementation of [`SinkSettings`] for the SQL databases.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::fill::TableFill;
 use super::ledger::LedgerSetup;
@@ -155,6 +156,10 @@ impl<S: SqlSettings> SinkSettings for S {
 
     fn note_durable(&mut self, durable: &str) {
         self.table_mut().note_durable(durable);
+    }
+
+    fn note_max_retry_delay(&mut self, delay: Duration) {
+        self.table_mut().note_max_retry_delay(delay);
     }
 
     fn row(&self, record: &Record) -> Result<Vec<RowValue>, Refusal> {

@@ -6,16 +6,17 @@ use mysql_async::Error;
 
 use self::request::Request;
 use super::connect::Connection;
+use super::dialect::Flavor;
 use super::error::{Classifier, Failure, NO_SUCH_TABLE, Verdict, code_of};
 use super::schema::{Schema, definition};
 use super::session::{STATEMENT_BYTES, set_lock_timeout};
 use super::{Mysql, MysqlSettings, time_zone};
 use crate::disposition::Fault;
 use crate::sinks::kit::table::ledger::{
-    Access, Connect, Description, Execution, Grammar, LEDGER_LOCK_TIMEOUT, LedgerConnection,
-    PartFailure, Statement, TextRows,
+    Access, Connect, Description, Execution, FailureCause, Grammar, LEDGER_LOCK_TIMEOUT,
+    LedgerConnection, PartFailure, Statement, TextRows,
 };
-use crate::sinks::kit::table::{Dialect, Layout, qualified};
+use crate::sinks::kit::table::{Dialect, Layout, literal, qualified};
 
 pub(in crate::sinks) struct MysqlLedger {
     connection: Connection,
@@ -27,6 +28,8 @@ pub(in crate::sinks) struct MysqlLedger {
     xid: Option<String>,
     /// How many parts have begun. Each has its own savepoint, so no rollback undoes an earlier part.
     parts: u64,
+    /// Whether the first message of the open transaction waits for locks.
+    waits_for_locks: bool,
 }
 
 impl Connect for MysqlSettings {
@@ -42,38 +45,73 @@ impl Connect for MysqlSettings {
             needs_xa: false,
             xid: None,
             parts: 0,
+            waits_for_locks: true,
         })
     }
 }
 
 impl MysqlLedger {
-    /// Sends the executions in requests of a limited size.
+    /// Returns the first failure, which can also be a wrong number of rows.
     async fn execute(
         &mut self,
         savepoint: &str,
         part: &[Execution<'_>],
     ) -> Result<(), PartFailure> {
-        let mut request = Request::savepoint(savepoint);
-        for (index, execution) in part.iter().enumerate() {
-            let max_packet = self.connection.max_packet;
-            let next = Request::execute(index, execution, max_packet);
-            if !next
-                .as_ref()
-                .is_ok_and(|next| request.len() + next.len() < STATEMENT_BYTES.min(max_packet - 1))
-            {
-                self.send(std::mem::take(&mut request), part).await?;
-            }
-            request.append(next.map_err(|fault| PartFailure::new(index, fault))?);
+        let mut row_counts = Vec::new();
+        let sent = self.send_all(savepoint, part, &mut row_counts).await;
+        let mut previous_rows = 0;
+        for (index, (execution, rows)) in part.iter().zip(row_counts).enumerate() {
+            execution.check_rows(index, rows, previous_rows)?;
+            previous_rows = rows;
         }
-        self.send(request, part).await
+        sent
     }
 
-    async fn send(&mut self, request: Request, part: &[Execution<'_>]) -> Result<(), PartFailure> {
-        let Err((index, error)) = request.send(&mut self.connection.client).await else {
+    /// Sends the executions in requests of a limited size.
+    async fn send_all(
+        &mut self,
+        savepoint: &str,
+        part: &[Execution<'_>],
+        row_counts: &mut Vec<u64>,
+    ) -> Result<(), PartFailure> {
+        let max_packet = self.connection.max_packet;
+        let mut request = Request::before(0, &format!("SAVEPOINT {savepoint}"));
+        // A rollback does not restore the timeout, so each part sets it.
+        let mut timeout_allows_wait = None;
+        for (index, execution) in part.iter().enumerate() {
+            let may_wait = execution.may_wait && self.waits_for_locks;
+            let set_timeout =
+                (timeout_allows_wait.replace(may_wait) != Some(may_wait)).then(|| {
+                    Ok(Request::before(
+                        index,
+                        &set_lock_timeout(self.connection.flavor, may_wait),
+                    ))
+                });
+            for next in set_timeout
+                .into_iter()
+                .chain([Request::execute(index, execution, max_packet)])
+            {
+                if !next.as_ref().is_ok_and(|next| {
+                    request.len() + next.len() < STATEMENT_BYTES.min(max_packet - 1)
+                }) {
+                    self.send(std::mem::take(&mut request), part, row_counts)
+                        .await?;
+                }
+                request.append(next.map_err(|fault| PartFailure::new(index, fault))?);
+            }
+        }
+        self.send(request, part, row_counts).await
+    }
+
+    async fn send(
+        &mut self,
+        request: Request,
+        part: &[Execution<'_>],
+        row_counts: &mut Vec<u64>,
+    ) -> Result<(), PartFailure> {
+        let Err((index, error)) = request.send(&mut self.connection.client, row_counts).await
+        else {
             return Ok(());
-        };
-        let Some(error) = error else {
-            return Err(PartFailure::no_match(index));
         };
         let arguments = part
             .get(index)
@@ -81,8 +119,14 @@ impl MysqlLedger {
             .flat_map(|execution| &execution.arguments);
         let columns = arguments.map(|(parameter, _)| parameter.column.name.clone());
         let verdict = Classifier::verdict_of_statement(columns.collect(), &error);
+        let cause = match (&verdict, code_of(&error)) {
+            (Verdict::Conflict(_), _) => FailureCause::Conflict,
+            // The numbers of MySQL and of MariaDB.
+            (_, Some(3819 | 4025)) => FailureCause::Check,
+            _ => FailureCause::Other,
+        };
         Err(PartFailure {
-            is_conflict: matches!(verdict, Verdict::Conflict(_)),
+            cause,
             ..PartFailure::new(index, verdict.into_fault())
         })
     }
@@ -101,6 +145,10 @@ impl MysqlLedger {
 impl LedgerConnection for MysqlLedger {
     fn dialect(&self) -> Dialect<'static> {
         self.connection.flavor.dialect()
+    }
+
+    fn has_short_lock_timeout(&self) -> bool {
+        self.connection.flavor == Flavor::Mariadb
     }
 
     async fn query(&mut self, sql: &str) -> Result<TextRows, Fault> {
@@ -123,6 +171,7 @@ impl LedgerConnection for MysqlLedger {
         select: &str,
         waits_for_locks: bool,
     ) -> Result<TextRows, Fault> {
+        self.waits_for_locks = waits_for_locks;
         self.xid = self
             .needs_xa
             .then(|| format!("'jetsink-{:016x}'", getrandom::u64().unwrap_or_default()));
@@ -133,7 +182,8 @@ impl LedgerConnection for MysqlLedger {
         // `wait_timeout` frees the ledger if this process freezes. A locking read takes no
         // snapshot, so the transaction gets its snapshot after the lock.
         let sql = format!(
-            "SET SESSION wait_timeout = 60, innodb_lock_wait_timeout = {}; {start}; {select} FOR UPDATE; {}",
+            "{}, wait_timeout = 60; SET SESSION innodb_lock_wait_timeout = {}; {start}; {select} FOR UPDATE; {}",
+            set_lock_timeout(self.connection.flavor, true),
             LEDGER_LOCK_TIMEOUT.as_secs(),
             set_lock_timeout(self.connection.flavor, waits_for_locks)
         );
@@ -168,6 +218,19 @@ impl LedgerConnection for MysqlLedger {
         Ok(description)
     }
 
+    fn select_cascades(name: &str) -> String {
+        let (schema, table) = match name.split_once('.') {
+            Some((schema, table)) => (literal(schema), table),
+            None => ("DATABASE()".to_owned(), name),
+        };
+        format!(
+            "SELECT DISTINCT table_name FROM information_schema.referential_constraints \
+             WHERE unique_constraint_schema = {schema} AND referenced_table_name = {} \
+             AND delete_rule NOT IN ('RESTRICT', 'NO ACTION')",
+            literal(table)
+        )
+    }
+
     async fn table_version(&mut self, name: &str) -> Result<String, Fault> {
         match self
             .connection
@@ -182,8 +245,8 @@ impl LedgerConnection for MysqlLedger {
 
     async fn prepare(&mut self, statements: &[Statement]) -> Result<Vec<Vec<String>>, Fault> {
         self.needs_xa |= statements.iter().any(|statement| statement.is_call);
-        if let Err((index, Some(error))) = Request::prepare(statements)
-            .send(&mut self.connection.client)
+        if let Err((index, error)) = Request::prepare(statements)
+            .send(&mut self.connection.client, &mut Vec::new())
             .await
         {
             return Err(match (lasting_cause(&error), statements.get(index)) {

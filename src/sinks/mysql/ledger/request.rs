@@ -23,7 +23,8 @@ struct Expected {
     index: usize,
     /// A procedure can return any number of result sets before its own response.
     is_call: bool,
-    must_match: bool,
+    /// The response is that of the execution itself, and has its number of rows.
+    has_row_count: bool,
 }
 
 impl Request {
@@ -40,10 +41,14 @@ impl Request {
         request
     }
 
-    pub(super) fn savepoint(name: &str) -> Self {
+    /// One statement of jetsink, whose failure counts as that of the execution with this index.
+    pub(super) fn before(index: usize, sql: &str) -> Self {
         let mut request = Self::default();
-        request.write(&format!("SAVEPOINT {name}"));
-        request.end_statement(Expected::default());
+        request.write(sql);
+        request.end_statement(Expected {
+            index,
+            ..Expected::default()
+        });
         request
     }
 
@@ -76,7 +81,7 @@ impl Request {
         request.end_statement(Expected {
             index,
             is_call: execution.statement.is_call,
-            must_match: execution.statement.must_match,
+            has_row_count: true,
         });
         if request.len() + 1 >= max_packet {
             return Err(Verdict::too_large(request.len(), max_packet).into_fault());
@@ -93,16 +98,20 @@ impl Request {
         self.responses.extend(other.responses);
     }
 
-    /// Returns the index of the first failure, and its error. A failure without an error is that of
-    /// `must_match`. The server runs no statement behind an error.
-    pub(super) async fn send(self, client: &mut Conn) -> Result<(), (usize, Option<Error>)> {
+    /// Appends the number of rows of each execution to `row_counts`. Returns the index of the first
+    /// failure, and its error. The server runs no statement behind an error.
+    pub(super) async fn send(
+        self,
+        client: &mut Conn,
+        row_counts: &mut Vec<u64>,
+    ) -> Result<(), (usize, Error)> {
         let Some(first) = self.responses.first() else {
             return Ok(());
         };
         let mut results = client
             .query_iter(self.sql)
             .await
-            .map_err(|error| (first.index, Some(error)))?;
+            .map_err(|error| (first.index, error))?;
         for expected in &self.responses {
             let rows = loop {
                 let is_result_set = !results.columns_ref().is_empty();
@@ -114,7 +123,7 @@ impl Request {
                 while results
                     .next()
                     .await
-                    .map_err(|error| (expected.index, Some(error)))?
+                    .map_err(|error| (expected.index, error))?
                     .is_some()
                 {
                     rows += 1;
@@ -123,10 +132,8 @@ impl Request {
                     break rows;
                 }
             };
-            if expected.must_match && rows == 0 {
-                // The later statements are undone too, so their errors do not matter.
-                drop(results.drop_result().await);
-                return Err((expected.index, None));
+            if expected.has_row_count {
+                row_counts.push(rows);
             }
         }
         Ok(())

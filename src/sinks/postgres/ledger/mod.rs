@@ -19,8 +19,8 @@ use super::{MAX_NAME_COLLISIONS, Postgres, PostgresSettings};
 use crate::diagnostics::{Code, Finding};
 use crate::disposition::Fault;
 use crate::sinks::kit::table::ledger::{
-    Access, Connect, Description, Execution, Grammar, LEDGER_LOCK_TIMEOUT, LedgerConnection,
-    PartFailure, Statement, TextRows,
+    Access, Connect, Description, Execution, FailureCause, Grammar, LEDGER_LOCK_TIMEOUT,
+    LedgerConnection, PartFailure, Statement, TextRows,
 };
 use crate::sinks::kit::table::{Dialect, Layout, Value, qualified};
 
@@ -139,7 +139,12 @@ impl PostgresLedger {
     /// Sends all executions before it reads the first response.
     async fn pipeline(&self, part: &[Execution<'_>]) -> Result<(), PartFailure> {
         let mut pending = Vec::new();
+        let shorten_timeout = set_lock_timeout(false);
+        let mut shortened_timeout = None;
         for execution in part {
+            if !execution.may_wait && shortened_timeout.is_none() {
+                shortened_timeout = Some(send_now(self.client.batch_execute(&shorten_timeout)));
+            }
             let prepared = self.prepared.get(execution.number);
             let prepared = prepared.ok_or_else(|| {
                 PartFailure::new(0, execution.statement.unusable("it is not prepared"))
@@ -151,14 +156,18 @@ impl PostgresLedger {
                 .collect();
             pending.push(send_now(self.client.execute_raw(prepared, values)));
         }
+        let mut previous_rows = 0;
         for (index, (execution, response)) in part.iter().zip(pending).enumerate() {
-            let rows = response.await.map_err(|error| PartFailure {
-                is_conflict: matches!(error.code().map(SqlState::code), Some("23505" | "23P01")),
-                ..PartFailure::new(index, fault_of_statement(&error))
-            })?;
-            if rows == 0 && execution.statement.must_match {
-                return Err(PartFailure::no_match(index));
+            if let Some(response) = shortened_timeout.take_if(|_| !execution.may_wait) {
+                response
+                    .await
+                    .map_err(|error| PartFailure::new(index, own_fault(&error)))?;
             }
+            let rows = response
+                .await
+                .map_err(|error| failure_of_execution(index, &error))?;
+            execution.check_rows(index, rows, previous_rows)?;
+            previous_rows = rows;
         }
         Ok(())
     }
@@ -213,15 +222,26 @@ impl LedgerConnection for PostgresLedger {
                 .await
                 .map_err(|error| own_fault(&error))?,
         );
+        let row_security = self.query(&select_row_security(name)).await?;
         Ok(Description {
+            has_row_security: !row_security.is_empty(),
             table: schema.table,
             warnings,
             grant_to_create: Some(schema.grant_to_create).filter(|grant| !grant.is_empty()),
         })
     }
 
+    fn select_cascades(name: &str) -> String {
+        format!(
+            "SELECT DISTINCT conrelid::regclass FROM pg_constraint \
+             WHERE confrelid = to_regclass({}) AND confdeltype IN ('c', 'n', 'd') AND conislocal",
+            text_literal(&qualified(name))
+        )
+    }
+
     async fn table_version(&mut self, name: &str) -> Result<String, Fault> {
-        let rows = self.query(&version_query(name)).await?;
+        let sql = format!("{}; {}", version_query(name), select_row_security(name));
+        let rows = self.query(&sql).await?;
         Ok(rows.into_iter().flatten().flatten().collect())
     }
 
@@ -293,6 +313,35 @@ impl LedgerConnection for PostgresLedger {
     }
 
     async fn close(self) {}
+}
+
+/// A query that has a row if row-level security applies to the user in this table.
+fn select_row_security(name: &str) -> String {
+    format!(
+        "SELECT 'secured' WHERE row_security_active(to_regclass({}))",
+        text_literal(&qualified(name))
+    )
+}
+
+fn failure_of_execution(index: usize, error: &Error) -> PartFailure {
+    let fault = fault_of_statement(error);
+    let detail = fault.detail().to_owned();
+    // A trigger can raise the same codes, but then names no constraint.
+    let has_constraint = error
+        .as_db_error()
+        .is_some_and(|error| error.constraint().is_some());
+    let (cause, fault) = match error.code().map(SqlState::code) {
+        Some("23505" | "23P01") => (FailureCause::Conflict, fault),
+        Some("23514") if has_constraint => (FailureCause::Check, fault),
+        Some("23001") if has_constraint => {
+            (FailureCause::Restrict, Fault::MissingReference { detail })
+        }
+        _ => (FailureCause::Other, fault),
+    };
+    PartFailure {
+        cause,
+        ..PartFailure::new(index, fault)
+    }
 }
 
 /// The client queues a request when its future is first polled. Polling here fixes the order of the

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use super::parameters::Parameter;
 use super::parse::Grammar;
-use super::statements::Statement;
+use super::statements::{Role, Statement};
 use crate::diagnostics::Finding;
-use crate::disposition::Fault;
+use crate::disposition::{Fault, Refusal};
 use crate::sinks::kit::table::{Database, Dialect, Layout, SqlSettings, Table, Value};
 
 /// How long a transaction waits for the ledger, at which all daemons and partitions take turns.
@@ -18,6 +18,9 @@ pub(in crate::sinks) type TextRows = Vec<Vec<Option<String>>>;
 /// The settings of a database that supports a ledger.
 pub(in crate::sinks) trait Connect: SqlSettings {
     const GRAMMAR: Grammar;
+
+    /// No part of a transaction begins after this time, since the application waits for its locks.
+    const MAX_TRANSACTION_DURATION: Duration = Duration::from_millis(500);
 
     /// The same database without a ledger, which knows its name and its SQL for times.
     type Plain: Database;
@@ -42,6 +45,8 @@ pub(in crate::sinks) struct Description {
     /// `None` if the table does not exist. Its defaults are SQL expressions.
     pub(in crate::sinks) table: Option<Table>,
     pub(in crate::sinks) warnings: Vec<Finding>,
+    /// Row-level security applies to jetsink's user.
+    pub(in crate::sinks) has_row_security: bool,
     /// The statement that the user needs before it may create the table, if that is known.
     pub(in crate::sinks) grant_to_create: Option<String>,
 }
@@ -53,6 +58,24 @@ pub(in crate::sinks) struct Execution<'a> {
     pub(in crate::sinks) statement: &'a Statement,
     /// The value of each placeholder.
     pub(in crate::sinks) arguments: Vec<(&'a Parameter, &'a Value<'a>)>,
+    /// The execution may wait for a lock. No execution that may wait follows one that may not.
+    pub(in crate::sinks) may_wait: bool,
+    /// The message is not repeated, so a mirror accepts that it has changed nothing.
+    pub(super) is_last_try: bool,
+}
+
+/// What the ledger must know about a failure besides its fault.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::sinks) enum FailureCause {
+    /// Another row has the same value in a unique index.
+    Conflict,
+    /// A `CHECK` constraint refuses the row.
+    Check,
+    /// `ON DELETE RESTRICT` or `ON UPDATE RESTRICT`, if the database has a separate error for it.
+    Restrict,
+    /// The statements of a mirror have not changed the row.
+    Unchanged,
+    Other,
 }
 
 /// The first failure in a part of a transaction.
@@ -61,8 +84,7 @@ pub(in crate::sinks) struct PartFailure {
     /// The index of the execution that has failed.
     pub(in crate::sinks) execution: usize,
     pub(in crate::sinks) fault: Fault,
-    /// Another row has the same value in a unique index.
-    pub(in crate::sinks) is_conflict: bool,
+    pub(in crate::sinks) cause: FailureCause,
     /// The part is undone, and the rest of the transaction is intact.
     pub(in crate::sinks) is_undone: bool,
 }
@@ -72,7 +94,7 @@ impl PartFailure {
         Self {
             execution,
             fault,
-            is_conflict: false,
+            cause: FailureCause::Other,
             is_undone: false,
         }
     }
@@ -84,10 +106,44 @@ impl PartFailure {
     }
 }
 
+impl Execution<'_> {
+    /// Checks how many rows the execution with this index has found, and the one before it.
+    pub(in crate::sinks) fn check_rows(
+        &self,
+        index: usize,
+        rows: u64,
+        previous_rows: u64,
+    ) -> Result<(), PartFailure> {
+        let unchanged = |fault| PartFailure {
+            cause: FailureCause::Unchanged,
+            ..PartFailure::new(index, fault)
+        };
+        match self.statement.role {
+            Role::MustMatch if rows == 0 => Err(PartFailure::no_match(index)),
+            Role::InsertAfterUpdate if rows == 0 && previous_rows == 0 && !self.is_last_try => Err(
+                unchanged(Fault::throttled("another session has inserted the row")),
+            ),
+            Role::SecurityTest if rows == 0 => Err(unchanged(Fault::Refused(Refusal::by_sink(
+                "row-level security lets the user read the row, but not change it; add a policy",
+            )))),
+            Role::Plain
+            | Role::MustMatch
+            | Role::InsertAfterUpdate
+            | Role::SecurityTest
+            | Role::LockWithoutWait => Ok(()),
+        }
+    }
+}
+
 /// One connection. Dropping it rolls its transaction back. Only [`run`](Self::run) and
 /// [`commit`](Self::commit) may return a fault that blames a message.
 pub(in crate::sinks) trait LedgerConnection: Send + Sync + 'static {
     fn dialect(&self) -> Dialect<'static>;
+
+    /// Whether a statement that may not wait fails at once at a lock.
+    fn has_short_lock_timeout(&self) -> bool {
+        true
+    }
 
     /// Runs one statement of jetsink, which has no value of a message.
     fn query(&mut self, sql: &str) -> impl Future<Output = Result<TextRows, Fault>> + Send;
@@ -110,7 +166,10 @@ pub(in crate::sinks) trait LedgerConnection: Send + Sync + 'static {
         layout: &Layout,
     ) -> impl Future<Output = Result<Description, Fault>> + Send;
 
-    /// A text that changes whenever a column of the table changes.
+    /// The query for the names of the tables whose rows a delete in this table deletes or changes.
+    fn select_cascades(name: &str) -> String;
+
+    /// A text that changes whenever a column of the table, or its row-level security, changes.
     fn table_version(&mut self, name: &str) -> impl Future<Output = Result<String, Fault>> + Send;
 
     /// Prepares statements for this transaction. Returns the type names of each statement's

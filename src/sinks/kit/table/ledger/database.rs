@@ -7,11 +7,13 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use super::connection::{Access, Connect, LedgerConnection as _, TextRows};
+use super::connection::{Access, Connect, FailureCause, LedgerConnection as _, TextRows};
+use super::parameters::RunMode;
 use super::prune::Pruning;
 use super::session::{Plan, Session};
 use super::tables::integers;
 use super::transaction::{Message, Outcome};
+use super::waits::WaitingMessages;
 use crate::base::clock::Timestamp;
 use crate::delivery::{BoxFuture, StreamHistory};
 use crate::disposition::Fault;
@@ -22,6 +24,18 @@ use crate::sinks::kit::table::{Database, IntegerRows, Literals, Rows, Search, Te
 /// After this time a call leaves its other messages to the next call, so that slow statements never
 /// reach the write timeout.
 const MAX_CALL_DURATION: Duration = Duration::from_secs(1);
+/// Where each statement can wait for a lock, transactions have at most this many messages after a
+/// deadlock or a lock timeout.
+const CONTENDED_MESSAGES: usize = 10;
+/// For how long they stay so small.
+const CONTENTION_LIFETIME: Duration = Duration::from_secs(60);
+
+/// Why a whole transaction has failed.
+enum TransactionFailure {
+    /// One of its messages is the cause, and smaller transactions can find it.
+    SomeMessage(Fault, FailureCause),
+    Database(Fault),
+}
 
 pub(super) struct Ledger<S: Connect> {
     pub(super) plan: Plan<S>,
@@ -30,14 +44,20 @@ pub(super) struct Ledger<S: Connect> {
     pub(super) session: Mutex<Option<Session<S>>>,
     pruning: Mutex<Pruning>,
     locks: Locks,
+    waiting: parking_lot::Mutex<WaitingMessages>,
+    /// Until when [`CONTENDED_MESSAGES`] applies.
+    contended_until: parking_lot::Mutex<Option<Instant>>,
     /// jetsink has just created the ledger.
     is_new: bool,
 }
 
 impl<S: Connect> Ledger<S> {
     pub(super) fn new(plan: Plan<S>, session: Session<S>, is_new: bool) -> Self {
+        let max_retry_delay = plan.settings.table().mapping.ledger.max_retry_delay;
         Self {
             plan,
+            waiting: WaitingMessages::new(max_retry_delay).into(),
+            contended_until: None.into(),
             session: Mutex::new(Some(session)),
             pruning: Mutex::default(),
             locks: Locks::default(),
@@ -94,45 +114,124 @@ impl<S: Connect> Ledger<S> {
         rows: &Rows,
         messages: &[Message<'_>],
         call: &Call<'_>,
-    ) -> Result<Outcome, Fault> {
+    ) -> Result<Outcome, TransactionFailure> {
         let mut slot = self.session.lock().await;
-        let (mut session, mark) = self.lock(&mut slot).await?;
+        let (mut session, mark) = self
+            .lock(&mut slot)
+            .await
+            .map_err(TransactionFailure::Database)?;
         let began = Instant::now();
-        let fault = match session.apply(&self.plan, rows, messages, mark).await {
-            Ok(outcome) => match session.connection.commit().await {
-                Ok(()) => {
-                    *slot = Some(session);
-                    if let Some((_, fault)) = outcome.faults.last() {
-                        self.locks.note_failure(call, fault, began);
-                    }
-                    return Ok(outcome);
-                }
-                Err(fault) if blames_message(&fault) => fault.with_prefix("the commit"),
-                // The commit may have succeeded, and a refused message must not get another try
-                // behind newer messages.
-                Err(fault) => {
-                    for (position, refusal) in outcome
-                        .faults
-                        .into_iter()
-                        .filter(|(_, fault)| fault.is_refusal())
-                    {
-                        call.report(position, Err(refusal));
-                    }
-                    fault
-                }
-            },
-            Err(fault) => fault,
+        let result = self
+            .apply_and_commit(&mut session, rows, messages, mark, call)
+            .await;
+        let message_fault = match &result {
+            Ok(outcome) => outcome.last_fault(),
+            Err(TransactionFailure::SomeMessage(fault, _)) => Some(fault),
+            Err(TransactionFailure::Database(_)) => None,
         };
-        // After an outage, a new session checks everything again and names what is missing.
-        if !matches!(fault, Fault::SinkDown { .. }) && session.connection.roll_back().await.is_ok()
-        {
-            *slot = Some(session);
+        if let Some(fault) = message_fault {
+            self.locks.note_failure(call, fault, began);
         }
-        Err(fault)
+        let has_met_lock = message_fault.is_some_and(Fault::is_throttling)
+            || result.as_ref().is_ok_and(|outcome| outcome.has_yielded);
+        if has_met_lock
+            && self.plan.settings.table().has_sql()
+            && !session.connection.has_short_lock_timeout()
+        {
+            *self.contended_until.lock() = Some(Instant::now() + CONTENTION_LIFETIME);
+        }
+        let is_reusable = match &result {
+            Ok(_) => true,
+            // After an outage, a new session checks everything again and names what is missing.
+            Err(TransactionFailure::Database(Fault::SinkDown { .. })) => false,
+            Err(_) => session.connection.roll_back().await.is_ok(),
+        };
+        *slot = is_reusable.then_some(session);
+        result
     }
 
-    /// Runs transactions until each message has a result or is deferred. A deferred constraint
-    /// fails a whole transaction, so smaller transactions search for its message.
+    async fn apply_and_commit(
+        &self,
+        session: &mut Session<S>,
+        rows: &Rows,
+        messages: &[Message<'_>],
+        mark: Option<Timestamp>,
+        call: &Call<'_>,
+    ) -> Result<Outcome, TransactionFailure> {
+        let program = session
+            .prepare(&self.plan)
+            .await
+            .map_err(TransactionFailure::Database)?;
+        let outcome = match session
+            .apply(&self.plan, &program, rows, messages, mark)
+            .await
+        {
+            Ok(outcome) => outcome,
+            Err(fault) if blames_message(&fault) => {
+                return Err(TransactionFailure::SomeMessage(fault, FailureCause::Other));
+            }
+            Err(fault) => return Err(TransactionFailure::Database(fault)),
+        };
+        let Err(fault) = session.connection.commit().await else {
+            return Ok(outcome);
+        };
+        if blames_message(&fault) {
+            // Of the constraints that refuse a row, those of a unique index can be deferred.
+            let cause = if fault.is_refusal() {
+                FailureCause::Conflict
+            } else {
+                FailureCause::Other
+            };
+            return Err(TransactionFailure::SomeMessage(
+                fault.with_prefix("the commit"),
+                cause,
+            ));
+        }
+        // The commit may have succeeded, and a refused message must not get another try behind
+        // newer messages.
+        for message in messages {
+            if let Some(failure) = outcome
+                .faults
+                .get(&message.0)
+                .filter(|(fault, _)| fault.is_refusal())
+            {
+                self.report(rows, *message, Some(failure.clone()), call);
+            }
+        }
+        Err(TransactionFailure::Database(fault))
+    }
+
+    /// Notes the result of a message, and reports a failure to the call.
+    fn report(
+        &self,
+        rows: &Rows,
+        (position, record): Message<'_>,
+        failure: Option<(Fault, FailureCause)>,
+        call: &Call<'_>,
+    ) {
+        let sequence = record.stream_sequence;
+        let mut waiting = self.waiting.lock();
+        let Some((fault, cause)) = failure else {
+            return waiting.note_applied(sequence);
+        };
+        let fault = waiting.note_failure(sequence, fault, cause, rows.is_strict, Instant::now());
+        call.report(position, Err(fault));
+    }
+
+    /// The first of these messages that one transaction may have.
+    fn limited<'a>(&self, messages: &'a [Message<'a>]) -> &'a [Message<'a>] {
+        let is_contended = self
+            .contended_until
+            .lock()
+            .is_some_and(|end| Instant::now() < end);
+        messages
+            .get(..CONTENDED_MESSAGES)
+            .filter(|_| is_contended)
+            .unwrap_or(messages)
+    }
+
+    /// Runs transactions until each message has a result or is deferred. A deferred constraint or
+    /// a deadlock fails a whole transaction, so smaller transactions search for its message.
     async fn apply(&self, rows: &Rows, call: &Call<'_>) -> Result<Vec<Version>, Fault> {
         let mut messages: Vec<_> = call
             .positions()
@@ -145,13 +244,23 @@ impl<S: Connect> Ledger<S> {
         let mut search = Search::new(0..messages.len(), messages.len());
         let mut superseding = Vec::new();
         let mut handled = 0;
+        let mut repeated = None;
         while let Some(part) = search.part().and_then(|part| messages.get(part)) {
-            let outcome = match self.transaction(rows, part, call).await {
+            let mut outcome = match self.transaction(rows, self.limited(part), call).await {
                 Ok(outcome) => {
                     search.note_first_stored(outcome.handled);
                     outcome
                 }
-                Err(fault) if blames_message(&fault) => {
+                // A deferred unique index reports a race with an insert only at the commit.
+                Err(TransactionFailure::SomeMessage(_, FailureCause::Conflict))
+                    if part.len() == 1
+                        && self.plan.tables.has_key()
+                        && repeated != Some(handled) =>
+                {
+                    repeated = Some(handled);
+                    continue;
+                }
+                Err(TransactionFailure::SomeMessage(fault, cause)) => {
                     let Some((position, _)) =
                         search.note_failed().and_then(|index| messages.get(index))
                     else {
@@ -159,19 +268,28 @@ impl<S: Connect> Ledger<S> {
                     };
                     Outcome {
                         handled: 1,
-                        faults: vec![(*position, fault)],
+                        faults: [(*position, (fault, cause))].into(),
                         ..Outcome::default()
                     }
                 }
-                Err(fault) if handled == 0 => return Err(fault),
+                Err(TransactionFailure::Database(fault)) if handled == 0 => {
+                    if fault.is_throttling() {
+                        for (_, record) in &messages {
+                            self.waiting
+                                .lock()
+                                .note_locked(record.stream_sequence, Instant::now());
+                        }
+                    }
+                    return Err(fault);
+                }
                 // The next call meets the failure again, without the committed messages.
                 Err(_) => break,
             };
             let is_blocked = outcome.is_blocked(rows);
             handled += outcome.handled;
             superseding.extend(outcome.superseding);
-            for (position, fault) in outcome.faults {
-                call.report(position, Err(fault));
+            for message in part.iter().take(outcome.handled) {
+                self.report(rows, *message, outcome.faults.remove(&message.0), call);
             }
             if is_blocked || Instant::now() >= deadline {
                 break;
@@ -190,11 +308,19 @@ impl<S: Connect> Ledger<S> {
         let program = session.prepare(&self.plan).await?;
         let mut result = Some(TestRow::Refused);
         if let Ok(values) = program.convert(row, 0) {
-            let executions: Vec<_> = program.executions(&values, false).collect();
+            let mode = RunMode {
+                is_delete: false,
+                may_wait: true,
+                is_last_try: true,
+            };
+            let executions: Vec<_> = program.executions(&values, mode).collect();
             result = match session.connection.run(&executions).await {
                 Ok(()) => Some(TestRow::Accepted),
                 // The first run can have removed the row that the message needs.
-                Err(failure) if failure.is_conflict || failure.fault.is_missing_reference() => {
+                Err(failure)
+                    if failure.cause == FailureCause::Conflict
+                        || failure.fault.is_missing_reference() =>
+                {
                     Some(TestRow::Duplicate)
                 }
                 Err(failure) => (failure.fault.is_refusal() || failure.fault.is_unclear())
@@ -294,7 +420,7 @@ impl<S: Connect> Database for Ledger<S> {
 }
 
 const fn blames_message(fault: &Fault) -> bool {
-    fault.is_refusal() || fault.is_missing_reference()
+    fault.is_refusal() || fault.is_missing_reference() || fault.is_throttling()
 }
 
 /// Only `parent_key` needs the methods that return this, and the settings refuse it.

@@ -6,7 +6,7 @@
 //! finds. `parameters` converts their values. A `transaction` reads the ledger's `tables`, asks
 //! `entries` which messages are new, and runs those through the `connection` of a `session`.
 //! `database` presents all that to the table sink. `setup` checks and creates, and `prune` deletes
-//! old entries.
+//! old entries. `waits` remembers which messages wait for the application.
 
 mod connection;
 mod database;
@@ -22,10 +22,11 @@ mod statements;
 mod tables;
 mod target;
 mod transaction;
+mod waits;
 
 pub(in crate::sinks) use connection::{
-    Access, Connect, Description, Execution, LEDGER_LOCK_TIMEOUT, LedgerConnection, PartFailure,
-    TextRows,
+    Access, Connect, Description, Execution, FailureCause, LEDGER_LOCK_TIMEOUT, LedgerConnection,
+    PartFailure, TextRows,
 };
 pub(in crate::sinks) use parameters::Parameter;
 pub(in crate::sinks) use parse::Grammar;

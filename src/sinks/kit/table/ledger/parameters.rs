@@ -7,7 +7,7 @@
 use sha2::{Digest as _, Sha256};
 
 use super::connection::Execution;
-use super::statements::Statement;
+use super::statements::{Role, Statement};
 use crate::base::value::DataType;
 use crate::diagnostics::Finding;
 use crate::disposition::Refusal;
@@ -36,6 +36,14 @@ pub(super) struct Program {
     /// For each statement, the index in `parameters` of each placeholder.
     bindings: Vec<Vec<usize>>,
     converters: Vec<Converter>,
+}
+
+/// How the statements of one message run. See [`Execution`].
+#[derive(Clone, Copy, Debug)]
+pub(super) struct RunMode {
+    pub(super) is_delete: bool,
+    pub(super) may_wait: bool,
+    pub(super) is_last_try: bool,
 }
 
 /// Where the types of the parameters come from.
@@ -121,16 +129,21 @@ impl Program {
     pub(super) fn executions<'a>(
         &'a self,
         values: &'a [Value<'a>],
-        is_delete: bool,
+        mode: RunMode,
     ) -> impl Iterator<Item = Execution<'a>> {
         let statements = self.statements.iter().zip(&self.bindings).enumerate();
         let argument = |index: &usize| self.parameters.get(*index).zip(values.get(*index));
         statements
-            .filter(move |(_, (statement, _))| statement.is_for_deletes == is_delete)
+            .filter(move |(_, (statement, _))| statement.is_for_deletes == mode.is_delete)
+            .filter(move |(_, (statement, _))| {
+                !mode.may_wait || statement.role != Role::LockWithoutWait
+            })
             .map(move |(number, (statement, binding))| Execution {
                 number,
                 statement,
                 arguments: binding.iter().filter_map(argument).collect(),
+                may_wait: mode.may_wait,
+                is_last_try: mode.is_last_try,
             })
     }
 

@@ -26,6 +26,8 @@ pub(super) struct Session<S: Connect> {
     pub(super) connection: S::Connection,
     /// The version of the target table, and the table.
     target: Option<(String, Table)>,
+    /// Row-level security applies to jetsink's user in the target table.
+    pub(super) has_row_security: bool,
     /// The warnings about the target table.
     pub(super) findings: Vec<Finding>,
     /// How many messages the next part of a transaction has.
@@ -59,6 +61,7 @@ impl<S: Connect> Session<S> {
         Self {
             connection,
             target: None,
+            has_row_security: false,
             findings: Vec::new(),
             part_size: 1,
         }
@@ -104,6 +107,8 @@ impl<S: Connect> Session<S> {
                     table,
                     layout: &plan.parameters,
                     grammar: S::GRAMMAR,
+                    has_row_security: self.has_row_security,
+                    has_short_lock_timeout: self.connection.has_short_lock_timeout(),
                 };
                 generator.statements()
             }
@@ -139,6 +144,7 @@ impl<S: Connect> Session<S> {
         if let Some(problem) = target::problem(name, &table, layout, &dialect) {
             return Err(Fault::sink_down(problem));
         }
+        self.has_row_security = description.has_row_security;
         self.findings = description.warnings;
         self.findings
             .extend(target::findings(name, &table, layout, &dialect));

@@ -1,5 +1,7 @@
 //! The keys `ledger`, `sql` and `apply_pruned`, and their checks.
 
+use std::time::Duration;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -18,6 +20,8 @@ pub(in crate::sinks::kit::table) struct LedgerKeys {
     pub(in crate::sinks::kit::table) apply_pruned: bool,
     /// `consumer.durable`, which has no partition number.
     pub(in crate::sinks::kit::table) durable: Option<String>,
+    /// `delivery.retry.max`.
+    pub(in crate::sinks::kit::table) max_retry_delay: Duration,
 }
 
 /// A statement as the configuration has it.
@@ -64,6 +68,17 @@ impl TableSettings {
 
     pub(in crate::sinks) fn requires_matches(&self) -> bool {
         self.mapping.ledger.sql.iter().any(SqlSetting::must_match)
+    }
+
+    /// Whether the ledger must know how many rows a statement has found.
+    pub(in crate::sinks) fn needs_found_rows(&self) -> bool {
+        self.requires_matches() || (self.ledger().is_some() && !self.key.is_empty())
+    }
+
+    pub(in crate::sinks::kit::table) const fn note_max_retry_delay(&mut self, delay: Duration) {
+        if self.ledger().is_some() {
+            self.mapping.ledger.max_retry_delay = delay;
+        }
     }
 
     pub(in crate::sinks::kit::table) fn note_durable(&mut self, durable: &str) {

@@ -7,6 +7,7 @@ use super::database::Ledger;
 use super::parse::Grammar;
 use super::session::{Plan, Session};
 use super::tables::{Definition, LedgerTables};
+use super::target;
 use crate::delivery::{BoxFuture, Sink};
 use crate::diagnostics::{Code, Finding};
 use crate::disposition::Fault;
@@ -96,6 +97,8 @@ impl<S: Connect> Session<S> {
             .rows
             .add(plan.settings.table().shown_name(), Arc::new(try_record));
 
+        self.explain_mirror(plan).await?;
+
         let tables = &plan.tables;
         let [entries, state] = tables.definitions(&self.connection.dialect());
         let has_entries = self.exists(&entries, tables).await?;
@@ -112,6 +115,21 @@ impl<S: Connect> Session<S> {
             let state = self.select(&tables.select_state()).await?;
             let refusal = tables.read_state(&state).err();
             check.findings.extend(refusal.filter(|_| !state.is_empty()));
+        }
+        Ok(())
+    }
+
+    /// Notes what can change or hide the effects of a mirror without an error.
+    async fn explain_mirror(&mut self, plan: &Plan<S>) -> Result<(), Fault> {
+        let name = &plan.settings.table().table;
+        if self.has_row_security && plan.tables.has_key() {
+            self.findings.push(target::row_security_finding(name));
+        }
+        if plan.layout.has_deletes {
+            let children = self.select(&S::Connection::select_cascades(name)).await?;
+            for child in children.iter().flatten().flatten() {
+                self.findings.push(target::cascade_finding(name, child));
+            }
         }
         Ok(())
     }

@@ -4,7 +4,7 @@ use super::parse::{Grammar, SqlError};
 use super::settings::SqlSetting;
 use crate::disposition::Fault;
 use crate::sinks::kit::table::layout::Column;
-use crate::sinks::kit::table::{Layout, Table, quoted};
+use crate::sinks::kit::table::{Layout, Table, literal, quoted};
 
 /// A statement with the database's own placeholders.
 #[derive(Clone, Debug, Default)]
@@ -13,12 +13,27 @@ pub(in crate::sinks) struct Statement {
     pub(in crate::sinks) name: String,
     pub(in crate::sinks) text: String,
     pub(in crate::sinks) is_call: bool,
-    /// The message fails unless the statement finds a row.
-    pub(in crate::sinks) must_match: bool,
+    pub(super) role: Role,
     /// For each placeholder, the position of its column in the layout.
     pub(super) columns: Vec<usize>,
     /// The statement runs for the messages that delete their key, and for no others.
     pub(super) is_for_deletes: bool,
+}
+
+/// When a statement runs, and what it means if it finds no row.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Role {
+    #[default]
+    Plain,
+    /// The message waits until the statement finds a row.
+    MustMatch,
+    /// If neither this statement nor the update before it finds a row, another session may have
+    /// inserted the row between the two.
+    InsertAfterUpdate,
+    /// The statement finds no row if row-level security hides the change.
+    SecurityTest,
+    /// The statement runs only for a message that may not wait for a lock.
+    LockWithoutWait,
 }
 
 impl Statement {
@@ -39,10 +54,18 @@ impl Statement {
             name: format!("statement {} ({})", index + 1, parsed.command),
             text: parsed.text,
             is_call,
-            must_match: setting.must_match(),
+            role: if setting.must_match() {
+                Role::MustMatch
+            } else {
+                Role::Plain
+            },
             columns: parsed.columns,
             is_for_deletes: false,
         })
+    }
+
+    pub(in crate::sinks) fn must_match(&self) -> bool {
+        self.role == Role::MustMatch
     }
 
     /// The fault for a statement that the database refuses whatever its values are.
@@ -59,6 +82,8 @@ pub(super) struct Generator<'a> {
     /// The configured columns.
     pub(super) layout: &'a Layout,
     pub(super) grammar: Grammar,
+    pub(super) has_row_security: bool,
+    pub(super) has_short_lock_timeout: bool,
 }
 
 impl Generator<'_> {
@@ -68,17 +93,84 @@ impl Generator<'_> {
         if self.layout.key.is_empty() {
             return vec![self.insert()];
         }
-        let delete = self.layout.has_deletes.then(|| self.delete());
-        [self.update(), Some(self.insert()), delete]
-            .into_iter()
-            .flatten()
-            .collect()
+        let mut statements = Vec::new();
+        let mut insert = self.insert();
+        if let Some(update) = self.update() {
+            statements.extend(self.lock_for(&update));
+            statements.extend(self.has_row_security.then(|| self.test_before_update()));
+            statements.push(update);
+            insert.role = Role::InsertAfterUpdate;
+        }
+        statements.push(insert);
+        if self.layout.has_deletes {
+            let delete = self.delete();
+            statements.extend(self.lock_for(&delete));
+            statements.push(delete);
+            statements.extend(self.has_row_security.then(|| self.test_after_delete()));
+        }
+        statements
+    }
+
+    /// Takes the lock that `change` needs, if `change` itself would wait for it.
+    fn lock_for(&self, change: &Statement) -> Option<Statement> {
+        if self.has_short_lock_timeout {
+            return None;
+        }
+        let mut statement = Statement {
+            name: change.name.clone(),
+            role: Role::LockWithoutWait,
+            is_for_deletes: change.is_for_deletes,
+            ..Statement::default()
+        };
+        statement.text = format!("{} FOR UPDATE NOWAIT", self.select_row(&mut statement));
+        Some(statement)
+    }
+
+    /// PostgreSQL applies the policies for updates to a locking query, but runs no trigger for it.
+    fn test_before_update(&self) -> Statement {
+        let mut statement = self.begin("UPDATE");
+        statement.role = Role::SecurityTest;
+        statement.text = format!(
+            "SELECT 1 WHERE NOT EXISTS ({}) OR EXISTS ({} FOR NO KEY UPDATE)",
+            self.select_row(&mut statement),
+            self.select_row(&mut statement)
+        );
+        statement
+    }
+
+    /// Only a policy, a trigger or a rule lets a row survive its delete.
+    fn test_after_delete(&self) -> Statement {
+        /// The bits of `tgtype` for `BEFORE DELETE … FOR EACH ROW`.
+        const BEFORE_DELETE: u8 = 0b1011;
+        let mut statement = self.begin("DELETE");
+        statement.role = Role::SecurityTest;
+        statement.is_for_deletes = true;
+        let table = format!("{}::regclass", literal(&self.name));
+        statement.text = format!(
+            "SELECT 1 WHERE NOT EXISTS ({}) \
+             OR EXISTS (SELECT 1 FROM pg_trigger WHERE tgrelid = {table} AND tgtype & {BEFORE_DELETE} = {BEFORE_DELETE}) \
+             OR EXISTS (SELECT 1 FROM pg_rewrite WHERE ev_class = {table})",
+            self.select_row(&mut statement)
+        );
+        statement
+    }
+
+    fn select_row(&self, statement: &mut Statement) -> String {
+        format!(
+            "SELECT 1 FROM {} WHERE {}",
+            self.name,
+            self.has_key(statement)
+        )
     }
 
     fn insert(&self) -> Statement {
         let mut statement = self.begin("INSERT");
         let table = &self.name;
-        let head = format!("INSERT INTO {table} ({})", self.layout.columns_in_sql());
+        let mut head = format!("INSERT INTO {table} ({})", self.layout.columns_in_sql());
+        if self.grammar == Grammar::Postgres {
+            // An identity column that is GENERATED ALWAYS would refuse the message's value.
+            head.push_str(" OVERRIDING SYSTEM VALUE");
+        }
         let columns = self.layout.columns.iter().enumerate();
         let values: Vec<_> = columns
             .map(|(position, column)| self.value(position, column, &mut statement))
@@ -92,10 +184,8 @@ impl Generator<'_> {
             } else {
                 ""
             };
-            let has_key = self.has_key(&mut statement);
-            format!(
-                "{head} SELECT {values}{from} WHERE NOT EXISTS (SELECT 1 FROM {table} WHERE {has_key})"
-            )
+            let row = self.select_row(&mut statement);
+            format!("{head} SELECT {values}{from} WHERE NOT EXISTS ({row})")
         };
         statement
     }

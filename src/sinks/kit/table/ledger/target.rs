@@ -62,3 +62,19 @@ pub(super) fn findings(
     findings.extend(bucket_key_finding(layout));
     findings
 }
+
+pub(super) fn row_security_finding(name: &str) -> Finding {
+    let description = format!(
+        "row-level security applies to the user in table {name}: a change that no policy allows becomes a \
+         dead letter, and the delete of a row that the user cannot see does nothing"
+    );
+    Finding::info(Code::SinkTable, description)
+}
+
+pub(super) fn cascade_finding(name: &str, child: &str) -> Finding {
+    let description = format!(
+        "a delete in table {name} cascades to table {child}: if this pipeline is behind, an old delete \
+         also affects newer rows there; see docs/guides/own-tables.md#related-tables"
+    );
+    Finding::info(Code::SinkTable, description)
+}

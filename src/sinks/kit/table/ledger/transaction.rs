@@ -3,15 +3,18 @@
 //!
 //! The statements go to the database in parts, each with one round trip and one savepoint. If a
 //! message fails, its part is undone, and the messages before it run again as a part of their own.
+//!
+//! Only the first message waits for a lock. A later message that meets one ends the transaction, and
+//! is the first of the next. So jetsink does not wait while it holds the locks of other messages.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
-use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::connection::{Connect, Execution, LedgerConnection as _};
+use super::connection::{Connect, Execution, FailureCause, LedgerConnection as _};
 use super::entries::{Claim, Decision, View, recorded};
-use super::parameters::Program;
+use super::parameters::{Program, RunMode};
 use super::session::{Plan, Session};
 use super::tables::ENTRIES_PER_STATEMENT;
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
@@ -23,8 +26,8 @@ use crate::sinks::kit::table::{Rows, Value, Version};
 const MAX_PARTS: usize = 50;
 /// PostgreSQL logs an error for each statement behind a failed one, so parts stay small.
 const MAX_PART_SIZE: usize = 256;
-/// No part begins after this time, since the application waits for the rows that are locked.
-const MAX_DURATION: Duration = Duration::from_millis(500);
+/// How often a mirror repeats a message that may have raced with an insert of the application.
+const MAX_REPEATS: u8 = 2;
 
 /// A message of the call, and its position there.
 pub(super) type Message<'a> = (usize, &'a Record);
@@ -36,7 +39,9 @@ pub(super) struct Outcome {
     pub(super) handled: usize,
     /// The messages that are left out, by position. Only the last can have a fault that no later
     /// message may overtake.
-    pub(super) faults: Vec<(usize, Fault)>,
+    pub(super) faults: BTreeMap<usize, (Fault, FailureCause)>,
+    /// The next message has met a lock, for which it may not wait in this transaction.
+    pub(super) has_yielded: bool,
     /// The versions of the keys that are at least as new as one of their messages.
     pub(super) superseding: Vec<Version>,
 }
@@ -48,6 +53,7 @@ struct Candidate<'a> {
     claim: Option<Claim>,
     values: Result<Vec<Value<'a>>, Refusal>,
     is_delete: bool,
+    repeats_left: u8,
 }
 
 /// The statements of some messages.
@@ -56,7 +62,7 @@ struct Part<'a> {
     executions: Vec<Execution<'a>>,
     /// For each execution, the index of its message.
     messages: Vec<usize>,
-    refused: Vec<(usize, Fault)>,
+    refused: Vec<(usize, (Fault, FailureCause))>,
     superseding: Vec<Version>,
 }
 
@@ -66,20 +72,20 @@ impl<S: Connect> Session<S> {
     pub(super) async fn apply(
         &mut self,
         plan: &Plan<S>,
+        program: &Program,
         rows: &Rows,
         messages: &[Message<'_>],
         pruned_until: Option<Timestamp>,
     ) -> Result<Outcome, Fault> {
-        let program = self.prepare(plan).await?;
         let reachable = messages.iter().take(self.part_size * MAX_PARTS);
-        let candidates: Vec<_> = reachable
-            .map(|message| Candidate::new(plan, &program, rows, *message))
+        let mut candidates: Vec<_> = reachable
+            .map(|message| Candidate::new(plan, program, rows, *message))
             .collect();
         let mut view = self.read_entries(plan, &candidates).await?;
         view.pruned_until =
             pruned_until.filter(|_| !plan.settings.table().mapping.ledger.apply_pruned);
         let outcome = self
-            .run_parts(&program, rows, &candidates, &mut view)
+            .run_parts(program, rows, &mut candidates, &mut view)
             .await?;
         for entries in Vec::from_iter(view.added).chunks(ENTRIES_PER_STATEMENT) {
             self.connection
@@ -122,15 +128,16 @@ impl<S: Connect> Session<S> {
         &mut self,
         program: &Program,
         rows: &Rows,
-        candidates: &[Candidate<'_>],
+        candidates: &mut [Candidate<'_>],
         view: &mut View,
     ) -> Result<Outcome, Fault> {
-        let deadline = Instant::now() + MAX_DURATION;
+        let deadline = Instant::now() + S::MAX_TRANSACTION_DURATION;
         let mut outcome = Outcome::default();
         for _ in 0..MAX_PARTS {
             self.run_next_part(program, candidates, view, &mut outcome)
                 .await?;
             if outcome.handled == candidates.len()
+                || outcome.has_yielded
                 || outcome.is_blocked(rows)
                 || Instant::now() >= deadline
             {
@@ -144,7 +151,7 @@ impl<S: Connect> Session<S> {
     async fn run_next_part(
         &mut self,
         program: &Program,
-        candidates: &[Candidate<'_>],
+        candidates: &mut [Candidate<'_>],
         view: &mut View,
         outcome: &mut Outcome,
     ) -> Result<(), Fault> {
@@ -152,15 +159,16 @@ impl<S: Connect> Session<S> {
         let mut range = outcome.handled..candidates.len().min(outcome.handled + self.part_size);
         // The fault of the message that follows `range`.
         let mut next_fault = None;
-        let part = loop {
+        let mut has_failed = false;
+        let (refused, superseding) = loop {
             let part = Part::new(program, candidates, range.clone(), view);
             if part.executions.is_empty() {
-                break part;
+                break (part.refused, part.superseding);
             }
             let Err(failure) = self.connection.run(&part.executions).await else {
-                break part;
+                break (part.refused, part.superseding);
             };
-            let Some((execution, index)) = part
+            let Some((execution, &index)) = part
                 .executions
                 .iter()
                 .zip(&part.messages)
@@ -172,22 +180,37 @@ impl<S: Connect> Session<S> {
             if !failure.is_undone || matches!(fault, Fault::SinkDown { .. }) {
                 return Err(fault);
             }
-            range.end = *index;
-            next_fault = Some(fault);
+            has_failed = true;
+            if candidates
+                .get_mut(index)
+                .is_some_and(|candidate| candidate.take_repeat(failure.cause))
+            {
+                range.end = index + 1;
+                next_fault = None;
+            } else {
+                range.end = index;
+                next_fault = Some((fault, failure.cause));
+            }
         };
-        let is_too_large = next_fault.is_some() || began.elapsed() > MAX_DURATION;
+        let is_too_large = has_failed || began.elapsed() > S::MAX_TRANSACTION_DURATION;
         self.part_size = if is_too_large {
             self.part_size.div_ceil(2)
         } else {
             self.part_size.max(2 * range.len()).min(MAX_PART_SIZE)
         };
         view.added.extend(std::mem::take(&mut view.tentative));
-        outcome.faults.extend(part.refused);
-        outcome.superseding.extend(part.superseding);
+        outcome.faults.extend(refused);
+        outcome.superseding.extend(superseding);
         outcome.handled = range.end;
-        if let Some((candidate, fault)) = candidates.get(range.end).zip(next_fault) {
-            outcome.faults.push((candidate.position, fault));
-            outcome.handled += 1;
+        match candidates.get(range.end).zip(next_fault) {
+            Some((_, (fault, _))) if fault.is_throttling() && range.end > 0 => {
+                outcome.has_yielded = true
+            }
+            Some((candidate, fault)) => {
+                outcome.faults.insert(candidate.position, fault);
+                outcome.handled += 1;
+            }
+            None => {}
         }
         Ok(())
     }
@@ -196,9 +219,12 @@ impl<S: Connect> Session<S> {
 impl Outcome {
     /// Whether the later messages must wait for the next write.
     pub(super) fn is_blocked(&self, rows: &Rows) -> bool {
-        self.faults
-            .last()
-            .is_some_and(|(_, fault)| !rows.can_leave_out(fault))
+        self.last_fault()
+            .is_some_and(|fault| !rows.can_leave_out(fault))
+    }
+
+    pub(super) fn last_fault(&self) -> Option<&Fault> {
+        self.faults.values().next_back().map(|(fault, _)| fault)
     }
 }
 
@@ -227,7 +253,22 @@ impl<'a> Candidate<'a> {
             claim,
             values,
             is_delete: plan.layout.is_delete(rows, row),
+            repeats_left: if plan.tables.has_key() {
+                MAX_REPEATS
+            } else {
+                0
+            },
         }
+    }
+
+    /// Whether the message runs again after a failure with this cause.
+    const fn take_repeat(&mut self, cause: FailureCause) -> bool {
+        let is_repeated = self.repeats_left > 0
+            && matches!(cause, FailureCause::Conflict | FailureCause::Unchanged);
+        if is_repeated {
+            self.repeats_left -= 1;
+        }
+        is_repeated
     }
 }
 
@@ -251,8 +292,10 @@ impl<'a> Part<'a> {
                 .claim
                 .map_or(Decision::Apply, |claim| view.decide(claim));
             let mut refuse = |refusal| {
-                part.refused
-                    .push((candidate.position, Fault::Refused(refusal)))
+                part.refused.push((
+                    candidate.position,
+                    (Fault::Refused(refusal), FailureCause::Other),
+                ))
             };
             let mut record = || {
                 candidate
@@ -262,8 +305,12 @@ impl<'a> Part<'a> {
             };
             match (decision, &candidate.values) {
                 (Decision::Apply, Ok(values)) => {
-                    part.executions
-                        .extend(program.executions(values, candidate.is_delete));
+                    let mode = RunMode {
+                        is_delete: candidate.is_delete,
+                        may_wait: index == 0,
+                        is_last_try: candidate.repeats_left == 0,
+                    };
+                    part.executions.extend(program.executions(values, mode));
                     part.messages.resize(part.executions.len(), index);
                     record();
                 }
