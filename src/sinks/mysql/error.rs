@@ -149,6 +149,7 @@ impl Classifier {
                         detail: classifier.describe(error),
                     });
                 }
+                _ if error.state == "21000" => return Verdict::refused(classifier.describe(error)),
                 _ => {}
             }
         }
@@ -292,6 +293,7 @@ const fn meaning(code: u16) -> &'static str {
         1130 => "no user of the server may connect from this host",
         1142 | 1143 | 1370 => "the user lacks a privilege",
         NO_SUCH_TABLE => "the table does not exist",
+        1242 => "a subquery has several rows",
         1205 | 3572 => "another session holds a lock on the table or the row",
         1213 | 3101 => "the transaction conflicts with that of another session",
         1216 | 1452 => "a row in another table is missing",

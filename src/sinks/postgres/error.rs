@@ -286,6 +286,7 @@ impl Classifier {
         let code = error.code;
         let meaning = match code {
             _ if error.is_refusal_by_trigger() => "a trigger refuses the row",
+            "21000" => "a row would change twice, or a subquery has several rows",
             "22001" => "a text is too long",
             "2200H" => "a sequence has reached its limit",
             "22003" => "a number is out of range",

@@ -17,7 +17,7 @@ use super::schema::{DIALECT, Schema, version_query};
 use super::session::{SET_UP, set_lock_timeout};
 use super::{MAX_NAME_COLLISIONS, Postgres, PostgresSettings};
 use crate::diagnostics::{Code, Finding};
-use crate::disposition::Fault;
+use crate::disposition::{Fault, Refusal};
 use crate::sinks::kit::table::ledger::{
     Access, Connect, Description, Execution, FailureCause, Grammar, LEDGER_LOCK_TIMEOUT,
     LedgerConnection, PartFailure, Statement, TextRows,
@@ -336,6 +336,11 @@ fn failure_of_execution(index: usize, error: &Error) -> PartFailure {
         Some("23001") if has_constraint => {
             (FailureCause::Restrict, Fault::MissingReference { detail })
         }
+        // The statement has the values of one message, so no other message has a part in this.
+        Some("21000") => (
+            FailureCause::Other,
+            Fault::Refused(Refusal::by_sink(detail)),
+        ),
         _ => (FailureCause::Other, fault),
     };
     PartFailure {

@@ -323,6 +323,13 @@ impl<S: Connect> Ledger<S> {
                 {
                     Some(TestRow::Duplicate)
                 }
+                // It can also have used up what a CHECK guards, such as a stock.
+                Err(failure)
+                    if failure.cause == FailureCause::Check
+                        && self.plan.settings.table().has_sql() =>
+                {
+                    Some(TestRow::Duplicate)
+                }
                 Err(failure) => (failure.fault.is_refusal() || failure.fault.is_unclear())
                     .then_some(TestRow::Refused),
             };
