@@ -16,6 +16,7 @@ use super::insert::bind;
 use super::settings::DIALECT;
 use super::{Sqlite, SqliteSettings};
 use crate::base::clock::{Clock as _, SystemClock};
+use crate::base::value::DataType;
 use crate::disposition::{Fault, Refusal};
 use crate::sinks::kit::table::ledger::{
     Access, Connect, Description, Execution, FailureCause, Grammar, LedgerConnection, PartFailure,
@@ -277,8 +278,27 @@ fn to_owned(execution: &Execution<'_>) -> OwnedExecution {
     let values = execution
         .arguments
         .iter()
-        .map(|(_, value)| Value::clone(value).into_owned());
+        .enumerate()
+        .map(|(index, (_, value))| {
+            let declared = execution.statement.declared_types.get(index);
+            let has_fraction =
+                matches!(declared, Some(Some(DataType::Decimal(_) | DataType::Float)));
+            has_fraction
+                .then(|| as_real(value))
+                .flatten()
+                .unwrap_or_else(|| Value::clone(value).into_owned())
+        });
     (execution.number, values.collect())
+}
+
+/// An integer as a real, which SQLite divides without truncating. `None` if that could lose digits.
+fn as_real(value: &Value<'_>) -> Option<Value<'static>> {
+    let Value::Number(number) = value else {
+        return None;
+    };
+    let integer: i64 = number.parse().ok()?;
+    (integer.unsigned_abs() <= 1 << f64::MANTISSA_DIGITS)
+        .then(|| Value::Number(format!("{integer}.0").into()))
 }
 
 fn text(value: ValueRef<'_>) -> Option<String> {

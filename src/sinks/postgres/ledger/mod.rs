@@ -3,12 +3,15 @@
 
 mod parameter;
 
+use std::collections::HashMap;
+
 use futures_util::FutureExt as _;
 use tokio_postgres::error::SqlState;
+use tokio_postgres::types::Type;
 use tokio_postgres::{Client, Error};
 use tokio_util::task::AbortOnDropHandle;
 
-use self::parameter::{TextParameter, type_name};
+use self::parameter::{TextParameter, overriding_type, type_name};
 use super::connect::connect;
 use super::copy_text::text_literal;
 use super::error::fault_of_statement;
@@ -34,6 +37,9 @@ pub(in crate::sinks) struct PostgresLedger {
     _connection: AbortOnDropHandle<()>,
     /// The statements of the open transaction. Dropping one closes it at the server.
     prepared: Vec<tokio_postgres::Statement>,
+    /// The statements that the server refuses with their declared types, and the types that it had
+    /// inferred then. Another try in each transaction would fill the server's log.
+    inferred_only: HashMap<String, Vec<Type>>,
 }
 
 impl Connect for PostgresSettings {
@@ -48,6 +54,7 @@ impl Connect for PostgresSettings {
             client,
             _connection: connection,
             prepared: Vec::new(),
+            inferred_only: HashMap::new(),
         })
     }
 }
@@ -55,9 +62,13 @@ impl Connect for PostgresSettings {
 impl PostgresLedger {
     /// Behind a pooler, another program can have left a statement with the name that the client
     /// chooses. Each try has a new name.
-    async fn prepare_one(&self, sql: &str) -> Result<tokio_postgres::Statement, Error> {
+    async fn prepare_one(
+        &self,
+        sql: &str,
+        types: &[Type],
+    ) -> Result<tokio_postgres::Statement, Error> {
         for _ in 0..MAX_NAME_COLLISIONS {
-            match self.client.prepare(sql).await {
+            match self.client.prepare_typed(sql, types).await {
                 Err(error) if error.code() == Some(&SqlState::DUPLICATE_PSTATEMENT) => {
                     self.client
                         .batch_execute("ROLLBACK TO jetsink_begin")
@@ -66,7 +77,46 @@ impl PostgresLedger {
                 prepared => return prepared,
             }
         }
-        self.client.prepare(sql).await
+        self.client.prepare_typed(sql, types).await
+    }
+
+    /// Prepares a statement with its declared numeric types, or else with the inferred types.
+    async fn prepare_as_declared(
+        &mut self,
+        statement: &Statement,
+    ) -> Result<tokio_postgres::Statement, Error> {
+        let sql = &statement.text;
+        let inferred = self.prepare_one(sql, &[]).await?;
+        let types: Vec<_> = statement
+            .declared_types
+            .iter()
+            .zip(inferred.params())
+            .map(|(declared, inferred)| overriding_type(declared.as_ref()?, inferred))
+            .map(|overriding| overriding.unwrap_or(Type::UNKNOWN))
+            .collect();
+        let was_refused = self
+            .inferred_only
+            .get(sql)
+            .is_some_and(|earlier| earlier == inferred.params());
+        if was_refused || types.iter().all(|chosen| *chosen == Type::UNKNOWN) {
+            return Ok(inferred);
+        }
+        match self.prepare_one(sql, &types).await {
+            // The class of mismatched types and of missing operators.
+            Err(error)
+                if error
+                    .code()
+                    .is_some_and(|state| state.code().starts_with("42")) =>
+            {
+                self.client
+                    .batch_execute("ROLLBACK TO jetsink_begin")
+                    .await?;
+                self.inferred_only
+                    .insert(sql.clone(), inferred.params().to_vec());
+                Ok(inferred)
+            }
+            declared => declared,
+        }
     }
 
     /// Plans a statement, which checks privileges and conflict targets. Returns the `GRANT`
@@ -249,7 +299,7 @@ impl LedgerConnection for PostgresLedger {
         let mut types = Vec::new();
         for statement in statements {
             let prepared = self
-                .prepare_one(&statement.text)
+                .prepare_as_declared(statement)
                 .await
                 .map_err(|error| unusable(statement, &error))?;
             types.push(prepared.params().iter().map(type_name).collect());

@@ -2,6 +2,7 @@
 
 use super::parse::{Grammar, SqlError};
 use super::settings::SqlSetting;
+use crate::base::value::DataType;
 use crate::disposition::Fault;
 use crate::sinks::kit::table::layout::Column;
 use crate::sinks::kit::table::{Layout, Table, literal, quoted};
@@ -16,6 +17,8 @@ pub(in crate::sinks) struct Statement {
     pub(super) role: Role,
     /// For each placeholder, the position of its column in the layout.
     pub(super) columns: Vec<usize>,
+    /// For each placeholder of the user's statements, the `type` of its column.
+    pub(in crate::sinks) declared_types: Vec<Option<DataType>>,
     /// The statement runs for the messages that delete their key, and for no others.
     pub(super) is_for_deletes: bool,
 }
@@ -50,6 +53,8 @@ impl Statement {
         if is_call && setting.must_match() {
             return Err(SqlError::MatchOfCall);
         }
+        let declared_type =
+            |position: &usize| layout.columns.get(*position)?.options.declared_type();
         Ok(Self {
             name: format!("statement {} ({})", index + 1, parsed.command),
             text: parsed.text,
@@ -59,6 +64,7 @@ impl Statement {
             } else {
                 Role::Plain
             },
+            declared_types: parsed.columns.iter().map(declared_type).collect(),
             columns: parsed.columns,
             is_for_deletes: false,
         })
