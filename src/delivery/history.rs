@@ -2,7 +2,7 @@
 
 use super::ports::BoxFuture;
 use crate::base::clock::Timestamp;
-use crate::message::envelope::Identity;
+use crate::message::envelope::{Headers, Identity};
 
 /// Reads what a stream has now.
 pub trait StreamHistory: Send + Sync {
@@ -25,6 +25,12 @@ pub trait StreamHistory: Send + Sync {
         &self,
         sequence: u64,
     ) -> BoxFuture<'_, Result<Option<Timestamp>, StreamUnavailable>>;
+
+    /// The headers of the message that has this sequence. `None`: the stream has no such message,
+    /// or jetsink may not read it.
+    fn headers(&self, _sequence: u64) -> BoxFuture<'_, Result<Option<Headers>, StreamUnavailable>> {
+        Box::pin(std::future::ready(Ok(None)))
+    }
 
     /// The stream's first message with this sequence or a higher one. `None`: there certainly is
     /// no such message.
