@@ -4,7 +4,7 @@ use super::{ApiError, Connection, StreamReader};
 use crate::base::clock::Timestamp;
 use crate::delivery::{BoxFuture, StreamHistory, StreamUnavailable};
 use crate::jetstream::api::ConsumerInfo;
-use crate::message::envelope::Identity;
+use crate::message::envelope::{Headers, Identity};
 
 /// A stream on a server.
 pub(super) struct ServerHistory {
@@ -56,6 +56,13 @@ impl StreamHistory for ServerHistory {
                 return Err(StreamUnavailable::new("the stream has no leader"));
             }
             Ok(Some(info.state.last_seq))
+        })
+    }
+
+    fn headers(&self, sequence: u64) -> BoxFuture<'_, Result<Option<Headers>, StreamUnavailable>> {
+        Box::pin(async move {
+            let message = if_readable(self.reader.get(sequence).await)?;
+            Ok(message.map(|message| message.headers))
         })
     }
 

@@ -22,6 +22,26 @@ pub struct Origin<'a> {
 }
 
 impl Identity {
+    /// The first original of a restored message, before all restores and redrives. `None` unless it
+    /// is from before `stream_began`, and has a sequence that a table can hold.
+    pub(crate) fn before_restores(
+        headers: &Headers,
+        stream: &str,
+        stream_began: Timestamp,
+    ) -> Option<Self> {
+        let archived = Origin::of_restored(headers, stream)?;
+        let first = Origin::of(headers).filter(|first| first.stream == stream);
+        let Origin {
+            sequence,
+            stored_at,
+            ..
+        } = first.unwrap_or(archived);
+        (stored_at < stream_began && i64::try_from(sequence).is_ok()).then_some(Self {
+            sequence,
+            stored_at,
+        })
+    }
+
     /// The identity of the first original if the headers mark a redriven copy, and otherwise this one.
     pub(crate) fn before_redrives(self, headers: &Headers, stream: &str) -> Self {
         Origin::of_redriven(headers, stream).map_or(self, |origin| Self {

@@ -30,7 +30,7 @@ use crate::jetstream::api::nanoseconds;
 use crate::message::envelope::Identity;
 use crate::nats::{Connection, StreamPages};
 use crate::operations::progress::Progress;
-use crate::sinks::{RecordVisitor, SequenceCollector};
+use crate::sinks::{ReadScope, RecordVisitor, SequenceCollector};
 
 /// By default the audit includes this many sequences before the first message of the stream. A work
 /// queue has no settled messages, but its sink can still show doubled ones and gaps.
@@ -340,9 +340,12 @@ impl<'a> Auditor<'a> {
         sequences: RangeInclusive<u64>,
         visitor: &mut dyn RecordVisitor,
     ) -> Result<(), AuditError> {
-        let reading = self
-            .destinations
-            .read(sequences, &self.snapshot, self.progress, visitor);
+        let scope = ReadScope {
+            sequences,
+            stream_created: Timestamp(self.snapshot.stream.created_at()),
+            stream_existed_at: self.snapshot.existed_at,
+        };
+        let reading = self.destinations.read(&scope, self.progress, visitor);
         Ok(reading.await?)
     }
 }

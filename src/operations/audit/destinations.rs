@@ -1,10 +1,6 @@
 //! The readers of the sink: one for each partition, unless the partitions share the sink.
 
-use std::ops::RangeInclusive;
-
 use super::AuditError;
-use super::snapshot::Snapshot;
-use crate::base::clock::Timestamp;
 use crate::config::{Partitioned, Settings};
 use crate::message::envelope::SourceNames;
 use crate::message::record::Record;
@@ -80,26 +76,20 @@ impl Destinations {
             .any(|reader| reader.is_ledger())
     }
 
-    /// Gives the records of these sequences to the visitor.
+    /// Gives the records of the scope to the visitor.
     pub(super) async fn read(
         &mut self,
-        sequences: RangeInclusive<u64>,
-        snapshot: &Snapshot,
+        scope: &ReadScope,
         progress: &dyn Progress,
         visitor: &mut dyn RecordVisitor,
     ) -> Result<(), ReadBackError> {
-        let scope = ReadScope {
-            sequences,
-            stream_created: Timestamp(snapshot.stream.created_at()),
-            stream_existed_at: snapshot.existed_at,
-        };
         let mut visitor = WithProgress {
             visitor,
             records: 0,
             phase: PhaseGuard::begin(progress, "reading the sink", None),
         };
         for reader in self.readers.iter_mut().flatten() {
-            reader.read(&scope, &mut visitor).await?;
+            reader.read(scope, &mut visitor).await?;
         }
         Ok(())
     }

@@ -11,6 +11,7 @@
 //! | `window` | matches messages with records and dead letters |
 //! | `in_flight` | the messages above the ack floor |
 //! | `successors`, `superseded` | find redriven copies, and newer messages of the same key |
+//! | `restored` | finds the rows of restored messages, which rank in an earlier stream |
 //! | `tally`, `report` | the result |
 //! | `repair` | plans a repair, and writes the missing messages |
 //! | `fill` | gives a new column its values in old rows |
@@ -25,6 +26,7 @@ mod letters;
 mod messages;
 mod repair;
 mod report;
+mod restored;
 mod snapshot;
 mod successors;
 mod superseded;

@@ -11,7 +11,7 @@ use crate::base::subject::SubjectPattern;
 use crate::config::Settings;
 use crate::jetstream::api::{ConsumerInfo, StreamInfo, nanoseconds};
 use crate::message::envelope::{Identity, SourceNames};
-use crate::nats::{ApiError, Connection, NatsError};
+use crate::nats::{ApiError, Connection, NatsError, StreamMessage};
 
 /// The server picks the first message of a durable slightly after its creation time, and the clocks
 /// of a cluster differ.
@@ -83,6 +83,11 @@ impl Snapshot {
 
     pub(super) fn stream_name(&self) -> &str {
         &self.stream.config.name
+    }
+
+    /// The first original of a restored message.
+    pub(super) fn before_restores(&self, message: &StreamMessage) -> Option<Identity> {
+        Identity::before_restores(&message.headers, self.stream_name(), self.existed_at)
     }
 
     /// The durable whose filters let this subject pass.

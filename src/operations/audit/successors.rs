@@ -9,6 +9,7 @@ use super::AuditError;
 use super::auditor::Auditor;
 use super::expectation::Key;
 use super::messages::sequences_between;
+use super::restored::RestoredMessages;
 use super::snapshot::Snapshot;
 use super::superseded::{self, Succession};
 use super::tally::{Doubt, Outcome, Tally, Trace};
@@ -47,6 +48,8 @@ pub(super) struct Candidate {
     /// The message itself, or the first original if it is a copy. A row has the sequence of that.
     pub(super) original: Identity,
     pub(super) key: Key,
+    /// `original` is a restored message.
+    pub(super) is_restored: bool,
 }
 
 impl Candidate {
@@ -68,15 +71,27 @@ pub(super) async fn account_for(
         auditor.destinations.prepare_keys().await?;
     }
     let mut absent = RoaringTreemap::new();
+    let mut restored = None;
     while !sequences.is_empty() {
         let group: RoaringTreemap = sequences.iter().take(GROUP_SIZE).collect();
         sequences -= &group;
         let mut candidates = read_candidates(auditor, &group, tally).await?;
         let mut doubtful = RoaringTreemap::new();
         if has_keys {
+            mark_copies_of_restored(auditor, &mut candidates).await?;
+            if restored.is_none() && candidates.iter().any(|candidate| candidate.is_restored) {
+                restored = Some(RestoredMessages::read(auditor).await?);
+            }
+            // A row only moves from an earlier stream to the present one, so that is read last.
+            let mut earlier = match &restored {
+                Some(restored) => restored.successions(auditor, &candidates).await?,
+                None => Vec::new(),
+            }
+            .into_iter();
             let rows = superseded::read_rows(auditor, &candidates).await?;
             candidates.retain(|candidate| {
-                let succession = rows.succession_of(candidate);
+                let earlier = earlier.next().unwrap_or(Succession::None);
+                let succession = rows.succession_of(candidate).min(earlier);
                 match succession {
                     Succession::Stored => tally.add(candidate.sequence, Outcome::Stored),
                     Succession::Superseded => tally.add(candidate.sequence, Outcome::Superseded),
@@ -140,6 +155,7 @@ async fn read_candidates(
         candidates.push(Candidate {
             sequence: message.sequence,
             original: original_of(&message, &auditor.snapshot),
+            is_restored: auditor.snapshot.before_restores(&message).is_some(),
             key: auditor.expectations.key(message, &auditor.destinations),
         });
     }
@@ -147,6 +163,33 @@ async fn read_candidates(
         tally.add_gone(sequence, Trace::Nothing);
     }
     Ok(candidates)
+}
+
+/// Marks the redriven copies of restored messages, whose own headers do not show the restore.
+async fn mark_copies_of_restored(
+    auditor: &Auditor<'_>,
+    candidates: &mut [Candidate],
+) -> Result<(), AuditError> {
+    let originals: RoaringTreemap = candidates
+        .iter()
+        .filter(|candidate| (1..candidate.sequence).contains(&candidate.original.sequence))
+        .map(|candidate| candidate.original.sequence)
+        .collect();
+    if originals.is_empty() {
+        return Ok(());
+    }
+    let mut restored = HashMap::new();
+    let mut messages = auditor.stream.read("reading redriven messages", &originals);
+    while let Some(message) = messages.next().await? {
+        if auditor.snapshot.before_restores(&message).is_some() {
+            restored.insert(message.sequence, message.stored_at);
+        }
+    }
+    for candidate in candidates {
+        let original = candidate.original;
+        candidate.is_restored |= restored.get(&original.sequence) == Some(&original.stored_at);
+    }
+    Ok(())
 }
 
 /// Finds a later copy of each candidate. The copy has an outcome of its own.
@@ -230,6 +273,7 @@ mod tests {
                 sequence,
                 original: identity(original),
                 key: Key::None,
+                is_restored: false,
             };
             assert_eq!(candidate.is_redriven(&copies), is_redriven, "{sequence}");
         }

@@ -15,8 +15,9 @@ use crate::base::clock::Timestamp;
 use crate::message::envelope::Identity;
 use crate::sinks::{RecordTime, RecordVisitor, StoredRecord};
 
-/// What the rows say about a message that has no row with its own sequence.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// What the rows say about a message that has no row with its own sequence. The lesser value
+/// says more.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Succession {
     /// It is a copy, and the row has the sequence of its original.
     Stored,
@@ -37,10 +38,12 @@ pub(super) struct NewerRows {
     by_folded_key: HashMap<u64, (u64, u64)>,
     /// The sequence of the newest row whose key is not known; 0 for none.
     newest_unknown: u64,
+    /// The rows that rank a restored message as new.
+    restored: RoaringTreemap,
 }
 
 impl NewerRows {
-    fn for_candidates(candidates: &[Candidate]) -> Self {
+    pub(super) fn for_candidates(candidates: &[Candidate]) -> Self {
         let mut rows = Self::default();
         for candidate in candidates {
             if let Key::Known { exact, folded } = candidate.key {
@@ -51,26 +54,49 @@ impl NewerRows {
         rows
     }
 
-    /// Notes the message of a row. The messages come in their order.
-    fn add(&mut self, message: Identity, key: Key) {
+    pub(super) const fn sequences(&self) -> &RoaringTreemap {
+        &self.sequences
+    }
+
+    /// Notes a row whose key is not known.
+    pub(super) fn add_unknown(&mut self, sequence: u64) {
+        self.newest_unknown = self.newest_unknown.max(sequence);
+    }
+
+    /// Notes the message of a row.
+    pub(super) fn add(&mut self, message: Identity, key: Key) {
         let Key::Known { exact, folded } = key else {
-            self.newest_unknown = message.sequence;
-            return;
+            return self.add_unknown(message.sequence);
         };
         if let Some(row) = self.by_key.get_mut(&exact) {
-            *row = Some(message);
+            *row = Some(message).max(*row);
         }
-        if let Some(row) = self.by_folded_key.get_mut(&folded) {
+        if let Some(row) = self.by_folded_key.get_mut(&folded)
+            && row.1 < message.sequence
+        {
             *row = (exact, message.sequence);
         }
     }
 
     pub(super) fn succession_of(&self, candidate: &Candidate) -> Succession {
-        let version = candidate.original.sequence;
+        // A message that was published to the stream wins against each restored message.
+        if candidate.is_restored
+            && let Key::Known { exact, .. } = candidate.key
+            && let Some(Some(row)) = self.by_key.get(&exact)
+            && self.sequences.contains(row.sequence)
+            && !self.restored.contains(row.sequence)
+        {
+            return Succession::Superseded;
+        }
+        self.succession_at(candidate.original.sequence, candidate.key)
+    }
+
+    /// For a message whose row would have the sequence `version`.
+    pub(super) fn succession_at(&self, version: u64, key: Key) -> Succession {
         if self.sequences.contains(version) {
             return Succession::Stored;
         }
-        let newest_possible = match candidate.key {
+        let newest_possible = match key {
             Key::None => 0,
             Key::Unknown => self.sequences.max().unwrap_or_default(),
             Key::Known { exact, folded } => {
@@ -125,7 +151,14 @@ pub(super) async fn read_rows(
 ) -> Result<NewerRows, AuditError> {
     let mut rows = NewerRows::for_candidates(candidates);
     let originals = || candidates.iter().map(|candidate| candidate.original);
-    let Some(oldest) = originals().map(|original| original.sequence).min() else {
+    let first_rival = |candidate: &Candidate| {
+        if candidate.is_restored {
+            0
+        } else {
+            candidate.original.sequence
+        }
+    };
+    let Some(oldest) = candidates.iter().map(first_rival).min() else {
         return Ok(rows);
     };
     auditor.read_sink(oldest..=u64::MAX, &mut rows).await?;
@@ -153,6 +186,9 @@ async fn read_keys(auditor: &Auditor<'_>, rows: &mut NewerRows) -> Result<(), Au
     let mut messages = auditor.stream.read("reading the keys of rows", &sequences);
     while let Some(message) = messages.next().await? {
         with_message.insert(message.sequence);
+        if auditor.snapshot.before_restores(&message).is_some() {
+            rows.restored.insert(message.sequence);
+        }
         let identity = Identity {
             sequence: message.sequence,
             stored_at: message.stored_at,
@@ -165,7 +201,7 @@ async fn read_keys(auditor: &Auditor<'_>, rows: &mut NewerRows) -> Result<(), Au
         }
     }
     let without_message = (&sequences - with_message).max();
-    rows.newest_unknown = rows.newest_unknown.max(without_message.unwrap_or_default());
+    rows.add_unknown(without_message.unwrap_or_default());
     Ok(())
 }
 
@@ -199,6 +235,7 @@ mod tests {
         let candidate = Candidate {
             sequence: 8,
             original: identity(5),
+            is_restored: false,
             key,
         };
         let mut rows = NewerRows::for_candidates(std::slice::from_ref(&candidate));

@@ -5,7 +5,7 @@
 use super::convert::{Converter, Value};
 use super::encoder::RowEncoder;
 use super::epochs::{Epoch, EpochQuery, Epochs, MAX_STEPS, Step};
-use super::layout::{Layout, Source, original_of};
+use super::layout::{Layout, STREAM_CREATED, Source, original_of};
 use super::read_back::{IntegerRow, next_in_time};
 use super::rows::Rows;
 use super::settings::TableSettings;
@@ -14,6 +14,7 @@ use super::sql_settings::SqlSettings;
 use crate::base::clock::Timestamp;
 use crate::delivery::BoxFuture;
 use crate::disposition::{Fault, Refusal};
+use crate::message::envelope::Identity;
 use crate::message::record::{PayloadMode, Record};
 use crate::sinks::{ColumnFill, Filled, ReadBackError, ReadScope};
 
@@ -71,6 +72,8 @@ struct Target {
     /// The filter for a table with `key` and without a timestamp. Only `stream_created` tells two
     /// messages with the same sequence apart there.
     epoch_filter: Option<EpochFilter>,
+    /// With `key`: the SQL condition, with its `AND`, for the rows of earlier streams.
+    of_earlier_streams: Option<String>,
     updater: Box<dyn Updater>,
 }
 
@@ -185,6 +188,13 @@ impl Target {
         if !layout.key.is_empty() && layout.timestamp().is_none() {
             epoch_filter = Some(EpochFilter::read(database, &layout, scope, stream).await?);
         }
+        let of_earlier_streams = (!layout.key.is_empty()).then(|| {
+            let created = S::microseconds(&quoted(STREAM_CREATED));
+            format!(
+                " AND {created} < {}",
+                scope.stream_existed_at.0.div_euclid(1000)
+            )
+        });
         let identity = identity(&layout);
         let subset = |names: &[&str]| {
             let mut layout = layout.clone();
@@ -202,6 +212,7 @@ impl Target {
             identity: subset(&identity),
             settings: settings.clone(),
             epoch_filter,
+            of_earlier_streams,
         })
     }
 
@@ -241,7 +252,33 @@ impl Target {
                 });
             }
         }
+        let original =
+            Identity::before_restores(&record.headers, &record.source.stream, stream_existed_at);
+        let of_original: Vec<_> = updates
+            .iter()
+            .filter_map(|update| self.for_original(update, original?))
+            .collect();
+        updates.extend(of_original);
         Ok(updates)
+    }
+
+    /// The same update for a row in which a restored message ranks as its original. The timestamp of
+    /// that row can be that of either message.
+    fn for_original(&self, update: &Update, original: Identity) -> Option<Update> {
+        let of_earlier_streams = self.of_earlier_streams.as_ref()?;
+        let layout = &self.identity.layout;
+        let sequence = layout.column_of(&Source::StreamSequence)?;
+        let mut values = update.values.clone();
+        values.retain(|(name, _)| name != sequence && layout.timestamp() != Some(name.as_str()));
+        Some(Update {
+            sequence: update.sequence,
+            values,
+            condition: format!(
+                " AND {} = {}{of_earlier_streams}",
+                quoted(sequence),
+                original.sequence
+            ),
+        })
     }
 
     /// Runs the updates in one transaction. If that fails, each update runs alone, which finds the

@@ -477,9 +477,33 @@ impl Layout {
         time: fn(&str) -> String,
     ) -> String {
         let is_earlier = format!("{} < {}", quoted(STREAM_CREATED), time(&time_text(created)));
+        self.of_stream(stream, is_earlier)
+    }
+
+    /// The query for the sequences in the rows of the stream that was created at this time. It ends
+    /// with `ORDER BY` and its column.
+    pub(super) fn select_sequences_since(
+        &self,
+        table: &str,
+        stream: &str,
+        created: Timestamp,
+        time: fn(&str) -> String,
+    ) -> String {
+        let sequence = quoted(self.column_of(&Source::StreamSequence).unwrap_or_default());
+        let is_present = format!(
+            "{} >= {}",
+            quoted(STREAM_CREATED),
+            time(&time_text(created))
+        );
+        let condition = self.of_stream(stream, is_present);
+        format!("SELECT {sequence} FROM {table} WHERE {condition} ORDER BY {sequence}")
+    }
+
+    /// Limits an SQL condition to the rows of this stream, if a column names it.
+    fn of_stream(&self, stream: &str, condition: String) -> String {
         match self.column_of(&Source::Stream) {
-            Some(column) => format!("{} = {} AND {is_earlier}", quoted(column), literal(stream)),
-            None => is_earlier,
+            Some(column) => format!("{} = {} AND {condition}", quoted(column), literal(stream)),
+            None => condition,
         }
     }
 }

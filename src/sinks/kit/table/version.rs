@@ -8,6 +8,9 @@ use super::rows::Rows;
 use super::sql::quoted;
 use crate::base::clock::Timestamp;
 
+/// The `stream_created` and the sequence of a row.
+pub(super) type Rank = (Timestamp, u64);
+
 /// Of two rows of a key, the one with the higher `created` and then `sequence` wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::sinks) struct Version {
@@ -30,7 +33,7 @@ impl Version {
         })
     }
 
-    pub(super) const fn rank(self) -> (Timestamp, u64) {
+    pub(super) const fn rank(self) -> Rank {
         (self.created, self.sequence)
     }
 }
@@ -74,7 +77,7 @@ impl Layout {
     }
 
     /// The [rank](Version::rank) that this row will have in the table.
-    pub(super) fn rank_of(&self, rows: &Rows, row: usize) -> Option<(Timestamp, u64)> {
+    pub(super) fn rank_of(&self, rows: &Rows, row: usize) -> Option<Rank> {
         let text = |source: Source| {
             let column = self
                 .columns

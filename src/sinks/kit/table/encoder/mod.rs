@@ -8,6 +8,7 @@ use super::epochs::Epochs;
 use super::layout::{Column, Layout, Source, write_time};
 use super::rows::{DebeziumRow, Kind, Rows};
 use super::storable::{replace_escaped_nul, write_storable_payload};
+use super::version::Rank;
 use crate::base::clock::Timestamp;
 use crate::base::json;
 use crate::disposition::Refusal;
@@ -79,15 +80,30 @@ impl<'a> RowEncoder<'a> {
     /// The message lacks a value that is required or belongs to the key, or its payload is not what
     /// `payload_mode` or a value needs. There is no new row.
     pub(super) fn write(&mut self, record: &Record, rows: &mut Rows) -> Result<(), Refusal> {
-        self.write_rows(record, rows)
+        let rank = self.layout.version_of(record, &self.epochs)?;
+        self.write_ranked(record, rank, rows)
+    }
+
+    /// As [`write`](Self::write), for a message whose rank the epochs do not give.
+    pub(super) fn write_ranked(
+        &mut self,
+        record: &Record,
+        rank: Rank,
+        rows: &mut Rows,
+    ) -> Result<(), Refusal> {
+        self.write_rows(record, rank, rows)
             .inspect_err(|_| rows.drop_incomplete_message())?;
         rows.end_message();
         rows.may_be_stored |= record.delivery_count > 1;
         Ok(())
     }
 
-    fn write_rows(&mut self, record: &Record, rows: &mut Rows) -> Result<(), Refusal> {
-        let (stream_created, sequence) = self.layout.version_of(record, &self.epochs)?;
+    fn write_rows(
+        &mut self,
+        record: &Record,
+        (stream_created, sequence): Rank,
+        rows: &mut Rows,
+    ) -> Result<(), Refusal> {
         let body = record.json_body().skipping_byte_order_mark();
         let message = Message {
             record,

@@ -12,12 +12,15 @@
 
 mod proof;
 mod recent;
+mod restored;
 mod state;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use parking_lot::Mutex;
+use tokio::sync::OnceCell;
 use tracing::warn;
 
+pub(super) use self::restored::RestoredRanks;
 pub(super) use self::state::Message;
 
 use self::proof::{Presence, StreamQueries};
@@ -28,7 +31,7 @@ use crate::delivery::{StreamHistory, StreamUnavailable};
 use crate::message::envelope::Identity;
 
 /// How many messages are read from the stream at once.
-const CONCURRENCY: usize = 16;
+pub(super) const CONCURRENCY: usize = 16;
 /// The most rows whose times are compared with the stream after one write.
 const MAX_COMPARED_ROWS: usize = 16;
 
@@ -36,6 +39,8 @@ const MAX_COMPARED_ROWS: usize = 16;
 #[derive(Debug)]
 pub(super) struct History {
     state: Mutex<State>,
+    /// Read from the table when the first restored message arrives.
+    pub(super) restored: OnceCell<Mutex<RestoredRanks>>,
 }
 
 /// What follows from a write.
@@ -53,6 +58,7 @@ impl History {
     pub(super) fn new(epochs: Epochs) -> Self {
         Self {
             state: Mutex::new(State::new(epochs)),
+            restored: OnceCell::new(),
         }
     }
 

@@ -2,7 +2,7 @@
 //! `partition`, and calls `begin`, `encode` for each message, and `store`. After a failure, it can
 //! call `store` again with a part of the messages.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
@@ -18,6 +18,7 @@ use crate::sinks::kit::driver::{Call, Grouping, Writer};
 use crate::sinks::kit::table::encoder::RowEncoder;
 use crate::sinks::kit::table::history::History;
 use crate::sinks::kit::table::rows::Rows;
+use crate::sinks::kit::table::version::Rank;
 
 /// The rows of a batch take about this much memory at most, where they can be larger than their
 /// messages. The messages that do not fit are written next.
@@ -31,6 +32,8 @@ pub(super) struct BatchWriter<'a, D> {
     histories: &'a [History],
     /// The redriven messages to refuse, because the stream has lost their originals.
     lost_originals: HashSet<Identity>,
+    /// The restored messages that rank as their originals.
+    restored: HashMap<Identity, Rank>,
     /// The messages must be stored in order.
     is_strict: bool,
     /// The size of the rows so far, if it needs a limit.
@@ -61,6 +64,7 @@ impl<'a, D: Database> BatchWriter<'a, D> {
             sink,
             histories,
             lost_originals: sink.lost_originals(batch, histories).await?,
+            restored: Box::pin(sink.restored_ranks(batch, histories)).await?,
             is_strict: batch.stops_at_first_failure(),
             expanded_bytes: sink.layout.can_expand().then(AtomicUsize::default),
         })
@@ -131,7 +135,12 @@ impl<'sink, D: Database> Writer for BatchWriter<'sink, D> {
             return Err(lost_original());
         }
         let before = insert.rows.size();
-        insert.encoder.write(record, &mut insert.rows)?;
+        match self.restored.get(&record.identity()) {
+            Some(rank) => insert
+                .encoder
+                .write_ranked(record, *rank, &mut insert.rows)?,
+            None => insert.encoder.write(record, &mut insert.rows)?,
+        }
         insert.encoded += 1;
         if let Some(size) = &self.expanded_bytes {
             size.fetch_add(insert.rows.size() - before, Relaxed);
@@ -172,7 +181,9 @@ impl<'sink, D: Database> Writer for BatchWriter<'sink, D> {
                         history,
                         stream: &*stream,
                     };
-                    keyed.store(rows, &encoder.epochs, &mut attempt).await?;
+                    keyed
+                        .store(rows, &encoder.epochs, &self.restored, &mut attempt)
+                        .await?;
                 }
                 None => drop(table.store(layout, rows, &mut attempt).await?),
             }

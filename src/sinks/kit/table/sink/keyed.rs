@@ -6,7 +6,7 @@
 //! table's [`History`] decides that. This file scans the table for its epochs after a bind or a
 //! reconnect, and repeats a write whose epochs were outdated.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,6 +22,7 @@ use crate::sinks::kit::table::epochs::{Epoch, EpochQuery, Epochs};
 use crate::sinks::kit::table::history::{History, Message, Outcome};
 use crate::sinks::kit::table::layout::original_of;
 use crate::sinks::kit::table::rows::Rows;
+use crate::sinks::kit::table::version::Rank;
 
 /// How long jetsink scans a table for its epochs, if it can do without them.
 const SCAN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -38,18 +39,23 @@ pub(super) struct KeyedTable<'a, D> {
 
 impl<D: Database> KeyedTable<'_, D> {
     /// Stores the messages of the call, whose rows were encoded with these epochs. If the history
-    /// assigns other epochs, the rows are changed and written again.
+    /// assigns other epochs, the rows are changed and written again. The `restored` messages rank in
+    /// an earlier stream, so the history of this one does not concern them.
     pub(super) async fn store(
         &self,
         rows: &Arc<Rows>,
         epochs: &Epochs,
+        restored: &HashMap<Identity, Rank>,
         attempt: &mut Attempt<'_>,
     ) -> Result<(), Fault> {
         let call = attempt.call;
         let mut rows = Arc::clone(rows);
-        let mut positions: Vec<_> = call.positions().collect();
-        let records = call.messages().iter();
-        let mut messages: Vec<_> = records.map(|record| Message::new(record, epochs)).collect();
+        let (mut positions, mut messages): (Vec<_>, Vec<_>) = call
+            .positions()
+            .zip(call.messages())
+            .filter(|(_, record)| !restored.contains_key(&record.identity()))
+            .map(|(position, record)| (position, Message::new(record, epochs)))
+            .unzip();
         for _ in 0..MAX_WRITE_ATTEMPTS {
             self.scan_if_needed().await?;
             let prepared = self.history.prepare(&mut messages, self.stream).await;
@@ -169,14 +175,14 @@ impl<D: Database> TableSink<D> {
                 Err(_) if self.tables.len() > 1 => connects = None,
                 Err(fault) => return Err(fault),
             }
-            self.note_earlier_bucket(target, &in_table, &epochs);
+            self.note_earlier_bucket(target, &in_table, &epochs).await;
         }
         let history = History::new(epochs);
         history.note_scan(&in_table, connects);
         Ok(history)
     }
 
-    async fn scan(&self, database: &D) -> Result<Vec<Epoch>, Fault> {
+    pub(super) async fn scan(&self, database: &D) -> Result<Vec<Epoch>, Fault> {
         let query = EpochQuery::new(
             self.layout.of_versions(),
             &self.source.stream,
@@ -214,10 +220,14 @@ impl<D: Database> TableSink<D> {
 
     /// Tells the operator of rows from an earlier key-value bucket of this name. Deleting a bucket
     /// sends no delete for its keys.
-    fn note_earlier_bucket(&self, target: &Target<D>, in_table: &[Epoch], epochs: &Epochs) {
+    async fn note_earlier_bucket(&self, target: &Target<D>, in_table: &[Epoch], epochs: &Epochs) {
         let created = epochs.created_before_steps(0);
         let is_earlier = |epoch: &Epoch| epoch.newest().created < created;
         if !self.layout.is_of_bucket || !in_table.iter().any(is_earlier) {
+            return;
+        }
+        // The rows of a restored bucket keep the time of the earlier bucket.
+        if self.begins_with_restore(epochs).await == Some(true) {
             return;
         }
         let stream = &self.source.stream;
@@ -238,7 +248,7 @@ impl<D: Database> TableSink<D> {
         let history = self.stream_history.lock().clone();
         let remedy = if history.is_some_and(|history| history.reads_every_key()) {
             format!(
-                "If no other stream writes to the table, and the bucket has all its keys, delete those rows with: {sql}"
+                "If no other stream writes to the table, and the bucket has all its keys and none of them from jetsink restore, delete those rows with: {sql}"
             )
         } else {
             "The durable does not read the bucket from its beginning, so jetsink cannot tell which keys those are; \
@@ -322,7 +332,7 @@ fn undecided_copy_refusal() -> Refusal {
 /// The fault for an unreadable stream. It is throttling, so that it does not count against the
 /// messages.
 #[expect(clippy::needless_pass_by_value, reason = "for map_err")]
-fn unavailable(error: StreamUnavailable) -> Fault {
+pub(super) fn unavailable(error: StreamUnavailable) -> Fault {
     Fault::throttled(format!(
         "jetsink cannot read the stream, so it cannot tell which message of a key is newer: {error}"
     ))

@@ -10,6 +10,7 @@ mod attempt;
 mod batch;
 mod items;
 mod keyed;
+mod restored;
 
 use std::fmt;
 use std::ops::RangeInclusive;

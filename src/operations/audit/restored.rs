@@ -1,0 +1,194 @@
+//! Accounts for restored messages in a table with a key. They rank as their originals, so their rows
+//! have the creation time and the sequences of an earlier stream.
+
+use std::collections::BTreeMap;
+
+use roaring::RoaringTreemap;
+
+use super::AuditError;
+use super::auditor::Auditor;
+use super::expectation::Key;
+use super::successors::Candidate;
+use super::superseded::{NewerRows, Succession};
+use crate::base::clock::Timestamp;
+use crate::message::envelope::Identity;
+use crate::sinks::ReadScope;
+
+/// In nanoseconds. A table takes creation times that are closer than a millisecond for one stream.
+const EPOCH_DISTANCE: i64 = 1_000_000;
+
+/// The restored messages of the present stream.
+#[derive(Debug, Default)]
+pub(super) struct RestoredMessages {
+    /// Oldest first.
+    streams: Vec<EarlierStream>,
+}
+
+/// The messages that were restored from one earlier stream.
+#[derive(Debug)]
+struct EarlierStream {
+    began: Timestamp,
+    last: Identity,
+    /// The sequences of the originals. The nth original has the nth of the `copies`.
+    originals: RoaringTreemap,
+    copies: RoaringTreemap,
+    /// The original of each copy that is out of order, as that of a redrive is.
+    late_copies: BTreeMap<u64, u64>,
+}
+
+impl EarlierStream {
+    fn original_of(&self, copy: u64) -> Option<u64> {
+        if self.copies.contains(copy) {
+            return self.originals.select(self.copies.rank(copy) - 1);
+        }
+        self.late_copies.get(&copy).copied()
+    }
+
+    fn copies_of(&self, originals: &RoaringTreemap) -> RoaringTreemap {
+        let late = self
+            .late_copies
+            .iter()
+            .map(|(copy, original)| (*copy, *original));
+        let pairs = self.copies.iter().zip(&self.originals).chain(late);
+        pairs
+            .filter(|(_, original)| originals.contains(*original))
+            .map(|(copy, _)| copy)
+            .collect()
+    }
+
+    /// Reads the keys of the rows from their restored messages.
+    async fn read_keys(
+        &self,
+        auditor: &Auditor<'_>,
+        rows: &mut NewerRows,
+    ) -> Result<(), AuditError> {
+        let mut unknown = rows.sequences().clone();
+        let copies = self.copies_of(&unknown);
+        let mut messages = auditor.stream.read("reading the keys of rows", &copies);
+        while let Some(message) = messages.next().await? {
+            let Some(original) = auditor.snapshot.before_restores(&message) else {
+                continue;
+            };
+            let is_consumed = auditor.snapshot.durable_of(&message.subject).is_some();
+            let key = auditor.expectations.key(message, &auditor.destinations);
+            if key != Key::None {
+                rows.add(original, key);
+            }
+            if key != Key::None || !is_consumed {
+                unknown.remove(original.sequence);
+            }
+        }
+        rows.add_unknown(unknown.max().unwrap_or_default());
+        Ok(())
+    }
+}
+
+impl RestoredMessages {
+    /// Reads the whole stream.
+    pub(super) async fn read(auditor: &Auditor<'_>) -> Result<Self, AuditError> {
+        let mut restored = Self::default();
+        let sequences = auditor.stream.present_sequences().await?;
+        let mut messages = auditor.stream.read("reading restored messages", &sequences);
+        while let Some(message) = messages.next().await? {
+            if let Some(original) = auditor.snapshot.before_restores(&message) {
+                restored.add(message.sequence, original);
+            }
+        }
+        Ok(restored)
+    }
+
+    /// The copies come in their order.
+    fn add(&mut self, copy: u64, original: Identity) {
+        // An original from before all streams belongs to the first.
+        let index = self
+            .streams
+            .iter()
+            .rposition(|stream| stream.began <= original.stored_at);
+        match self.streams.get_mut(index.unwrap_or_default()) {
+            Some(stream) if original.sequence > stream.last.sequence => {
+                stream.last = original;
+                stream.originals.insert(original.sequence);
+                stream.copies.insert(copy);
+            }
+            Some(stream) if original.stored_at <= stream.last.stored_at => {
+                stream.late_copies.insert(copy, original.sequence);
+            }
+            // The sequences begin again.
+            _ => self.streams.push(EarlierStream {
+                began: original.stored_at,
+                last: original,
+                originals: [original.sequence].into(),
+                copies: [copy].into(),
+                late_copies: BTreeMap::new(),
+            }),
+        }
+    }
+
+    /// What the rows of earlier streams say about each of the candidates.
+    pub(super) async fn successions(
+        &self,
+        auditor: &mut Auditor<'_>,
+        candidates: &[Candidate],
+    ) -> Result<Vec<Succession>, AuditError> {
+        let mut successions = vec![Succession::None; candidates.len()];
+        // The sequence of each candidate in the stream that is being read.
+        let mut versions = vec![None; candidates.len()];
+        for (index, stream) in self.streams.iter().enumerate() {
+            let ended = if index + 1 == self.streams.len() {
+                Timestamp(auditor.snapshot.existed_at.0 - EPOCH_DISTANCE)
+            } else {
+                Timestamp(stream.last.stored_at.0.saturating_add(EPOCH_DISTANCE))
+            };
+            let scope = ReadScope {
+                sequences: 0..=u64::MAX,
+                stream_created: ended,
+                stream_existed_at: stream.began,
+            };
+            let mut rows = NewerRows::for_candidates(candidates);
+            auditor
+                .destinations
+                .read(&scope, auditor.progress, &mut rows)
+                .await?;
+            stream.read_keys(auditor, &mut rows).await?;
+            for ((candidate, version), succession) in
+                candidates.iter().zip(&mut versions).zip(&mut successions)
+            {
+                // A message of an earlier stream is older than all rows of this one.
+                let as_older = version.and(Some(0));
+                *version = stream
+                    .original_of(candidate.original.sequence)
+                    .filter(|_| candidate.is_restored)
+                    .or(as_older);
+                if let Some(version) = *version {
+                    *succession = rows.succession_at(version, candidate.key).min(*succession);
+                }
+            }
+        }
+        Ok(successions)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_redrive_stays_in_its_stream_and_sequences_that_begin_again_start_another() {
+        let mut restored = RestoredMessages::default();
+        for (copy, (sequence, time)) in (1..).zip([(50, 10), (52, 12), (50, 10), (4, 20)]) {
+            let stored_at = Timestamp(time);
+            restored.add(
+                copy,
+                Identity {
+                    sequence,
+                    stored_at,
+                },
+            );
+        }
+        let originals =
+            |index: usize| [1, 2, 3, 4].map(|copy| restored.streams[index].original_of(copy));
+        assert_eq!(originals(0), [Some(50), Some(52), Some(50), None]);
+        assert_eq!(originals(1), [None, None, None, Some(4)]);
+        assert_eq!(restored.streams[0].copies_of(&[50].into()), [1, 3].into());
+    }
+}

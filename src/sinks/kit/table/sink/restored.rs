@@ -1,0 +1,179 @@
+//! Finds the restored messages of a batch, and reads what their [`RestoredRanks`] depend on.
+
+use std::collections::{BTreeSet, HashMap};
+
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use parking_lot::Mutex;
+
+use super::keyed::{KeyedTable, unavailable};
+use super::{Database, TableSink};
+use crate::base::clock::Timestamp;
+use crate::delivery::WriteBatch;
+use crate::disposition::Fault;
+use crate::message::envelope::{Headers, Identity};
+use crate::sinks::kit::table::epochs::Epochs;
+use crate::sinks::kit::table::history::{CONCURRENCY, History, RestoredRanks};
+use crate::sinks::kit::table::version::Rank;
+
+/// How many of the oldest rows, and of the newest, show whether a table ranks a restore as new.
+const SAMPLED_ROWS: usize = 32;
+
+/// A restored message, or a redriven copy of one.
+struct RestoredMessage {
+    identity: Identity,
+    /// The sequence that the restore has given it.
+    restored_at: u64,
+    original: Identity,
+}
+
+impl<D: Database> TableSink<D> {
+    /// The rank of each message of the batch that ranks as a message of an earlier stream.
+    pub(super) async fn restored_ranks(
+        &self,
+        batch: &WriteBatch,
+        histories: &[History],
+    ) -> Result<HashMap<Identity, Rank>, Fault> {
+        let mut found = HashMap::new();
+        let Some(stream) = self.followed_stream() else {
+            return Ok(found);
+        };
+        for (index, (target, history)) in self.tables.iter().zip(histories).enumerate() {
+            let table = KeyedTable {
+                sink: self,
+                target,
+                history,
+                stream: &*stream,
+            };
+            let messages = table.restored_among(batch, index).await?;
+            let Some(first) = messages.first() else {
+                continue;
+            };
+            let read = || table.read_ranks(first.restored_at);
+            let mut ranks = history.restored.get_or_try_init(read).await?.lock();
+            for message in &messages {
+                let rank = ranks.rank(message.restored_at, message.original);
+                found.extend(rank.map(|rank| (message.identity, rank)));
+            }
+        }
+        Ok(found)
+    }
+
+    /// Whether the first message of the stream is a restored one; `None` if it cannot be read.
+    pub(super) async fn begins_with_restore(&self, epochs: &Epochs) -> Option<bool> {
+        let stream = self.followed_stream()?;
+        let first = stream.first_from(1).await.ok()??;
+        let headers = stream.headers(first.sequence).await.ok()??;
+        Some(Identity::before_restores(&headers, &self.source.stream, epochs.began).is_some())
+    }
+}
+
+impl<D: Database> KeyedTable<'_, D> {
+    /// The restored messages for this table, which has this index.
+    async fn restored_among(
+        &self,
+        batch: &WriteBatch,
+        index: usize,
+    ) -> Result<Vec<RestoredMessage>, Fault> {
+        let began = self.history.epochs().began;
+        let mut restored = Vec::new();
+        let mut redriven = Vec::new();
+        for record in batch.records() {
+            let identity = record.identity();
+            let rejected = identity.before_redrives(&record.headers, &self.sink.source.stream);
+            let original = self.original(&record.headers, began);
+            let is_redriven = rejected != identity && rejected.stored_at >= began;
+            if (original.is_none() && !is_redriven) || self.sink.route(record) != Ok(index) {
+                continue;
+            }
+            match original {
+                Some(original) => restored.push(RestoredMessage {
+                    identity,
+                    restored_at: identity.sequence,
+                    original,
+                }),
+                None => redriven.push((identity, rejected.sequence)),
+            }
+        }
+        // A redrive replaces the headers of the restore, which only the stream still has.
+        let sequences = redriven.iter().map(|(_, sequence)| *sequence).collect();
+        let headers = self.read_headers(sequences).await?;
+        for ((identity, restored_at), headers) in redriven.into_iter().zip(headers) {
+            if let Some(original) = headers.and_then(|headers| self.original(&headers, began)) {
+                restored.push(RestoredMessage {
+                    identity,
+                    restored_at,
+                    original,
+                });
+            }
+        }
+        Ok(restored)
+    }
+
+    /// `first` is the sequence of the first restored message that this process writes.
+    async fn read_ranks(&self, first: u64) -> Result<Mutex<RestoredRanks>, Fault> {
+        let epochs = self.history.epochs();
+        let in_table = self.sink.scan(self.target.versions()).await?;
+        let mut new_from = None;
+        if in_table
+            .iter()
+            .any(|epoch| epochs.contains(epoch.newest().created))
+        {
+            new_from = self.first_ranked_as_new(&epochs).await?;
+        }
+        let mut ranks = RestoredRanks::new(&in_table, &epochs, new_from);
+        // The sequences of the originals can begin again exactly where an earlier process stopped.
+        if first > 1
+            && let Some(headers) = self.stream.headers(first - 1).await.map_err(unavailable)?
+            && let Some(original) = self.original(&headers, epochs.began)
+        {
+            ranks.rank(first - 1, original);
+        }
+        Ok(Mutex::new(ranks))
+    }
+
+    /// The sequence from which rows rank restored messages as new, as jetsink 0.5 has stored them.
+    /// The later messages would lose against such rows if they ranked as their originals.
+    async fn first_ranked_as_new(&self, epochs: &Epochs) -> Result<Option<u64>, Fault> {
+        let database = self.target.versions();
+        let select = self.sink.layout.of_versions().select_sequences_since(
+            &database.table(),
+            &self.sink.source.stream,
+            epochs.created_before_steps(0),
+            D::time,
+        );
+        let mut sequences = BTreeSet::new();
+        for direction in ["ASC", "DESC"] {
+            let sql = format!("{select} {direction} LIMIT {SAMPLED_ROWS}");
+            let rows = database.select_positions(sql).await?;
+            sequences.extend(rows.into_iter().flatten().flatten().map(i64::unsigned_abs));
+        }
+        let headers = self
+            .read_headers(sequences.iter().copied().collect())
+            .await?;
+        if headers
+            .iter()
+            .flatten()
+            .any(|headers| self.original(headers, epochs.began).is_some())
+        {
+            return Ok(sequences.first().copied());
+        }
+        // A message that the stream has removed may have been a restored one.
+        let mut messages = sequences.into_iter().zip(headers);
+        Ok(messages
+            .find(|(_, headers)| headers.is_none())
+            .map(|(sequence, _)| sequence))
+    }
+
+    async fn read_headers(&self, sequences: Vec<u64>) -> Result<Vec<Option<Headers>>, Fault> {
+        let requests: Vec<_> = sequences
+            .into_iter()
+            .map(|sequence| self.stream.headers(sequence))
+            .collect();
+        let responses = stream::iter(requests).buffered(CONCURRENCY).boxed();
+        responses.try_collect().await.map_err(unavailable)
+    }
+
+    fn original(&self, headers: &Headers, began: Timestamp) -> Option<Identity> {
+        Identity::before_restores(headers, &self.sink.source.stream, began)
+    }
+}
