@@ -10,6 +10,7 @@ use tokio_util::sync::CancellationToken;
 use super::reload::ConfigSource;
 use super::signals::Listener;
 use super::systemd;
+use crate::operations::audit::find_lost_commits;
 use crate::pipeline::{Pipeline, PipelineError, State};
 use crate::telemetry::{Health, Metrics};
 
@@ -27,6 +28,7 @@ pub(super) async fn supervise(
 ) -> Result<(), PipelineError> {
     // Without a handler SIGHUP ends the process, so the handler comes first.
     let mut hangup = Listener::hangup();
+    pipeline.audit_at_start(find_lost_commits);
     pipeline.start(workers);
     let pipeline = Arc::new(pipeline);
     let reloads = async {

@@ -13,6 +13,7 @@
 mod code;
 mod condition;
 mod finding;
+mod lost_commits;
 mod not_ready;
 pub(crate) mod sink_remedy;
 mod warning;
@@ -21,6 +22,7 @@ pub(crate) mod watcher_remedy;
 pub use self::code::Code;
 pub(crate) use self::condition::{EVENT_LIFETIME, Lifetime, Part, Row};
 pub use self::finding::{Finding, Level};
+pub(crate) use self::lost_commits::describe_lost_commits;
 pub use self::not_ready::NotReady;
 pub(crate) use self::not_ready::PAST_LIMIT_TEXT;
 pub use self::warning::Warning;

@@ -10,12 +10,12 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tracing::warn;
 
-use super::comparison::Comparison;
+use super::comparison::{Comparison, StartAudit};
 use super::observer::ConnectionObserver;
 use super::open_sink;
 use super::preflight::{self, wanted_ack_pending};
 use crate::config::Settings;
-use crate::delivery::{DeadLetterPublisher, Sink};
+use crate::delivery::{DeadLetterPublisher, Sink, SinkNotice};
 use crate::disposition::{Death, LeftBehind};
 use crate::jetstream::api::limit;
 use crate::jetstream::preflight::DestinationHistory;
@@ -60,6 +60,8 @@ pub(super) struct Binder<'a> {
     /// The count of this pipeline's open pulls, which tells them from those of other daemons.
     own_pulls: OwnPulls,
     shared_polls: SharedPolls,
+    /// `None` once it has run.
+    start_audit: Option<StartAudit>,
 }
 
 impl<'a> Binder<'a> {
@@ -86,12 +88,20 @@ impl<'a> Binder<'a> {
             letter_encryption: Arc::new(LetterEncryption::new(Arc::<Gate>::clone(gate))),
             own_pulls,
             shared_polls: SharedPolls::default(),
+            start_audit: None,
         }
     }
 
     pub(super) fn sharing(self, shared_polls: SharedPolls) -> Self {
         Self {
             shared_polls,
+            ..self
+        }
+    }
+
+    pub(super) fn auditing(self, start_audit: Option<StartAudit>) -> Self {
+        Self {
+            start_audit,
             ..self
         }
     }
@@ -137,6 +147,12 @@ impl<'a> Binder<'a> {
         let mut tasks = JoinSet::new();
         if !self.settings.consumer.watches() {
             Box::pin(self.comparison.at_bind(&bound, &*self.sink)).await;
+            if let Some(audit) = self.start_audit.take()
+                && let Some(detail) = audit(self.settings, &bound).await
+            {
+                self.comparison
+                    .report_notices(vec![SinkNotice::NeedsAttention { detail }]);
+            }
             tasks.spawn(self.comparison().follow_sink(Arc::clone(&self.sink)));
         }
         let publisher = Box::pin(self.publisher(&bound, &mut tasks)).await?;

@@ -9,7 +9,8 @@ use parking_lot::Mutex;
 
 use super::backfill::Backfill;
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
-use crate::delivery::{Sink, SinkNotice};
+use crate::config::Settings;
+use crate::delivery::{BoxFuture, Sink, SinkNotice};
 use crate::diagnostics::{Code, Finding, Level};
 use crate::diagnostics::{NotReady, Warning};
 use crate::jetstream::api::{ConsumerInfo, StreamInfo, nanoseconds};
@@ -19,6 +20,11 @@ use crate::telemetry::{Health, Role};
 
 /// How often the sink is asked for its notices.
 const NOTICE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Audits the destination before the first pull, and returns the text of a warning. The daemon
+/// supplies it, since audits belong to a higher layer.
+pub(crate) type StartAudit =
+    for<'a> fn(&'a Settings, &'a BoundConsumer) -> BoxFuture<'a, Option<String>>;
 
 /// The comparison of one pipeline, over all its bindings.
 #[derive(Debug)]

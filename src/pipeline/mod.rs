@@ -46,6 +46,7 @@ use tracing::{debug, info};
 
 pub(crate) use self::backfill::{Backfill, Outcome, Report, Until};
 use self::binder::CLOSE_TIMEOUT;
+use self::comparison::StartAudit;
 pub(crate) use self::creation::create_durable;
 use self::deletes::Deletes;
 pub(crate) use self::open_sink::{OpenSinkError, check_destination, open_sink};
@@ -156,6 +157,7 @@ impl Pipeline {
             turns: None,
             own_pulls: OwnPulls::default(),
             shared_polls: SharedPolls::default(),
+            start_audit: None,
             dead_letter_sequences: dead_letter_sequences.subscribe(),
             state: state.clone(),
             stop: stop.clone(),
@@ -195,6 +197,14 @@ impl Pipeline {
     pub(crate) fn share_polls(&mut self, groups: &PollGroups) {
         if let Some(task) = &mut self.task {
             task.shared_polls = groups.join(&task.settings.connection);
+        }
+    }
+
+    /// Makes the pipeline run this audit before its first pull. Call it before
+    /// [`start`](Self::start).
+    pub(crate) fn audit_at_start(&mut self, audit: StartAudit) {
+        if let Some(task) = &mut self.task {
+            task.start_audit = Some(audit);
         }
     }
 

@@ -17,7 +17,7 @@ use tracing::{error, info, warn};
 use super::backfill::Backfill;
 use super::binder::{Binder, CLOSE_TIMEOUT};
 use super::binding_loop::BindingLoop;
-use super::comparison::Comparison;
+use super::comparison::{Comparison, StartAudit};
 use super::open_sink::{OpenSinkError, open_sink};
 use super::quiet;
 use super::rule_watch::RuleWatch;
@@ -45,6 +45,7 @@ pub(super) struct Task {
     /// The count of this pipeline's open pulls, which tells them from those of other daemons.
     pub(super) own_pulls: OwnPulls,
     pub(super) shared_polls: SharedPolls,
+    pub(super) start_audit: Option<StartAudit>,
     pub(super) dead_letter_sequences: watch::Receiver<Vec<u64>>,
     pub(super) state: watch::Sender<State>,
     pub(super) stop: CancellationToken,
@@ -77,6 +78,7 @@ impl Task {
             turns,
             own_pulls,
             shared_polls,
+            start_audit,
             dead_letter_sequences,
             state,
             stop,
@@ -140,7 +142,8 @@ impl Task {
                     Arc::clone(&comparison),
                     own_pulls,
                 )
-                .sharing(shared_polls),
+                .sharing(shared_polls)
+                .auditing(start_audit),
                 settings: &settings,
                 metrics: &metrics,
                 health: &health,

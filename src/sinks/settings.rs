@@ -136,6 +136,11 @@ pub trait SinkSettings: Send + Sync {
         None
     }
 
+    /// Whether the sink records the messages that it has applied in a ledger.
+    fn has_ledger(&self) -> bool {
+        false
+    }
+
     /// Learns that the transform can mark messages as deletes. Called before `check_values`.
     fn expect_deletes(&mut self) {}
 

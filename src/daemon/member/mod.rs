@@ -25,6 +25,7 @@ use crate::daemon::supervisor::{forward_stop, report_start};
 use crate::diagnostics::Lifetime;
 use crate::diagnostics::Warning;
 use crate::nats::{OwnPulls, PollGroups};
+use crate::operations::audit::find_lost_commits;
 use crate::pipeline::Pipeline;
 use crate::runner::Turns;
 use crate::telemetry::{Health, Metrics, Spans};
@@ -214,6 +215,7 @@ impl Task {
         pipeline.take_turns(turns);
         pipeline.share_polls(&self.polls);
         pipeline.count_pulls_in(self.own_pulls.clone());
+        pipeline.audit_at_start(find_lost_commits);
         pipeline.start(&Handle::current());
         let pipeline = Arc::new(pipeline);
         self.pings.add(&pipeline);

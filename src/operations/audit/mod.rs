@@ -14,6 +14,7 @@
 //! | `restored` | finds the rows of restored messages, which rank in an earlier stream |
 //! | `tally`, `report` | the result |
 //! | `repair` | plans a repair, and writes the missing messages |
+//! | `lost_commits` | the short audit at the start of a pipeline with a ledger |
 //! | `fill` | gives a new column its values in old rows |
 
 mod auditor;
@@ -23,6 +24,7 @@ mod expectation;
 mod fill;
 mod in_flight;
 mod letters;
+mod lost_commits;
 mod messages;
 mod repair;
 mod report;
@@ -39,6 +41,7 @@ use std::path::PathBuf;
 pub(crate) use self::auditor::Auditor;
 pub(crate) use self::destinations::{Destinations, OtherDaemons};
 pub(crate) use self::fill::{FillPlan, FillReport};
+pub(crate) use self::lost_commits::find_lost_commits;
 pub(crate) use self::repair::RepairPlan;
 pub(crate) use self::report::Report;
 pub(crate) use self::tally::{Doubt, Outcome};

@@ -150,6 +150,10 @@ impl<S: SqlSettings> SinkSettings for S {
         self.table().record_key()
     }
 
+    fn has_ledger(&self) -> bool {
+        self.table().ledger().is_some()
+    }
+
     fn expect_deletes(&mut self) {
         self.table_mut().expect_deletes();
     }

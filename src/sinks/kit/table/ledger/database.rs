@@ -15,7 +15,7 @@ use super::tables::integers;
 use super::transaction::{Message, Outcome};
 use super::waits::WaitingMessages;
 use crate::base::clock::Timestamp;
-use crate::delivery::{BoxFuture, StreamHistory};
+use crate::delivery::{BoxFuture, SinkNotice, StreamHistory};
 use crate::disposition::Fault;
 use crate::sinks::kit::driver::Call;
 use crate::sinks::kit::table::locks::Locks;
@@ -173,6 +173,12 @@ impl<S: Connect> Ledger<S> {
             Err(fault) => return Err(TransactionFailure::Database(fault)),
         };
         let Err(fault) = session.connection.commit().await else {
+            if let Some(entry) = outcome.written_entry {
+                let handled = messages.iter().take(outcome.handled);
+                self.plan
+                    .commits
+                    .note_commit(entry, handled.map(|(_, record)| record.stream_sequence));
+            }
             return Ok(outcome);
         };
         if blames_message(&fault) {
@@ -396,6 +402,14 @@ impl<S: Connect> Database for Ledger<S> {
         Box::pin(std::future::ready(Err(no_parent_key())))
     }
 
+    fn note_stream(&self, began: Timestamp) {
+        self.plan.commits.note_stream(began);
+    }
+
+    fn take_notices(&self) -> Vec<SinkNotice> {
+        self.plan.commits.notices.take()
+    }
+
     fn maintain(&self, stream: Arc<dyn StreamHistory>) -> BoxFuture<'_, ()> {
         Box::pin(async move { self.pruning.lock().await.run_if_due(self, &*stream).await })
     }
@@ -404,12 +418,16 @@ impl<S: Connect> Database for Ledger<S> {
         Box::pin(async move {
             let tables = &self.plan.tables;
             let state = self.select(&tables.select_state()).await?;
-            tables
+            let mark = tables
                 .read_state(&state)
                 .map_err(|refusal| Fault::sink_down(refusal.text()))?;
             let mut slot = self.session.lock().await;
             if let Some(mut session) = slot.take() {
                 session.verify(&self.plan).await?;
+                // An idle pipeline has no transaction that would notice a lost commit.
+                session.connection.begin().await?;
+                session.read_entries(&self.plan, Vec::new(), mark).await?;
+                session.connection.roll_back().await?;
                 *slot = Some(session);
             }
             Ok(())

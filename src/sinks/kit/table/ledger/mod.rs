@@ -6,11 +6,13 @@
 //! finds. `parameters` converts their values. A `transaction` reads the ledger's `tables`, asks
 //! `entries` which messages are new, and runs those through the `connection` of a `session`.
 //! `database` presents all that to the table sink. `setup` checks and creates, and `prune` deletes
-//! old entries. `waits` remembers which messages wait for the application.
+//! old entries. `waits` remembers which messages wait for the application, and `last_commit`
+//! notices a database that has gone back in time.
 
 mod connection;
 mod database;
 mod entries;
+mod last_commit;
 mod layout;
 mod parameters;
 mod parse;

@@ -1,6 +1,7 @@
 //! A pipeline's settings for the ledger, and one connection with what it has read.
 
 use super::connection::{Connect, LedgerConnection as _, TextRows};
+use super::last_commit::CommitWatch;
 use super::parameters::{Program, Types};
 use super::statements::{Generator, Statement};
 use super::tables::LedgerTables;
@@ -20,6 +21,7 @@ pub(super) struct Plan<S> {
     parameters: Layout,
     pub(super) tables: LedgerTables,
     warned: WarnedColumns,
+    pub(super) commits: CommitWatch,
 }
 
 pub(super) struct Session<S: Connect> {
@@ -43,6 +45,7 @@ impl<S: Connect> Plan<S> {
             layout,
             tables: LedgerTables::new(settings, source),
             warned: WarnedColumns::default(),
+            commits: CommitWatch::default(),
         }
     }
 

@@ -317,6 +317,22 @@ impl LedgerTables {
         }
     }
 
+    /// The query for the highest sequence, up to `last`, of the stream that began at this time.
+    pub(super) fn select_newest(&self, last: u64, stream_began: Timestamp) -> String {
+        let time = if self.has_key() {
+            "stream_created"
+        } else {
+            "timestamp"
+        };
+        format!(
+            "SELECT stream_sequence FROM {} WHERE stream_sequence <= {last} AND {} >= {} \
+             ORDER BY stream_sequence DESC LIMIT 1",
+            self.entries,
+            quoted(time),
+            self.time_literal(stream_began)
+        )
+    }
+
     /// The query for the entries from this sequence on, for [`read_applied`].
     pub(super) fn select_applied(&self, from: u64, limit: usize) -> String {
         format!(

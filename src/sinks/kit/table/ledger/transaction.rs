@@ -13,7 +13,7 @@ use std::ops::Range;
 use tokio::time::Instant;
 
 use super::connection::{Connect, Execution, FailureCause, LedgerConnection as _};
-use super::entries::{Claim, Decision, View, recorded};
+use super::entries::{Claim, Decision, EntryId, View, recorded};
 use super::parameters::{Program, RunMode};
 use super::session::{Plan, Session};
 use super::tables::ENTRIES_PER_STATEMENT;
@@ -42,6 +42,8 @@ pub(super) struct Outcome {
     pub(super) faults: BTreeMap<usize, (Fault, FailureCause)>,
     /// The next message has met a lock, for which it may not wait in this transaction.
     pub(super) has_yielded: bool,
+    /// One of the entries that the transaction has written.
+    pub(super) written_entry: Option<(EntryId, Option<Version>)>,
     /// The versions of the keys that are at least as new as one of their messages.
     pub(super) superseding: Vec<Version>,
 }
@@ -81,12 +83,18 @@ impl<S: Connect> Session<S> {
         let mut candidates: Vec<_> = reachable
             .map(|message| Candidate::new(plan, program, rows, *message))
             .collect();
-        let mut view = self.read_entries(plan, &candidates).await?;
+        let claims = candidates.iter().filter_map(|candidate| candidate.claim);
+        let ids = claims.flat_map(Claim::entry_ids).collect();
+        let mut view = self.read_entries(plan, ids, pruned_until).await?;
         view.pruned_until =
             pruned_until.filter(|_| !plan.settings.table().mapping.ledger.apply_pruned);
-        let outcome = self
+        let mut outcome = self
             .run_parts(program, rows, &mut candidates, &mut view)
             .await?;
+        outcome.written_entry = view
+            .added
+            .last_key_value()
+            .map(|(id, version)| (*id, *version));
         for entries in Vec::from_iter(view.added).chunks(ENTRIES_PER_STATEMENT) {
             self.connection
                 .query(&plan.tables.write_entries(entries, SystemClock.now()))
@@ -95,13 +103,14 @@ impl<S: Connect> Session<S> {
         Ok(outcome)
     }
 
-    async fn read_entries(
+    /// Reads these entries, and checks that the ledger still has the last commit.
+    pub(super) async fn read_entries(
         &mut self,
         plan: &Plan<S>,
-        candidates: &[Candidate<'_>],
+        mut ids: Vec<EntryId>,
+        pruned_until: Option<Timestamp>,
     ) -> Result<View, Fault> {
-        let claims = candidates.iter().filter_map(|candidate| candidate.claim);
-        let mut ids: Vec<_> = claims.flat_map(Claim::entry_ids).collect();
+        ids.extend(plan.commits.entry_id());
         ids.sort_unstable();
         ids.dedup();
         let mut view = View::default();
@@ -121,6 +130,8 @@ impl<S: Connect> Session<S> {
                 view.stored.insert(id, version);
             }
         }
+        self.compare_with_last_commit(plan, &view.stored, pruned_until)
+            .await?;
         Ok(view)
     }
 

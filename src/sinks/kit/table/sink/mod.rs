@@ -156,6 +156,14 @@ pub(in crate::sinks) trait Database: Send + Sync {
         layout.delete_items_by_update(table, parents, deleted)
     }
 
+    /// Learns the earliest time at which the stream is known to have existed.
+    fn note_stream(&self, _began: Timestamp) {}
+
+    /// As [`Sink::take_notices`].
+    fn take_notices(&self) -> Vec<SinkNotice> {
+        Vec::new()
+    }
+
     /// Does the upkeep that is due. A daemon calls this every few seconds, beside its writes.
     fn maintain(&self, _stream: Arc<dyn StreamHistory>) -> BoxFuture<'_, ()> {
         Box::pin(std::future::ready(()))
@@ -286,9 +294,10 @@ impl<D: Database> TableSink<D> {
     }
 
     /// Notes a bind, after which the durable can deliver stored messages as if they were new.
-    fn expect_replay(&self) {
+    fn note_bind(&self, stream_began: Timestamp) {
         for table in &self.tables {
             table.earlier_attempts.lock().may_be_replay = true;
+            table.database.note_stream(stream_began);
         }
     }
 
@@ -435,7 +444,7 @@ impl<D: Database> Sink for TableSink<D> {
     }
 
     fn note_stream(&self, created: i64) -> BoxFuture<'_, ()> {
-        self.expect_replay();
+        self.note_bind(Timestamp(created));
         let mut stream = self.stream.lock();
         // Keep the histories of an unchanged stream: messages stored before this bind can prove a
         // step back.
@@ -449,7 +458,7 @@ impl<D: Database> Sink for TableSink<D> {
     }
 
     fn note_older_stream(&self, age: StreamAge, end: Arc<dyn StreamEnd>) -> BoxFuture<'_, ()> {
-        self.expect_replay();
+        self.note_bind(age.existed_at);
         *self.stream.lock() = Arc::new(Stream {
             created: age.created,
             correction: Some((age, end)),
@@ -475,7 +484,13 @@ impl<D: Database> Sink for TableSink<D> {
     }
 
     fn take_notices(&self) -> Vec<SinkNotice> {
-        self.notices.take()
+        let mut notices = self.notices.take();
+        notices.extend(
+            self.tables
+                .iter()
+                .flat_map(|table| table.database.take_notices()),
+        );
+        notices
     }
 
     fn close(&self, deadline: Duration) -> BoxFuture<'_, Result<(), Fault>> {

@@ -1,0 +1,137 @@
+//! Notices that the database has lost the last commit of this process, as in a failover to a
+//! replica that was behind.
+//!
+//! One entry stands for that commit. Each transaction reads it along with its own entries, since a
+//! pooler can change the server without a reconnect.
+
+use std::ops::RangeInclusive;
+
+use parking_lot::Mutex;
+
+use super::connection::{Connect, LedgerConnection as _};
+use super::entries::{Entries, EntryId};
+use super::session::{Plan, Session};
+use crate::base::clock::Timestamp;
+use crate::delivery::{SinkNotice, SinkNotices};
+use crate::diagnostics::describe_lost_commits;
+use crate::disposition::Fault;
+use crate::sinks::kit::table::Version;
+
+/// What this process has committed to the ledger.
+#[derive(Debug, Default)]
+pub(super) struct CommitWatch {
+    last: Mutex<Option<LastCommit>>,
+    /// Older entries are from an earlier stream of the same name.
+    stream_began: Mutex<Timestamp>,
+    pub(super) notices: SinkNotices,
+}
+
+#[derive(Clone, Debug)]
+struct LastCommit {
+    entry: (EntryId, Option<Version>),
+    /// The lowest and the highest stream sequence of all commits so far.
+    sequences: RangeInclusive<u64>,
+}
+
+impl CommitWatch {
+    pub(super) fn note_stream(&self, began: Timestamp) {
+        if std::mem::replace(&mut *self.stream_began.lock(), began) != began {
+            *self.last.lock() = None;
+        }
+    }
+
+    /// Notes a commit that has written this entry, for messages with these sequences.
+    pub(super) fn note_commit(
+        &self,
+        entry: (EntryId, Option<Version>),
+        sequences: impl Iterator<Item = u64> + Clone,
+    ) {
+        let mut last = self.last.lock();
+        let earlier = last
+            .take()
+            .map(|last| [*last.sequences.start(), *last.sequences.end()]);
+        let all = sequences.chain(earlier.into_iter().flatten());
+        let bounds = all.clone().min().zip(all.max());
+        *last = bounds.map(|(lowest, highest)| LastCommit {
+            entry,
+            sequences: lowest..=highest,
+        });
+    }
+
+    /// The entry that [`Session::compare_with_last_commit`] needs.
+    pub(super) fn entry_id(&self) -> Option<EntryId> {
+        self.last.lock().as_ref().map(|last| last.entry.0)
+    }
+}
+
+impl LastCommit {
+    fn is_lost(&self, stored: &Entries, pruned_until: Option<Timestamp>) -> bool {
+        let (id, version) = self.entry;
+        match (stored.get(&id), id) {
+            (Some(found), _) => found.map(Version::rank) < version.map(Version::rank),
+            (None, EntryId::Message(message)) => Some(message.stored_at) > pruned_until,
+            (None, EntryId::KeyHash(_)) => true,
+        }
+    }
+}
+
+impl<S: Connect> Session<S> {
+    /// Adds a notice, once, if the entries show that the last commit is lost.
+    pub(super) async fn compare_with_last_commit(
+        &mut self,
+        plan: &Plan<S>,
+        stored: &Entries,
+        pruned_until: Option<Timestamp>,
+    ) -> Result<(), Fault> {
+        let watch = &plan.commits;
+        let commit = watch.last.lock().clone();
+        let Some(lost) = commit.filter(|commit| commit.is_lost(stored, pruned_until)) else {
+            return Ok(());
+        };
+        let (lowest, highest) = lost.sequences.into_inner();
+        let sql = plan
+            .tables
+            .select_newest(highest, *watch.stream_began.lock());
+        let rows = self.connection.query(&sql).await?;
+        let newest = rows
+            .iter()
+            .flatten()
+            .flatten()
+            .find_map(|text| text.parse::<u64>().ok());
+        // If the highest sequence has survived, the lost commit was that of a retry.
+        let first = newest
+            .filter(|newest| *newest < highest)
+            .map_or(lowest, |newest| newest + 1);
+        let detail = describe_lost_commits(first, highest);
+        watch.notices.add(SinkNotice::NeedsAttention { detail });
+        *watch.last.lock() = None;
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sinks::kit::table::ledger::entries::recorded;
+
+    #[test]
+    fn a_pruned_or_replaced_entry_is_not_lost() {
+        let commit = |entry| LastCommit {
+            entry,
+            sequences: 1..=5,
+        };
+        let message = (EntryId::Message(recorded(5, Timestamp(5000))), None);
+        assert!(!commit(message).is_lost(&[message].into(), None));
+        assert!(commit(message).is_lost(&Entries::new(), Some(Timestamp(4000))));
+        assert!(!commit(message).is_lost(&Entries::new(), Some(Timestamp(5000))));
+
+        let key = |sequence| {
+            (
+                EntryId::KeyHash(1),
+                Version::read(&[Some(1), Some(sequence)]),
+            )
+        };
+        let are_lost = [4, 5, 6].map(|stored| commit(key(5)).is_lost(&[key(stored)].into(), None));
+        assert_eq!(are_lost, [true, false, false]);
+    }
+}
