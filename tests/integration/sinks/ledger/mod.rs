@@ -1,10 +1,16 @@
 //! The settings `ledger` and `sql`, at each database.
 
+mod application;
+mod backlog;
 mod commands;
 mod crashes;
 mod failures;
 mod format;
 mod jobs;
+mod locks;
+mod lost_commits;
+mod restores;
+mod rules;
 mod servers;
 
 use jetsink::delivery::Sink;
@@ -116,6 +122,10 @@ async fn run_cases(database: &Database) {
     failures::a_missing_parent_waits_alone(database).await;
     failures::a_migration_is_followed_and_a_missing_table_blames_no_message(database).await;
     failures::check_names_mistakes_and_creates_nothing(database).await;
+    rules::a_statement_computes_with_the_declared_type(database).await;
+    rules::a_sold_out_article_is_no_broken_table(database).await;
+    rules::a_restricted_delete_waits_and_a_cascade_is_explained(database).await;
+    lost_commits::a_running_sink_notices_once(database).await;
     format::version_1_is_continued(database).await;
     Box::pin(commands::old_entries_are_pruned_and_their_messages_refused(
         database,

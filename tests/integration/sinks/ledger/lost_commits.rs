@@ -1,0 +1,98 @@
+//! A database that goes back in time.
+
+use jetsink::delivery::SinkNotice;
+
+use super::{Database, messages, write};
+use crate::support::audit::lose_next;
+use crate::support::{Rig, jetsink};
+
+fn recipe(table: &str, key: &str) -> String {
+    format!(
+        "[sink.postgres]\nledger = '{table}_ledger'\ntable = '{table}'\ncolumns.n = 'payload'\n{key}"
+    )
+}
+
+/// The payload of each message is its sequence.
+async fn go_back_to(database: &Database, table: &str, sequence: u64) {
+    database
+        .sql(&format!("DELETE FROM {table} WHERE n > {sequence}"))
+        .await;
+    database
+        .sql(&format!(
+            "DELETE FROM {table}_ledger WHERE stream_sequence > {sequence}"
+        ))
+        .await;
+}
+
+pub(super) async fn a_running_sink_notices_once(database: &Database) {
+    for (table, key) in [("appended", ""), ("keyed", "key = ['n']")] {
+        database.create(&format!("{table} (n int)")).await;
+        let sink = database.open(&recipe(table, key), "ORDERS").await;
+        let assert_advice = |advice: &str| {
+            let notices = sink.take_notices();
+            assert!(
+                matches!(&notices[..], [SinkNotice::NeedsAttention { detail }] if detail.ends_with(advice)),
+                "{notices:?}"
+            );
+        };
+        sink.take_notices();
+        write(&*sink, messages(1, &["1"]), &[]).await;
+        write(&*sink, messages(2, &["2", "3"]), &[]).await;
+        sink.probe().await.unwrap();
+        assert_eq!(sink.take_notices(), []);
+
+        go_back_to(database, table, 1).await;
+        write(&*sink, messages(4, &["4"]), &[]).await;
+        write(&*sink, messages(5, &["5"]), &[]).await;
+        assert_advice("--repair 2..3");
+
+        go_back_to(database, table, 4).await;
+        sink.probe().await.unwrap();
+        sink.probe().await.unwrap();
+        assert_advice("--repair 5..5");
+    }
+}
+
+#[tokio::test]
+async fn a_start_warns_only_of_missing_messages_and_its_advice_repairs_them_in_sqlite() {
+    for key in ["", "key = ['n']"] {
+        let database = Database::sqlite();
+        database.create("paid (n int CHECK (n < 6))").await;
+        let rig = Rig::start().await;
+        let recipe = recipe("paid", key) + "\n[[transform.rules]]\nkeep = 'int(payload) != 5'";
+        let settings = database.pipeline(&rig, &recipe);
+        let advice_of_run = async || {
+            let log = jetsink(&settings, &["run", "--until-end"]).await.combined();
+            assert!(
+                log.contains("Backfill complete") && !log.contains("cannot check"),
+                "{log}"
+            );
+            log.split_once("--repair ")
+                .map(|(_, rest)| rest.chars().take(4).collect::<String>())
+        };
+        // Message 1 is from before the ledger, 5 is skipped, 6 is discarded and 7 has a dead letter.
+        for number in 1..=7 {
+            rig.client.publish("src.a", number.to_string()).await;
+        }
+        lose_next(&rig.client, "SRC").await;
+        assert_eq!(advice_of_run().await, None);
+        jetsink(
+            &settings,
+            &["dlq", "discard", "1", "--because", "test", "--yes"],
+        )
+        .await
+        .assert_success();
+        assert_eq!(advice_of_run().await, None);
+
+        go_back_to(&database, "paid", 2).await;
+        assert_eq!(advice_of_run().await.as_deref(), Some("3..7"));
+        jetsink(&settings, &["audit", "--repair", "3..7", "--yes"])
+            .await
+            .assert_success();
+        assert_eq!(
+            database.sql("SELECT n FROM paid ORDER BY n").await,
+            ["2", "3", "4"]
+        );
+        assert_eq!(advice_of_run().await, None);
+    }
+}
