@@ -283,7 +283,8 @@ fn to_owned(execution: &Execution<'_>) -> OwnedExecution {
             let declared = execution.statement.declared_types.get(index);
             let has_fraction =
                 matches!(declared, Some(Some(DataType::Decimal(_) | DataType::Float)));
-            has_fraction
+            // Only a division needs a real, which a text column would store as `7.0`.
+            (has_fraction && execution.statement.has_division)
                 .then(|| as_real(value))
                 .flatten()
                 .unwrap_or_else(|| Value::clone(value).into_owned())

@@ -25,6 +25,7 @@ pub(super) struct Parsed {
     pub(super) command: &'static str,
     /// For each placeholder, the position of its name.
     pub(super) columns: Vec<usize>,
+    pub(super) has_division: bool,
 }
 
 /// What is wrong with a statement. Each text continues "statement 2".
@@ -100,6 +101,7 @@ impl Grammar {
             let (token, length) = self.next_token(remainder.as_bytes())?;
             let text;
             (text, remainder) = remainder.split_at(length);
+            parsed.has_division |= text == "/";
             match token {
                 Token::Blank if has_ended => {}
                 Token::Blank => parsed.text.push_str(text),

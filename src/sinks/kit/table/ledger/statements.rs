@@ -19,6 +19,7 @@ pub(in crate::sinks) struct Statement {
     pub(super) columns: Vec<usize>,
     /// For each placeholder of the user's statements, the `type` of its column.
     pub(in crate::sinks) declared_types: Vec<Option<DataType>>,
+    pub(in crate::sinks) has_division: bool,
     /// The statement runs for the messages that delete their key, and for no others.
     pub(super) is_for_deletes: bool,
 }
@@ -65,6 +66,7 @@ impl Statement {
                 Role::Plain
             },
             declared_types: parsed.columns.iter().map(declared_type).collect(),
+            has_division: parsed.has_division,
             columns: parsed.columns,
             is_for_deletes: false,
         })
