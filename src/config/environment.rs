@@ -150,7 +150,7 @@ fn assign(
         )
     })?;
     quotes::check(text.expose(), &target)?;
-    if let Some(warning) = quotes::warning(text.expose(), target.kind) {
+    if let Some(warning) = quotes::warning(text.expose(), &target) {
         findings.warnings.push(format!("{place}: {path} {warning}"));
     }
     let Some(parsed) = assignment.parse(target.kind)? else {

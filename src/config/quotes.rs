@@ -8,28 +8,64 @@ use crate::message::expression::RowExpression;
 
 const QUOTES: [(char, char); 4] = [('"', '"'), ('\'', '\''), ('“', '”'), ('‘', '’')];
 
-/// Refuses quotes, and braces around a list, where they cannot be meant.
+/// Texts that are compared with data, or added to it, by the end of their key.
+const COMPARED_TEXTS: [&str; 7] = [
+    ".error_field",
+    ".success_field",
+    ".success_value",
+    ".default_classification",
+    ".default_priority",
+    "signature.prefix",
+    "logging.filter",
+];
+
+/// Refuses quotes, and braces around a list, where they would give a wrong result.
 pub(super) fn check(text: &str, target: &Target<'_>) -> Result<(), InvalidValue> {
-    let text = text.trim();
-    let is_plain_list = matches!(target.kind, Kind::List(member) if matches!(**member, Kind::Text(_) | Kind::Choice(_)))
-        && !text.starts_with('[');
-    let what = if unquoted(text).is_some() && !can_be_meant(target) {
-        "is in quotes, which would become part of the value"
-    } else if is_plain_list && text.starts_with('{') && text.ends_with('}') {
-        "is a list in braces, which would become part of its members"
-    } else if is_plain_list && text.split(',').any(|member| unquoted(member).is_some()) {
-        "has a member in quotes, which would become part of that member"
-    } else {
+    let Some(what) = describe_quotes(text, target) else {
         return Ok(());
     };
+    if is_name_path_or_argument(target) {
+        return Ok(());
+    }
     // The value itself can be a secret, so the remedy has an example.
     let remedy = format!("remove them, as in KEY={}", example(target.kind));
     Err(InvalidValue::new(what, remedy))
 }
 
-/// The warning for an expression in quotes, which is a constant.
-pub(super) fn warning(text: &str, kind: &Kind) -> Option<&'static str> {
-    let inner = unquoted(text).filter(|_| is_expression(kind))?;
+/// Says which signs become part of the value, unless they can be meant.
+fn describe_quotes(text: &str, target: &Target<'_>) -> Option<&'static str> {
+    let text = text.trim();
+    let is_plain_list = matches!(target.kind, Kind::List(member) if matches!(**member, Kind::Text(_) | Kind::Choice(_)))
+        && !text.starts_with('[');
+    if unquoted(text).is_some() && !can_be_meant(target) {
+        Some("is in quotes, which become part of the value")
+    } else if is_plain_list && text.starts_with('{') && text.ends_with('}') {
+        Some("is a list in braces, which become part of its members")
+    } else if is_plain_list && text.split(',').any(|member| unquoted(member).is_some()) {
+        Some("has a member in quotes, which become part of that member")
+    } else {
+        None
+    }
+}
+
+/// With quotes, such a value still works, or fails with an error of its own. Removing the quotes
+/// would name another durable, table or directory.
+fn is_name_path_or_argument(target: &Target<'_>) -> bool {
+    let is_free_text = matches!(
+        target.kind,
+        Kind::Text(Form::Name | Form::FilePath | Form::Line | Form::TextOrNothing | Form::Template)
+    );
+    (is_free_text && !COMPARED_TEXTS.iter().any(|end| target.key.ends_with(end)))
+        || target.key.ends_with(".command")
+        || ["dead_letter.subject", "nats.inbox_prefix"].contains(&target.key)
+}
+
+/// The warning for quotes that [`check`] lets pass. An expression in quotes is a constant.
+pub(super) fn warning(text: &str, target: &Target<'_>) -> Option<&'static str> {
+    if !is_expression(target.kind) {
+        return describe_quotes(text, target);
+    }
+    let inner = unquoted(text)?;
     let reads_message = !RowExpression::parse(inner).ok()?.outline().reads.is_empty();
     reads_message.then_some("is in quotes, so every message gives this same text; to read the message, remove the quotes")
 }

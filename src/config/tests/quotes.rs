@@ -43,7 +43,7 @@ fn is_refused(path: &str, text: &str, cause: &str) -> [bool; 2] {
 }
 
 #[test]
-fn quotes_are_refused_unless_they_can_be_meant() {
+fn quotes_never_pass_in_silence_unless_they_can_be_meant() {
     let mut paths = Vec::new();
     for (path, key) in keys::leaves(keys::table()) {
         paths.extend(matches!(key.kind, Kind::Map(_)).then(|| format!("{path}.x")));
@@ -52,9 +52,36 @@ fn quotes_are_refused_unless_they_can_be_meant() {
     assert!(paths.len() > 100);
     paths.retain(|path| {
         let can_be_meant = CAN_BE_MEANT.iter().any(|end| path.ends_with(end));
-        is_refused(path, "\"1\"", "in quotes") != [!can_be_meant; 2]
+        if can_be_meant {
+            return is_refused(path, "\"1\"", "in quotes") != [false; 2];
+        }
+        let mut accepted = by_variable_and_flag(path, "\"1\"").into_iter().flatten();
+        accepted.any(|loaded| !loaded.settings.warnings.concat().contains("in quotes"))
     });
     assert_eq!(paths, [""; 0]);
+}
+
+#[test]
+fn names_paths_and_arguments_keep_their_quotes_and_compared_values_are_refused() {
+    for (path, text, refused) in [
+        ("nats.name", "\"orders archive\"", false),
+        ("consumer.durable", "'w'", false),
+        ("sink.file.directory", "\"out\"", false),
+        ("sink.exec.command", "sh,-c,\"$PLUGIN\"", false),
+        ("consumer.filter_subjects", "\"orders.new\"", true),
+        ("security_labels.header", "\"Labels\"", true),
+        (
+            "message_metadata.default_classification",
+            "\"secret\"",
+            true,
+        ),
+        ("delivery.linger", "\"1s\"", true),
+    ] {
+        assert_eq!(is_refused(path, text, "in quotes"), [refused; 2], "{path}");
+    }
+    for loaded in by_variable_and_flag("consumer.durable", "'w'") {
+        assert_eq!(loaded.unwrap().settings.consumer.durable, "'w'");
+    }
 }
 
 #[test]
