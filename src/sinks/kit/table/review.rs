@@ -104,24 +104,26 @@ impl Dialect<'_> {
     }
 }
 
-/// Warns of a UUID key in a column such as `char(32)`. jetsink cannot respell those keys itself,
-/// since the table may have rows in the messages' spelling.
+/// Notes a UUID key in a column such as `char(32)`. jetsink cannot respell those keys itself,
+/// since the table may have rows in the messages' spelling. Messages without hyphens work there, so
+/// the finding does not change the exit code.
 fn short_uuid_key(name: &str, table: &Table, column: &Column) -> Option<Finding> {
     let existing = table.column(&column.name)?;
     let is_short = column.options.data_type == Some(DataType::Uuid)
         && existing.column_type == ColumnType::Text
         && !holds_hyphenated_uuid(&existing.type_name);
     (is_short && matches!(column.source, Source::Path(_))).then(|| {
-        Finding::warning(
-            Code::SinkTable,
-            format!(
-                "column {} of table {name} has the type {}, for UUIDs without hyphens. jetsink keeps \
-                 the spelling of each message there, so a key with hyphens does not find its row",
-                existing.name, existing.type_name
-            ),
-            "write the key as the table has it, with an expression like \
-             from = 'payload.id.replace(\"-\", \"\").lowerAscii()'",
-        )
+        let seen = format!(
+            "column {} of table {name} has the type {}, for UUIDs without hyphens. jetsink keeps \
+             the spelling of each message there, so a key with hyphens does not find its row",
+            existing.name, existing.type_name
+        );
+        Finding {
+            remedy: "write the key as the table has it, with an expression like \
+                     from = 'payload.id.replace(\"-\", \"\").lowerAscii()'"
+                .into(),
+            ..Finding::info(Code::SinkTable, seen)
+        }
     })
 }
 
