@@ -58,7 +58,7 @@ enum Flaw {
     #[error("its payload is damaged")]
     DamagedBody,
     #[error(
-        "it is a part of an object, and its JSON value can differ from its bytes, because jetsink before 0.5.0 or another program wrote the record; archive the object store again"
+        "it is a part of an object, and its JSON value can differ from its bytes, because jetsink before 0.5.0 or another program wrote the record; archive the object store again, into a new directory or prefix"
     )]
     ChangedChunk,
     #[error("its headers are malformed")]
