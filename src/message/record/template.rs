@@ -14,6 +14,9 @@ use crate::base::json;
 use crate::message::envelope::Envelope;
 use crate::message::expression::{Expression, Failure, Outline};
 
+/// The time to check a template grows with the square of the number of its values.
+const MAX_VALUES: usize = 1000;
+
 /// A text in which jetsink fills in values of a message.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Template {
@@ -47,6 +50,9 @@ pub enum TemplateError {
     /// strftime does not know the format.
     #[error("the format of the time is unknown")]
     TimeFormat,
+    /// The template has too many paths and expressions.
+    #[error("it has more than {MAX_VALUES} values in braces")]
+    TooManyValues,
     /// The text in braces is not a valid expression.
     #[error("the expression in braces is wrong: {cause}")]
     #[non_exhaustive]
@@ -65,6 +71,7 @@ impl TemplateError {
         match self {
             Self::Path(error) => error.remedy(),
             Self::Expression { remedy, .. } => remedy.clone(),
+            Self::TooManyValues => "compute the text with a transform".into(),
             Self::Brace => {
                 "write it like {tokens[1]}; write {{ or }} for a brace that is text".into()
             }
@@ -96,6 +103,7 @@ impl Template {
     pub fn parse(mut rest: &str) -> Result<Self, TemplateError> {
         let mut parts = Vec::new();
         let mut text = String::new();
+        let mut values = 0;
         while let Some((before, brace, after)) = split_at_brace(rest) {
             text.push_str(before);
             if let Some(after) = after.strip_prefix(brace) {
@@ -105,6 +113,10 @@ impl Template {
             }
             if brace == '}' {
                 return Err(TemplateError::Brace);
+            }
+            values += 1;
+            if values > MAX_VALUES {
+                return Err(TemplateError::TooManyValues);
             }
             if !text.is_empty() {
                 parts.push(Part::Text(std::mem::take(&mut text)));

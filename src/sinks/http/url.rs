@@ -4,7 +4,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use crate::base::reason::ReasonCode;
 use crate::disposition::Refusal;
-use crate::message::record::{Record, Template, TemplateError};
+use crate::message::record::{FieldPath, PathError, Record, Template, TemplateError};
 
 /// Everything but the unreserved characters of RFC 3986. So a value cannot leave its path segment or query value.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
@@ -31,6 +31,8 @@ pub(super) enum UrlError {
         "takes its host or port from the message, so any publisher could choose where requests and secrets go"
     )]
     ValueInHost,
+    #[error("has double braces")]
+    DoubleBraces,
 }
 
 impl UrlError {
@@ -40,6 +42,7 @@ impl UrlError {
             Self::Template(error) => {
                 format!("{}. Write %7B and %7D for literal braces", error.remedy())
             }
+            Self::DoubleBraces => "write single braces without spaces, as in {subject}".into(),
             Self::ValueInHost => "use template values only in the path or the query".into(),
         }
     }
@@ -52,11 +55,15 @@ impl UrlTemplate {
             .split('{')
             .skip(1)
             .any(|rest| rest.starts_with(|first: char| first.is_ascii_alphabetic()));
-        let has_expression = text.contains("{(") && Template::parse(text).is_ok();
-        if !names_a_value && !has_expression {
-            return parse(text).map(Self::Fixed);
-        }
-        let template = Template::parse(text)?;
+        let template = match Template::parse(text) {
+            Ok(template) if names_a_value || !template.is_fixed() || text.contains("{(") => {
+                template
+            }
+            Err(error) if names_a_value || error == TemplateError::TooManyValues => {
+                return Err(error.into());
+            }
+            Ok(_) | Err(_) => return parse(text).map(Self::Fixed),
+        };
         let after_scheme = template
             .prefix()
             .split_once("://")
@@ -67,6 +74,18 @@ impl UrlTemplate {
         }
         parse(&template.example())?;
         Ok(Self::PerMessage(template))
+    }
+
+    /// Why a fixed URL is no template, if its braces name a field of the message.
+    pub(super) fn mistaken_for_text(text: &str) -> Option<UrlError> {
+        if Self::parse(text).ok()?.is_per_message() || !has_field_in_braces(text) {
+            return None;
+        }
+        Some(
+            Template::parse(text)
+                .err()
+                .map_or(UrlError::DoubleBraces, UrlError::Template),
+        )
     }
 
     pub(super) const fn is_per_message(&self) -> bool {
@@ -104,6 +123,33 @@ impl UrlTemplate {
                 ),
             })
     }
+}
+
+/// Whether a word in braces, and outside of complete strings, is the name of a field.
+fn has_field_in_braces(mut text: &str) -> bool {
+    let is_separator = |sign: char| !sign.is_ascii_alphanumeric() && !matches!(sign, '_' | '.');
+    let is_field = |word: &str| {
+        matches!(
+            FieldPath::parse(word.trim_start_matches('.')),
+            Ok(_) | Err(PathError::Shape { .. })
+        )
+    };
+    let mut depth = 0_usize;
+    while let Some(piece) = text.split_inclusive(is_separator).next() {
+        text = text.strip_prefix(piece).unwrap_or_default();
+        if depth > 0 && is_field(piece.trim_end_matches(is_separator)) {
+            return true;
+        }
+        match piece.chars().last() {
+            Some('{') => depth += 1,
+            Some('}') => depth = depth.saturating_sub(1),
+            Some(quote @ ('"' | '\'')) if depth > 0 => {
+                text = text.split_once(quote).map_or(text, |(_, after)| after);
+            }
+            Some(_) | None => {}
+        }
+    }
+    false
 }
 
 fn parse(text: &str) -> Result<reqwest::Url, UrlError> {
@@ -173,6 +219,42 @@ mod tests {
         );
         assert_eq!(url(query, "").unwrap(), "https://h/?id=&role=guest");
         assert_eq!(url("https://h/{payload.other}", "1"), None);
+    }
+
+    #[test]
+    fn braces_with_a_field_are_filled_in_or_get_a_warning() {
+        assert_eq!(
+            url(r#"https://h/{"order-" + payload.id}"#, "7").unwrap(),
+            "https://h/order-7"
+        );
+        for (braces, warns) in [
+            ("{ payload.id }", true),
+            ("{ tokens[1] }", true),
+            ("{{ .subject }}", true),
+            (r#"{("a" + str(payload.id))}"#, true),
+            (r#"{"order- + payload.id}"#, true),
+            (r#"?q={"id": payload.id}"#, true),
+            (
+                r#"?q={"subject":"payload.id","a b":{"c":true}}&subject=1"#,
+                false,
+            ),
+            ("{1 + payload.id}", false),
+            ("{}", false),
+        ] {
+            let warning = UrlTemplate::mistaken_for_text(&format!("https://h/{braces}"));
+            assert_eq!(warning.is_some(), warns, "{braces}");
+        }
+    }
+
+    #[test]
+    fn a_template_can_have_a_thousand_values() {
+        let parse =
+            |count| UrlTemplate::parse(&format!("https://h/{}", "{1 + payload.a}".repeat(count)));
+        assert!(parse(1000).unwrap().is_per_message());
+        assert!(matches!(
+            parse(1001),
+            Err(UrlError::Template(TemplateError::TooManyValues))
+        ));
     }
 
     #[test]
