@@ -126,6 +126,9 @@ pub(super) fn validate(
         && !places.contains_key("delivery.order")
         && !delivery.strict
         && delivery.temporary_failure_action == TemporaryFailureAction::HoldBatch;
+    delivery.overtakes_slow_batches = delivery.partial_outages.batches_by_destination
+        && !places.contains_key("delivery.order")
+        && !delivery.strict;
     delivery.last_write_wins = sink.chosen().last_write_wins().is_some();
     // A file that limits the attempts, and not the time, asks for the dead letter after them.
     if places.contains_key("delivery.max_attempts") && delivery.give_up_after.is_none() {

@@ -123,6 +123,11 @@ impl Admitted {
         Arc::downgrade(self.claimed_key.get_or_insert_with(|| Arc::new(key)))
     }
 
+    /// Ends the [claim](Self::claim_key), so that newer records of the key can pass.
+    pub(crate) fn release_key(&mut self) {
+        self.claimed_key = None;
+    }
+
     /// A guard that prolongs the [claim](Self::claim_key) beyond the life of the record.
     pub(crate) fn claim_guard(&self) -> Option<Arc<u64>> {
         self.claimed_key.clone()
@@ -387,25 +392,23 @@ pub(crate) async fn write_paced(
         fault = end => WriteReport::all(&batch, &fault),
         report = sink.write(&batch, turn) => report,
     };
-    let mut requests = report.take_in_flight();
+    let (mut in_flight, request_numbers) = report.take_in_flight();
     let slots = report.into_slots(batch.len());
     let mut outcome = WriteOutcome {
         committed: Vec::with_capacity(batch.len()),
         failed: Vec::new(),
     };
-    let mut in_flight = Vec::new();
     let results = batch.into_records().into_iter().zip(slots);
     for (index, (record, (slot, destination))) in results.enumerate() {
         let Slot::Failed(failure) = slot else {
             outcome.add_committed(record, destination);
             continue;
         };
-        match requests.pop_if(|(request_index, _)| *request_index == index) {
-            Some((_, request)) => in_flight.push(InFlight {
-                record,
-                destination,
-                request,
-            }),
+        match request_numbers
+            .get(&index)
+            .and_then(|number| in_flight.get_mut(*number))
+        {
+            Some(request) => request.records.push(record),
             None => outcome.add_failed(record, destination, failure.0, failure.1),
         }
     }

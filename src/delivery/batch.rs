@@ -1,11 +1,12 @@
 //! The batch that a sink gets, and the report that the sink returns.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tokio_util::task::AbortOnDropHandle;
 
 use super::admitted::Admitted;
-use super::in_flight::LateResult;
+use super::in_flight::{InFlight, LateResult};
 use crate::disposition::backpressure::{DeferReason, Pacing};
 use crate::disposition::{Destination, Fault, Quote, Refusal};
 use crate::message::envelope::Envelope;
@@ -150,8 +151,8 @@ pub struct WriteReport {
     slots: Vec<Option<Slot>>,
     /// The destination of each record. Empty if the sink has a single destination.
     destinations: Vec<Destination>,
-    /// The requests that outlast the write, each with the index of its record.
-    in_flight: Vec<(usize, AbortOnDropHandle<LateResult>)>,
+    /// The requests that outlast the write, each with the ascending indexes of its records.
+    in_flight: Vec<(Vec<usize>, AbortOnDropHandle<Vec<LateResult>>)>,
 }
 
 impl WriteReport {
@@ -234,15 +235,31 @@ impl WriteReport {
     }
 
     /// The result of record `index` will be that of this task.
-    pub(crate) fn leave_in_flight(&mut self, index: usize, request: AbortOnDropHandle<LateResult>) {
-        self.in_flight.push((index, request));
+    pub(crate) fn leave_in_flight(
+        &mut self,
+        indexes: &[usize],
+        request: AbortOnDropHandle<Vec<LateResult>>,
+    ) {
+        self.in_flight.push((indexes.to_vec(), request));
     }
 
-    /// Takes the requests that outlast the write, the last record's first.
-    pub(super) fn take_in_flight(&mut self) -> Vec<(usize, AbortOnDropHandle<LateResult>)> {
+    /// Takes the requests that outlast the write, still without their records. Also returns the
+    /// number of the request for each index in the batch.
+    pub(super) fn take_in_flight(&mut self) -> (Vec<InFlight>, BTreeMap<usize, usize>) {
         let mut in_flight = std::mem::take(&mut self.in_flight);
-        in_flight.sort_unstable_by_key(|(index, _)| std::cmp::Reverse(*index));
-        in_flight
+        in_flight.sort_unstable_by_key(|(indexes, _)| indexes.first().copied());
+        let mut requests = Vec::new();
+        let mut numbers = BTreeMap::new();
+        for (indexes, request) in in_flight {
+            let destination = indexes.first().map(|index| self.destination(*index));
+            numbers.extend(indexes.into_iter().map(|index| (index, requests.len())));
+            requests.push(InFlight {
+                records: Vec::new(),
+                destination: destination.unwrap_or_default(),
+                request,
+            });
+        }
+        (requests, numbers)
     }
 
     fn set(&mut self, index: usize, slot: Slot) {

@@ -1,61 +1,52 @@
-//! A record whose request is still in flight after its write has ended.
+//! The records of a request that is still in flight after its write has ended.
 
 use tokio_util::task::AbortOnDropHandle;
 
 use super::admitted::{Admitted, WriteOutcome};
-use super::batch::{FaultContext, Origin};
-use crate::disposition::{Destination, Fault, Quote};
-use crate::message::envelope::Identity;
+use super::batch::FaultContext;
+use crate::disposition::{Destination, Fault};
 
-/// The result of such a request.
+/// The result of such a request for one of its records.
 #[derive(Debug)]
 pub(crate) struct LateResult {
     pub(crate) result: Result<(), Fault>,
-    /// How the destination explains a failure.
-    pub(crate) quote: Option<Quote>,
+    pub(crate) context: FaultContext,
 }
 
-/// A record with its pending request. Dropping this value cancels the request.
+/// A pending request with its records. Dropping this value cancels the request.
 #[derive(Debug)]
 #[must_use = "a delivery that is dropped comes back after the ack wait"]
 pub(crate) struct InFlight {
-    pub(super) record: Admitted,
+    pub(super) records: Vec<Admitted>,
     pub(super) destination: Destination,
-    pub(super) request: AbortOnDropHandle<LateResult>,
+    /// Yields a result for each record, in their order.
+    pub(super) request: AbortOnDropHandle<Vec<LateResult>>,
 }
 
 impl InFlight {
-    pub(crate) const fn identity(&self) -> Identity {
-        self.record.identity()
-    }
-
-    pub(crate) const fn record(&self) -> &Admitted {
-        &self.record
+    pub(crate) fn records_mut(&mut self) -> impl Iterator<Item = &mut Admitted> {
+        self.records.iter_mut()
     }
 
     /// Waits for the response. The request has its own deadline.
     pub(crate) async fn finish(self) -> WriteOutcome {
-        let late = match self.request.await.map_err(|error| error.try_into_panic()) {
-            Ok(late) => late,
+        let mut results = match self.request.await.map_err(|error| error.try_into_panic()) {
+            Ok(results) => results.into_iter(),
             Err(Ok(panic)) => std::panic::resume_unwind(panic),
-            Err(Err(_cancelled)) => LateResult {
-                result: Err(Fault::transient("the request was cancelled")),
-                quote: None,
-            },
+            Err(Err(_cancelled)) => Vec::new().into_iter(),
         };
         let mut outcome = WriteOutcome {
             committed: Vec::new(),
             failed: Vec::new(),
         };
-        match late.result {
-            Ok(()) => outcome.add_committed(self.record, self.destination),
-            Err(fault) => {
-                let context = FaultContext {
-                    is_individual: true,
-                    quote: late.quote,
-                    origin: Origin::Response,
-                };
-                outcome.add_failed(self.record, self.destination, fault, context);
+        for record in self.records {
+            let late = results.next().unwrap_or_else(|| LateResult {
+                result: Err(Fault::transient("the request was cancelled")),
+                context: FaultContext::default(),
+            });
+            match late.result {
+                Ok(()) => outcome.add_committed(record, self.destination),
+                Err(fault) => outcome.add_failed(record, self.destination, fault, late.context),
             }
         }
         outcome

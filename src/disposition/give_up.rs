@@ -39,6 +39,11 @@ pub struct PartialOutages {
     /// A statement has `must_match`. With `delivery.strict`, the row that a message lacks could be
     /// in a later message, so the wait must end.
     pub requires_matches: bool,
+    /// Each request is a batch for one of several destinations.
+    pub batches_by_destination: bool,
+    /// [`MissingReference`](super::Fault::MissingReference) means that a gateway has lost its route.
+    /// No evidence can end such a wait, so it has a limit by default.
+    pub waits_for_routes: bool,
 }
 
 /// How long a message waits after each kind of failure. `None`: without limit.
@@ -54,7 +59,9 @@ pub(crate) struct WaitLimits {
     pub(crate) refused: Option<Duration>,
     /// The limit for rows whose parent rows are missing.
     pub(crate) missing_parent: Option<Duration>,
-    /// Why the last four do not follow the setting.
+    /// See [`PartialOutages::waits_for_routes`].
+    pub(crate) waits_for_routes: bool,
+    /// Why the last four limits do not follow the setting.
     pub(crate) exemption: Option<Exemption>,
 }
 
@@ -105,7 +112,12 @@ impl WaitLimits {
             unclear: unclear.filter(|_| exemption.is_none()),
             busy: configured.filter(|_| exemption.is_none()),
             refused: unclear.filter(|_| exemption.is_none()),
-            missing_parent: configured.filter(|_| exemption.is_none()),
+            missing_parent: match exemption {
+                None | Some(Exemption::Strict) if sink.waits_for_routes => configured_or_default,
+                None => configured,
+                Some(_) => None,
+            },
+            waits_for_routes: sink.waits_for_routes,
             exemption,
         }
     }
@@ -113,8 +125,8 @@ impl WaitLimits {
     /// The setting that gives `missing_parent` its value.
     pub(crate) const fn missing_parent_setting(&self) -> &'static str {
         match self.exemption {
-            Some(Exemption::Strict) => "delivery.retry.max",
-            Some(Exemption::WouldLosePayload) | None => "delivery.give_up_after",
+            Some(Exemption::Strict) if !self.waits_for_routes => "delivery.retry.max",
+            Some(_) | None => "delivery.give_up_after",
         }
     }
 }

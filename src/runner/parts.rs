@@ -62,7 +62,10 @@ impl Parts {
         let writer = Arc::new(Writer::new(sink, &context, &settler));
         let attribution = FailureAttribution::new(&context, &writer, &settler, &parking);
         let max_bytes = settings.batch_bytes.min(sink.limits().max_bytes);
-        let key_order = attribution.key_order.clone();
+        let key_order = attribution
+            .key_order
+            .clone()
+            .filter(|order| order.survives_failures());
         let checker = Checker::new(gate, max_bytes, key_order, &context, &settler, &parking);
         let rounds = Rounds::new(checker, &context, writer, attribution, &settler, &parking);
         let unread_settler =

@@ -34,8 +34,8 @@ pub struct DeliverySettings {
     pub max_in_flight_batches: usize,
     /// How often the write of a message must fail with an unclear error before the message becomes
     /// a dead letter. A failure counts only if another message was stored since the previous try.
-    /// jetsink makes more attempts while the failures could still be chance.
-    /// See docs/internals/guarantees.md#blame.
+    /// jetsink makes more attempts while the failures could still be chance. For a plain limit,
+    /// set `retry.limit` instead. See docs/internals/guarantees.md#blame.
     #[schemars(range(min = 1, max = u32::MAX))]
     pub max_attempts: u32,
     /// How long messages wait before they become dead letters, if their destination (such as one
@@ -61,7 +61,7 @@ pub struct DeliverySettings {
     /// `max_deliver` minus one, or `max_deliver` itself if that is 2 or 3.
     /// See docs/internals/guarantees.md#suspected-crashes.
     pub crash_limit: u64,
-    /// Exponential backoff between the attempts to write.
+    /// Exponential backoff between the attempts to write, and their limit.
     pub retry: Backoff,
     /// What jetsink does with a message after a write fails temporarily. `hold_batch` keeps the
     /// message in memory and retries. `nak` asks the server to redeliver the message after a delay.
@@ -124,6 +124,9 @@ pub struct DeliverySettings {
     /// The messages of each destination keep their order, even if `order` is `any`.
     #[serde(skip)]
     pub keeps_destination_order: bool,
+    /// The batches of other destinations overtake a request that gets no response.
+    #[serde(skip)]
+    pub overtakes_slow_batches: bool,
     /// Whether a late write of an old message can replace a newer value in the sink.
     #[serde(skip)]
     pub last_write_wins: bool,
@@ -204,6 +207,7 @@ impl Default for DeliverySettings {
             breaker: None,
             partial_outages: PartialOutages::default(),
             keeps_destination_order: false,
+            overtakes_slow_batches: false,
             last_write_wins: false,
         }
     }
@@ -214,6 +218,11 @@ impl DeliverySettings {
     pub(crate) fn keeps_order_of_keys(&self) -> bool {
         let is_ordered = self.strict || self.partial_outages.needs_key_order;
         self.keeps_destination_order || (is_ordered && self.order != Order::Any)
+    }
+
+    /// Whether messages can queue behind an older message of their destination.
+    pub(crate) const fn has_destination_queues(&self) -> bool {
+        self.keeps_destination_order || self.overtakes_slow_batches
     }
 
     /// Whether the sink may send the messages of a batch at the same time.

@@ -42,6 +42,8 @@ pub(crate) struct Isolation {
     pub(crate) may_hold_back: bool,
     /// The write can end while slow requests are still in flight.
     pub(crate) may_leave_requests: bool,
+    /// That includes the batch of one destination, because the caller holds its later batches back.
+    pub(crate) may_leave_batches: bool,
 }
 
 impl Pacing {

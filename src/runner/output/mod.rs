@@ -252,8 +252,7 @@ impl Output {
     fn start_trial(&mut self, max_rounds: usize, limits: RoundLimits, now: Instant) {
         // If only trials run, they take messages from the lanes. Where keys keep their order, a
         // trial must not overtake earlier batches.
-        let is_exclusive =
-            self.queues.key_order.is_some() && self.scheduler.health().is_trials_only;
+        let is_exclusive = self.queues.keeps_key_order() && self.scheduler.health().is_trials_only;
         let may_start =
             self.running.free(max_rounds) > 0 && !(is_exclusive && self.running.is_writing());
         if let Some(work) = self.scheduler.take_trial(&mut self.queues, may_start, now) {
@@ -368,11 +367,12 @@ impl Output {
     /// begins a hold if the sink is down.
     fn handle_outcome(&mut self, mut outcome: RoundOutcome) {
         let now = Instant::now();
-        for (request, history) in outcome.in_flight.drain(..) {
+        for (request, histories) in outcome.in_flight.drain(..) {
             self.running.begin(Task::LateRequest);
             let rounds = Arc::clone(&self.rounds);
-            self.tasks
-                .spawn(async move { Finished::LateRequest(rounds.finish(request, history).await) });
+            self.tasks.spawn(async move {
+                Finished::LateRequest(rounds.finish(request, histories).await)
+            });
         }
         if outcome.committed {
             self.hold.note_commit();
@@ -527,7 +527,7 @@ impl Output {
         self.hold.is_active()
             || self.scheduler.health().is_trials_only
             || self.queues.lanes.is_blocked()
-            || (self.queues.key_order.is_some() && self.queues.has_failed())
+            || (self.queues.keeps_key_order() && self.queues.has_failed())
             || (!self.queues.followers.is_empty() && self.rounds.is_out_of_time())
             || self.phase == Phase::OutOfTime
     }

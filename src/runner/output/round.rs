@@ -56,7 +56,7 @@ pub(super) struct RoundOutcome {
     /// Records for another round.
     pub(super) retries: Vec<Work>,
     /// Records whose requests are still in flight, for [`Rounds::finish`].
-    pub(super) in_flight: Vec<(InFlight, Option<RetryHistory>)>,
+    pub(super) in_flight: Vec<(InFlight, HashMap<Identity, RetryHistory>)>,
     /// Committed messages of a replay, or whose acknowledgement must wait for earlier ones. The
     /// next round does not wait for it.
     pub(super) unacknowledged: Vec<Committed>,
@@ -87,6 +87,7 @@ pub(in crate::runner) struct Rounds {
     pub(super) settler: Arc<Settler>,
     /// `delivery.strict`.
     strict: bool,
+    overtakes_slow_batches: bool,
     /// How a failed record comes again, if it does not stay in memory.
     redelivery: Redelivery,
     /// When the graceful stop gives up sending the messages of a slow destination.
@@ -101,6 +102,8 @@ struct Round<'a> {
     /// With concurrent requests, these keep the claims of written records until the round has
     /// acknowledged them. After a crash, a record would otherwise return behind a newer one.
     claim_guards: Vec<Arc<u64>>,
+    /// Whether the round only takes the response to a request of an earlier round.
+    is_late: bool,
     began: Instant,
     histories: HashMap<Identity, RetryHistory>,
     /// The records of the next writes.
@@ -136,6 +139,7 @@ impl Rounds {
             attribution,
             settler: Arc::clone(settler),
             strict: settings.strict,
+            overtakes_slow_batches: settings.overtakes_slow_batches,
             redelivery,
             sending_ends: OnceLock::new(),
         }
@@ -183,15 +187,17 @@ impl Rounds {
     /// Waits for a request that has outlasted its round, and settles what is decided.
     pub(super) async fn finish(
         &self,
-        request: InFlight,
-        history: Option<RetryHistory>,
+        mut request: InFlight,
+        histories: HashMap<Identity, RetryHistory>,
     ) -> RoundOutcome {
         let mut round = Round::new(self, Purpose::Store);
-        let identity = request.identity();
-        round
-            .histories
-            .extend(history.map(|history| (identity, history)));
-        round.claim_guards.extend(request.record().claim_guard());
+        round.is_late = true;
+        round.histories = histories;
+        round.claim_guards.extend(
+            request
+                .records_mut()
+                .filter_map(|record| record.claim_guard()),
+        );
         let written = self.writer.finish(request).await;
         let is_single = false;
         round.decide(written, is_single).await;
@@ -280,6 +286,7 @@ impl<'a> Round<'a> {
             rounds,
             key_order: key_order.filter(|_| purpose != Purpose::Replay),
             claim_guards: Vec::new(),
+            is_late: false,
             began: Instant::now(),
             groups: VecDeque::new(),
             postponed: Vec::new(),
@@ -321,7 +328,10 @@ impl<'a> Round<'a> {
     /// key. Returns the others to the loop.
     fn choose_for_trial(&mut self, admission: &mut Admission) {
         let is_trial = self.outcome.purpose == Purpose::Trial;
-        let Some(key_order) = self.key_order.filter(|_| is_trial) else {
+        let Some(key_order) = self
+            .key_order
+            .filter(|order| is_trial && order.survives_failures())
+        else {
             return;
         };
         let records = &mut admission.records;
@@ -379,8 +389,7 @@ impl<'a> Round<'a> {
         match writer.write(group, turn, batches_ahead, isolation).await {
             WriteEnd::Reported(written, in_flight) => {
                 for request in in_flight {
-                    let history = self.histories.get(&request.identity()).copied();
-                    self.outcome.in_flight.push((request, history));
+                    self.leave_in_flight(request);
                 }
                 self.decide(written, is_single).await;
             }
@@ -390,6 +399,18 @@ impl<'a> Round<'a> {
                 self.return_unwritten();
             }
         }
+    }
+
+    /// Passes a slow request to the loop. Newer records of its destination wait for the response.
+    fn leave_in_flight(&mut self, mut request: InFlight) {
+        let mut histories = HashMap::new();
+        for record in request.records_mut() {
+            if let Some(key_order) = self.key_order {
+                key_order.claim(record);
+            }
+            histories.extend(self.histories.remove_entry(&record.identity()));
+        }
+        self.outcome.in_flight.push((request, histories));
     }
 
     /// How the sink keeps the records of this write that fail from delaying the others.
@@ -417,6 +438,7 @@ impl<'a> Round<'a> {
             failing: (!failing.is_empty()).then(|| Arc::clone(failing)),
             may_hold_back: !self.rounds.strict && purpose != Purpose::Replay,
             may_leave_requests: matches!(purpose, Purpose::Store | Purpose::Retry),
+            may_leave_batches: self.rounds.overtakes_slow_batches,
         }
     }
 
@@ -460,6 +482,13 @@ impl<'a> Round<'a> {
         self.apply_assessment(assessment);
 
         let has_deferred = !deferred.is_empty();
+        if self.is_late {
+            // Later rounds write the halves.
+            for record in &to_bisect {
+                let history = self.histories.entry(record.identity()).or_default();
+                history.max_batch_size = to_bisect.len().div_ceil(2);
+            }
+        }
         let [first_half, second_half] = halves(to_bisect);
         // Each group goes to the front, so they are written in the reverse of this order.
         for group in [deferred, second_half, first_half] {
@@ -480,7 +509,7 @@ impl<'a> Round<'a> {
     }
 
     /// Splits the unstored records into those that failed, those that the write did not reach, and
-    /// those that a limit held back. Each record claims its key.
+    /// those that a limit held back. Each record that must not be overtaken claims its key.
     fn split_unstored(
         &self,
         unstored: Failed,
@@ -490,7 +519,13 @@ impl<'a> Round<'a> {
         let mut held_back = Vec::new();
         for (mut record, fault) in unstored {
             if let Some(key_order) = self.key_order {
-                key_order.claim(&mut record);
+                let is_next = matches!(fault, Fault::Deferred | Fault::RefusedSomewhere(_))
+                    && !matches!(record.failure_origin(), Origin::HeldBack(_));
+                if key_order.survives_failures() || self.is_late || is_next {
+                    key_order.claim(&mut record);
+                } else {
+                    record.release_key();
+                }
             }
             match (fault, record.failure_origin()) {
                 (Fault::Deferred, Origin::HeldBack(defer_reason)) => {
@@ -575,6 +610,7 @@ impl<'a> Round<'a> {
         };
         // Only the loop can wait for the requests in flight.
         is_decided
+            || self.is_late
             || !outcome.in_flight.is_empty()
             || outcome.is_cut_short
             || outcome.hold.is_some()

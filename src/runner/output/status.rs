@@ -11,7 +11,8 @@ use crate::runner::retry::{HoldReason, describe_parent_wait};
 /// Advice for readiness. Messages with unclear errors can fill the memory, and then no good message
 /// can show that the sink works.
 const UNCLEAR_ERRORS_ADVICE: &str = "jetsink waits as in an outage. If the messages are wrong instead, \
-    restart it with a policy that rejects them or, for an HTTP endpoint, with their status as a \
+    restart it with delivery.retry.limit, with a policy that rejects them or, \
+    for an HTTP endpoint, with their status as a \
     refusal: statuses = { 500 = \"refused\" }";
 
 /// What the output is doing. A hold and the restriction to trials can overlap.
@@ -123,7 +124,7 @@ impl Output {
     /// How many records use the waiting room while they wait for an older record of their
     /// destination. One slow or failing destination must not take the permits of all others.
     pub(in crate::runner) fn followers_in_waiting_room(&self) -> usize {
-        if self.context.settings.keeps_destination_order {
+        if self.context.settings.has_destination_queues() {
             self.queues.followers.len()
         } else {
             0

@@ -21,7 +21,6 @@ use tokio::time::Instant;
 
 use crate::delivery::{Admitted, Order, Rejected, Sink};
 use crate::message::envelope::Identity;
-use crate::message::record::Record;
 use crate::runner::settings::DeliverySettings;
 use crate::runner::work::PendingRetry;
 
@@ -39,6 +38,7 @@ pub(in crate::runner) struct KeyOrder {
     /// are independent.
     is_per_subject: bool,
     is_concurrent: bool,
+    survives_failures: bool,
     claims: Mutex<Claims>,
     is_interrupted: AtomicBool,
 }
@@ -69,7 +69,8 @@ impl KeyOrder {
         let is_needed = settings.partial_outages.needs_key_order
             && !settings.strict
             && settings.order != Order::Any;
-        (is_needed || settings.keeps_destination_order).then(|| Self {
+        (is_needed || settings.has_destination_queues()).then(|| Self {
+            survives_failures: settings.keeps_order_of_keys(),
             is_concurrent: settings.order == Order::Any,
             sink: Arc::clone(sink),
             is_per_subject: settings.order == Order::Subject,
@@ -83,20 +84,25 @@ impl KeyOrder {
         self.is_concurrent
     }
 
-    fn key_of(&self, record: &Admitted) -> Option<u64> {
-        record
-            .claimed_key()
-            .or_else(|| self.compute_key(record.record()))
+    /// False if only a slow request holds up its destination, and any other failure is overtaken.
+    pub(in crate::runner) const fn survives_failures(&self) -> bool {
+        self.survives_failures
     }
 
-    fn compute_key(&self, record: &Record) -> Option<u64> {
-        let key = self.sink.order_key(record)?;
+    fn key_of(&self, record: &Admitted) -> Option<u64> {
+        record.claimed_key().or_else(|| {
+            let key = self.sink.order_key(record.record())?;
+            Some(self.with_subject(key, &record.envelope().subject))
+        })
+    }
+
+    fn with_subject(&self, key: u64, subject: &str) -> u64 {
         if !self.is_per_subject {
-            return Some(key);
+            return key;
         }
         let mut hasher = DefaultHasher::new();
-        (key, &record.envelope().subject).hash(&mut hasher);
-        Some(hasher.finish())
+        (key, subject).hash(&mut hasher);
+        hasher.finish()
     }
 
     /// The claims, without those that have ended.
@@ -132,9 +138,10 @@ impl KeyOrder {
     /// Keeps newer records behind a message that the gate has rejected. No transform may read such
     /// a message, so its key comes from the message as it arrived.
     pub(in crate::runner) fn claim_rejected(&self, rejected: &mut Rejected) {
-        let key = rejected
-            .claimed_key()
-            .or_else(|| self.compute_key(&Record::new(rejected.envelope().clone())));
+        let key = rejected.claimed_key().or_else(|| {
+            let key = self.sink.order_key(&rejected.to_record())?;
+            Some(self.with_subject(key, &rejected.envelope().subject))
+        });
         if let Some(key) = key {
             self.insert(key, rejected.identity(), rejected.claim_key(key));
         }

@@ -64,6 +64,13 @@ impl Queues {
         }
     }
 
+    /// Whether no record may overtake a failed record of its key.
+    pub(super) fn keeps_key_order(&self) -> bool {
+        self.key_order
+            .as_ref()
+            .is_some_and(|order| order.survives_failures())
+    }
+
     /// Appends a new delivery.
     pub(super) fn push(&mut self, received: Received, now: Instant) {
         if self.is_written_alone(&received) {

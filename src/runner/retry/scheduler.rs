@@ -358,7 +358,7 @@ impl RetryScheduler {
             })
         };
         let mut work = Vec::from_iter(oldest);
-        if has_new_message && queues.key_order.is_some() {
+        if has_new_message && queues.keeps_key_order() {
             // Keys are known only after the checks, so the round chooses.
             work.extend(take_other(queues));
             work.extend(queues.lanes.take_if(|_| true));

@@ -9,7 +9,7 @@ use std::ops::Range;
 
 use parking_lot::Mutex;
 
-use crate::delivery::BoxFuture;
+use crate::delivery::{BoxFuture, FaultContext, Origin};
 use crate::disposition::{Fault, Quote};
 use crate::message::record::Record;
 
@@ -37,6 +37,52 @@ pub(super) struct Results {
     /// Whether the call failed because of a lock at the destination.
     pub(super) has_lock_conflict: bool,
     pub(super) continuation: Option<Continuation>,
+}
+
+impl Results {
+    /// Returns the result of each position, with the context for a failure. `shared_result` applies
+    /// to the messages that have no result of their own.
+    pub(super) fn for_each_position(
+        mut self,
+        positions: Range<usize>,
+        shared_result: Result<(), Fault>,
+    ) -> impl Iterator<Item = (Result<(), Fault>, FaultContext)> {
+        let is_single_message = positions.len() == 1;
+        let shared_result = match shared_result {
+            Err(Fault::Refused(refusal)) if !is_single_message => {
+                Err(Fault::RefusedSomewhere(refusal))
+            }
+            shared_result => shared_result,
+        };
+        let origin = if self.has_lock_conflict {
+            Origin::Lock
+        } else {
+            Origin::Response
+        };
+        self.individual.sort_by_key(|(position, _)| *position);
+        self.individual.dedup_by_key(|(position, _)| *position);
+        let mut individual = self.individual.into_iter().peekable();
+        positions.map(move |position| {
+            let (result, is_individual) =
+                match individual.next_if(|(reported, _)| *reported == position) {
+                    Some((_, result)) => (result, true),
+                    None => (shared_result.clone(), is_single_message),
+                };
+            let quote = if is_individual {
+                self.quotes.remove(&position)
+            } else {
+                None
+            };
+            (
+                result,
+                FaultContext {
+                    is_individual,
+                    quote,
+                    origin,
+                },
+            )
+        })
+    }
 }
 
 impl std::fmt::Debug for Call<'_> {

@@ -3,56 +3,49 @@
 //! A slow request then holds its own slot, and not its batch: the other messages are settled, and
 //! the next batch begins.
 
+use std::ops::Range;
 use std::time::Duration;
 
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::call::{Call, Continuation};
+use super::call::{Continuation, Results};
 use super::summary::Summary;
 use crate::delivery::LateResult;
 use crate::disposition::Fault;
 use crate::disposition::backpressure::Permit;
 
-/// How long a write waits for such a response.
-const EARLY_RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long a write waits for the response to one of its concurrent requests.
+pub(super) const SINGLE_RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long the batches of other destinations wait for the response to a batch.
+pub(super) const BATCH_RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The response, if it arrives before the request must move to the background.
-pub(super) async fn early_response(
-    continuation: &mut Continuation,
-) -> Option<(Call<'static>, Result<(), Fault>)> {
-    timeout(EARLY_RESPONSE_TIMEOUT, continuation).await.ok()
-}
-
-/// Lets a request for one message continue as a task, until its timeout. The task returns the
-/// `permit` to the rate limiter, with the outcome.
+/// Lets a request continue as a task, until its timeout. The task returns the `permit` to the rate
+/// limiter, and yields a result for each of the positions.
 pub(super) fn continue_in_background(
     continuation: Continuation,
+    positions: Range<usize>,
     permit: Permit,
     started_at: Instant,
     request_timeout: Duration,
-) -> AbortOnDropHandle<LateResult> {
+) -> AbortOnDropHandle<Vec<LateResult>> {
     AbortOnDropHandle::new(tokio::spawn(async move {
-        let Ok((call, shared_result)) =
-            timeout_at(started_at + request_timeout, continuation).await
-        else {
-            return LateResult {
-                result: Err(timed_out(request_timeout)),
-                quote: None,
-            };
+        let response = timeout_at(started_at + request_timeout, continuation).await;
+        let has_response = response.is_ok();
+        let (results, shared_result) = match response {
+            Ok((call, shared_result)) => (call.into_results(), shared_result),
+            Err(_elapsed) => (Results::default(), Err(timed_out(request_timeout))),
         };
-        let mut results = call.into_results();
-        let result = results
-            .individual
-            .pop()
-            .map_or(shared_result, |(_, individual)| individual);
         let mut summary = Summary::default();
-        summary.add(&result, true);
-        permit.finish(summary.feedback_of_request(false));
-        LateResult {
-            result,
-            quote: results.quotes.pop_first().map(|(_, quote)| quote),
+        let mut late_results = Vec::new();
+        for (result, context) in results.for_each_position(positions, shared_result) {
+            summary.add(&result, true);
+            late_results.push(LateResult { result, context });
         }
+        if has_response {
+            permit.finish(summary.feedback_of_request(late_results.len() > 1));
+        }
+        late_results
     }))
 }
 

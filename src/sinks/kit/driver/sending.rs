@@ -16,11 +16,13 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::call::{Call, Results};
-use super::exchange::{continue_in_background, early_response, timed_out};
+use super::exchange::{
+    BATCH_RESPONSE_TIMEOUT, SINGLE_RESPONSE_TIMEOUT, continue_in_background, timed_out,
+};
 use super::request::Request;
 use super::summary::Summary;
 use super::{Grouping, Writer};
-use crate::delivery::{FaultContext, Origin, WriteBatch, WriteReport};
+use crate::delivery::{Origin, WriteBatch, WriteReport};
 use crate::disposition::backpressure::{DeferReason, Pacing, Permit, Route};
 use crate::disposition::{Destination, Fault, RetryClass};
 
@@ -235,8 +237,7 @@ impl<'a, W: Writer> Sending<'a, W> {
         ready.filter(|_| !is_halted())
     }
 
-    /// Makes one call and waits for its response. A slow request for a single message can be left
-    /// in flight instead.
+    /// Makes one call and waits for its response. A slow request can be left in flight instead.
     async fn call(
         &self,
         request: &mut W::Request,
@@ -249,28 +250,48 @@ impl<'a, W: Writer> Sending<'a, W> {
         let Some(result) = self.store(request, &call).await else {
             return CallOutcome::Timeout(call.into_results());
         };
+        let positions = call.positions();
         let mut results = call.into_results();
         let Some(mut continuation) = results.continuation.take() else {
             return CallOutcome::Response(results, result, permit);
         };
-        let may_leave = self.pacing.isolation.may_leave_requests && !self.batch.keeps_order();
-        let response = match indexes {
-            [index] if may_leave => {
-                let Some(response) = early_response(&mut continuation).await else {
-                    let task =
-                        continue_in_background(continuation, permit, started_at, request_timeout);
-                    self.state.lock().report.leave_in_flight(*index, task);
+        let response = match self.time_until_leaving(indexes.len()) {
+            Some(time) => {
+                let Ok(response) = timeout(time.min(request_timeout), &mut continuation).await
+                else {
+                    let task = continue_in_background(
+                        continuation,
+                        positions,
+                        permit,
+                        started_at,
+                        request_timeout,
+                    );
+                    self.state.lock().report.leave_in_flight(indexes, task);
                     return CallOutcome::InFlight;
                 };
                 Some(response)
             }
-            _ => timeout_at(started_at + request_timeout, continuation)
+            None => timeout_at(started_at + request_timeout, continuation)
                 .await
                 .ok(),
         };
         match response {
             Some((call, result)) => CallOutcome::Response(call.into_results(), result, permit),
             None => CallOutcome::Timeout(results),
+        }
+    }
+
+    /// After this time the write goes on without the response to a request. `None`: it must wait.
+    fn time_until_leaving(&self, messages: usize) -> Option<Duration> {
+        let isolation = &self.pacing.isolation;
+        if !isolation.may_leave_requests {
+            None
+        } else if messages == 1 && !self.batch.keeps_order() {
+            Some(SINGLE_RESPONSE_TIMEOUT)
+        } else {
+            isolation
+                .may_leave_batches
+                .then_some(BATCH_RESPONSE_TIMEOUT)
         }
     }
 
@@ -307,47 +328,22 @@ impl<'a, W: Writer> Sending<'a, W> {
         results: Results,
         shared_result: Result<(), Fault>,
     ) -> Summary {
-        let is_single_message = positions.len() == 1;
-        let shared_result = match shared_result {
-            Err(Fault::Refused(refusal)) if !is_single_message => {
-                Err(Fault::RefusedSomewhere(refusal))
-            }
-            shared_result => shared_result,
-        };
-        let origin = if results.has_lock_conflict {
-            Origin::Lock
-        } else {
-            Origin::Response
-        };
         let failing = self.pacing.isolation.failing.as_deref();
-        let mut individual = results.individual;
-        individual.sort_by_key(|(position, _)| *position);
-        individual.dedup_by_key(|(position, _)| *position);
-        let mut individual = individual.into_iter().peekable();
         let mut summary = Summary::default();
         let report = &mut self.state.lock().report;
-        for (position, index) in positions.zip(indexes) {
-            let (result, is_individual) =
-                match individual.next_if(|(reported, _)| *reported == position) {
-                    Some((_, result)) => (result, true),
-                    None => (shared_result.clone(), is_single_message),
-                };
+        for ((result, context), index) in results
+            .for_each_position(positions, shared_result)
+            .zip(indexes)
+        {
             // A destination that is known to fail must not lower the rate of the whole sink. If it
             // has its own limits, those must learn of every throttling response.
             let is_known_to_fail = !self.has_limits_per_destination()
                 && failing.is_some_and(|failing| failing.contains(&report.destination(*index)));
-            summary.add(&result, origin != Origin::Lock && !is_known_to_fail);
-            let Err(fault) = result else {
-                report.commit(*index);
-                continue;
-            };
-            let quote = results.quotes.get(&position).filter(|_| is_individual);
-            let context = FaultContext {
-                is_individual,
-                quote: quote.cloned(),
-                origin,
-            };
-            report.fail_in(*index, fault, context);
+            summary.add(&result, context.origin != Origin::Lock && !is_known_to_fail);
+            match result {
+                Ok(()) => report.commit(*index),
+                Err(fault) => report.fail_in(*index, fault, context),
+            }
         }
         summary
     }

@@ -29,6 +29,7 @@ pub struct SimulatedHttp {
     /// `None`: each message is a request.
     gateway: Option<Arc<Gateway>>,
     has_one_url: bool,
+    is_batched_by_url: bool,
 }
 
 impl SimulatedHttp {
@@ -39,6 +40,7 @@ impl SimulatedHttp {
             endpoint,
             gateway: None,
             has_one_url: false,
+            is_batched_by_url: false,
         }
     }
 
@@ -51,6 +53,15 @@ impl SimulatedHttp {
         }
     }
 
+    /// Sends the messages of each subject in one request.
+    #[must_use]
+    pub fn with_batches(self, is_batched_by_url: bool) -> Self {
+        Self {
+            is_batched_by_url,
+            ..self
+        }
+    }
+
     /// Sends each batch in one request, to a single destination.
     #[must_use]
     pub fn per_batch(gateway: Arc<Gateway>, endpoint: Arc<Endpoint>) -> Self {
@@ -58,6 +69,7 @@ impl SimulatedHttp {
             endpoint,
             gateway: Some(gateway),
             has_one_url: true,
+            is_batched_by_url: false,
         }
     }
 }
@@ -68,8 +80,13 @@ impl Writer for SimulatedHttp {
     fn grouping(&self) -> Grouping {
         match self.gateway {
             Some(_) => Grouping::Batch,
+            None if self.is_batched_by_url => Grouping::Partition,
             None => Grouping::Message,
         }
+    }
+
+    fn partition(&self, record: &Record) -> Result<Arc<str>, Refusal> {
+        Ok(record.subject.as_str().into())
     }
 
     fn concurrency(&self) -> usize {
@@ -96,9 +113,15 @@ impl Writer for SimulatedHttp {
                 Ok(())
             });
         }
-        for response in call.messages().iter().map(send) {
-            call.continue_with(|call| async move { (call, response.await) });
-        }
+        let responses: Vec<_> = call.messages().iter().map(send).collect();
+        call.continue_with(|call| async move {
+            for response in responses {
+                if let Err(fault) = response.await {
+                    return (call, Err(fault));
+                }
+            }
+            (call, Ok(()))
+        });
         Box::pin(std::future::ready(Ok(())))
     }
 }
