@@ -14,6 +14,9 @@ pub(super) struct BodyRule {
     /// A field that reports an error unless it is absent, false, 0 or empty. Dots select nested
     /// fields. In an array response, it applies to each element. Example: `"errors"`.
     error_field: Option<String>,
+    /// Look for `error_field` in the elements of an array response. Turn this off if the endpoint
+    /// returns the stored rows, and rows can have a field of that name.
+    check_elements: bool,
     /// A field that must equal `success_value`. Example: `"ok"`.
     success_field: Option<String>,
     /// The value of `success_field` on success, as a string.
@@ -34,6 +37,7 @@ impl Default for BodyRule {
     fn default() -> Self {
         Self {
             error_field: None,
+            check_elements: true,
             success_field: None,
             success_value: "true".into(),
             meaning: Meaning::Retry,
@@ -45,7 +49,11 @@ impl BodyRule {
     pub(super) fn check(&self, checks: &mut Checks<'_>) {
         checks.require(
             self.is_set() || *self == Self::default(),
-            &["response.meaning", "response.success_value"],
+            &[
+                "response.meaning",
+                "response.success_value",
+                "response.check_elements",
+            ],
             "has no effect unless a field of the response is named",
             "set sink.http.response.error_field or success_field",
         );
@@ -67,6 +75,9 @@ impl BodyRule {
         };
         if let Some(error) = self.error_of_request(&body) {
             return Some(BodyErrors::Request(error));
+        }
+        if !self.check_elements {
+            return None;
         }
         let (Some(path), Value::Array(elements)) = (&self.error_field, body) else {
             return None;
@@ -128,6 +139,14 @@ mod tests {
     fn errors<const N: usize>(rule: &str, bodies: [&str; N]) -> [bool; N] {
         let rule: BodyRule = toml::from_str(rule).unwrap();
         bodies.map(|body| rule.errors_in(body.as_bytes(), 1).is_some())
+    }
+
+    #[test]
+    fn echoed_rows_are_no_errors_without_check_elements() {
+        let rule: BodyRule =
+            toml::from_str("error_field = 'error'\ncheck_elements = false").unwrap();
+        assert!(rule.errors_in(br#"[{"error":"disk full"}]"#, 1).is_none());
+        assert!(rule.errors_in(br#"{"error":"disk full"}"#, 1).is_some());
     }
 
     #[test]

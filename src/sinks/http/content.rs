@@ -55,6 +55,11 @@ impl Content {
         }
     }
 
+    /// Whether this is a type of JSON other than plain `application/json`.
+    pub(super) fn is_special_json(&self) -> bool {
+        self.media_type != JSON && is_kind_of_json(&self.media_type)
+    }
+
     /// JSON always gets a type of JSON, since most endpoints insist on that.
     fn of_json(record: &Record) -> Self {
         let media_type = stated(record, "Content-Type")
@@ -77,12 +82,20 @@ fn stated(message: &Envelope, name: &str) -> Option<HeaderValue> {
 }
 
 fn is_kind_of_json(media_type: &HeaderValue) -> bool {
+    name_of(media_type) == "application/json" || has_json_suffix(media_type)
+}
+
+pub(super) fn has_json_suffix(media_type: &HeaderValue) -> bool {
+    name_of(media_type).ends_with("+json")
+}
+
+/// A media type without its parameters, in lower case.
+fn name_of(media_type: &HeaderValue) -> String {
     let without_parameters = media_type.to_str().unwrap_or_default().split(';').next();
-    let name = without_parameters
+    without_parameters
         .unwrap_or_default()
         .trim()
-        .to_ascii_lowercase();
-    name == "application/json" || name.ends_with("+json")
+        .to_ascii_lowercase()
 }
 
 fn is_compression(encoding: &HeaderValue) -> bool {

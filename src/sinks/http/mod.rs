@@ -6,8 +6,10 @@ mod body_rule;
 mod content;
 mod echo;
 mod error;
+mod json_types;
 mod probe;
 mod request;
+mod route_check;
 mod secrets;
 mod settings;
 mod shorthand;
@@ -17,13 +19,15 @@ mod url;
 use std::sync::Arc;
 use std::time::Duration;
 
-use reqwest::Method;
+use reqwest::{Method, StatusCode};
 
 pub use error::Meaning;
 pub use settings::{Batching, HttpSettings};
 
 use self::error::Classifier;
-use self::request::{Draft, destination, destination_name};
+use self::json_types::JsonTypes;
+use self::request::{Draft, Request, destination, destination_name};
+use self::route_check::RouteCheck;
 use self::secrets::Secrets;
 use self::url::UrlTemplate;
 use crate::delivery::{BoxFuture, Guarantee, Sink, SinkLimits, Turn, WriteBatch, WriteReport};
@@ -33,12 +37,16 @@ use crate::sinks::kit::driver::{self, Call, Grouping, Writer};
 use crate::sinks::kit::oauth::Tokens;
 use crate::sinks::kit::web_client::{Auth, Protocol, WebClient};
 
+/// Clones share their state, so a request can outlive its write.
+#[derive(Clone)]
 struct HttpSink {
     settings: Arc<HttpSettings>,
     client: Arc<WebClient>,
     auth: Arc<Auth>,
     /// The URL when the sink was opened, so that a rotated secret in it changes no order key.
-    first_url: UrlTemplate,
+    first_url: Arc<UrlTemplate>,
+    json_types: Arc<JsonTypes>,
+    route_check: Arc<RouteCheck>,
 }
 
 /// The sink with the URL and the secrets for one batch. jetsink reads them each time, so new ones need no restart.
@@ -63,10 +71,40 @@ impl HttpSink {
             client: Arc::new(client),
             auth: Arc::new(tokens.map_or(Auth::None, Auth::OAuth2)),
             settings: Arc::new(settings.clone()),
-            first_url: settings.url_template()?,
+            first_url: Arc::new(settings.url_template()?),
+            json_types: Arc::default(),
+            route_check: Arc::default(),
         };
         sink.sender()?;
         Ok(sink)
+    }
+
+    /// Sends a request, and returns what its response means.
+    async fn exchange(
+        &self,
+        request: Request,
+        has_url_per_message: bool,
+        call: &Call<'_>,
+    ) -> Result<(), Fault> {
+        let is_delete = request.method == Method::DELETE;
+        let response = self
+            .json_types
+            .send(request, &self.client, &self.auth)
+            .await?;
+        let status = response.status();
+        let classifier = Classifier {
+            settings: &self.settings,
+            has_url_per_message,
+            is_delete,
+        };
+        classifier.classify(response, call).await?;
+        if is_delete
+            && status == StatusCode::NOT_FOUND
+            && !self.settings.statuses.contains_key(status.as_str())
+        {
+            Box::pin(self.verify_route()).await?;
+        }
+        Ok(())
     }
 
     fn sender(&self) -> Result<Sender<'_>, Fault> {
@@ -126,23 +164,13 @@ impl Writer for Sender<'_> {
         call: &'a Call<'a>,
     ) -> BoxFuture<'a, Result<(), Fault>> {
         Box::pin(async move {
-            let settings = Arc::clone(&self.sink.settings);
             let request = draft
-                .finish(&settings, call.messages(), &self.secrets)
+                .finish(&self.sink.settings, call.messages(), &self.secrets)
                 .await?;
-            let client = Arc::clone(&self.sink.client);
-            let auth = Arc::clone(&self.sink.auth);
+            let sink = self.sink.clone();
             let has_url_per_message = self.url.is_per_message();
             call.continue_with(|call| async move {
-                let classifier = Classifier {
-                    settings: &settings,
-                    has_url_per_message,
-                    is_delete: request.method == Method::DELETE,
-                };
-                let result = match client.send(request.build(&client), &auth, None).await {
-                    Ok(exchange) => classifier.classify(exchange.response, &call).await,
-                    Err(error) => Err(error.into()),
-                };
+                let result = sink.exchange(request, has_url_per_message, &call).await;
                 (call, result)
             });
             Ok(())

@@ -36,7 +36,10 @@ impl HttpSink {
             .send_once(request, &self.auth, Some(TIMEOUT))
             .await
         {
-            Ok(exchange) => Ok(Some(exchange)),
+            Ok(exchange) => {
+                self.route_check.note_probe(exchange.response.status());
+                Ok(Some(exchange))
+            }
             Err(SendError::Transport(Fault::Transient { .. })) => Ok(None),
             Err(error) => Err(error.into()),
         }

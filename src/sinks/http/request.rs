@@ -41,14 +41,18 @@ pub(super) struct Draft {
     is_delete: bool,
     /// The publisher has compressed the payload.
     is_compressed: bool,
+    publisher_json_type: Option<HeaderValue>,
 }
 
 /// A request that is ready to be sent.
+#[derive(Clone)]
 pub(super) struct Request {
     pub(super) method: Method,
-    url: Url,
-    headers: HeaderMap,
+    pub(super) url: Url,
+    pub(super) headers: HeaderMap,
     body: Bytes,
+    /// The `Content-Type`, if it is a special type of JSON and no configured header has set it.
+    pub(super) publisher_json_type: Option<HeaderValue>,
 }
 
 impl Draft {
@@ -60,6 +64,7 @@ impl Draft {
             destination: Destination::default(),
             is_delete: false,
             is_compressed: false,
+            publisher_json_type: None,
         }
     }
 
@@ -119,7 +124,12 @@ impl Draft {
         if !self.is_delete {
             let content = self.write_body(settings, record)?;
             self.is_compressed = content.encoding.is_some();
-            headers.insert(CONTENT_TYPE, content.media_type);
+            if content.is_special_json() {
+                // `finish` adds this type unless a configured header has set one.
+                self.publisher_json_type = Some(content.media_type);
+            } else {
+                headers.insert(CONTENT_TYPE, content.media_type);
+            }
             headers.extend(
                 content
                     .encoding
@@ -172,6 +182,13 @@ impl Draft {
             body.extend_from_slice(after.as_bytes());
         }
         headers.extend(secrets.headers.clone());
+        let mut publisher_json_type = None;
+        if let Some(media_type) = self.publisher_json_type.take()
+            && !headers.contains_key(CONTENT_TYPE)
+        {
+            headers.insert(CONTENT_TYPE, media_type.clone());
+            publisher_json_type = Some(media_type);
+        }
         if settings.oauth2.is_set() {
             headers.remove(AUTHORIZATION);
         }
@@ -218,6 +235,7 @@ impl Draft {
             url,
             headers,
             body: body.into(),
+            publisher_json_type,
         })
     }
 }

@@ -238,6 +238,12 @@ impl UrlSettings for HttpSettings {
         if let Err(error) = UrlTemplate::parse(url.expose()) {
             return checks.refuse("url", error.to_string(), error.remedy());
         }
+        if let Some(error) = UrlTemplate::mistaken_for_text(url.expose()) {
+            checks.warn(format!(
+                "sink.http.url has braces that name a field, but they are sent as text because the URL {error}; {}",
+                error.remedy()
+            ));
+        }
         self.tls.check_scheme(
             url.expose().starts_with("https://"),
             "write the URL with https://",
@@ -322,10 +328,13 @@ impl SinkSettings for HttpSettings {
     }
 
     fn partial_outages(&self) -> PartialOutages {
+        let has_template = self
+            .url_template()
+            .is_ok_and(|url| self.has_destinations(&url));
         PartialOutages {
-            has_template: self
-                .url_template()
-                .is_ok_and(|url| self.has_destinations(&url)),
+            has_template,
+            batches_by_destination: has_template && self.batch != Batching::None,
+            waits_for_routes: self.delete_when.is_some(),
             looks_like_bad_messages: true,
             ..PartialOutages::default()
         }

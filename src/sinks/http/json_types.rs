@@ -1,0 +1,84 @@
+//! Falls back to `application/json` at servers that do not know a publisher's type of JSON.
+
+use std::collections::HashSet;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use parking_lot::Mutex;
+use reqwest::header::{CONTENT_TYPE, HeaderValue};
+use reqwest::{Response, StatusCode};
+use tracing::warn;
+
+use super::content::{JSON, has_json_suffix};
+use super::request::Request;
+use crate::disposition::Fault;
+use crate::sinks::kit::web_client::{Auth, WebClient};
+
+/// Publishers choose the types. A further type costs two requests for each message.
+const MAX_TYPES: usize = 256;
+const MAX_TYPE_BYTES: usize = 256;
+
+#[derive(Default)]
+pub(super) struct JsonTypes {
+    /// The servers that have refused a type, and accepted the same body as `application/json`.
+    unsupported: Mutex<HashSet<(String, HeaderValue)>>,
+    has_warned: AtomicBool,
+}
+
+impl JsonTypes {
+    /// Sends a request. If it has a publisher's type of JSON, a 415 is followed by one more request
+    /// with the other of the two types.
+    pub(super) async fn send(
+        &self,
+        mut request: Request,
+        client: &WebClient,
+        auth: &Auth,
+    ) -> Result<Response, Fault> {
+        let Some(stated) = request.publisher_json_type.take() else {
+            return Ok(client
+                .send(request.build(client), auth, None)
+                .await?
+                .response);
+        };
+        self.warn_once(&stated);
+        let key = (request.url.origin().ascii_serialization(), stated.clone());
+        let is_unsupported = self.unsupported.lock().contains(&key);
+        let (first, second) = if is_unsupported {
+            (JSON, stated)
+        } else {
+            (stated, JSON)
+        };
+
+        request.headers.insert(CONTENT_TYPE, first);
+        let response = client
+            .send(request.clone().build(client), auth, None)
+            .await?
+            .response;
+        if response.status() != StatusCode::UNSUPPORTED_MEDIA_TYPE {
+            return Ok(response);
+        }
+        request.headers.insert(CONTENT_TYPE, second);
+        let response = client
+            .send(request.build(client), auth, None)
+            .await?
+            .response;
+        if response.status().is_success() {
+            let mut unsupported = self.unsupported.lock();
+            if is_unsupported {
+                unsupported.remove(&key);
+            } else if unsupported.len() < MAX_TYPES && key.1.len() <= MAX_TYPE_BYTES {
+                unsupported.insert(key);
+            }
+        }
+        Ok(response)
+    }
+
+    fn warn_once(&self, media_type: &HeaderValue) {
+        if has_json_suffix(media_type) && !self.has_warned.swap(true, Ordering::Relaxed) {
+            warn!(
+                "jetsink forwards a publisher's Content-Type that ends in +json. Some servers, such as \
+                 Express with its defaults, ignore such a body and still respond with success. To choose \
+                 the type, set sink.http.headers = {{ Content-Type = 'application/json' }}"
+            );
+        }
+    }
+}
