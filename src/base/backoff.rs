@@ -24,6 +24,12 @@ pub struct Backoff {
     /// Each delay is shortened by a random fraction, up to this value.
     #[schemars(range(min = 0, max = 0.5))]
     pub jitter: f64,
+    /// A message that has failed alone this many times with an unclear error, such as HTTP 500 or a
+    /// timeout, becomes a dead letter. An outage with such errors then makes dead letters too. Not
+    /// set: jetsink first needs evidence against the message.
+    /// See docs/internals/guarantees.md#a-plain-limit. Example: `3`.
+    #[schemars(range(min = 1, max = u32::MAX))]
+    pub limit: Option<u32>,
 }
 
 impl Default for Backoff {
@@ -40,6 +46,7 @@ impl Backoff {
             max,
             multiplier: 2.0,
             jitter: 0.5,
+            limit: None,
         }
     }
 
@@ -102,19 +109,20 @@ mod tests {
     use super::*;
 
     proptest! {
-        #[test]
-        fn a_delay_keeps_its_floor_and_its_ceiling(
-            initial in 1u64..5_000, max in 1u64..100_000, multiplier in 0.0f64..10.0, jitter in 0.0f64..2.0,
-            failures in 0u32..1_000, seed in any::<u64>(),
-        ) {
-            let backoff = Backoff {
-                initial: Duration::from_millis(initial), max: Duration::from_millis(max), multiplier, jitter,
-            };
-            let delay = backoff.delay(failures, &mut Rng::seeded(seed));
-            prop_assert!(delay >= backoff.initial / 2 - Duration::from_nanos(1));
-            prop_assert!(delay <= backoff.max.max(backoff.initial));
+            #[test]
+            fn a_delay_keeps_its_floor_and_its_ceiling(
+                initial in 1u64..5_000, max in 1u64..100_000, multiplier in 0.0f64..10.0, jitter in 0.0f64..2.0,
+                failures in 0u32..1_000, seed in any::<u64>(),
+            ) {
+                let backoff = Backoff {
+                    initial: Duration::from_millis(initial), max: Duration::from_millis(max), multiplier, jitter,
+    limit: None,
+                };
+                let delay = backoff.delay(failures, &mut Rng::seeded(seed));
+                prop_assert!(delay >= backoff.initial / 2 - Duration::from_nanos(1));
+                prop_assert!(delay <= backoff.max.max(backoff.initial));
+            }
         }
-    }
 
     #[test]
     fn delays_grow_by_the_multiplier() {

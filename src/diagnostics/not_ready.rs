@@ -66,7 +66,8 @@ conditions! {
             title: "Some messages keep failing",
             part: Sink,
             remedy: "Fix the destination. If the messages are wrong, list them in \
-                delivery.dead_letter_sequences and send SIGHUP.",
+                delivery.dead_letter_sequences and send SIGHUP, or limit the attempts with \
+                delivery.retry.limit.",
         },
         /// Another daemon writes to the same directory.
         SinkLocked = "sink_locked" {

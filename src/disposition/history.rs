@@ -15,6 +15,8 @@ pub(crate) struct RetryHistory {
     pub(crate) failures: u32,
     /// Failures after which something else had been stored since the previous try.
     pub(crate) failures_among_successes: u32,
+    /// Failures that count towards `delivery.retry.limit`.
+    pub(crate) limited_attempts: u32,
     /// Which delay of `delivery.retry` comes next.
     pub(crate) backoff_step: u32,
     /// The latest failure. `None` until the record has failed or was held back.
@@ -89,6 +91,7 @@ impl Default for RetryHistory {
         Self {
             failures: 0,
             failures_among_successes: 0,
+            limited_attempts: 0,
             backoff_step: 0,
             last: None,
             evidence: Evidence::default(),

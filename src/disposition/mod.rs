@@ -12,6 +12,7 @@ mod history;
 mod left_behind;
 mod missing_parents;
 mod next_step;
+mod retry_limit;
 
 pub(crate) use destinations::{DestinationState, Destinations, Symptom};
 pub(crate) use evidence::{FirstTries, FirstTryStats};
@@ -24,6 +25,7 @@ pub(crate) use missing_parents::{MissingParents, ParentWait};
 pub(crate) use next_step::{
     FailureScope, Observation, Rules, Step, next_step, step_after_hold_back,
 };
+pub(crate) use retry_limit::RetryLimit;
 
 pub use crate::base::backoff::{Backoff, Rng};
 

@@ -62,7 +62,8 @@ pub(crate) enum FailureScope {
 pub(crate) enum Step {
     /// A dead letter, since the sink refuses the record.
     Refuse(Refusal),
-    /// A dead letter, since the record keeps failing while others are stored.
+    /// A dead letter, since the record keeps failing while others are stored, or has reached
+    /// `delivery.retry.limit`.
     Exhausted(RetryHistory),
     /// A dead letter, since the limit for waiting has ended.
     DestinationFailed,
@@ -181,7 +182,7 @@ fn grace_end(history: &RetryHistory, fault: &Fault, rules: &Rules) -> Option<Ins
 }
 
 /// Limits the next batch of a record that can be the cause. Returns whether its batch is halved.
-fn split(history: &mut RetryHistory, cause: Cause, scope: FailureScope) -> bool {
+pub(super) fn split(history: &mut RetryHistory, cause: Cause, scope: FailureScope) -> bool {
     let may_be_cause = match cause {
         Cause::Unclear | Cause::SinkDown => true,
         // Smaller batches mean more requests, which a busy destination needs least.

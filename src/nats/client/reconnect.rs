@@ -16,6 +16,7 @@ const BACKOFF: Backoff = Backoff {
     max: Duration::from_secs(4),
     multiplier: 2.0,
     jitter: 0.5,
+    limit: None,
 };
 /// A connection that has lasted this long was a success.
 const MIN_STABLE_LIFETIME: Duration = Duration::from_secs(5);

@@ -24,6 +24,7 @@ const FAILURE_BACKOFF: Backoff = Backoff {
     max: Duration::from_secs(8),
     multiplier: 2.0,
     jitter: 0.5,
+    limit: None,
 };
 /// The time between two checks when the user has no permission to read the stream.
 const DENIED_RETRY_DELAY: Duration = Duration::from_secs(600);

@@ -14,6 +14,7 @@ const REFUSAL_BACKOFF: Backoff = Backoff {
     max: Duration::from_secs(9),
     multiplier: 2.0,
     jitter: 1.0 / 3.0,
+    limit: None,
 };
 /// After a change of the leader, or when the server stops. Another server takes over soon.
 const BRIEF_PAUSE: Backoff = Backoff {
@@ -21,6 +22,7 @@ const BRIEF_PAUSE: Backoff = Backoff {
     max: Duration::from_millis(500),
     multiplier: 1.0,
     jitter: 0.5,
+    limit: None,
 };
 
 /// The delay before the next pull.

@@ -83,7 +83,7 @@ impl RejectionLog {
             ),
             Event::Exhausted => line!(
                 warn,
-                "the sink keeps failing for this message while it stores others, so it needs a dead letter"
+                "the sink keeps failing for this message, so it needs a dead letter"
             ),
             Event::Warned => line!(
                 warn,

@@ -141,9 +141,8 @@ impl Output {
             let mut stored = Vec::new();
             let mut undecided = Vec::new();
             for (error, mut retry) in at_fault {
-                let attempts = retry.history.evidence.counted();
                 let verdicts = &rounds.attribution.verdicts;
-                match verdicts.exhaust(retry.record, attempts, &error).await {
+                match verdicts.exhaust(retry.record, &retry.history, &error).await {
                     Exhaustion::Rejected => {}
                     Exhaustion::Stored(committed) => stored.push(committed),
                     Exhaustion::Undecided(record) => {

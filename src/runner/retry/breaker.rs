@@ -28,6 +28,7 @@ const BACKOFF: Backoff = Backoff {
     max: Duration::from_secs(300),
     multiplier: 2.0,
     jitter: 0.5,
+    limit: None,
 };
 
 /// The pauses that rejected messages cause.

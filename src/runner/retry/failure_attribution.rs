@@ -22,7 +22,7 @@ use crate::delivery::{Admitted, Committed, Origin};
 use crate::disposition::backpressure::DeferReason;
 use crate::disposition::{
     Awaits, Cause, Destination, DestinationState, Exemption, FailureScope, Fault, FirstTries,
-    RetryHistory, Rules, Step, Symptom, WaitLimits, next_step, step_after_hold_back,
+    RetryHistory, RetryLimit, Rules, Step, Symptom, WaitLimits, next_step, step_after_hold_back,
 };
 use crate::message::envelope::Identity;
 use crate::runner::context::Context;
@@ -106,6 +106,15 @@ impl Write<'_> {
         self.is_single || record.failed_individually()
     }
 
+    /// `shared_failures`: how many records of the write failed together.
+    fn scope_of(&self, record: &Admitted, shared_failures: usize) -> FailureScope {
+        match (self.is_single, record.failed_individually()) {
+            (true, _) => FailureScope::OnlyRecord,
+            (_, true) => FailureScope::OwnResult,
+            (_, false) => FailureScope::Shared(shared_failures),
+        }
+    }
+
     /// The first tries that the write has stored: those of records without `is_retry`.
     fn stored_first_tries(
         &self,
@@ -146,15 +155,19 @@ impl FailureAttribution {
     /// The settings of the decision, with the limits that the bound stream allows.
     pub(in crate::runner) fn rules(&self) -> Rules {
         let settings = &self.context.settings;
+        let preserves_messages = self.settler.dead_letters_preserve_messages();
         let exemption = if settings.strict {
             Some(Exemption::Strict)
         } else {
-            (!self.settler.dead_letters_preserve_messages()).then_some(Exemption::WouldLosePayload)
+            (!preserves_messages).then_some(Exemption::WouldLosePayload)
         };
         let mut limits =
             WaitLimits::new(settings.give_up_after, settings.partial_outages, exemption);
         if settings.strict && settings.partial_outages.requires_matches {
             limits.missing_parent = Some(settings.retry.max);
+        }
+        if limits.waits_for_routes && !preserves_messages {
+            limits.missing_parent = None;
         }
         Rules {
             max_attempts: settings.max_attempts,
@@ -162,6 +175,23 @@ impl FailureAttribution {
             strict: settings.strict,
             limits,
         }
+    }
+
+    /// `delivery.retry.limit`, if that setting decides about this failure.
+    fn retry_limit(
+        &self,
+        write: &Write<'_>,
+        record: &Admitted,
+        fault: &Fault,
+    ) -> Option<RetryLimit> {
+        let attempts = self.context.settings.retry.limit?;
+        let applies = RetryLimit::covers(fault, &write.history(record.identity()))
+            && self.settler.dead_letters_preserve_messages();
+        let is_stopping = self.context.binding.is_rebinding_forbidden();
+        applies.then(|| RetryLimit {
+            attempts,
+            is_counting: !is_stopping && !self.settler.freeze().is_recovering(),
+        })
     }
 
     /// Adds a write to the write statistics, and decides about each record that it has not stored.
@@ -177,7 +207,8 @@ impl FailureAttribution {
         if failed.is_empty() && held_back.is_empty() {
             return assessment;
         }
-        let sink_wide = self.sink_wide_failures(&failed);
+        let mut sink_wide = self.sink_wide_failures(&failed);
+        sink_wide.retain(|(record, fault)| self.retry_limit(write, record, fault).is_none());
         assessment.has_failure = !failed.is_empty();
         assessment.may_be_outage = !sink_wide.is_empty();
         let mut is_reachable = true;
@@ -214,7 +245,12 @@ impl FailureAttribution {
                 });
                 continue;
             }
-            let step = self.decide(write, &record, &fault, &mut write_context);
+            let step = match self.retry_limit(write, &record, &fault) {
+                Some(limit) => {
+                    self.count_attempt(limit, write, &record, &fault, &mut write_context)
+                }
+                None => self.decide(write, &record, &fault, &mut write_context),
+            };
             self.carry_out(record, step, &fault, &mut assessment).await;
         }
         for (record, defer_reason) in held_back {
@@ -372,6 +408,34 @@ impl FailureAttribution {
         }
     }
 
+    /// Decides about a failure under `delivery.retry.limit`. Such a failure is no evidence against
+    /// the record's destination, whose other messages keep their own attempts.
+    fn count_attempt(
+        &self,
+        limit: RetryLimit,
+        write: &Write<'_>,
+        record: &Admitted,
+        fault: &Fault,
+        write_context: &mut WriteContext,
+    ) -> Step {
+        let now = write_context.now;
+        let is_alone = write.is_individual(record);
+        let successes = self.write_stats.lock().successes;
+        let mut history = write.history(record.identity());
+        history.note_failure(Cause::Unclear, is_alone, successes, now);
+        let is_attempt = is_alone && limit.is_counting;
+        self.context
+            .metrics
+            .attempts_counted
+            .add(usize::from(is_attempt));
+        let wait = Wait::new(&history, write_context.intern(fault.detail()), now);
+        self.context.unacked.note_waiting(record.identity(), wait);
+        let scope = write.scope_of(record, write_context.shared_failures);
+        limit.next_step(history, scope, now, |step| {
+            write_context.delay(step, &self.context)
+        })
+    }
+
     /// Notes a failure, and decides what follows from it.
     fn decide(
         &self,
@@ -383,11 +447,7 @@ impl FailureAttribution {
         let metrics = &self.context.metrics;
         let identity = record.identity();
         let cause = Cause::of(fault);
-        let scope = match (write.is_single, record.failed_individually()) {
-            (true, _) => FailureScope::OnlyRecord,
-            (_, true) => FailureScope::OwnResult,
-            (_, false) => FailureScope::Shared(write_context.shared_failures),
-        };
+        let scope = write.scope_of(record, write_context.shared_failures);
         let failure = Failure {
             cause,
             destination: record.destination(),
@@ -435,13 +495,9 @@ impl FailureAttribution {
         {
             return Step::DestinationFailed;
         }
-        let delays = &mut write_context.delays;
-        let delay_of = |step| {
-            *delays
-                .entry(step)
-                .or_insert_with(|| self.context.delays.retry(step))
-        };
-        next_step(history, fault, &observation, &write_context.rules, delay_of)
+        let rules = write_context.rules;
+        let delay_of = |step| write_context.delay(step, &self.context);
+        next_step(history, fault, &observation, &rules, delay_of)
     }
 
     /// Whether jetsink has given up on the record's destination while the record was queued behind
@@ -451,7 +507,7 @@ impl FailureAttribution {
         let key_order = self
             .key_order
             .as_ref()
-            .filter(|_| has_limit && self.context.settings.keeps_destination_order);
+            .filter(|_| has_limit && self.context.settings.has_destination_queues());
         let queued_since = key_order.and_then(|key_order| key_order.claimed_since(record));
         queued_since.is_some_and(|since| {
             self.write_stats
@@ -477,10 +533,9 @@ impl FailureAttribution {
         match step {
             Step::Refuse(refusal) => refusals::reject(&self.parking, record, refusal),
             Step::Exhausted(history) => {
-                let attempts = history.evidence.counted();
                 match self
                     .verdicts
-                    .exhaust(record, attempts, fault.detail())
+                    .exhaust(record, &history, fault.detail())
                     .await
                 {
                     Exhaustion::Rejected => {}
@@ -626,6 +681,13 @@ fn follower_history(
 }
 
 impl WriteContext {
+    fn delay(&mut self, step: u32, context: &Context) -> Duration {
+        *self
+            .delays
+            .entry(step)
+            .or_insert_with(|| context.delays.retry(step))
+    }
+
     /// The text of an error, without a copy for each record.
     fn intern(&mut self, detail: &str) -> Arc<str> {
         if *self.detail != *detail {

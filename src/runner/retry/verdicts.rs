@@ -6,6 +6,7 @@ use tracing::warn;
 
 use crate::base::reason::{ErrorType, ReasonCode, Stage};
 use crate::delivery::{Admitted, Committed, LookupResult, Rejection};
+use crate::disposition::RetryHistory;
 use crate::runner::context::Context;
 use crate::runner::dead_letters::{Event, Parking};
 use crate::runner::writer::Writer;
@@ -49,11 +50,11 @@ impl Verdicts {
         })
     }
 
-    /// Rejects a record whose unclear failures chance cannot explain, unless the sink has it.
+    /// Rejects a record whose attempts are exhausted, unless the sink has it.
     pub(in crate::runner) async fn exhaust(
         &self,
         record: Admitted,
-        attempts: u32,
+        history: &RetryHistory,
         error: &str,
     ) -> Exhaustion {
         let record = match self.writer.recall(record).await {
@@ -61,9 +62,15 @@ impl Verdicts {
             LookupResult::NoResponse(record) => return Exhaustion::Undecided(record),
             LookupResult::Absent(record) => record,
         };
-        let detail = format!(
-            "{attempts} attempts failed while the sink worked for others; the last: {error}"
-        );
+        let detail = match self.context.settings.retry.limit {
+            Some(limit) if history.limited_attempts >= limit => {
+                format!("the attempts reached delivery.retry.limit = {limit}; the last: {error}")
+            }
+            Some(_) | None => format!(
+                "{} attempts failed while the sink worked for others; the last: {error}",
+                history.evidence.counted()
+            ),
+        };
         let rejected = record.reject(rejection(ReasonCode::AttemptsExhausted, detail));
         self.parking.log_and_reject(Event::Exhausted, rejected);
         Exhaustion::Rejected

@@ -137,7 +137,7 @@ fn log(message: &LogEntry) {
             stream_sequence,
             error,
             "the message waits: the sink has not stored it, and nothing shows yet that the message is to blame. To give up on it, \
-             list it in delivery.dead_letter_sequences and send SIGHUP"
+             list it in delivery.dead_letter_sequences and send SIGHUP, or set delivery.retry.limit"
         );
     } else {
         warn!(

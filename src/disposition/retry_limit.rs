@@ -1,0 +1,98 @@
+//! `delivery.retry.limit`: a plain count of failures, in place of the evidence that `next_step.rs`
+//! weighs (docs/internals/guarantees.md#a-plain-limit).
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::fault::Fault;
+use super::history::{Awaits, Cause, RetryHistory};
+use super::next_step::{FailureScope, Step, split};
+
+/// How often a record can fail alone with an unclear error.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RetryLimit {
+    pub(crate) attempts: u32,
+    /// False while jetsink itself can be the cause of a failure, as during a stop.
+    pub(crate) is_counting: bool,
+}
+
+impl RetryLimit {
+    /// Whether the limit decides about this failure. A mass refusal has its own wait.
+    pub(crate) const fn covers(fault: &Fault, history: &RetryHistory) -> bool {
+        fault.is_unclear() && !fault.is_missing_reference() && !history.was_refused
+    }
+
+    /// Decides about a failure that the limit covers. `delay_of` gives the delay for a step of
+    /// `delivery.retry`.
+    pub(crate) fn next_step(
+        self,
+        mut history: RetryHistory,
+        scope: FailureScope,
+        now: Instant,
+        delay_of: impl FnOnce(u32) -> Duration,
+    ) -> Step {
+        history.awaits = Awaits::Delay;
+        let is_split = split(&mut history, Cause::Unclear, scope);
+        let is_counted = self.is_counting && !is_split;
+        history.limited_attempts = history.limited_attempts.saturating_add(is_counted.into());
+        history.backoff_step = history.limited_attempts.max(1);
+        if is_counted && history.limited_attempts >= self.attempts {
+            return Step::Exhausted(history);
+        }
+        let due = now + delay_of(history.backoff_step);
+        Step::Retry { history, due }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The delays in seconds until the record gets its letter, for at most five failures.
+    fn delays(scope: FailureScope, is_counting: bool) -> Vec<u64> {
+        let limit = RetryLimit {
+            attempts: 3,
+            is_counting,
+        };
+        let now = Instant::now();
+        let delay_of = |step| Duration::from_secs(1) * step;
+        let mut history = RetryHistory::default();
+        let fail = |_| match limit.next_step(history, scope, now, delay_of) {
+            Step::Retry { history: next, due } => {
+                history = next;
+                Some((due - now).as_secs())
+            }
+            Step::Refuse(_) | Step::Exhausted(_) | Step::DestinationFailed | Step::Hold(_) => None,
+        };
+        (0..5).map_while(fail).collect()
+    }
+
+    #[test]
+    fn the_third_failure_alone_makes_a_letter() {
+        assert_eq!(delays(FailureScope::OnlyRecord, true), [1, 2]);
+        assert_eq!(delays(FailureScope::OwnResult, true), [1, 2]);
+    }
+
+    #[test]
+    fn failures_of_a_batch_or_during_a_stop_do_not_count() {
+        assert_eq!(delays(FailureScope::Shared(8), true), [1; 5]);
+        assert_eq!(delays(FailureScope::OnlyRecord, false), [1; 5]);
+    }
+
+    #[test]
+    fn the_limit_covers_only_unclear_errors() {
+        let history = RetryHistory::default();
+        assert!(RetryLimit::covers(&Fault::transient("500"), &history));
+        let missing_parent = Fault::MissingReference {
+            detail: "23503".into(),
+        };
+        for fault in [
+            Fault::throttled("429"),
+            Fault::sink_down("401"),
+            missing_parent,
+        ] {
+            assert!(!RetryLimit::covers(&fault, &history), "{fault:?}");
+        }
+    }
+}
