@@ -18,6 +18,21 @@ pub use scripted_sink::{
     Conduct, DestinationFault, RecordFault, ScriptedSink, StoredRecord, Warehouse,
 };
 
+/// Lets the pipeline with this health become quiet after two idle minutes.
+pub fn allow_quiet(health: &crate::telemetry::Health) {
+    use crate::base::activity::{QUIET_POLL_INTERVAL, QuietPace};
+    health.activity().allow_quiet(QuietPace {
+        poll: QUIET_POLL_INTERVAL,
+        probe: QUIET_POLL_INTERVAL,
+    });
+}
+
+/// Whether the pipeline with this health is quiet.
+#[must_use]
+pub fn is_quiet(health: &crate::telemetry::Health) -> bool {
+    health.activity().is_quiet()
+}
+
 /// Makes the runner a backfill that ends when the messages up to `last` are settled.
 pub fn end_after(runner: &mut crate::runner::Runner, last: crate::message::envelope::Identity) {
     runner.end_after(last);

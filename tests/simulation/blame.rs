@@ -13,9 +13,7 @@ use jetsink::testing::model_stream::DurableConfig;
 use jetsink::testing::{Conduct, RecordFault};
 use tokio::time::Instant;
 
-use crate::invariants::{
-    Expectations, Violation, check, no_good_dead_letter, stored_in_time, trace,
-};
+use crate::invariants::{Expectations, no_good_dead_letter, stored_in_time, trace};
 use crate::workload::{Failure, pick, size};
 use crate::world::{Setup, World};
 
@@ -178,13 +176,7 @@ impl Case {
             complete: true,
             ..Expectations::default()
         };
-        violations.extend(check(&entries, &expectations));
-        let run = |detail: &String| Violation {
-            invariant: "run",
-            detail: detail.clone(),
-            identity: None,
-        };
-        violations.extend(world.failures.iter().map(run));
+        violations.extend(world.check(&expectations));
         if violations.is_empty() {
             return Ok(entries.len() as u64);
         }

@@ -10,7 +10,7 @@ use jetsink::testing::model_stream::DurableConfig;
 use jetsink::testing::{RecordFault, Step};
 use tokio::time::Instant;
 
-use crate::invariants::{Expectations, check, no_good_dead_letter};
+use crate::invariants::{Expectations, no_good_dead_letter};
 use crate::workload::{Failure, pick, size};
 use crate::world::{Setup, World};
 
@@ -119,15 +119,13 @@ pub(crate) async fn run(seed: u64) -> Result<u64, Failure> {
         time_limit: 2 * MINUTE,
         ..Expectations::default()
     };
-    violations.extend(check(&entries, &expectations));
+    violations.extend(world.check(&expectations));
     let outcome = outcome(&world);
-    if outcome == expected && sent <= max_sent && violations.is_empty() && world.failures.is_empty()
-    {
+    if outcome == expected && sent <= max_sent && violations.is_empty() {
         return Ok(entries.len() as u64);
     }
     let text = format!(
-        "{setup:?}\n{fault:?}: {outcome:?} of {expected:?} stored and dead-lettered after {bound:?}; {sent} of {max_sent} sent\n{violations:?} {:?}",
-        world.failures
+        "{setup:?}\n{fault:?}: {outcome:?} of {expected:?} stored and dead-lettered after {bound:?}; {sent} of {max_sent} sent\n{violations:?}"
     );
     Err(Failure { seed, text })
 }

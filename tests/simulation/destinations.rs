@@ -10,9 +10,7 @@ use jetsink::runner::{DeliverySettings, Order};
 use jetsink::testing::DestinationFault;
 use jetsink::testing::model_stream::DurableConfig;
 
-use crate::invariants::{
-    Expectations, Violation, check, no_good_dead_letter, stored_in_time, trace,
-};
+use crate::invariants::{Expectations, no_good_dead_letter, stored_in_time, trace};
 use crate::workload::{Failure, pick};
 use crate::world::{Setup, World};
 
@@ -191,12 +189,7 @@ impl Case {
             complete: true,
             ..Expectations::default()
         };
-        violations.extend(check(&entries, &expectations));
-        violations.extend(world.failures.iter().map(|detail| Violation {
-            invariant: "run",
-            detail: detail.clone(),
-            identity: None,
-        }));
+        violations.extend(world.check(&expectations));
         if violations.is_empty() {
             return Ok(entries.len() as u64);
         }

@@ -9,7 +9,7 @@ use jetsink::disposition::{Backoff, Rng};
 use jetsink::runner::{DeliverySettings, Order};
 use jetsink::testing::{Conduct, RecordFault};
 
-use crate::invariants::{Expectations, check, key_order_is_kept, no_good_dead_letter, trace};
+use crate::invariants::{Expectations, key_order_is_kept, no_good_dead_letter, trace};
 use crate::workload::{Failure, pick, size};
 use crate::world::{Setup, Treatment, World};
 
@@ -107,7 +107,6 @@ pub(crate) async fn run(seed: u64) -> Result<u64, Failure> {
     if !world.settle_down(RECOVERY_TIMEOUT).await {
         problems.push(format!("not settled: {:?}", world.server.unsettled()));
     }
-    problems.append(&mut world.failures);
 
     let entries = world.journal().entries();
     let mut violations = key_order_is_kept(&entries, |identity| keys[&identity]);
@@ -119,7 +118,7 @@ pub(crate) async fn run(seed: u64) -> Result<u64, Failure> {
         complete: true,
         ..Expectations::default()
     };
-    violations.extend(check(&entries, &expectations));
+    violations.extend(world.check(&expectations));
     problems.extend(violations.iter().take(10).map(ToString::to_string));
     if problems.is_empty() {
         return Ok(entries.len() as u64);

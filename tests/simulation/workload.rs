@@ -8,6 +8,7 @@ use std::time::Duration;
 use jetsink::delivery::Guarantee;
 use jetsink::disposition::{Backoff, Rng};
 use jetsink::envelope::Identity;
+use jetsink::reason::ReasonCode;
 use jetsink::runner::{AckConfirmation, DeliverySettings, Order, TemporaryFailureAction};
 use jetsink::testing::model_stream::{
     DeadLetterConduct, DurableConfig, Network, Retention, Snapshot, StreamConfig,
@@ -15,7 +16,7 @@ use jetsink::testing::model_stream::{
 use jetsink::testing::{Conduct, Disturbance, Entry, FaultPlan, PlannedFault, RecordFault};
 use tokio::time::{Instant, sleep_until};
 
-use crate::invariants::{Expectations, Violation, check, order_is_kept, trace};
+use crate::invariants::{Expectations, order_is_kept, trace};
 use crate::world::{GROWN_BYTES, Setup, Treatment, World};
 
 /// Everything that a seed decides.
@@ -71,6 +72,7 @@ impl Case {
         let few_attempts = rng.below(2) == 0;
         let mut setup = setup(seed, few_attempts, rng);
         vary_server(seed, &mut setup, &mut plan, horizon);
+        vary_delivery(seed, &mut setup);
         let is_harmless = |fault: &PlannedFault| {
             matches!(
                 fault.disturbance,
@@ -139,8 +141,24 @@ impl Case {
             && !rewinds
     }
 
+    /// Whether each URL must keep its order: one daemon has all messages, and never loses any.
+    fn promises_url_order(&self) -> bool {
+        self.setup.delivery.keeps_destination_order && self.setup.daemons == 1 && self.nobody_dies
+    }
+
     async fn played(&self) -> Run {
         let mut run = Run::begin(self);
+        if self.setup.allows_quiet {
+            let all_are_quiet = |world: &World| {
+                let mut daemons = world.daemons.iter().flatten();
+                daemons.all(|daemon| jetsink::testing::is_quiet(&daemon.health))
+            };
+            let deadline = Instant::now() + Duration::from_secs(600);
+            while !all_are_quiet(&run.world) {
+                assert!(Instant::now() < deadline, "an idle daemon stays active");
+                run.world.pass(Duration::from_secs(10)).await;
+            }
+        }
         run.play(self).await;
         run.mend();
         // Without other messages nothing shows that a record is to blame, so it waits until the sink takes it.
@@ -234,6 +252,7 @@ fn setup(seed: u64, few_attempts: bool, rng: &mut Rng) -> Setup {
         seed,
         daemons: if strict { 1 } else { pick(rng, &[1, 1, 2]) },
         own_warehouses: false,
+        allows_quiet: false,
     }
 }
 
@@ -251,6 +270,24 @@ fn vary_server(seed: u64, setup: &mut Setup, plan: &mut FaultPlan, horizon: Dura
     }
     if rng.below(4) == 0 {
         plan.add_rewinds(rng, horizon);
+    }
+}
+
+/// Some seeds have a retry limit, the order of URLs or quiet mode, except those of `seeds.txt`. This
+/// has a generator of its own, so that it changes nothing else of a case.
+fn vary_delivery(seed: u64, setup: &mut Setup) {
+    if crate::seeds::that_failed_once().contains(&seed) {
+        return;
+    }
+    let rng = &mut Rng::seeded(seed.rotate_left(16));
+    let delivery = &mut setup.delivery;
+    delivery.retry.limit = pick(rng, &[None, None, None, None, Some(1), Some(3)]);
+    setup.allows_quiet = rng.below(4) == 0;
+    if !delivery.strict && rng.below(5) == 0 {
+        delivery.keeps_destination_order = true;
+        delivery.order = Order::Any;
+        delivery.temporary_failure_action = TemporaryFailureAction::HoldBatch;
+        setup.guarantee = Guarantee::AtLeastOnce;
     }
 }
 
@@ -341,6 +378,7 @@ impl Run {
         for (&sequence, &fault) in &case.record_faults {
             world.warehouses[0].set_record_fault(sequence, Some(fault));
         }
+        world.has_destinations = case.setup.delivery.keeps_destination_order;
         world.start_all();
         let lossy = case.plan.faults.iter().any(|fault| {
             matches!(
@@ -527,13 +565,23 @@ impl Run {
         }
     }
 
-    fn verdict(self, case: &Case) -> Result<(), Failure> {
+    fn verdict(mut self, case: &Case) -> Result<(), Failure> {
         let setup = &case.setup;
         let crash_limit = match setup.durable.max_deliver {
             _ if case.nobody_dies => u64::MAX,
             Some(most) if most <= setup.delivery.crash_limit => most.saturating_sub(1).max(2),
             Some(_) | None => setup.delivery.crash_limit,
         };
+        let mut faults = case.plan.faults.iter();
+        if setup.delivery.retry.limit.is_some()
+            && faults.any(|fault| matches!(fault.disturbance, Disturbance::Sink(_)))
+        {
+            // The price of a plain limit: an outage with unclear errors costs good messages a letter.
+            let mut letters = self.world.server.dead_letters();
+            letters.retain(|letter| letter.reason == ReasonCode::AttemptsExhausted);
+            self.doomed
+                .extend(letters.iter().map(|letter| letter.identity));
+        }
         let expectations = Expectations {
             bad: self.bad,
             doomed: self.doomed,
@@ -545,17 +593,17 @@ impl Run {
             complete: true,
         };
         let entries = self.world.journal().entries();
-        let mut violations = check(&entries, &expectations);
+        let mut violations = self.world.check(&expectations);
         if case.promises_order() && self.world.abandoned_catch_ups() == 0 {
             let by_subject = setup.delivery.order == Order::Subject;
             let lane = |identity| self.subjects.get(&identity).filter(|_| by_subject);
             violations.extend(order_is_kept(&entries, lane));
         }
-        violations.extend(self.world.failures.iter().map(|failure| Violation {
-            invariant: "run",
-            detail: failure.clone(),
-            identity: None,
-        }));
+        if case.promises_url_order() {
+            violations.extend(order_is_kept(&entries, |identity| {
+                self.subjects.get(&identity)
+            }));
+        }
         if violations.is_empty() {
             return Ok(());
         }

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::FutureExt as _;
 use jetsink::delivery::{ConsumerFacts, Effect, Gate, Guarantee, Judgement};
 use jetsink::diagnostics::NotReady;
 use jetsink::disposition::{Death, LeftBehind};
@@ -23,6 +24,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
+use crate::invariants::{self, Expectations, Violation};
 use crate::process::Process;
 
 /// The settings of a world.
@@ -38,6 +40,8 @@ pub(crate) struct Setup {
     pub(crate) daemons: usize,
     /// Each daemon writes into a warehouse of its own.
     pub(crate) own_warehouses: bool,
+    /// The daemons slow their timers down after two idle minutes.
+    pub(crate) allows_quiet: bool,
 }
 
 impl Default for Setup {
@@ -51,6 +55,7 @@ impl Default for Setup {
             seed: 1,
             daemons: 1,
             own_warehouses: false,
+            allows_quiet: false,
         }
     }
 }
@@ -189,7 +194,7 @@ fn endpoint(sink: &Arc<ScriptedSink>) -> Arc<Endpoint> {
     Arc::new(move |envelope| Box::pin(Arc::clone(&sink).respond(envelope)))
 }
 
-/// The world.
+/// The world. If no test has [checked](Self::check) its whole run, dropping it does.
 pub(crate) struct World {
     pub(crate) setup: Setup,
     pub(crate) server: ModelServer,
@@ -213,6 +218,10 @@ pub(crate) struct World {
     pub(crate) last_message: Option<Identity>,
     pub(crate) crashes: usize,
     pub(crate) failures: Vec<String>,
+    /// Published messages that the checks reject.
+    bad: Mutex<HashSet<Identity>>,
+    /// The numbers of journal entries and of failures at the last check.
+    checked: Mutex<Option<(usize, usize)>>,
     starts: u64,
     /// Of every daemon that has run.
     all_metrics: Vec<Arc<Metrics>>,
@@ -251,6 +260,8 @@ impl World {
             last_message: None,
             crashes: 0,
             failures: Vec::new(),
+            bad: Mutex::default(),
+            checked: Mutex::default(),
             starts: 0,
             all_metrics: Vec::new(),
             setup,
@@ -293,9 +304,14 @@ impl World {
         if bad {
             headers.append(HeaderGate::HEADER, "1");
         }
-        self.server
+        let identity = self
+            .server
             .publish(subject, headers, body)
-            .expect("the stream is there")
+            .expect("the stream is there");
+        if bad {
+            self.bad.lock().insert(identity);
+        }
+        identity
     }
 
     /// Starts the daemon of this slot, unless it runs.
@@ -324,7 +340,11 @@ impl World {
         let ports = Ports {
             gate: Arc::new(gate),
             sink: if self.has_destinations {
-                Arc::new(SimulatedHttp::per_message(endpoint(&sink)).with_one_url(self.has_one_url))
+                Arc::new(
+                    SimulatedHttp::per_message(endpoint(&sink))
+                        .with_one_url(self.has_one_url)
+                        .with_batches(self.setup.delivery.partial_outages.batches_by_destination),
+                )
             } else if let Some(gateway) = self.gateway.clone() {
                 Arc::new(SimulatedHttp::per_batch(gateway, endpoint(&sink)))
             } else {
@@ -342,6 +362,9 @@ impl World {
         });
         let (health, metrics) = (Health::new(), Arc::new(Metrics::new().expect("metrics")));
         health.clear(NotReady::Starting);
+        if self.setup.allows_quiet {
+            jetsink::testing::allow_quiet(&health);
+        }
         self.all_metrics.push(Arc::clone(&metrics));
         let mut runner = Runner::new(
             ports,
@@ -562,6 +585,39 @@ impl World {
         }
     }
 
+    /// The broken invariants, and the daemons that have panicked or ended unasked.
+    #[must_use]
+    pub(crate) fn check(&self, expectations: &Expectations) -> Vec<Violation> {
+        *self.checked.lock() = Some(self.extent());
+        let mut violations = self
+            .journal()
+            .read(|entries| invariants::check(entries, expectations));
+        violations.extend(self.failures.iter().map(|failure| Violation {
+            invariant: "run",
+            detail: failure.clone(),
+            identity: None,
+        }));
+        violations
+    }
+
+    /// What holds in every run of this world, if the `doomed` messages may become dead letters.
+    pub(crate) fn expectations(&self, doomed: HashSet<Identity>) -> Expectations {
+        Expectations {
+            bad: self.bad.lock().clone(),
+            doomed,
+            skipped: self.skipped.lock().clone(),
+            crash_limit: self.setup.delivery.crash_limit,
+            max_deliver: self.setup.durable.max_deliver,
+            stream_may_remove: self.setup.stream.removes_unsettled(),
+            time_limit: Duration::from_secs(60) + self.setup.durable.ack_wait,
+            complete: self.backlog() == Some(0) && self.in_hand() == 0,
+        }
+    }
+
+    fn extent(&self) -> (usize, usize) {
+        (self.journal().read(<[_]>::len), self.failures.len())
+    }
+
     /// Supervises for this time.
     pub(crate) async fn pass(&mut self, time: Duration) {
         let until = Instant::now() + time;
@@ -571,5 +627,63 @@ impl World {
             let rest = until.saturating_duration_since(Instant::now());
             sleep(rest.min(Duration::from_millis(500))).await;
         }
+    }
+}
+
+impl Drop for World {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            return;
+        }
+        for daemon in self.daemons.iter_mut().flatten() {
+            // The supervisor has not seen the daemons since its last round.
+            let ended = (&mut daemon.task).now_or_never();
+            if !daemon.died.load(Ordering::SeqCst)
+                && let Some(failure @ (Err(_) | Ok(Err(RunError::Bug(_))))) = ended
+            {
+                self.failures
+                    .push(format!("a daemon has failed: {failure:?}"));
+            }
+        }
+        if *self.checked.lock() == Some(self.extent()) {
+            return;
+        }
+        // Only the test knows which dead letters are right.
+        let doomed = self
+            .server
+            .dead_letters()
+            .iter()
+            .map(|letter| letter.identity)
+            .collect();
+        let mut violations = self.check(&self.expectations(doomed));
+        violations.truncate(10);
+        assert!(
+            violations.is_empty(),
+            "seed {}: {violations:?}",
+            self.setup.seed
+        );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    #[should_panic(expected = "a daemon has failed")]
+    async fn a_world_fails_its_test_if_a_daemon_has_died_unnoticed() {
+        let mut world = World::new(Setup::default());
+        world.start_all();
+        world.daemons[0].as_ref().unwrap().task.abort();
+        sleep(RESTART_DELAY).await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    #[should_panic(expected = "I3")]
+    async fn a_world_checks_what_has_happened_since_the_last_check() {
+        let world = World::new(Setup::default());
+        let identity = world.publish("src.a", true);
+        assert!(world.check(&world.expectations(HashSet::new())).is_empty());
+        world.journal().write(Step::Committed { identity });
     }
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::{ScriptedSink, Warehouse};
 use crate::disposition::Fault;
 use crate::message::envelope::Envelope;
+use crate::testing::Step;
 
 /// How one destination responds to every request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,6 +70,11 @@ impl ScriptedSink {
         };
         if fault.is_none() {
             self.keep(&mut contents, envelope, &HashSet::new());
+        } else {
+            self.warehouse.journal.write(Step::Wrote {
+                sequences: vec![sequence],
+                committed: 0,
+            });
         }
         Some(fault.map_or(Ok(()), Err))
     }

@@ -262,6 +262,11 @@ async fn poison_at_the_crash_limit_stays_unread_through_a_handover() {
     assert!(world.settle_down(Duration::from_secs(600)).await);
     assert_eq!(dead_letter_sequences(&world), [poison.sequence]);
     assert_eq!(world.crashes, 2);
+    // The second daemon rightly idles while the first, which is not ready, keeps the message.
+    let mut expectations = world.expectations(HashSet::from([poison]));
+    expectations.time_limit += Duration::from_secs(300);
+    let violations = world.check(&expectations);
+    assert!(violations.is_empty(), "{violations:?}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -16,9 +16,12 @@ mod order;
 mod partial_outages;
 #[cfg(feature = "_full-tests")]
 mod refusals;
+mod retry_limit;
 mod server;
 mod several_daemons;
 mod sink_trouble;
+#[cfg(feature = "_full-tests")]
+mod slow_batches;
 mod stopping;
 #[cfg(feature = "_full-tests")]
 mod throttled_batches;
@@ -37,7 +40,7 @@ use jetsink::testing::Step;
 use jetsink::testing::model_stream::DeadLetter;
 use tokio::time::{Instant, sleep};
 
-use crate::invariants::{Expectations, check};
+use crate::invariants::Expectations;
 use crate::world::{Setup, World};
 
 /// A running world with this many good messages.
@@ -103,18 +106,11 @@ async fn settle_and_check(
     world
         .journal()
         .note(format!("settled after {:?}", began.elapsed()));
-    assert_eq!(world.failures, Vec::<String>::new());
-    let expectations = Expectations {
+    let violations = world.check(&Expectations {
         bad,
-        doomed,
-        skipped: world.skipped.lock().clone(),
-        crash_limit: world.setup.delivery.crash_limit,
-        max_deliver: world.setup.durable.max_deliver,
-        stream_may_remove: world.setup.stream.removes_unsettled(),
-        time_limit: Duration::from_secs(60) + world.setup.durable.ack_wait,
         complete: true,
-    };
-    let violations = check(&world.journal().entries(), &expectations);
+        ..world.expectations(doomed)
+    });
     assert!(violations.is_empty(), "{violations:?}");
 }
 
