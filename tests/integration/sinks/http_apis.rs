@@ -19,7 +19,7 @@ use crate::support::{
 
 const PAGE: &str = include_str!("../../../docs/guides/http-sink.md");
 
-fn settings(rig: &Rig, endpoint: &Endpoint, sink: &str) -> Settings {
+pub(super) fn settings(rig: &Rig, endpoint: &Endpoint, sink: &str) -> Settings {
     let sink = sink.replace("https://example.com", &endpoint.url());
     let mut settings = rig.settings_with_usual_limits();
     settings
@@ -33,23 +33,28 @@ fn body(request: &Request) -> Value {
     serde_json::from_slice(&request.body).unwrap_or_default()
 }
 
-/// Sends twelve messages of two tenants with the guide's recipe that has this text.
-async fn run_recipe(endpoint: &Endpoint, text: &str) -> Rig {
+/// The guide's recipe that has this text.
+pub(super) fn recipe(text: &str) -> &'static str {
+    blocks(PAGE, "toml")
+        .into_iter()
+        .find(|block| block.contains(text))
+        .unwrap()
+}
+
+/// Sends twelve messages of two tenants.
+async fn run_recipe(endpoint: &Endpoint, recipe: &str) -> Rig {
     let rig = Rig::start().await;
     for n in 1..=12 {
         rig.client
             .publish(&format!("src.t{}", n % 2), format!("{{\n\"n\":{n}}}"))
             .await;
     }
-    let recipe = blocks(PAGE, "toml")
-        .into_iter()
-        .find(|block| block.contains(text));
-    store(&rig, &settings(&rig, endpoint, recipe.unwrap())).await;
+    store(&rig, &settings(&rig, endpoint, recipe)).await;
     rig
 }
 
 #[tokio::test]
-async fn loki_gets_wrapped_batches_for_each_tenant_and_a_refused_batch_is_split() {
+async fn each_tenant_gets_wrapped_batches_and_a_refused_batch_is_split() {
     let endpoint = Endpoint::start();
     endpoint.answer(|request| {
         let is_bad = body(request).to_string().contains(":10}");
@@ -60,7 +65,13 @@ async fn loki_gets_wrapped_batches_for_each_tenant_and_a_refused_batch_is_split(
         }
         .into_response()
     });
-    let rig = run_recipe(&endpoint, "loki").await;
+    let sink = r#"[sink.http]
+        url = "https://example.com/push"
+        headers = { X-Scope-OrgID = "{tokens[1]}" }
+        batch = "json_array"
+        wrapper = '{"streams": {batch}}'
+        body = '{"stream": {"job": stream}, "values": [[timestamp.strftime("%s%9f"), payload]]}'"#;
+    let rig = run_recipe(&endpoint, sink).await;
     let mut of_tenants = BTreeMap::<String, Vec<Value>>::new();
     for request in endpoint.accepted() {
         assert_eq!(request.headers["content-type"], "application/json");
@@ -85,7 +96,7 @@ async fn loki_gets_wrapped_batches_for_each_tenant_and_a_refused_batch_is_split(
 #[tokio::test]
 async fn splunk_gets_an_event_on_each_line() {
     let endpoint = Endpoint::start();
-    run_recipe(&endpoint, "collector").await;
+    run_recipe(&endpoint, recipe("collector")).await;
     let text: String = endpoint
         .accepted()
         .iter()
@@ -121,7 +132,7 @@ async fn a_conflict_within_a_response_of_couchdb_becomes_a_dead_letter() {
             .collect();
         (StatusCode::CREATED, results.to_string()).into_response()
     });
-    let rig = run_recipe(&endpoint, "_bulk_docs").await;
+    let rig = run_recipe(&endpoint, recipe("_bulk_docs")).await;
     assert_eq!(rig.dead_letters().await, [9]);
     assert!(
         rig.client

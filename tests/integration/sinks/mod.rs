@@ -8,6 +8,8 @@ pub(crate) mod exec;
 mod file;
 pub(crate) mod http;
 mod http_apis;
+mod http_recipes;
+mod http_responses;
 pub(crate) mod iceberg;
 pub(crate) mod kafka;
 mod ledger;
