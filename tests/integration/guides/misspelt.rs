@@ -75,6 +75,10 @@ fn misspellings(recipe: &str) -> Vec<(Range<usize>, String)> {
             Some(_) => continue,
             None => whole.as_str(),
         };
+        if path == "payload" {
+            // A misspelt field of the message makes the configuration invalid, without a sample.
+            continue;
+        }
         let wrong = if path.starts_with("tokens") {
             "tokens[9]".to_owned()
         } else if path.starts_with("headers") {
