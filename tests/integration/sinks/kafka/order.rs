@@ -68,7 +68,10 @@ pub(super) async fn a_refused_batch_is_not_overtaken(client: KafkaClient, transa
 
 pub(super) async fn a_redrive_keeps_an_old_message_only_for_a_compacted_topic(client: KafkaClient) {
     let rig = Rig::start().await;
-    rig.reject(&rig.settings(), &["old", "new"]).await;
+    rig.reject(&rig.settings(), &["old"]).await;
+    rig.client
+        .publish_many("src.a", vec![b"new".to_vec()])
+        .await;
     for (policy, kept) in [("compact", "keep 1"), ("delete", "keep 0")] {
         let topic = format!("redriven-{policy}");
         client
