@@ -35,6 +35,12 @@ pub(super) fn check(
              otherwise = \"delete\" to the rule to delete that key, or otherwise = \"skip\" if that is intended"
         ));
     }
+    if transform.filter_leaves_old_rows() {
+        checks.warn(
+            "transform.where (--where) can skip the newest message of a key, and the sink then keeps the older values: use a \
+             rule with keep and otherwise instead (docs/guides/table-recipes.md#a-filter-that-ends-rows)",
+        );
+    }
     if key.reads_change_event {
         checks.warn(
             "the key of the table reads before or after, so the messages look like Debezium events; use decode = \"debezium\", \

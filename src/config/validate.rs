@@ -419,11 +419,11 @@ fn check_policy(sections: &Sections, policy: &Policy, checks: &mut Checks<'_>) {
 }
 
 fn check_transform(sections: &Sections, transform: &TransformSettings, checks: &mut Checks<'_>) {
-    if let Some(index) = transform.first_rule_using_body() {
+    if let Some(key) = transform.first_key_using_body() {
         checks.require(
             sections.consumer.headers_only == HeadersOnly::Refused,
             &["consumer.headers_only"],
-            &format!("the durable leaves payloads out, and transform.rules[{index}] needs them"),
+            &format!("the durable leaves payloads out, and {key} needs them"),
             "set it to \"refused\" and bind a durable with payloads, or let the rule use only headers",
         );
     }

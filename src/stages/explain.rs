@@ -151,7 +151,7 @@ pub fn explain(settings: &GateSettings, envelope: &Envelope) -> Explanation {
 pub(crate) fn explain_transform(
     settings: &GateSettings,
     record: &Record,
-) -> Result<Option<TransformReport>, GateError> {
+) -> Result<TransformReport, GateError> {
     let settings = for_subject(settings, &record.subject);
     let transform = Transform::open(settings.transform, settings.size.max_payload_bytes)?;
     Ok(transform.explain(record))

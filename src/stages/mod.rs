@@ -113,6 +113,12 @@ impl Gate {
         of_rules.chain(self.sink_watch.readings()).collect()
     }
 
+    /// How many messages `transform.where` has skipped because they lack one of its fields. A reload
+    /// resets the count.
+    pub(crate) fn messages_lacking_field(&self) -> u64 {
+        self.stages().transform.messages_lacking_field()
+    }
+
     /// The lines of `columns` for the fields that no column reads. They have keys of messages, so
     /// they must not be logged.
     pub(crate) fn missing_columns(&self) -> Vec<String> {

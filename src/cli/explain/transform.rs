@@ -45,9 +45,9 @@ pub(super) fn apply(settings: &GateSettings, record: &mut Record) -> Option<Bloc
         record: None,
     };
     match explain_transform(settings, record) {
-        Ok(Some(report)) => {
-            block.rule = Some(report.rule);
-            block.subject = Some(report.subject);
+        Ok(report) => {
+            block.rule = report.rule;
+            block.subject = report.subject;
             block.steps = report.steps;
             match report.outcome {
                 Ok(Effect::Unchanged) => {}
@@ -59,7 +59,6 @@ pub(super) fn apply(settings: &GateSettings, record: &mut Record) -> Option<Bloc
                 Err(rejection) => block.finding = (&Verdict::Rejected(*rejection)).into(),
             }
         }
-        Ok(None) => {}
         Err(error) => block.finding = FindingReport::cannot_judge(&error),
     }
     Some(block)
@@ -84,7 +83,7 @@ impl Block {
         let mut lines = vec![format!("transform       {}", self.finding.on_one_line())];
         if let (Some(rule), Some(subject)) = (&self.rule, &self.subject) {
             lines.push(format!("  {rule} \"{subject}\""));
-        } else if self.finding.detail.is_none() {
+        } else if self.finding.detail.is_none() && self.steps.is_empty() {
             lines.push("  no rule matches, so the message stays unchanged".to_owned());
         }
         for StepReport {

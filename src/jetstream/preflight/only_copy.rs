@@ -57,8 +57,10 @@ pub(crate) fn assess_skips(stream: &str, keeps: Option<bool>) -> Option<Finding>
     let (seen, permit) = deletion(stream, keeps)?;
     Some(Finding::refusal(
         Code::SkipOnlyCopy,
-        format!("{seen}, and a transform rule has keep: a skipped message would be lost"),
-        format!("{permit}remove keep, or set transform.allow_skip_loss = true if that is intended"),
+        format!("{seen}, and the transform has keep or where: a skipped message would be lost"),
+        format!(
+            "{permit}remove that filter, or set transform.allow_skip_loss = true if that is intended"
+        ),
     ))
 }
 

@@ -72,7 +72,7 @@ pub(crate) struct Preview {
 #[derive(Debug)]
 pub(crate) enum Outcome {
     Stored(Box<Stored>),
-    /// The `keep` of a transform is false.
+    /// The `keep` or `where` of a transform is false.
     Skipped,
     /// A stage rejects the message.
     Rejected(Rejection),
@@ -182,6 +182,11 @@ impl Previewer {
     /// How often each path has matched in the previews so far.
     pub(crate) fn readings(&self) -> Vec<Reading> {
         self.gate.readings()
+    }
+
+    /// See [`Gate::messages_lacking_field`].
+    pub(crate) fn messages_lacking_field(&self) -> u64 {
+        self.gate.messages_lacking_field()
     }
 
     /// See [`Gate::missing_columns`].

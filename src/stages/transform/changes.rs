@@ -54,24 +54,18 @@ impl RuleSettings {
             .as_ref()
             .is_some_and(DecodeSettings::is_debezium)
     }
+}
 
-    /// Whether `keep` can hold for a message of a key, and not for a later one.
-    fn keep_can_change(&self) -> bool {
-        self.keep.as_ref().is_some_and(|keep| {
-            let varies = |operand: &Operand| match operand {
-                Operand::Message(path) => !path.follows_from_subject(),
-                Operand::Item(_) => true,
-            };
-            // The usual way to skip tombstones, which repeat a delete.
-            let skips_tombstones = keep.to_string().trim() == r#"payload != """#;
-            !skips_tombstones
-                && keep
-                    .outline()
-                    .reads
-                    .iter()
-                    .any(|read| varies(&read.operand))
-        })
-    }
+/// Whether the condition can hold for a message of a key, and not for a later message of that key.
+fn can_change(condition: &Expression) -> bool {
+    let varies = |operand: &Operand| match operand {
+        Operand::Message(path) => !path.follows_from_subject(),
+        Operand::Item(_) => true,
+    };
+    // The usual way to skip tombstones, which repeat a delete.
+    let skips_tombstones = condition.to_string().trim() == r#"payload != """#;
+    let reads = condition.outline().reads;
+    !skips_tombstones && reads.iter().any(|read| varies(&read.operand))
 }
 
 impl TransformSettings {
@@ -88,7 +82,14 @@ impl TransformSettings {
 
     /// The indexes of the rules whose `keep` can leave an outdated row, unless that is declared.
     pub(crate) fn rules_leaving_old_rows(&self) -> impl Iterator<Item = usize> {
-        self.indexes_of(|rule| rule.otherwise.is_none() && rule.keep_can_change())
+        self.indexes_of(|rule| {
+            rule.otherwise.is_none() && rule.keep.as_ref().is_some_and(can_change)
+        })
+    }
+
+    /// Whether `where` can leave an outdated row.
+    pub(crate) fn filter_leaves_old_rows(&self) -> bool {
+        self.filter.as_ref().is_some_and(can_change)
     }
 
     /// The subjects of the rules that decode Debezium's events, and do not skip them all.

@@ -7,6 +7,7 @@ mod changes;
 mod declared;
 mod decode;
 mod edit;
+mod filter;
 mod hash;
 mod headers;
 mod outline;
@@ -23,12 +24,14 @@ mod tests;
 use std::borrow::Cow;
 
 pub(crate) use self::decode::NotInSchema;
+pub(crate) use self::filter::WHERE_KEY;
 pub use self::hash::HashKeyError;
 pub(crate) use self::outline::BodySchema;
 pub use self::settings::TransformSettings;
 pub(crate) use self::settings::TransformTable;
 pub(crate) use self::trace::{StepReport, TransformReport};
 
+use self::filter::WhereFilter;
 use self::hash::HashKey;
 use self::rule::{Rule, Shared};
 use self::trace::Trace;
@@ -56,7 +59,7 @@ pub enum TransformError {
     },
     /// A reload has brought a `keep` that the source stream does not allow.
     #[error(
-        "a rule has keep, and the stream deletes settled messages or cannot be read: a skipped message would be lost; set transform.allow_skip_loss = true if that is intended"
+        "the transform has keep or where, and the stream deletes settled messages or cannot be read: a skipped message would be lost; set transform.allow_skip_loss = true if that is intended"
     )]
     SkipLoss,
     /// A reload has brought the first rule that makes deletes.
@@ -86,12 +89,14 @@ impl Transform {
         let rules = settings.rules.into_iter().enumerate();
         let rules = rules.map(|(index, rule)| Rule::open(index, rule));
         let rules = rules.collect::<Result<Vec<_>, _>>()?;
+        let filter = settings.filter.map(WhereFilter::new);
         Ok(Self {
-            is_heavy: rules.iter().any(Rule::is_heavy),
+            is_heavy: rules.iter().any(Rule::is_heavy) || filter.iter().any(WhereFilter::is_heavy),
             needs_kept_source,
             rules,
             shared: Shared {
                 hash_key,
+                filter,
                 max_payload_bytes,
                 signature_headers: settings.signature_headers,
             },
@@ -99,7 +104,7 @@ impl Transform {
     }
 
     pub(super) const fn is_off(&self) -> bool {
-        self.rules.is_empty()
+        self.rules.is_empty() && self.shared.filter.is_none()
     }
 
     /// Applies the rule for the subject. `metadata` is what the checks have read.
@@ -115,21 +120,43 @@ impl Transform {
                 return outcome;
             }
         }
+        self.apply_without_rule(record, metadata, &mut Trace::off())
+    }
+
+    /// Applies `where` to a message that matches no rule.
+    fn apply_without_rule(
+        &self,
+        record: &Record,
+        metadata: &SharedMetadata,
+        trace: &mut Trace,
+    ) -> Result<Effect, Box<Rejection>> {
+        if let Some(filter) = &self.shared.filter
+            && !filter.passes(&with_metadata(record, metadata), record.is_delete(), trace)?
+        {
+            return Ok(Effect::Skipped);
+        }
         Ok(Effect::Unchanged)
     }
 
     /// As [`apply`](Self::apply), with the result of each step, whatever the checks say.
-    pub(super) fn explain(&self, record: &Record) -> Option<TransformReport> {
-        self.candidates(record).find_map(|rule| {
-            let mut trace = Trace::on();
-            let outcome = rule.apply(Cow::Borrowed(record), &self.shared, &mut trace)?;
-            Some(TransformReport {
-                rule: rule.key.clone(),
-                subject: rule.subject().to_string(),
-                steps: trace.into_steps(),
-                outcome,
-            })
-        })
+    pub(super) fn explain(&self, record: &Record) -> TransformReport {
+        let mut trace = Trace::on();
+        for rule in self.candidates(record) {
+            if let Some(outcome) = rule.apply(Cow::Borrowed(record), &self.shared, &mut trace) {
+                return TransformReport {
+                    rule: Some(rule.key.clone()),
+                    subject: Some(rule.subject().to_string()),
+                    steps: trace.into_steps(),
+                    outcome,
+                };
+            }
+        }
+        TransformReport {
+            rule: None,
+            subject: None,
+            outcome: self.apply_without_rule(record, &record.metadata, &mut trace),
+            steps: trace.into_steps(),
+        }
     }
 
     /// Whether a rule can hide values in the body of this message.
@@ -138,7 +165,13 @@ impl Transform {
     }
 
     pub(super) fn readings(&self) -> impl Iterator<Item = Reading> {
-        self.rules.iter().flat_map(|rule| rule.probes.readings())
+        let of_filter = self.shared.filter.iter().flat_map(WhereFilter::readings);
+        of_filter.chain(self.rules.iter().flat_map(|rule| rule.probes.readings()))
+    }
+
+    pub(super) fn messages_lacking_field(&self) -> u64 {
+        let filter = self.shared.filter.as_ref();
+        filter.map_or(0, WhereFilter::messages_lacking_field)
     }
 
     /// The rules for the subject, up to the first one without a condition.

@@ -61,6 +61,11 @@ impl TransformSettings {
             .map(|(index, rule)| outline(&format!("transform.rules[{index}]"), rule))
             .collect()
     }
+
+    /// What `where` reads.
+    pub(crate) fn filter_outline(&self) -> Option<Outline> {
+        Some(self.filter.as_ref()?.outline())
+    }
 }
 
 fn outline(key: &str, rule: &RuleSettings) -> RuleOutline {

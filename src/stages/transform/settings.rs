@@ -8,6 +8,7 @@ use serde::Deserialize;
 use super::changes::Otherwise;
 use super::decode::{DecodeSettings, Encoding, ProtobufSettings};
 use super::edit::Step;
+use super::filter::WHERE_KEY;
 use super::headers::HeaderAssignment;
 use super::selection::Selection;
 use super::target::{Target, field_names};
@@ -26,7 +27,12 @@ secret_setting! { HashKeySetting, "the key of `hash`, a text of at least 32 byte
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(default)]
 pub(crate) struct TransformTable {
-    /// Allow rules with `keep` even if the source stream deletes settled messages (a work queue or
+    /// A condition for all messages, which applies after `decode` and before the other steps of a
+    /// rule. A message is skipped if the condition is false, or if the message lacks one of its fields.
+    /// See docs/guides/transform.md#one-condition-for-all-messages. Example: `"payload.total > 100"`.
+    #[serde(rename = "where")]
+    filter: Option<Expression>,
+    /// Allow `keep` and `where` even if the source stream deletes settled messages (a work queue or
     /// an interest stream). A skipped message is then lost.
     allow_skip_loss: bool,
     #[serde(flatten)]
@@ -44,6 +50,7 @@ pub(crate) struct TransformTable {
 impl Default for TransformTable {
     fn default() -> Self {
         Self {
+            filter: None,
             allow_skip_loss: false,
             hash_key: HashKeySetting::default(),
             max_decoded_bytes: 1 << 20,
@@ -126,6 +133,8 @@ impl Default for RuleTable {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TransformSettings {
+    /// The setting `where`.
+    pub(super) filter: Option<Expression>,
     pub(super) rules: Vec<RuleSettings>,
     /// The headers that a changed payload loses.
     pub(super) signature_headers: Vec<String>,
@@ -193,7 +202,7 @@ impl TransformTable {
         signature: &AuthenticityHeaders,
         checks: &mut Checks<'_>,
     ) -> TransformSettings {
-        if self.rules.is_empty() {
+        if self.rules.is_empty() && self.filter.is_none() {
             return TransformSettings::default();
         }
         // A `when` that is invalid has its own error, and is missing from the rule.
@@ -217,6 +226,7 @@ impl TransformTable {
         );
         let rules = self.rules.iter().enumerate();
         let settings = TransformSettings {
+            filter: self.filter.clone(),
             rules: rules
                 .map(|(index, rule)| {
                     rule.read(&format!("rules[{index}]"), self.max_decoded_bytes, checks)
@@ -436,7 +446,7 @@ impl RuleSettings {
 
 impl TransformSettings {
     pub(crate) const fn is_off(&self) -> bool {
-        self.rules.is_empty()
+        self.rules.is_empty() && self.filter.is_none()
     }
 
     /// The subject of each rule.
@@ -496,21 +506,25 @@ impl TransformSettings {
 
     /// Whether a rule can skip a message, if only a tombstone of Debezium.
     pub(crate) fn can_skip(&self) -> bool {
-        self.has_keep() || self.rules.iter().any(RuleSettings::decodes_debezium)
+        self.has_filter() || self.rules.iter().any(RuleSettings::decodes_debezium)
     }
 
-    fn has_keep(&self) -> bool {
-        self.rules.iter().any(|rule| rule.keep.is_some())
+    fn has_filter(&self) -> bool {
+        self.filter.is_some() || self.rules.iter().any(|rule| rule.keep.is_some())
     }
 
-    /// Whether a rule has `keep`, and `allow_skip_loss` is off.
+    /// Whether the transform has `keep` or `where`, and `allow_skip_loss` is off.
     pub(crate) fn needs_kept_source(&self) -> bool {
-        !self.allow_skip_loss && self.has_keep()
+        !self.allow_skip_loss && self.has_filter()
     }
 
-    /// The index of the first rule that reads or changes the payload.
-    pub(crate) fn first_rule_using_body(&self) -> Option<usize> {
-        self.rules.iter().position(RuleSettings::uses_body)
+    /// The key of the first setting that reads or changes the payload.
+    pub(crate) fn first_key_using_body(&self) -> Option<String> {
+        if self.filter.as_ref().is_some_and(Expression::reads_body) {
+            return Some(WHERE_KEY.to_owned());
+        }
+        let index = self.rules.iter().position(RuleSettings::uses_body)?;
+        Some(format!("transform.rules[{index}]"))
     }
 
     /// The index of the first rule that decodes binary payloads of some of these subjects.

@@ -1,3 +1,4 @@
+mod filter;
 mod reshaping;
 
 use std::path::Path;

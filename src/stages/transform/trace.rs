@@ -9,9 +9,9 @@ use crate::delivery::{Effect, Rejection};
 /// What the rule for its subject does with a message.
 #[derive(Debug)]
 pub(crate) struct TransformReport {
-    /// The key of the rule in the configuration.
-    pub(crate) rule: String,
-    pub(crate) subject: String,
+    /// The key of the rule in the configuration; `None` if no rule matches.
+    pub(crate) rule: Option<String>,
+    pub(crate) subject: Option<String>,
     /// The steps that have ended, in their order.
     pub(crate) steps: Vec<StepReport>,
     pub(crate) outcome: Result<Effect, Box<Rejection>>,

@@ -5,7 +5,7 @@ use super::subjects::Reach;
 use crate::base::text;
 use crate::message::expression::{Comparison, Literal, Outline};
 use crate::message::record::{FieldPath, ValueType};
-use crate::stages::transform::{BodySchema, NotInSchema, TransformSettings};
+use crate::stages::transform::{BodySchema, NotInSchema, TransformSettings, WHERE_KEY};
 
 /// A mistake that no message is needed to find.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,6 +36,9 @@ pub(crate) fn flaws_of_paths(
     reach: &Reach,
 ) -> Vec<Flaw> {
     let mut flaws = Vec::new();
+    if let Some(outline) = transform.filter_outline() {
+        check(WHERE_KEY, &outline, None, &mut flaws);
+    }
     let rules = transform.outlines();
     for rule in &rules {
         for (key, outline, schema) in &rule.expressions {

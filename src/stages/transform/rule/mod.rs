@@ -12,11 +12,13 @@ use std::sync::Once;
 
 use bytes::Bytes;
 
+pub(super) use self::rejection::expression_rejection;
 use self::reshaping::expects_deletes;
 use super::TransformError;
 use super::changes::{self, Otherwise};
 use super::decode::Decoder;
 use super::edit::{self, EditError};
+use super::filter::WhereFilter;
 use super::hash::HashKey;
 use super::probes::RuleProbes;
 use super::settings::{Assignment, RuleSettings};
@@ -33,6 +35,7 @@ use crate::stages::watch::{PathProbes, Weight};
 pub(super) struct Shared {
     /// Without it `hash` masks. The daemon has it if a rule needs it.
     pub(super) hash_key: Option<HashKey>,
+    pub(super) filter: Option<WhereFilter>,
     pub(super) max_payload_bytes: usize,
     pub(super) signature_headers: Vec<String>,
 }
@@ -123,6 +126,12 @@ impl Rule {
         let Some(unknown_fields) = run.decode(&mut draft)? else {
             return Ok(Effect::Skipped);
         };
+        if let Some(filter) = &run.shared.filter {
+            let is_delete = run.has_made_delete() || draft.record.is_delete();
+            if !filter.passes(&draft.record, is_delete, run.trace)? {
+                return Ok(Effect::Skipped);
+            }
+        }
         // Decoding a Debezium event adds a header with its operation.
         let has_new_headers = run.change.is_some();
         if !run.keep(&draft.record)? {

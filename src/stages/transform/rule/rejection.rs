@@ -17,21 +17,7 @@ impl RuleRun<'_> {
         failure: &Failure,
         record: &Record,
     ) -> Box<Rejection> {
-        if *failure == Failure::NotJson {
-            let why = record.json_body().why_not_json();
-            return self
-                .rejection(
-                    step,
-                    ReasonCode::PayloadNotJson,
-                    format!("{failure}: {why}"),
-                )
-                .at(record.json_body().fault_position());
-        }
-        let rejection = self.rejection(step, ReasonCode::ExpressionFailed, failure);
-        if let Failure::Missing(path) = failure {
-            return rejection.at(Position::Path(path.clone()));
-        }
-        rejection
+        expression_rejection(format_args!("{}.{step}", self.rule.key), failure, record)
     }
 
     pub(super) fn condition_rejection(&self, failure: &Failure, record: &Record) -> Box<Rejection> {
@@ -60,13 +46,35 @@ impl RuleRun<'_> {
         reason: ReasonCode,
         why: impl Display,
     ) -> Box<Rejection> {
-        Box::new(Rejection {
-            stage: Stage::Transform,
-            reason,
-            error_type: ErrorType::Transform,
-            detail: format!("{}.{step}: {why}", self.rule.key),
-            quote: None,
-            position: None,
-        })
+        rejection(format_args!("{}.{step}", self.rule.key), reason, why)
     }
+}
+
+/// The rejection of a message for which the expression of the setting `key` has failed.
+pub(in crate::stages::transform) fn expression_rejection(
+    key: impl Display,
+    failure: &Failure,
+    record: &Record,
+) -> Box<Rejection> {
+    if *failure == Failure::NotJson {
+        let why = record.json_body().why_not_json();
+        return rejection(key, ReasonCode::PayloadNotJson, format!("{failure}: {why}"))
+            .at(record.json_body().fault_position());
+    }
+    let rejection = rejection(key, ReasonCode::ExpressionFailed, failure);
+    if let Failure::Missing(path) = failure {
+        return rejection.at(Position::Path(path.clone()));
+    }
+    rejection
+}
+
+fn rejection(key: impl Display, reason: ReasonCode, why: impl Display) -> Box<Rejection> {
+    Box::new(Rejection {
+        stage: Stage::Transform,
+        reason,
+        error_type: ErrorType::Transform,
+        detail: format!("{key}: {why}"),
+        quote: None,
+        position: None,
+    })
 }

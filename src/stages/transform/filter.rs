@@ -1,0 +1,95 @@
+//! `transform.where`: a condition for all messages, whichever rule applies to them.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use super::changes::keeps_delete;
+use super::rule::expression_rejection;
+use super::trace::Trace;
+use crate::delivery::Rejection;
+use crate::message::expression::{Expression, Failure};
+use crate::message::record::Record;
+use crate::stages::watch::{PathProbes, Probe, Reading, Role, Sampler};
+
+pub(crate) const WHERE_KEY: &str = "transform.where";
+
+/// The condition, with counts of its results.
+#[derive(Debug)]
+pub(super) struct WhereFilter {
+    condition: Expression,
+    sampler: Sampler,
+    path_probes: PathProbes,
+    result_probe: Probe,
+    messages_lacking_field: AtomicU64,
+}
+
+impl WhereFilter {
+    pub(super) fn new(condition: Expression) -> Self {
+        let mut path_probes = PathProbes::default();
+        path_probes.add(WHERE_KEY, &condition.outline());
+        Self {
+            sampler: Sampler::default(),
+            path_probes,
+            result_probe: Probe::new(Role::Keep, WHERE_KEY.into(), condition.to_string()),
+            messages_lacking_field: AtomicU64::new(0),
+            condition,
+        }
+    }
+
+    /// Returns whether the decoded message passes. A message that lacks a field of the condition
+    /// does not pass, and any other failure rejects the message.
+    pub(super) fn passes(
+        &self,
+        record: &Record,
+        is_delete: bool,
+        trace: &mut Trace,
+    ) -> Result<bool, Box<Rejection>> {
+        if is_delete {
+            let passes = self.passes_delete(record);
+            let result = format_args!("{passes}: only the subject of a delete counts");
+            trace.note("where", &self.condition, result);
+            return Ok(passes);
+        }
+        let weight = self.sampler.weight(record.stream_sequence);
+        if let Some(weight) = weight {
+            self.path_probes.examine(record, None, weight);
+        }
+        match self.condition.holds(record) {
+            Ok(holds) => {
+                self.result_probe.note(usize::from(holds), weight);
+                trace.note("where", &self.condition, holds);
+                Ok(holds)
+            }
+            Err(
+                failure @ (Failure::Missing(_) | Failure::NoSuchField(_) | Failure::NoSuchMember),
+            ) => {
+                self.messages_lacking_field.fetch_add(1, Ordering::Relaxed);
+                trace.note("where", &self.condition, format_args!("false: {failure}"));
+                Ok(false)
+            }
+            Err(failure) => Err(expression_rejection(WHERE_KEY, &failure, record)),
+        }
+    }
+
+    /// A delete lacks the payload and the headers that matched earlier, so only its subject can
+    /// rule it out. The delete of an unselected subject could remove a selected row with its key.
+    fn passes_delete(&self, delete: &Record) -> bool {
+        let mut paths = self.condition.paths();
+        let reads_other_values =
+            paths.any(|path| !path.reads_body() && !path.follows_from_subject());
+        reads_other_values || keeps_delete(&self.condition, delete)
+    }
+
+    pub(super) fn is_heavy(&self) -> bool {
+        self.condition.is_heavy()
+    }
+
+    pub(super) fn messages_lacking_field(&self) -> u64 {
+        self.messages_lacking_field.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn readings(&self) -> impl Iterator<Item = Reading> {
+        self.path_probes
+            .readings()
+            .chain([self.result_probe.reading()])
+    }
+}
