@@ -125,6 +125,10 @@ pub struct ConsumerSettings {
     /// The partition whose durable this is. Not a key.
     #[serde(skip)]
     pub partition: Option<u32>,
+    /// For a durable with a derived name: the hash of the transform's filters, which a new durable
+    /// records. Not a key.
+    #[serde(skip)]
+    pub filter_hash: Option<String>,
 }
 
 impl Default for ConsumerSettings {
@@ -154,6 +158,7 @@ impl Default for ConsumerSettings {
             expires: Duration::from_secs(5),
             partitions: PartitionSettings::default(),
             partition: None,
+            filter_hash: None,
         }
     }
 }

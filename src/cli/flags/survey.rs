@@ -89,6 +89,13 @@ impl Draft {
         Ok(settings)
     }
 
+    /// Lets a derived durable record the transform's filters, most of which its name does not cover.
+    pub(in crate::cli) fn record_filter(&self, settings: &mut Settings) {
+        if self.is_durable_derived {
+            settings.consumer.filter_hash = Some(settings.gate.transform.filter_hash());
+        }
+    }
+
     /// Checks the flags, and compares them with the server.
     ///
     /// # Errors

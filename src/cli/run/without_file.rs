@@ -14,6 +14,7 @@ use crate::config::{Loaded, Settings};
 pub(super) fn prepare(mut draft: Draft) -> Result<Loaded, ExitCode> {
     let survey = draft.survey()?.map_err(|error| error.report())?;
     let mut loaded = draft.for_run().load()?;
+    draft.record_filter(&mut loaded.settings);
     survey.await_missing_dead_letter_stream(&mut loaded.settings);
     output::to_stderr(&describe_pipeline(&loaded.settings, &survey));
     draft.warn_of_destination();

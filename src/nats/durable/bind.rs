@@ -153,6 +153,9 @@ pub async fn bind(
         refuse_name_collision(connection, settings, &info.created).await?;
         check_configuration(settings, &info)?;
     }
+    if plan.last.is_none() {
+        warnings.extend(super::filter_hash::warning(settings, &info.config));
+    }
     if let Some(stream) = stream
         .as_ref()
         .filter(|stream| created_now && stream.state.messages > 0)

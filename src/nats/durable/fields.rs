@@ -303,6 +303,7 @@ pub(in crate::nats) fn new_configuration(
     if settings.headers_only == HeadersOnly::Expected {
         config.insert("headers_only".into(), json!(true));
     }
+    super::filter_hash::record(settings, &mut config);
     config
 }
 

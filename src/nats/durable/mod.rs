@@ -6,6 +6,7 @@ pub(super) mod create;
 pub(super) mod cumulative;
 pub(super) mod drift;
 pub(super) mod fields;
+mod filter_hash;
 mod filters;
 pub(super) mod guard;
 mod high_water_mark;

@@ -8,6 +8,7 @@ mod declared;
 mod decode;
 mod edit;
 mod filter;
+mod filter_hash;
 mod hash;
 mod headers;
 mod outline;

@@ -47,3 +47,19 @@ fn only_its_subject_rules_out_a_delete() {
         assert_eq!(outcome(&gate, delete), expected, "{condition}");
     }
 }
+
+#[test]
+fn the_filter_hash_covers_conditions_and_no_other_steps() {
+    let hash = |toml: &str| load(toml).unwrap().settings.gate.transform.filter_hash();
+    let of_text = |text: &str| crate::base::text::sha256_hex(text.as_bytes());
+    assert_eq!(hash(""), of_text("[null,[]]"));
+    assert_eq!(
+        hash("transform.rules = [{ mask = ['payload.a'] }]"),
+        hash("")
+    );
+    assert_eq!(hash(LARGE), of_text(r#"["payload.total > 100",[]]"#));
+    assert_eq!(
+        hash("transform.rules = [{ keep = 'payload.b ', mask = ['payload.a'] }]"),
+        of_text(r#"[null,[[">",null,"payload.b"]]]"#)
+    );
+}

@@ -1,0 +1,27 @@
+//! A hash of the settings that decide which messages are skipped.
+//!
+//! Durables store this hash, so the hashed text must never change.
+
+use serde_json::json;
+
+use super::settings::TransformSettings;
+use crate::base::text::sha256_hex;
+use crate::message::expression::Expression;
+
+impl TransformSettings {
+    /// The hash of `where` and of the rules' conditions. Masks and other steps do not count.
+    pub(crate) fn filter_hash(&self) -> String {
+        let text = |condition: &Option<Expression>| {
+            Some(condition.as_ref()?.to_string().trim().to_owned())
+        };
+        // A rule without `keep` counts if it can take messages away from a later rule with `keep`.
+        let last_keep = self.rules.iter().rposition(|rule| rule.keep.is_some());
+        let rules: Vec<_> = self
+            .rules
+            .iter()
+            .take(last_keep.map_or(0, |index| index + 1))
+            .map(|rule| json!([rule.subject.as_str(), text(&rule.when), text(&rule.keep)]))
+            .collect();
+        sha256_hex(json!([text(&self.filter), rules]).to_string().as_bytes())
+    }
+}
