@@ -17,6 +17,8 @@ use crate::base::value::InvalidValue;
 use crate::base::variable::without_final_line_break;
 
 const PREFIX: &str = "JETSINK_";
+/// The variable in which the `nats` command finds its server.
+const NATS_URL: &str = "NATS_URL";
 const INSTANCE: &str = "JETSINK_INSTANCE";
 
 /// The environment variables and the host name of the process.
@@ -123,10 +125,36 @@ impl Environment {
     /// Sets the values of the variables and flags. They replace values of the file.
     pub(super) fn apply(&self, written: &mut Written, table: &Table, findings: &mut Findings) {
         for assignment in self.assignments(table, findings) {
-            if let Err(invalid) = assign(&assignment, written, table, findings) {
-                findings.refuse(assignment.place, &printable(&assignment.path), invalid);
-            }
+            assign_or_refuse(assignment, written, table, findings);
         }
+        if let Some(servers) = self.fallback_servers(written) {
+            assign_or_refuse(servers, written, table, findings);
+        }
+    }
+
+    /// The servers of `NATS_URL`, if the configuration names neither servers nor a context.
+    fn fallback_servers(&self, written: &Written) -> Option<Assignment> {
+        let is_written = |key: &str| written.places.contains_key(key);
+        if is_written("nats.servers") || is_written("nats.context") {
+            return None;
+        }
+        let urls = self.variables.get(&OsString::from(NATS_URL))?.to_str()?;
+        Some(Assignment {
+            place: Place::Environment(NATS_URL.into()),
+            path: "nats.servers".into(),
+            text: Secret::new(without_final_line_break(urls).to_owned()),
+        })
+    }
+}
+
+fn assign_or_refuse(
+    assignment: Assignment,
+    written: &mut Written,
+    table: &Table,
+    findings: &mut Findings,
+) {
+    if let Err(invalid) = assign(&assignment, written, table, findings) {
+        findings.refuse(assignment.place, &printable(&assignment.path), invalid);
     }
 }
 

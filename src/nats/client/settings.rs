@@ -139,7 +139,7 @@ impl ConnectionSettings {
             if self.servers.is_empty() {
                 checks.missing(
                     "servers",
-                    "write servers = [\"nats://host:4222\"], or name a context",
+                    "write servers = [\"nats://host:4222\"], or name a context, or set NATS_URL",
                 );
             }
             return;
