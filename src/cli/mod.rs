@@ -25,6 +25,7 @@ mod init_watchers;
 mod keygen;
 mod man_pages;
 mod message;
+mod missing_stream;
 mod output;
 mod partition;
 mod permissions;

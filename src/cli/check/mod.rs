@@ -27,7 +27,8 @@ use crate::config::Settings;
 use crate::diagnostics::{Code, Finding, Level};
 use crate::jetstream::preflight::{For, describe_partitions, inspect, needed};
 use crate::nats::{
-    Connection, FactsReader, NatsError, advisory_subjects, find_capturing_stream, try_permissions,
+    Connection, FactsReader, NatsError, advisory_subjects, find_capturing_stream, likely_streams,
+    try_permissions,
 };
 use crate::operations::trial;
 use crate::pipeline::memory::Peak;
@@ -383,6 +384,13 @@ async fn inspect_server(
     facts.account = reader.account().await;
     facts.answers_once = reader.answers_once(&plan.stream).await;
     let mut findings = inspect(&plan, &facts);
+    if let Some(missing) = findings
+        .iter_mut()
+        .find(|finding| finding.code == Code::StreamMissing)
+        && let Some(hint) = likely_streams(&connection, Some(&plan.stream)).await
+    {
+        missing.remedy.push_str(&format!(". {hint}"));
+    }
     let is_work_queue = facts
         .stream
         .found()

@@ -30,7 +30,7 @@ pub(super) use self::settings::FormatFlag;
 pub(super) use self::survey::{Survey, SurveyError};
 pub(super) use self::text::Text;
 use super::connection::ConnectionFlags;
-use super::fail;
+use super::{fail, missing_stream};
 use crate::base::clock::Timestamp;
 use crate::base::secret::Secret;
 pub(super) use crate::base::text::shell_word;
@@ -114,6 +114,10 @@ impl PipelineFlags {
             }
             (Some(stream), Some(to)) => Draft::new(self, stream, to).map(Some),
             (None, None) if *self == only_settings => Ok(None),
+            (None, Some(_)) => Err(missing_stream::refuse(
+                &self.connection(),
+                "a pipeline without a file needs both --stream and --to",
+            )),
             _ => usage(
                 "a pipeline without a file needs both --stream and --to; with a file, set its keys \
                  instead of these flags",

@@ -15,7 +15,7 @@ use crate::config::Settings;
 use crate::jetstream::api::{ConsumerConfig, ConsumerInfo, StreamConfig, nanoseconds};
 use crate::nats::{
     BindMode, Connection, ConsumerSettings, FactsReader, NatsError, StreamPages,
-    find_capturing_stream, stream_configuration,
+    find_capturing_stream, stream_configuration, unknown_stream,
 };
 use crate::operations::arguments::WrittenTime;
 use crate::pipeline::plan;
@@ -198,9 +198,9 @@ impl Survey {
         exact_start: Option<Timestamp>,
     ) -> Result<Self, NatsError> {
         let name = &settings.consumer.stream;
-        let stream = stream_configuration(connection, name)
-            .await?
-            .ok_or_else(|| NatsError::no_stream(name))?;
+        let Some(stream) = stream_configuration(connection, name).await? else {
+            return Err(unknown_stream(connection, name).await);
+        };
         let stream = StreamConfig::deserialize(stream).map_err(|error| {
             NatsError::Settings(format!("stream {name} cannot be read: {error}"))
         })?;

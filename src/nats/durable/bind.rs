@@ -28,6 +28,7 @@ use crate::nats::isolation::quarantine::Quarantine;
 use crate::nats::isolation::refusal::refuse_malformed;
 use crate::nats::partitions::own_pulls::OwnPulls;
 use crate::nats::settings::{BindMode, ConsumerSettings};
+use crate::nats::streams::likely::unknown_stream;
 
 /// A durable that was verified on this connection: a pull consumer as the configuration says.
 #[derive(Clone, Debug)]
@@ -128,7 +129,9 @@ pub async fn bind(
     let stream = match connection.api.stream(&settings.stream).await {
         Ok(stream) => Some(Arc::new(stream)),
         Err(ApiError::StreamNotFound) if may_be_absent => None,
-        Err(ApiError::StreamNotFound) => return Err(NatsError::no_stream(&settings.stream)),
+        Err(ApiError::StreamNotFound) => {
+            return Err(unknown_stream(connection, &settings.stream).await);
+        }
         Err(error @ (ApiError::NoResponders(_) | ApiError::NoJetStream(_) | ApiError::Dead)) => {
             return Err(error.into());
         }

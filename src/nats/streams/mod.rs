@@ -2,6 +2,7 @@
 
 mod bulk;
 pub(super) mod leaf;
+pub(super) mod likely;
 pub(super) mod outage;
 pub(super) mod pages;
 pub(super) mod read_ahead;

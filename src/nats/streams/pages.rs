@@ -11,6 +11,7 @@ use futures_util::StreamExt as _;
 use futures_util::stream::{self, BoxStream};
 use roaring::RoaringTreemap;
 
+use super::likely::unknown_stream;
 use super::outage::Outages;
 use crate::base::clock::Timestamp;
 use crate::jetstream::api::StreamInfo;
@@ -110,7 +111,9 @@ impl StreamPages {
     /// The request fails.
     pub async fn state(&mut self) -> Result<StreamState, NatsError> {
         let info = match self.connection.api.stream(&self.stream).await {
-            Err(ApiError::StreamNotFound) => return Err(NatsError::no_stream(&self.stream)),
+            Err(ApiError::StreamNotFound) => {
+                return Err(unknown_stream(&self.connection, &self.stream).await);
+            }
             info => info?,
         };
         let limit = usize::try_from(info.config.max_msg_size)
