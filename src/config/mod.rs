@@ -188,6 +188,11 @@ fn check_except(
     })
 }
 
+/// Whether the configuration has a key with this whole path.
+pub(crate) fn is_key(path: &str) -> bool {
+    assignment::Target::find(keys::table(), path).is_some()
+}
+
 /// The JSON Schema of the configuration.
 #[must_use]
 pub fn schema() -> serde_json::Value {

@@ -1,9 +1,11 @@
 //! Reads the values that an operator types, on the command line or into a form.
 
+mod column;
 mod time;
 
 use std::ops::RangeInclusive;
 
+pub(crate) use self::column::ColumnFlag;
 pub(crate) use self::time::{WrittenTime, parse_time};
 use crate::base::reason::ReasonCode;
 use crate::base::subject::{SubjectError, SubjectPattern, is_service};

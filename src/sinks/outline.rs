@@ -25,12 +25,24 @@ pub struct TableOutline {
 }
 
 impl TableOutline {
-    /// A table with these columns, none of which has a type.
-    pub(crate) fn of_columns(values: Vec<(String, RowExpression)>) -> Self {
-        Self {
-            values,
-            ..Self::default()
+    /// Adds a column at the end.
+    #[cfg_attr(
+        not(feature = "object_store"),
+        expect(unused_variables, reason = "only Parquet has types")
+    )]
+    pub(crate) fn add_column(
+        &mut self,
+        name: String,
+        value: RowExpression,
+        data_type: Option<&DataType>,
+    ) {
+        #[cfg(feature = "object_store")]
+        if data_type.is_some() {
+            let options = super::kit::table::ColumnOptions::default();
+            self.options
+                .insert(name.clone(), options.with_type(data_type.cloned()));
         }
+        self.values.push((name, value));
     }
 
     /// Whether the sink fills a column of this name itself.

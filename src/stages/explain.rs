@@ -147,7 +147,7 @@ pub fn explain(settings: &GateSettings, envelope: &Envelope) -> Explanation {
     }
 }
 
-/// Explains the transform alone; `None` if no rule matches. The record must have its metadata.
+/// Explains the transform alone. The record must have its metadata.
 pub(crate) fn explain_transform(
     settings: &GateSettings,
     record: &Record,

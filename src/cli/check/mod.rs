@@ -14,10 +14,11 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use clap::Args;
+use clap::{ArgGroup, Args};
 
 use self::summary::{Summary, exit_code, in_lines};
 use self::terminal::Screen;
+use super::flags::PipelineFlags;
 use super::output::Format;
 use super::{ConfigFile, Done, EXIT_CONFIG, EXIT_UNAVAILABLE, fail, output};
 use crate::base::error::chain;
@@ -46,6 +47,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Args)]
+#[command(group(ArgGroup::new("pipeline").args(["config", "to"])))]
 #[command(mut_arg("config", super::or_folder))]
 pub(super) struct Arguments {
     #[command(flatten)]
@@ -59,6 +61,8 @@ pub(super) struct Arguments {
     /// In a terminal, show all findings, as in a pipe
     #[arg(short, long, requires = "connect")]
     verbose: bool,
+    #[command(flatten)]
+    flags: PipelineFlags,
 }
 
 impl Arguments {
@@ -73,16 +77,23 @@ impl Arguments {
 }
 
 pub(super) fn check(arguments: &Arguments) -> Done {
-    if arguments.file.is_folder() {
-        return folder::check(arguments);
-    }
-    let loaded = arguments.file.load()?;
+    let settings = match arguments.flags.draft()? {
+        Some(draft) if arguments.connect => draft.settings()?,
+        Some(draft) => draft.for_run().load()?.settings,
+        None => {
+            let assignments = arguments.flags.assignments()?;
+            if arguments.file.is_folder() && assignments.is_empty() {
+                return folder::check(arguments);
+            }
+            arguments.file.load_with(assignments)?.settings
+        }
+    };
     let Faults {
         rules: policy,
         keys,
-    } = Faults::of(&loaded.settings.gate);
+    } = Faults::of(&settings.gate);
     let mut text = String::new();
-    for warning in warnings(&loaded.settings, arguments.connect) {
+    for warning in warnings(&settings, arguments.connect) {
         text.push_str(&format!("warning: {warning}\n"));
     }
     if !policy.is_empty() || !arguments.connect {
@@ -97,8 +108,8 @@ pub(super) fn check(arguments: &Arguments) -> Done {
         let faults = format!("{text}{faults}\nthe configuration is not valid: {problems}");
         return Err(fail(EXIT_CONFIG, &faults));
     }
-    let partitions = partitions::describe(&loaded.settings);
-    let hints = hints(&loaded.settings);
+    let partitions = partitions::describe(&settings);
+    let hints = hints(&settings);
     let valid = match arguments.screen() {
         Some(screen) => format!(
             "{} configuration is valid",
@@ -106,7 +117,7 @@ pub(super) fn check(arguments: &Arguments) -> Done {
         ),
         None => "configuration is valid".into(),
     };
-    let memory = Peak::of([&loaded.settings]);
+    let memory = Peak::of([&settings]);
     let text = format!("{valid}\n{partitions}{text}{hints}");
     // Scripts compare the output of a valid file with its single line.
     let text = match arguments.screen() {
@@ -116,7 +127,7 @@ pub(super) fn check(arguments: &Arguments) -> Done {
     if arguments.connect {
         // With `--connect`, standard output has only the findings, perhaps as JSON.
         output::to_stderr(&text);
-        return connected(&loaded.settings, keys, arguments);
+        return connected(&settings, keys, arguments);
     }
     Ok(output::to_stdout(&text))
 }

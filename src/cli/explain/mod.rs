@@ -9,6 +9,7 @@ use clap::{ArgGroup, Args};
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use super::flags::OfflineFlags;
 use super::message::{MessageArguments, WithoutPayload};
 use super::output::{self, Format, on_one_line};
 use super::{ConfigFile, Done, refuse_input};
@@ -32,6 +33,8 @@ pub(super) struct Arguments {
     /// The output format
     #[arg(long, value_enum, default_value_t = Format::Text)]
     format: Format,
+    #[command(flatten)]
+    pipeline: OfflineFlags,
 }
 
 /// One field of the metadata.
@@ -69,7 +72,7 @@ pub(super) fn run(arguments: &Arguments) -> Done {
     let Loaded {
         settings,
         effective,
-    } = arguments.file.load()?;
+    } = arguments.pipeline.load(&arguments.file)?;
     let message = arguments
         .message
         .read(WithoutPayload::Empty)

@@ -11,7 +11,8 @@ use clap::Args;
 use crate::cli::flags::EXIT_USAGE;
 use crate::cli::{fail, one_of};
 use crate::message::record::{PayloadMode, RecordContent};
-use crate::operations::export::{Column, Compression, ExportError, Format, Layout, Target};
+use crate::operations::arguments::ColumnFlag;
+use crate::operations::export::{Compression, ExportError, Format, Layout, Target};
 
 const PAYLOAD_MODES: &[PayloadMode] = &[
     PayloadMode::JsonOrEnvelope,
@@ -29,13 +30,13 @@ pub(super) struct OutputFlags {
     /// Replace the file if it exists
     #[arg(long, requires = "output")]
     force: bool,
-    /// The format; by default it follows the file extension, or is ndjson
+    /// The format; by default it follows the file extension, or is ndjson, or csv with --column
     #[arg(long, value_parser = one_of(Format::ALL, Format::as_str))]
     format: Option<Format>,
     /// For CSV and Parquet: a column, as a field path such as payload.total or as NAME=EXPRESSION;
     /// can be repeated
-    #[arg(long, value_name = "COLUMN", value_parser = Column::parse)]
-    column: Vec<Column>,
+    #[arg(long, value_name = "COLUMN", value_parser = ColumnFlag::parse_without_items)]
+    column: Vec<ColumnFlag>,
     /// The full record (the default), only the payload as JSON, or its raw bytes as in --format text
     #[arg(long, value_parser = one_of(RecordContent::ALL, RecordContent::as_str))]
     record: Option<RecordContent>,
@@ -140,7 +141,12 @@ impl OutputFlags {
 
     fn chosen_format(&self) -> Result<Format, UsageError> {
         let Some(path) = self.path() else {
-            return Ok(self.format.unwrap_or(Format::Ndjson));
+            let default = if self.column.is_empty() {
+                Format::Ndjson
+            } else {
+                Format::Csv
+            };
+            return Ok(self.format.unwrap_or(default));
         };
         let text = path.to_string_lossy();
         let schemes = ["sqlite:", "stream:", "exec:"];
@@ -205,7 +211,11 @@ mod tests {
             ("-o s3://bucket/a.csv", Err(UsageError::NotAFile)),
             ("-o a.csv --format ndjson", Err(UsageError::OtherFormat)),
             ("-o a.parquet.gz", Err(UsageError::CompressedParquet)),
-            ("--column subject", Err(UsageError::ColumnsInNdjson)),
+            ("--column subject", Ok(Format::Csv)),
+            (
+                "-o a.ndjson --column subject",
+                Err(UsageError::ColumnsInNdjson),
+            ),
             ("-o a.csv --record full", Err(UsageError::RecordsInTable)),
             (
                 "-o a.csv --column subject --column payload.subject",

@@ -6,13 +6,15 @@
 //! | file | what it does |
 //! |---|---|
 //! | `server` | the `[nats]` section that the flags for the connection stand for |
-//! | `settings` | `--set`, `--header` and `--format` |
-//! | `route` | what `--set` adds to the derived name of the durable |
+//! | `settings` | `--set`, `--where`, `--column`, `--key`, `--header` and `--format` |
+//! | `offline` | the flags of `jetsink explain`, which connects to no server |
+//! | `route` | what `--set` and `--where` add to the derived name of the durable |
 //! | `draft` | the configuration that the flags stand for |
 //! | `survey` | asks the server what the flags cannot say |
 //! | `text` | writes a configuration, and names the flag behind a wrong key |
 
 mod draft;
+mod offline;
 mod route;
 mod server;
 mod settings;
@@ -25,8 +27,9 @@ use std::process::ExitCode;
 use clap::Args;
 
 pub(super) use self::draft::Draft;
+pub(super) use self::offline::OfflineFlags;
 pub(super) use self::server::{Secrets, variables_alone};
-pub(super) use self::settings::FormatFlag;
+pub(super) use self::settings::{FormatFlag, parse_assignments};
 pub(super) use self::survey::{Survey, SurveyError};
 pub(super) use self::text::Text;
 use super::connection::ConnectionFlags;
@@ -35,8 +38,8 @@ use crate::base::clock::Timestamp;
 use crate::base::secret::Secret;
 pub(super) use crate::base::text::shell_word;
 use crate::base::value::Url;
-use crate::operations::arguments::WrittenTime;
 pub(super) use crate::operations::arguments::parse_time;
+use crate::operations::arguments::{ColumnFlag, WrittenTime};
 
 /// The exit code of clap for wrong usage.
 pub(super) const EXIT_USAGE: u8 = 2;
@@ -58,7 +61,18 @@ pub(super) struct PipelineFlags {
     /// Read only messages with this subject; wildcards are allowed, and the flag can be repeated
     #[arg(long, value_name = "SUBJECT", visible_alias = "filter")]
     subject: Vec<String>,
-    /// The name of the durable consumer; by default it is derived from the stream, the subjects and
+    /// Store only the messages for which this is true, such as 'payload.total > 100'; a message
+    /// without the field is skipped. With -c, it needs --durable
+    #[arg(long = "where", value_name = "EXPRESSION")]
+    condition: Option<String>,
+    /// A column of the table, such as total:decimal=payload.total, or a field path alone; can be
+    /// repeated. A new table needs the types
+    #[arg(long, value_name = "COLUMN", value_parser = ColumnFlag::parse)]
+    column: Vec<ColumnFlag>,
+    /// Keep one row for each value of these columns, with the values of the newest message
+    #[arg(long, value_name = "COLUMNS", value_delimiter = ',')]
+    key: Vec<String>,
+    /// The name of the durable consumer; by default it is derived from the stream, the subjects, --where and
     /// the destination
     #[arg(long, alias = "consumer", value_name = "NAME")]
     durable: Option<String>,
@@ -92,7 +106,7 @@ pub(super) struct PipelineFlags {
 }
 
 /// clap would quote a value that it refuses, so such a flag is checked later.
-fn secret(text: &str) -> Result<Secret, Infallible> {
+pub(super) fn secret(text: &str) -> Result<Secret, Infallible> {
     Ok(Secret::new(text.to_owned()))
 }
 
@@ -105,7 +119,8 @@ impl PipelineFlags {
         let usage = |text| Err(fail(EXIT_USAGE, text));
         let only_settings = Self {
             set: self.set.clone(),
-            durable: self.durable.clone().filter(|_| !self.set.is_empty()),
+            condition: self.condition.clone(),
+            durable: self.durable_override().cloned(),
             ..Self::default()
         };
         match (&self.stream, &self.to) {

@@ -1,4 +1,5 @@
-//! What `--set` adds to the derived name of a durable, if it changes the source or the destination.
+//! What `--where` adds to the derived name of a durable, and what `--set` adds if it changes
+//! the source or the destination.
 //! Two jobs with one durable would each get a part of the messages.
 //!
 //! Users rely on that name across releases, so the lines that this module makes must never change.
@@ -7,13 +8,28 @@ use std::process::ExitCode;
 
 use serde_json::Value;
 
-use super::settings::{changes_route, needs_durable};
-use crate::config::{Assignment, Environment, Override};
+use super::settings::{WHERE_FLAG, changes_route, needs_durable};
+use crate::config::{Assignment, Environment, Override, Place};
 use crate::sinks::{Address, Destination};
+
+/// The lines that the name covers, beside the stream, the subjects and `--to`.
+pub(super) fn lines(
+    assignments: &[Assignment],
+    sink: &str,
+    to: &Destination,
+) -> Result<Vec<String>, ExitCode> {
+    let mut lines = lines_of_settings(assignments, sink, to)?;
+    for assignment in assignments {
+        if assignment.place == Place::Flag(WHERE_FLAG) {
+            lines.push(format!("where={}", assignment.text.expose()));
+        }
+    }
+    Ok(lines)
+}
 
 /// One line for each setting of the source or the destination that differs from `--to`. Variables
 /// count only beside such a `--set`, so that commands without one keep their durables.
-pub(super) fn lines(
+fn lines_of_settings(
     assignments: &[Assignment],
     sink: &str,
     to: &Destination,
@@ -104,6 +120,13 @@ mod tests {
     }
 
     #[test]
+    fn a_name_covers_the_condition_of_the_flag() {
+        let (sink, to) = Address::new("-", "").resolve().unwrap();
+        let flags = super::super::parse_assignments(&[], Some(" payload.a > 1")).unwrap();
+        assert_eq!(lines(&flags, sink, &to).unwrap(), ["where=payload.a > 1"]);
+    }
+
+    #[test]
     fn a_name_depends_on_the_route_and_not_on_its_spelling_or_secrets() {
         for servers in ["nats://a:1,nats://b:2", "tls://user:pw@b:2, a:1"] {
             assert_eq!(
@@ -118,6 +141,7 @@ mod tests {
         for (key, value) in [
             ("nats.servers", "a"),
             ("delivery.batch_size", "5"),
+            ("transform.where", "payload.a"),
             ("sink.nats.stream", "COPY"),
         ] {
             assert_eq!(lines_of(key, value), [""; 0]);

@@ -1,16 +1,20 @@
-//! The flags that set any key: `--set`, and its shorthands `--header` and `--format`.
+//! The flags that set any key: `--set`, and its shorthands `--where`, `--column`, `--key`, `--header` and `--format`.
 
 use std::process::ExitCode;
 
 use clap::Args;
+use serde_json::json;
 
 use super::{EXIT_USAGE, PipelineFlags};
+use crate::base::secret::Secret;
 use crate::base::value::InvalidValue;
 use crate::cli::{EXIT_CONFIG, fail};
-use crate::config::Assignment;
+use crate::config::{self, Assignment};
 use crate::sinks::setting_flags::{FORMATS, chooses_destination, format_keys, takes_headers};
+use crate::stages::transform::WHERE_KEY;
 
 pub(super) const HEADER_FLAG: &str = "--header";
+pub(super) const WHERE_FLAG: &str = "--where";
 
 /// The keys that say which messages a pipeline reads.
 const SOURCE_KEYS: [&str; 10] = [
@@ -45,9 +49,14 @@ impl FormatFlag {
 }
 
 impl PipelineFlags {
-    /// What `--set` and `--durable` change in a configuration that has its own durable.
+    /// What `--set`, `--where` and `--durable` change in a configuration that has its own durable.
     pub(in crate::cli) fn assignments(&self) -> Result<Vec<Assignment>, ExitCode> {
-        let assignments = self.parse_assignments()?;
+        if self.condition.is_some() && !self.names_durable() {
+            let text = "--where would make the durable of the configuration skip messages for good; \
+                        name a durable for this selection with --durable, or use jetsink export";
+            return Err(fail(EXIT_USAGE, text));
+        }
+        let assignments = self.assignments_without_consuming()?;
         match assignments
             .iter()
             .find(|assignment| changes_route(&assignment.path))
@@ -57,18 +66,12 @@ impl PipelineFlags {
         }
     }
 
-    fn parse_assignments(&self) -> Result<Vec<Assignment>, ExitCode> {
-        let mut assignments = Vec::new();
-        for setting in &self.set {
-            let (key, value) = split(setting.expose(), '=').ok_or_else(|| {
-                fail(
-                    EXIT_USAGE,
-                    "--set takes KEY=VALUE, such as delivery.batch_size=100",
-                )
-            })?;
-            assignments.push(Assignment::of_flag("--set", key, value));
-        }
-        if let Some(durable) = self.durable.as_ref().filter(|_| !self.set.is_empty()) {
+    /// As [`assignments`](Self::assignments), for a command that does not use the durable.
+    pub(in crate::cli) fn assignments_without_consuming(
+        &self,
+    ) -> Result<Vec<Assignment>, ExitCode> {
+        let mut assignments = parse_assignments(&self.set, self.condition.as_deref())?;
+        if let Some(durable) = self.durable_override() {
             assignments.insert(
                 0,
                 Assignment::of_flag("--durable", "consumer.durable", durable),
@@ -77,7 +80,7 @@ impl PipelineFlags {
         Ok(assignments)
     }
 
-    /// What `--set`, `--durable`, `--format` and `--header` change in the pipeline of `--to`.
+    /// What `--set`, its shorthands and `--durable` change in the pipeline of `--to`.
     pub(super) fn assignments_for(&self, sink: &str) -> Result<Vec<Assignment>, ExitCode> {
         let mut assignments = Vec::new();
         if let Some(format) = &self.format {
@@ -105,8 +108,50 @@ impl PipelineFlags {
             let path = format!("sink.{sink}.headers.{}", name.to_ascii_lowercase());
             assignments.push(Assignment::of_flag(HEADER_FLAG, path, value));
         }
-        assignments.extend(self.parse_assignments()?);
+        assignments.extend(self.table_assignments(sink)?);
+        assignments.extend(self.assignments_without_consuming()?);
         Ok(assignments)
+    }
+
+    /// What `--column` and `--key` set.
+    fn table_assignments(&self, sink: &str) -> Result<Vec<Assignment>, ExitCode> {
+        let columns = format!("sink.{sink}.columns");
+        let has_table_flags = !(self.column.is_empty() && self.key.is_empty());
+        if has_table_flags && !config::is_key(&columns) {
+            let text = format!(
+                "--column and --key are for tables, and the {sink} sink has none; for CSV, use jetsink export"
+            );
+            return Err(fail(EXIT_CONFIG, &text));
+        }
+        let mut assignments: Vec<Assignment> = Vec::new();
+        for column in &self.column {
+            let name = column.name_in_table();
+            let path = format!("{columns}.{name}");
+            if assignments.iter().any(|earlier| earlier.path == path) {
+                let text = format!(
+                    "two columns have the name {name}; rename one, as in --column NAME=VALUE"
+                );
+                return Err(fail(EXIT_USAGE, &text));
+            }
+            let value = match &column.data_type {
+                Some(data_type) => json!({ "from": column.value, "type": data_type }),
+                None => json!({ "from": column.value }),
+            };
+            assignments.push(Assignment::of_flag("--column", path, &value.to_string()));
+        }
+        if !self.key.is_empty() {
+            let path = format!("sink.{sink}.key");
+            assignments.push(Assignment::of_flag("--key", path, &self.key.join(",")));
+        }
+        Ok(assignments)
+    }
+
+    /// `--durable`, if it stands beside a flag that changes a configuration.
+    pub(super) const fn durable_override(&self) -> Option<&String> {
+        if self.set.is_empty() && self.condition.is_none() {
+            return None;
+        }
+        self.durable.as_ref()
     }
 
     pub(super) fn names_durable(&self) -> bool {
@@ -123,6 +168,25 @@ impl PipelineFlags {
             .rev()
             .find_map(|(name, value)| (name == key).then_some(value))
     }
+}
+
+/// The assignments of `--set` and `--where`.
+pub(in crate::cli) fn parse_assignments(
+    settings: &[Secret],
+    condition: Option<&str>,
+) -> Result<Vec<Assignment>, ExitCode> {
+    let mut assignments = Vec::new();
+    for setting in settings {
+        let Some((key, value)) = split(setting.expose(), '=') else {
+            let text = "--set takes KEY=VALUE, such as delivery.batch_size=100";
+            return Err(fail(EXIT_USAGE, text));
+        };
+        assignments.push(Assignment::of_flag("--set", key, value));
+    }
+    if let Some(condition) = condition {
+        assignments.push(Assignment::of_flag(WHERE_FLAG, WHERE_KEY, condition.trim()));
+    }
+    Ok(assignments)
 }
 
 /// Whether the key chooses the source or the destination.

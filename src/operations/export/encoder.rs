@@ -6,10 +6,11 @@ use std::io;
 use super::ExportError;
 use super::compression::TextFile;
 use super::csv::CsvEncoder;
-use super::layout::{Column, Format, Layout};
+use super::layout::{Format, Layout};
 use super::report::Written;
 use crate::disposition::Refusal;
 use crate::message::record::{Record, RecordEncoder};
+use crate::operations::arguments::ColumnFlag;
 #[cfg(feature = "object_store")]
 use crate::sinks::ParquetFile;
 use crate::sinks::TableOutline;
@@ -128,13 +129,15 @@ impl Lines {
 
 /// The columns of the request, or else those of the configuration.
 fn chosen_table(
-    requested: Vec<Column>,
+    requested: Vec<ColumnFlag>,
     configured: Option<TableOutline>,
 ) -> Result<Option<TableOutline>, ExportError> {
     if !requested.is_empty() {
-        let columns = requested.into_iter();
-        let columns = columns.map(|column| (column.name, column.value));
-        return Ok(Some(TableOutline::of_columns(columns.collect())));
+        let mut table = TableOutline::default();
+        for column in requested {
+            table.add_column(column.name, column.value, column.data_type.as_ref());
+        }
+        return Ok(Some(table));
     }
     if configured
         .as_ref()

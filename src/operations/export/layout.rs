@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use crate::message::expression::{ExpressionError, RowExpression};
 use crate::message::record::{PayloadMode, RecordContent};
+use crate::operations::arguments::ColumnFlag;
 
 /// How the messages are written.
 #[derive(Debug)]
@@ -16,7 +16,7 @@ pub(crate) struct Layout {
     /// For NDJSON.
     pub(crate) payload_mode: PayloadMode,
     /// For CSV and Parquet. They replace the columns of the configuration.
-    pub(crate) columns: Vec<Column>,
+    pub(crate) columns: Vec<ColumnFlag>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,22 +33,6 @@ pub(crate) enum Compression {
     None,
     Gzip,
     Zstd,
-}
-
-/// A column, and the field path or expression that gives its values.
-#[derive(Clone, Debug)]
-pub(crate) struct Column {
-    pub(crate) name: String,
-    pub(crate) value: RowExpression,
-}
-
-/// Why a text does not describe a column.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum ColumnError {
-    #[error(transparent)]
-    Expression(#[from] ExpressionError),
-    #[error("an export has a row for each message, so a column cannot read item")]
-    ReadsItem,
 }
 
 impl Format {
@@ -96,28 +80,6 @@ fn extension(path: &Path) -> Option<String> {
     Some(path.extension()?.to_str()?.to_lowercase())
 }
 
-impl Column {
-    /// Reads `NAME=VALUE`, or a value alone, which is then its name too: `payload.total` is the
-    /// column `total`.
-    pub(crate) fn parse(text: &str) -> Result<Self, ColumnError> {
-        let is_name = |name: &str| {
-            let is_allowed =
-                |character: char| character.is_alphanumeric() || "_-. ".contains(character);
-            !name.trim().is_empty() && name.chars().all(is_allowed)
-        };
-        let (name, value) = text
-            .split_once('=')
-            .filter(|(name, value)| is_name(name) && !value.starts_with('='))
-            .unwrap_or_else(|| (text.strip_prefix("payload.").unwrap_or(text), text));
-        let value = RowExpression::parse(value)?;
-        if value.reads_item() {
-            return Err(ColumnError::ReadsItem);
-        }
-        let name = name.trim().to_owned();
-        Ok(Self { name, value })
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -137,25 +99,6 @@ mod tests {
             let path = Path::new(name);
             assert_eq!(Format::of_file(path), format, "{name}");
             assert_eq!(Compression::of_file(path), compression, "{name}");
-        }
-    }
-
-    #[test]
-    fn a_column_is_named_by_its_value_unless_it_has_a_name() {
-        for (text, name, value) in [
-            ("subject", "subject", "subject"),
-            ("payload.a.b", "a.b", "payload.a.b"),
-            ("region=tokens[1]", "region", "tokens[1]"),
-            ("is big=payload.a >= 9", "is big", "payload.a >= 9"),
-            ("payload.a == 1", "a == 1", "payload.a == 1"),
-            ("payload.a >= 1", "a >= 1", "payload.a >= 1"),
-        ] {
-            let column = Column::parse(text).unwrap();
-            assert_eq!(column.name, name);
-            assert_eq!(column.value.to_string(), value);
-        }
-        for text in ["", "total", "a=", "item.sku"] {
-            assert!(Column::parse(text).is_err(), "{text}");
         }
     }
 }

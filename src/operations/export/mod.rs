@@ -25,7 +25,7 @@ use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
 use self::encoder::Encoder;
-pub(crate) use self::layout::{Column, Compression, Format, Layout};
+pub(crate) use self::layout::{Compression, Format, Layout};
 pub(crate) use self::range::Range;
 pub(crate) use self::report::Report;
 use self::stages::MessageStages;

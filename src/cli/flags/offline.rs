@@ -1,0 +1,59 @@
+//! The flags of a pipeline for `jetsink explain`, where `--subject` and `--header` describe a message.
+
+use std::process::ExitCode;
+
+use clap::Args;
+
+use super::{PipelineFlags, secret};
+use crate::base::secret::Secret;
+use crate::base::value::Url;
+use crate::cli::ConfigFile;
+use crate::config::Loaded;
+use crate::operations::arguments::ColumnFlag;
+
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Without a file")]
+pub(in crate::cli) struct OfflineFlags {
+    /// The stream of the pipeline
+    #[arg(long, value_name = "NAME", conflicts_with = "config")]
+    stream: Option<String>,
+    /// The destination, as for jetsink run; by default standard output
+    #[arg(long, value_name = "DESTINATION", requires = "stream")]
+    to: Option<Url>,
+    /// The table in a database; by default the stream's name in lower case
+    #[arg(long, value_name = "NAME", requires = "to")]
+    table: Option<String>,
+    /// A condition, as for jetsink run; also works with -c
+    #[arg(long = "where", value_name = "EXPRESSION")]
+    condition: Option<String>,
+    /// A column of the table, as for jetsink run
+    #[arg(long, value_name = "COLUMN", requires = "to", value_parser = ColumnFlag::parse)]
+    column: Vec<ColumnFlag>,
+    /// The key of the table, as for jetsink run
+    #[arg(long, value_name = "COLUMNS", requires = "to", value_delimiter = ',')]
+    key: Vec<String>,
+    /// Any setting, such as size_policy.max_payload_bytes=1KiB; can be repeated, and also works with -c
+    #[arg(long, value_name = "KEY=VALUE", value_parser = secret)]
+    set: Vec<Secret>,
+}
+
+impl OfflineFlags {
+    /// Loads the pipeline of the flags, or else the file with their settings. Reports all problems.
+    pub(in crate::cli) fn load(&self, file: &ConfigFile) -> Result<Loaded, ExitCode> {
+        let standard_output = || self.stream.as_ref().map(|_| Url::from("-".to_owned()));
+        let flags = PipelineFlags {
+            stream: self.stream.clone(),
+            to: self.to.clone().or_else(standard_output),
+            table: self.table.clone(),
+            condition: self.condition.clone(),
+            column: self.column.clone(),
+            key: self.key.clone(),
+            set: self.set.clone(),
+            ..PipelineFlags::default()
+        };
+        match flags.draft()? {
+            Some(draft) => draft.for_run().load(),
+            None => file.load_with(flags.assignments_without_consuming()?),
+        }
+    }
+}
