@@ -27,8 +27,9 @@ const EXAMPLES: &[(&str, &[Example])] = &[
         ("Dead letters for the durable of an application", "jetsink init --stream ORDERS --watch billing"),
     ]),
     ("jetsink export", &[
-        ("The last two hours, into a pipe", "jetsink export --stream ORDERS --since 2h | jq .payload"),
-        ("One month, compressed", "jetsink export --stream ORDERS --since 2026-11-01 --until 2026-12-01 -o november.ndjson.zst"),
+        ("The last ten messages, and then new messages", "jetsink export --stream ORDERS --last 10 --follow"),
+        ("Search", "jetsink export --stream ORDERS --where 'payload.total > 100'"),
+        ("The last two hours, compressed", "jetsink export --stream ORDERS --since 2h -o recent.ndjson.zst"),
         ("Some fields, for a spreadsheet", "jetsink export --stream ORDERS --column timestamp --column payload.total -o totals.csv"),
         ("With the filters, checks and transform of a pipeline", "jetsink export -c orders.toml -o orders.parquet"),
     ]),

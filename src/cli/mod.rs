@@ -38,6 +38,7 @@ mod show_config;
 mod sign;
 mod signing;
 mod standard_input;
+mod standard_output;
 mod status;
 mod test_cases;
 mod verify;
@@ -83,7 +84,7 @@ enum Command {
     Run(Box<run::Arguments>),
     /// Write a configuration for a stream and a destination
     Init(Box<init::Arguments>),
-    /// Read a range of a stream once, without consuming it
+    /// Look at a stream or save a part, without consuming it
     Export(Box<export::Arguments>),
     /// Ask a running daemon for its state
     ///

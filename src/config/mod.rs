@@ -21,6 +21,7 @@ pub(crate) mod draft;
 mod dropped;
 mod effective;
 mod environment;
+pub(crate) mod export;
 mod extends;
 pub(crate) mod folder;
 mod inspect;

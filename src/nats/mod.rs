@@ -72,6 +72,7 @@ pub use settings::{
     DeliverPolicy, HeadersOnly, JetStreamApi, OnGone, PartitionSettings, PublisherSettings, SignIn,
     TlsSettings,
 };
+pub(crate) use streams::follow::StreamFollower;
 pub(crate) use streams::likely::{likely_streams, unknown_stream};
 pub(crate) use streams::outage::Outages;
 pub(crate) use streams::pages::PageRequest;

@@ -1,7 +1,8 @@
-//! `jetsink export`: reads a range of a stream once, into a pipe or a file (docs/guides/restore.md#exporting).
+//! `jetsink export`: reads a stream without consuming it, into a pipe or a file (docs/guides/export.md).
 
 mod output_flags;
 mod range_flags;
+mod source;
 mod summary;
 
 use std::io;
@@ -17,15 +18,15 @@ use tokio_util::sync::CancellationToken;
 
 use self::output_flags::OutputFlags;
 use self::range_flags::RangeFlags;
-use super::connection::{ConnectionFlags, ConnectionFlagsError};
-use super::flags::EXIT_USAGE;
+use self::source::ExportSource;
+use super::connection::ConnectionFlags;
+use super::flags::secret;
 use super::output::{on_one_line, to_stderr};
 use super::progress::TerminalProgress;
-use super::{ConfigFile, Done, EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, connect, fail};
+use super::standard_output::stop_with_reader;
+use super::{Done, EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, fail};
 use crate::base::error::chain;
-use crate::base::value::Form;
-use crate::config::Settings;
-use crate::nats::{Connection, ConnectionSettings, NatsError};
+use crate::base::secret::Secret;
 use crate::operations::export::{ExportError, Request, Target, export};
 use crate::operations::progress::Progress;
 
@@ -40,6 +41,9 @@ pub(super) struct Arguments {
     /// ./jetsink.toml, unless --stream is given
     #[arg(short = 'c', long, value_name = "FILE", conflicts_with_all = ConnectionFlags::IDS)]
     config: Option<PathBuf>,
+    /// Any setting, such as 'transform.rules=[{mask=["payload.email"]}]'; can be repeated
+    #[arg(long, value_name = "KEY=VALUE", value_parser = secret)]
+    set: Vec<Secret>,
     #[command(flatten, next_help_heading = "Messages")]
     range: RangeFlags,
     #[command(flatten, next_help_heading = "Output")]
@@ -48,38 +52,34 @@ pub(super) struct Arguments {
     server: ConnectionFlags,
 }
 
-/// Where the messages come from.
-enum Source {
-    Stream(String, Box<ConnectionSettings>),
-    Pipeline(Box<Settings>),
-}
-
 pub(super) fn run(arguments: &Arguments) -> Done {
     let began = Instant::now();
     let range = arguments.range.range()?;
     let layout = arguments.output.layout()?;
-    let mut source = arguments.source()?;
+    if range.follows {
+        arguments.output.check_for_follow()?;
+    }
+    let mut source = ExportSource::load(arguments)?;
     let target = arguments.output.target().map_err(|error| report(&error))?;
     let is_file = !matches!(target, Target::Open(_));
-    let progress: Arc<dyn Progress> = if arguments.output.shares_terminal() {
+    let progress: Arc<dyn Progress> = if range.follows || arguments.output.shares_terminal() {
         Arc::new(LinesOnly)
     } else {
         Arc::new(TerminalProgress::default())
     };
     let exported = block_on(Box::pin(async {
         let connection = source.connect().await?;
-        let (stream, pipeline) = match &source {
-            Source::Stream(name, _) => (name.as_str(), None),
-            Source::Pipeline(settings) => (settings.consumer.stream.as_str(), Some(&**settings)),
-        };
         let request = Request {
-            stream,
-            pipeline,
+            stream: source.stream(),
+            pipeline: source.pipeline(),
             subjects: &arguments.range.subject,
             range: range.clone(),
             layout,
         };
         let stop = stop_on_signal()?;
+        if range.follows {
+            stop_with_reader();
+        }
         let exported = export(&connection, request, target, progress, &stop).await;
         connection.close(CLOSE_TIMEOUT).await;
         exported
@@ -104,50 +104,6 @@ pub(super) fn run(arguments: &Arguments) -> Done {
     } else {
         ExitCode::FAILURE
     })
-}
-
-impl Arguments {
-    fn source(&self) -> Result<Source, ExitCode> {
-        if let Some(stream) = &self.stream {
-            if let Err(wrong) = Form::Name.check(stream) {
-                let text = format!(
-                    "--stream: the name {}; name a stream here, and subjects by --subject",
-                    wrong.what
-                );
-                return Err(fail(EXIT_USAGE, &text));
-            }
-            let settings = self.server.settings("jetsink export");
-            let settings = settings.map_err(|error| {
-                let code = match error {
-                    ConnectionFlagsError::NoPassword | ConnectionFlagsError::HalfCertificate => {
-                        EXIT_USAGE
-                    }
-                    ConnectionFlagsError::Nats(_) | ConnectionFlagsError::Variables(_) => {
-                        EXIT_CONFIG
-                    }
-                };
-                fail(code, &chain(&error))
-            })?;
-            return Ok(Source::Stream(stream.clone(), Box::new(settings)));
-        }
-        let has_server_flags = self.server != ConnectionFlags::default();
-        if self.config.is_none() && (has_server_flags || !ConfigFile::has_default()) {
-            let text = "name a stream by --stream, or a configuration by -c: jetsink export \
-                        --stream ORDERS -o orders.ndjson";
-            return Err(fail(EXIT_USAGE, text));
-        }
-        let loaded = ConfigFile::or_default(self.config.as_deref()).load()?;
-        Ok(Source::Pipeline(Box::new(loaded.settings)))
-    }
-}
-
-impl Source {
-    async fn connect(&mut self) -> Result<Connection, NatsError> {
-        match self {
-            Self::Stream(_, settings) => Connection::open(settings, Arc::new(())).await,
-            Self::Pipeline(settings) => connect(settings, "export", Arc::new(())).await,
-        }
-    }
 }
 
 /// Lets an interrupted export delete its partial file and its consumer. SIGHUP gets no handler,
@@ -181,6 +137,8 @@ fn report(error: &ExportError) -> ExitCode {
         | ExportError::Folder(_)
         | ExportError::Create(..)
         | ExportError::Write(_)
+        | ExportError::TooManySubjects(_)
+        | ExportError::OutputClosed
         | ExportError::Interrupted => 1,
     };
     fail(code, &chain(error))

@@ -89,6 +89,15 @@ impl OutputFlags {
         self.path().is_none() && !is_redirected().unwrap_or(false)
     }
 
+    /// Refuses an output that cannot be read before the export ends.
+    pub(super) fn check_for_follow(&self) -> Result<(), ExitCode> {
+        if self.path().is_some() || self.format == Some(Format::Parquet) {
+            let text = "--follow writes lines to standard output only; to keep storing messages, use jetsink run --to";
+            return Err(fail(EXIT_USAGE, text));
+        }
+        Ok(())
+    }
+
     pub(super) fn target(&self) -> Result<Target, ExportError> {
         match self.path() {
             Some(path) => Target::at(path, self.force),

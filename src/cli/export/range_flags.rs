@@ -26,6 +26,20 @@ pub(super) struct RangeFlags {
     /// Stream sequences: 7, 7.., ..9 or 7..9 (both ends included)
     #[arg(long, value_name = "RANGE", value_parser = parse_range)]
     sequence: Option<RangeInclusive<u64>>,
+    /// Only messages for which this is true, such as 'payload.total > 100'; a message without the
+    /// field is skipped
+    #[arg(long = "where", value_name = "EXPRESSION")]
+    pub(super) condition: Option<String>,
+    /// Only the last N messages that match
+    #[arg(long, value_name = "N")]
+    last: Option<u64>,
+    /// Only the last message of each subject, chosen before --where; for a key-value bucket, the
+    /// current values
+    #[arg(long)]
+    last_per_subject: bool,
+    /// Then print new messages as they arrive, until Ctrl-C; with --last 0, only new messages
+    #[arg(short, long, conflicts_with = "until_end")]
+    follow: bool,
     // The flags of a backfill, so that its line works with `export` in place of `run`.
     #[arg(long, hide = true, conflicts_with = "sequence")]
     from_sequence: Option<u64>,
@@ -53,10 +67,18 @@ impl RangeFlags {
             let text = "the range is empty: --from-sequence is after --until-sequence";
             return Err(fail(EXIT_USAGE, text));
         }
-        Ok(Range {
+        let range = Range {
             sequences: self.sequence.clone().unwrap_or(of_backfill),
             since: self.since,
             until: self.until,
-        })
+            last_per_subject: self.last_per_subject,
+            last: self.last,
+            follows: self.follow,
+        };
+        if range.follows && range.has_end() {
+            let text = "--follow has no end; remove it, or the end of the range";
+            return Err(fail(EXIT_USAGE, text));
+        }
+        Ok(range)
     }
 }

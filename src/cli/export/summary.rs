@@ -43,7 +43,7 @@ impl Summary<'_> {
         } = self.report;
         let exported = counted(written.exported, "message");
         let mut text = format!("Exported {exported} of stream {}", stream.config.name);
-        if !sequences.is_empty() {
+        if !sequences.is_empty() && !self.range.follows {
             text.push_str(&format!(
                 " (sequences {}..{})",
                 sequences.start(),
@@ -54,6 +54,12 @@ impl Summary<'_> {
         text.push_str(&format!(" to {} in {seconds:.1} s", self.destination));
         if written.skipped > 0 {
             text.push_str(&format!("; {} skipped", written.skipped));
+        }
+        if written.lacking_field > 0 {
+            text.push_str(&format!(
+                ", of which {} lacked a field of --where",
+                written.lacking_field
+            ));
         }
         text + "."
     }
@@ -69,8 +75,14 @@ impl Summary<'_> {
         if written.exported > 0 || written.skipped > 0 || !written.rejected.is_empty() {
             return None;
         }
+        if self.range.follows || self.range.last == Some(0) {
+            return None;
+        }
         if stream.state.messages == 0 {
             return Some("The stream is empty.".into());
+        }
+        if self.range.last_per_subject && !sequences.is_empty() {
+            return Some("No selected subject has a current value.".into());
         }
         if !(sequences.is_empty() || self.subjects.is_empty()) {
             let mut text = "No message of the range has a selected subject.".to_owned();
@@ -115,13 +127,12 @@ impl Summary<'_> {
     fn missing_end(&self) -> Option<String> {
         let last = self.report.stream.state.last_seq;
         let last_wanted = *self.range.sequences.end();
-        let is_named = self.range.until.is_some() || last_wanted < u64::MAX;
         let is_later = last_wanted > last
             && self
                 .range
                 .until
                 .is_none_or(|until| until > SystemClock.now());
-        (is_named && is_later).then(|| {
+        (self.range.has_end() && is_later).then(|| {
             format!(
                 "Note: the stream ends at sequence {last}, before the end of the range. A later \
                  export can have more messages."

@@ -2,12 +2,9 @@
 
 use std::process::ExitCode;
 
-use rustix::event::{PollFd, PollFlags, poll};
-use rustix::io::retry_on_intr;
-use rustix::process::{Signal, getpid, kill_process};
-
 use crate::cli::flags::{Draft, Survey, shell_word};
 use crate::cli::output;
+use crate::cli::standard_output::stop_with_reader;
 use crate::config::{Loaded, Settings};
 
 /// Checks the flags at the server, describes the pipeline on standard error, and loads it.
@@ -66,20 +63,4 @@ fn describe_dead_letters(draft: &Draft, survey: &Survey) -> String {
          of them stop the flow. You can create it while jetsink runs:\n{}",
         draft.dlq_command("init", &flags)
     )
-}
-
-/// Stops gracefully when the reader of standard output has gone, as in `jetsink run … | head`. To
-/// the daemon that is an outage, and it would wait for ever.
-fn stop_with_reader() {
-    let watch = || {
-        let stdout = std::io::stdout();
-        // Without events, only an error or a hangup ends the wait.
-        let mut watched = [PollFd::new(&stdout, PollFlags::empty())];
-        let has_ended = retry_on_intr(|| poll(&mut watched, None)).is_ok();
-        // macOS reports a terminal as invalid, which says nothing about its reader.
-        if has_ended && watched[0].revents() != PollFlags::NVAL {
-            let _cannot_fail = kill_process(getpid(), Signal::TERM);
-        }
-    };
-    let _optional_thread = std::thread::Builder::new().spawn(watch);
 }

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use async_nats::{Message, Subscriber};
+use async_nats::{Message, StatusCode, Subscriber};
 use futures_util::{FutureExt as _, StreamExt as _};
 use serde_json::{Value, json};
 use tokio::time::timeout;
@@ -23,12 +23,14 @@ const PULL_MESSAGES: usize = 2000;
 const PULL_BYTES: usize = 4 << 20;
 /// Room for the subjects of the largest message.
 const DELIVERY_OVERHEAD_BYTES: usize = 64 << 10;
-/// The messages are stored, so a pull waits only if they were removed meanwhile.
+/// The messages are stored, so a pull waits only if they were removed meanwhile, or for new messages.
 const PULL_LIFETIME: Duration = Duration::from_secs(2);
 /// The longest wait for the next delivery or status.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The server deletes the consumer after this time if jetsink does not.
 const INACTIVE_THRESHOLD: Duration = Duration::from_secs(30);
+/// The server removes a consumer by itself if the request to delete it gets no response.
+const DELETE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Delivers the messages from one sequence on, and leaves none out.
 #[derive(Debug)]
@@ -43,6 +45,8 @@ pub(super) struct BulkReader {
     pull_messages: usize,
     delivered: u64,
     has_more: bool,
+    /// A delivery may be lost, or the consumer is gone.
+    is_broken: bool,
 }
 
 /// A pull has an inbox of its own, so that its late status does not end the next pull.
@@ -90,6 +94,7 @@ impl BulkReader {
                 .map_or(PULL_MESSAGES, |max_batch| max_batch.min(PULL_MESSAGES)),
             delivered: 0,
             has_more: created.num_pending > 0,
+            is_broken: false,
         })
     }
 
@@ -109,12 +114,16 @@ impl BulkReader {
                 .as_ref()
                 .and_then(|message| reply::parse(message.reply.as_ref()?));
             let Some(facts) = facts else {
-                self.has_more = pull.received > 0 && !self.has_lost_connection();
+                let has_expired =
+                    delivery.is_some_and(|status| status.status == Some(StatusCode::TIMEOUT));
+                self.is_broken = self.has_lost_connection() || (pull.received == 0 && !has_expired);
+                self.has_more = pull.received > 0 && !self.is_broken;
                 continue;
             };
             self.delivered += 1;
             if facts.consumer_sequence != self.delivered {
                 // A delivery was lost, and its message would look deleted.
+                self.is_broken = true;
                 break;
             }
             self.has_more = facts.pending > 0;
@@ -126,10 +135,18 @@ impl BulkReader {
         Ok(None)
     }
 
+    /// Lets [`next`](Self::next) wait for a new message, for the lifetime of a pull. Returns false
+    /// if the reader cannot continue without a gap.
+    pub(super) const fn expect_more(&mut self) -> bool {
+        self.has_more = !self.is_broken;
+        self.has_more
+    }
+
     /// Deletes the consumer.
     pub(super) async fn close(self) {
         let operation = format!("CONSUMER.DELETE.{}", self.consumer);
-        let _expires_anyway = self.main.api.call_raw(&operation, &Value::Null).await;
+        let request = self.main.api.call_raw(&operation, &Value::Null);
+        let _expires_anyway = timeout(DELETE_TIMEOUT, request).await;
     }
 
     fn pull_subject(&self) -> String {

@@ -1,8 +1,10 @@
 //! Reads and creates streams without a durable.
 
 mod bulk;
+pub(super) mod follow;
 pub(super) mod leaf;
 pub(super) mod likely;
+mod newest;
 pub(super) mod outage;
 pub(super) mod pages;
 pub(super) mod read_ahead;

@@ -11,7 +11,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use roaring::RoaringTreemap;
-use tokio::time::timeout;
 
 use super::bulk::BulkReader;
 use super::outage::{Notify, Outages};
@@ -21,8 +20,8 @@ use crate::jetstream::api::{StreamInfo, StreamState, limit};
 use crate::nats::client::connect::Connection;
 use crate::nats::error::{ApiError, NatsError};
 
-const BATCH_MESSAGES: usize = 500;
-const BATCH_BYTES: usize = 1 << 20;
+pub(super) const BATCH_MESSAGES: usize = 500;
+pub(super) const BATCH_BYTES: usize = 1 << 20;
 /// What fits into this many pages is not worth a consumer and a connection.
 const MAX_PAGES_WITHOUT_BULK: u64 = 2;
 /// A bulk read brings unwanted messages too. It pays off if one in this many is wanted.
@@ -31,8 +30,6 @@ const MAX_BULK_SPREAD: u64 = 16;
 const MAX_BULK_FAILURES: u32 = 3;
 /// How long a scan waits for a server that restarts, or for a new leader.
 const OUTAGE_TIMEOUT: Duration = Duration::from_secs(60);
-/// The server removes a consumer by itself if the request to delete it gets no response.
-const DELETE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Messages in the order of their sequences. A page has also messages that the filter excludes.
 #[derive(Debug, Default)]
@@ -53,12 +50,12 @@ pub(crate) enum Removed {
 
 /// A stream to read from. All its scans fail once it is replaced by another stream of its name.
 pub(crate) struct StreamScanner<'a> {
-    connection: Connection,
+    pub(super) connection: Connection,
     /// The stream as it was when the scanner was opened.
     stream: StreamInfo,
     pages: StreamPages,
     allows_bulk: AtomicBool,
-    notify: Box<Notify<'a>>,
+    pub(super) notify: Box<Notify<'a>>,
 }
 
 impl<'a> StreamScanner<'a> {
@@ -133,11 +130,46 @@ impl<'a> StreamScanner<'a> {
         self.outages().retry(request).await
     }
 
-    fn outages(&self) -> Outages<'_> {
+    /// Whether a temporary consumer is harmless and has not failed.
+    pub(super) fn allows_bulk(&self) -> bool {
+        self.allows_bulk.load(Ordering::Relaxed)
+    }
+
+    /// The present state of the stream. Waits for a server that restarts.
+    pub(crate) async fn current_state(&self) -> Result<StreamState, NatsError> {
+        let request = || async { Ok(self.connection.stream(&self.stream.config.name).await?) };
+        match Box::pin(self.outages().retry(request)).await {
+            Ok(current) if current.is_same_as(self.stream.created_at()) => Ok(current.state),
+            Ok(_) | Err(NatsError::Api(ApiError::StreamNotFound)) => Err(self.replaced()),
+            Err(error) => Err(error),
+        }
+    }
+
+    pub(super) fn replaced(&self) -> NatsError {
+        NatsError::StreamReplaced(self.stream.config.name.clone())
+    }
+
+    /// Makes a batch of messages that were read by requests, in which a subject can be inexact.
+    pub(super) async fn batch_of(&self, messages: Vec<StreamMessage>) -> Result<Batch, NatsError> {
+        let reader = StreamReader::new(&self.connection, &self.stream.config.name);
+        let mut inexact_subjects = Vec::new();
+        for message in &messages {
+            let is_exact = || async { Ok(reader.is_subject_exact(message).await?) };
+            if !self.outages().retry(is_exact).await? {
+                inexact_subjects.push(message.sequence);
+            }
+        }
+        Ok(Batch {
+            messages,
+            inexact_subjects,
+        })
+    }
+
+    pub(super) fn outages(&self) -> Outages<'_> {
         Outages::lasting(OUTAGE_TIMEOUT, &*self.notify)
     }
 
-    fn give_up_bulk(&self, error: &ApiError) {
+    pub(super) fn give_up_bulk(&self, error: &ApiError) {
         self.allows_bulk.store(false, Ordering::Relaxed);
         let cause = if let ApiError::Denied(_) = error {
             "this user may not use a temporary consumer".to_owned()
@@ -244,7 +276,7 @@ impl Scan<'_> {
         self.close().await;
         let stream = &self.scanner.stream;
         if stream.config.max_msgs_per_subject > 0 && self.filter.is_some() {
-            let state = Box::pin(self.current_state()).await?;
+            let state = self.scanner.current_state().await?;
             let removed = |state: &StreamState| state.last_seq.saturating_sub(state.messages);
             self.may_lack_keys =
                 state.last_seq > stream.state.last_seq && removed(&state) > removed(&stream.state);
@@ -255,7 +287,7 @@ impl Scan<'_> {
     /// Deletes the temporary consumer, if there is one.
     pub(crate) async fn close(&mut self) {
         if let Some(bulk) = self.bulk.take() {
-            let _expires_anyway = timeout(DELETE_TIMEOUT, Box::pin(bulk.close())).await;
+            Box::pin(bulk.close()).await;
         }
     }
 
@@ -349,9 +381,7 @@ impl Scan<'_> {
         let wanted = self.only.map_or(span, |only| {
             only.len() - only.rank(self.next.saturating_sub(1))
         });
-        if !is_bulk_worthwhile(wanted, span, self.page_messages)
-            || !scanner.allows_bulk.load(Ordering::Relaxed)
-        {
+        if !is_bulk_worthwhile(wanted, span, self.page_messages) || !scanner.allows_bulk() {
             return;
         }
         let name = &scanner.stream.config.name;
@@ -387,18 +417,10 @@ impl Scan<'_> {
             limit: self.page_messages,
         };
         let (mut page, current) = match scanner.pages.read_verified(&request, &outages).await {
-            Err(NatsError::Api(ApiError::StreamNotFound)) => return Err(self.replaced()),
+            Err(NatsError::Api(ApiError::StreamNotFound)) => return Err(scanner.replaced()),
             result => result?,
         };
         let state = self.verify(current)?;
-        let reader = StreamReader::new(&scanner.connection, &scanner.stream.config.name);
-        let mut inexact_subjects = Vec::new();
-        for message in &page.messages {
-            let is_exact = || async { Ok(reader.is_subject_exact(message).await?) };
-            if !outages.retry(is_exact).await? {
-                inexact_subjects.push(message.sequence);
-            }
-        }
         let next = page.next.unwrap_or_else(|| self.end());
         if let Some(gap) = self.gap_in(&page.messages, next) {
             self.check_overtaken(state.first_seq, gap, &mut page.messages);
@@ -407,10 +429,7 @@ impl Scan<'_> {
         let count = to_u64(page.messages.len());
         let bytes = to_u64(page.messages.iter().map(StreamMessage::weight).sum());
         self.page_messages = messages_per_batch(bytes, count);
-        Ok(Batch {
-            messages: page.messages,
-            inexact_subjects,
-        })
+        scanner.batch_of(page.messages).await
     }
 
     async fn current_state(&self) -> Result<StreamState, NatsError> {
@@ -425,12 +444,8 @@ impl Scan<'_> {
         if current.state.last_seq >= last && current.is_same_as(stream.created_at()) {
             Ok(current.state)
         } else {
-            Err(self.replaced())
+            Err(self.scanner.replaced())
         }
-    }
-
-    fn replaced(&self) -> NatsError {
-        NatsError::StreamReplaced(self.scanner.stream.config.name.clone())
     }
 }
 

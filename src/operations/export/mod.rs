@@ -1,8 +1,9 @@
-//! Reads a range of a stream once, and writes it to one file or a pipe (docs/guides/restore.md#exporting).
+//! Reads a stream without consuming it, and writes to one file or a pipe (docs/guides/export.md).
 //!
 //! | file | what it does |
 //! |---|---|
-//! | `range`, `subjects` | which messages the request selects |
+//! | `range`, `subjects`, `latest`, `last` | which messages the request selects |
+//! | `reader` | reads those messages from the server |
 //! | `writer` | the thread that runs `stages` and `encoder` on batches of messages |
 //! | `layout`, `encoder`, `csv`, `compression` | the formats |
 //! | `target` | the file, which appears whole or not at all |
@@ -10,8 +11,11 @@
 mod compression;
 mod csv;
 mod encoder;
+mod last;
+mod latest;
 mod layout;
 mod range;
+mod reader;
 mod report;
 mod stages;
 mod subjects;
@@ -19,14 +23,18 @@ mod target;
 mod writer;
 
 use std::io;
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use self::encoder::Encoder;
 pub(crate) use self::layout::{Compression, Format, Layout};
 pub(crate) use self::range::Range;
+use self::reader::ExportReader;
 pub(crate) use self::report::Report;
 use self::stages::MessageStages;
 use self::subjects::Subjects;
@@ -35,10 +43,13 @@ use self::writer::Writer;
 use super::progress::Progress;
 use crate::base::subject::SubjectPattern;
 use crate::config::Settings;
-use crate::nats::{Connection, NatsError, Scan, StreamScanner};
+use crate::nats::{Connection, NatsError, Removed, StreamScanner};
 #[cfg(feature = "object_store")]
 use crate::sinks::ParquetFileError;
 use crate::stages::GateError;
+
+/// How long the reader of a pipe has for the last lines, after a signal has ended `--follow`.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What to export, and in which form.
 pub(crate) struct Request<'a> {
@@ -79,6 +90,13 @@ pub(crate) enum ExportError {
     NoParquet,
     #[error("the export was interrupted")]
     Interrupted,
+    #[error(
+        "--last-per-subject can hold {0} subjects, and the stream has more; choose some with --subject"
+    )]
+    TooManySubjects(usize),
+    /// Ends the read. The result of the writer replaces this error.
+    #[error("the output takes no more records")]
+    OutputClosed,
 }
 
 #[cfg(feature = "object_store")]
@@ -102,7 +120,6 @@ pub(crate) async fn export(
     progress: Arc<dyn Progress>,
     stop: &CancellationToken,
 ) -> Result<Report, ExportError> {
-    let subjects = Subjects::new(request.pipeline, request.subjects);
     let opening = async {
         let say = |text: &str| progress.say(text);
         let scanner = StreamScanner::open(connection, request.stream, say).await?;
@@ -113,53 +130,108 @@ pub(crate) async fn export(
         Ok::<_, NatsError>((scanner, sequences))
     };
     let opened = stop.run_until_cancelled(Box::pin(opening)).await;
-    let (scanner, sequences) = opened.ok_or(ExportError::Interrupted)??;
-    let mut scan = scanner.range(sequences.clone(), subjects.server_filter());
-
-    let stages = MessageStages::open(&scanner.stream().config, request.pipeline, subjects)?;
+    let (scanner, mut sequences) = opened.ok_or(ExportError::Interrupted)??;
+    let subjects = Subjects::new(request.pipeline, request.subjects);
+    let range = &request.range;
+    let reader = ExportReader {
+        scanner: &scanner,
+        filter: subjects.server_filter(),
+        // `--follow` shows the newer message anyway.
+        wants_current_values: !range.has_end() && !range.follows,
+        progress: &*progress,
+        stop,
+    };
+    let open_stages =
+        || MessageStages::open(&scanner.stream().config, request.pipeline, subjects.clone());
+    let stages = open_stages()?;
+    // The search has its own stages, so that the report counts no message twice.
+    let search_stages = range.last.map(|_| open_stages()).transpose()?;
     let (file, partial) = target.create()?;
     let table = request
         .pipeline
         .and_then(|settings| settings.sink.chosen().table_outline());
     let encoder = Encoder::new(request.layout, table, file)?;
-    let writer = Writer::start(stages, encoder, partial.is_some(), Arc::clone(&progress))?;
+    let mut writer = Writer::start(stages, encoder, partial.is_some(), Arc::clone(&progress))?;
 
-    progress.begin("exporting", Some(scan.length()));
-    let copying = Box::pin(copy(&mut scan, writer, &*progress));
-    let copied = stop.run_until_cancelled(copying).await;
+    let copying = copy(&reader, range, &mut sequences, search_stages, &mut writer);
+    let copied = Box::pin(copying).await;
+    let finished = finish(writer, copied, range.follows, stop).await;
     progress.end();
-    scan.close().await;
-    let written = copied.ok_or(ExportError::Interrupted)??;
+    let (written, removed) = finished?;
     if let Some(partial) = partial {
         partial.persist()?;
     }
     Ok(Report {
         written,
         sequences,
-        removed: scan.removed(),
+        removed,
         stream: scanner.stream().clone(),
     })
 }
 
+/// Narrows `sequences` to the selected messages, and gives those to the writer. Returns what the
+/// stream has removed meanwhile.
 async fn copy(
-    scan: &mut Scan<'_>,
-    writer: Writer,
-    progress: &dyn Progress,
-) -> Result<report::Written, ExportError> {
-    loop {
-        match scan.next_batch().await {
-            Ok(Some(batch)) => {
-                if !writer.send(batch).await {
-                    break;
-                }
-                progress.advance(scan.done());
-            }
-            Ok(None) => break,
-            Err(error) => {
-                writer.abandon().await;
-                return Err(error.into());
-            }
-        }
+    reader: &ExportReader<'_>,
+    range: &Range,
+    sequences: &mut RangeInclusive<u64>,
+    search_stages: Option<MessageStages>,
+    writer: &mut Writer,
+) -> Result<Removed, ExportError> {
+    let mut latest = None;
+    let mut removed = Removed::NoneSeen;
+    if range.last_per_subject {
+        reader
+            .progress
+            .begin("finding subjects", Some(length(sequences)));
+        let (found, missed) = reader.find_latest(sequences.clone()).await?;
+        let end = found.highest().unwrap_or(0).max(*sequences.end());
+        *sequences = *sequences.start()..=end;
+        (latest, removed) = (Some(found), missed);
     }
-    writer.finish().await
+    if let Some((count, stages)) = range.last.zip(search_stages) {
+        *sequences =
+            last::narrow(reader, sequences.clone(), latest.as_ref(), &stages, count).await?;
+    }
+    reader.progress.begin("exporting", Some(length(sequences)));
+    let missed = reader
+        .read(sequences.clone(), latest.as_ref(), writer)
+        .await?;
+    if missed != Removed::NoneSeen {
+        removed = missed;
+    }
+    if range.follows {
+        let first_new = sequences.end().saturating_add(1).max(*sequences.start());
+        reader.follow(first_new, writer).await?;
+    }
+    Ok(removed)
+}
+
+/// Completes the output, unless the read has failed. A signal is the normal end of `--follow`.
+async fn finish(
+    writer: Writer,
+    copied: Result<Removed, ExportError>,
+    follows: bool,
+    stop: &CancellationToken,
+) -> Result<(report::Written, Removed), ExportError> {
+    let (written, removed) = match copied {
+        Ok(removed) => (stop.run_until_cancelled(writer.finish()).await, removed),
+        Err(ExportError::OutputClosed) => (Some(writer.finish().await), Removed::NoneSeen),
+        Err(ExportError::Interrupted) if follows => (
+            timeout(FLUSH_TIMEOUT, writer.finish()).await.ok(),
+            Removed::NoneSeen,
+        ),
+        Err(error) => {
+            stop.run_until_cancelled(writer.abandon()).await;
+            return Err(error);
+        }
+    };
+    Ok((written.ok_or(ExportError::Interrupted)??, removed))
+}
+
+const fn length(sequences: &RangeInclusive<u64>) -> u64 {
+    sequences
+        .end()
+        .saturating_add(1)
+        .saturating_sub(*sequences.start())
 }

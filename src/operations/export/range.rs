@@ -14,9 +14,20 @@ pub(crate) struct Range {
     pub(crate) since: Option<Timestamp>,
     /// Stored before this time.
     pub(crate) until: Option<Timestamp>,
+    /// Only the last message of each subject, unless that is a delete.
+    pub(crate) last_per_subject: bool,
+    /// Only this many messages from the end, counting those that pass the stages.
+    pub(crate) last: Option<u64>,
+    /// Afterwards, every new message.
+    pub(crate) follows: bool,
 }
 
 impl Range {
+    /// Whether a sequence or a time ends the range.
+    pub(crate) const fn has_end(&self) -> bool {
+        self.until.is_some() || *self.sequences.end() < u64::MAX
+    }
+
     /// The sequences of the range that the stream spans in this state.
     ///
     /// Each time becomes one boundary, and messages are not compared with it later. So adjacent

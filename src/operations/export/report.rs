@@ -24,6 +24,8 @@ pub(crate) struct Written {
     pub(crate) exported: u64,
     /// Messages that the transform skipped, and deletion markers.
     pub(crate) skipped: u64,
+    /// Skipped messages that lack a field of `where`.
+    pub(crate) lacking_field: u64,
     pub(crate) rejected: BTreeMap<ReasonCode, u64>,
     /// Exported messages that violate a policy in mode `warn`.
     pub(crate) violations: u64,

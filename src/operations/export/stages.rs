@@ -58,6 +58,13 @@ impl MessageStages {
         })
     }
 
+    /// See [`Previewer::messages_lacking_field`].
+    pub(super) fn messages_lacking_field(&self) -> u64 {
+        self.previewer
+            .as_ref()
+            .map_or(0, Previewer::messages_lacking_field)
+    }
+
     pub(super) fn run(
         &self,
         mut message: StreamMessage,

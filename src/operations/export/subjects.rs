@@ -5,7 +5,7 @@ use crate::config::Settings;
 
 /// The filters of the pipeline and of the request. A subject must pass both lists, and an empty
 /// list passes every subject.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Subjects {
     of_pipeline: Vec<SubjectPattern>,
     requested: Vec<SubjectPattern>,

@@ -9,6 +9,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::ExportError;
 use super::encoder::Encoder;
+use super::reader::BatchReceiver;
 use super::report::Written;
 use super::stages::{MessageStages, Stopped};
 use crate::disposition::Refusal;
@@ -62,11 +63,6 @@ impl Writer {
         Ok(Self { inputs, result })
     }
 
-    /// Whether the thread still takes batches. If not, [`finish`](Self::finish) tells why.
-    pub(super) async fn send(&self, batch: Batch) -> bool {
-        self.inputs.send(Input::Batch(batch)).await.is_ok()
-    }
-
     /// Completes the output.
     pub(super) async fn finish(self) -> Result<Written, ExportError> {
         let _may_have_ended = self.inputs.send(Input::End).await;
@@ -82,6 +78,14 @@ impl Writer {
     }
 }
 
+impl BatchReceiver for Writer {
+    /// If the thread takes no more batches, [`finish`](Self::finish) tells why.
+    async fn receive(&mut self, batch: Batch) -> Result<(), ExportError> {
+        let sent = self.inputs.send(Input::Batch(batch)).await;
+        sent.map_err(|_| ExportError::OutputClosed)
+    }
+}
+
 impl Worker {
     fn run(
         mut self,
@@ -94,6 +98,7 @@ impl Worker {
             }
             result => result?,
         }
+        self.written.lacking_field = self.stages.messages_lacking_field();
         Ok(self.written)
     }
 

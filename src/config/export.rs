@@ -1,0 +1,31 @@
+//! The configuration of `jetsink export`, which needs no durable and no destination.
+
+use std::path::Path;
+
+use super::extends::Layers;
+use super::{Assignment, ConfigError, Environment, Problem, Settings, check_except, read_text};
+use crate::sinks::setting_flags::chooses_destination;
+
+/// As [`load`](super::load).
+pub(crate) fn load(path: &Path, environment: &Environment) -> Result<Settings, ConfigError> {
+    let (text, name) = read_text(path, environment)?;
+    let loaded = check_except(Layers::parse(&text, name), name, environment, is_unused)?;
+    Ok(loaded.settings)
+}
+
+/// The settings of flags alone. The caller supplies the connection.
+pub(crate) fn of_flags(flags: Vec<Assignment>) -> Result<Settings, ConfigError> {
+    let name = Path::new("the command line");
+    let mut environment = Environment::default();
+    environment.flags = flags;
+    let is_tolerated =
+        |problem: &Problem| is_unused(problem) || problem.key.as_deref() == Some("nats.servers");
+    let loaded = check_except(Layers::parse("", name), name, &environment, is_tolerated)?;
+    Ok(loaded.settings)
+}
+
+/// Whether the problem concerns a key that an export does not use.
+fn is_unused(problem: &Problem) -> bool {
+    let key = problem.key.as_deref().unwrap_or_default();
+    key == "consumer.durable" || chooses_destination(key)
+}
