@@ -6,7 +6,7 @@ use clap::Args;
 
 use super::print::Layout;
 use super::selection::SelectionFlags;
-use super::selection::refuse_source_stream;
+use super::source_stream::refuse_source_stream;
 use super::target::Target;
 use super::{Failure, Terminal, close};
 use crate::cli::decrypt::Keys;

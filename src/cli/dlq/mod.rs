@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `selection` | the flags that choose dead letters, and the question before a change |
 //! | `target` | the flags that name server and stream |
+//! | `source_stream` | the advice for a `--stream` that names a source stream |
 //! | `print` | formats dead letters as a table or as JSON |
 //! | `terminal` | writes results, notes and progress |
 //!
@@ -19,6 +20,7 @@ mod print;
 mod redrive;
 mod selection;
 mod show;
+mod source_stream;
 mod stats;
 mod tail;
 mod target;

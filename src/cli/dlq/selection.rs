@@ -14,7 +14,6 @@ use crate::cli::output;
 use crate::message::expression::Expression;
 use crate::operations::arguments::{parse_header, parse_range, parse_reason, parse_time};
 use crate::operations::dead_letters::durables::Durables;
-use crate::operations::dead_letters::reader::Tally;
 use crate::operations::dead_letters::selection::{Chosen, Selection};
 use crate::operations::dead_letters::session::Session;
 
@@ -163,18 +162,6 @@ pub(super) fn ask(
     }
     let question = format!("{verb} {} of {stream} {how}", counted(count, "dead letter"));
     output::confirm(&question, count == 0).map_err(Failure::refused)
-}
-
-/// In other commands `--stream` names the source stream, so this mistake is common.
-pub(super) fn refuse_source_stream(session: &Session, tally: &Tally) -> Result<(), Failure> {
-    if !session.pipelines.is_absent() || !tally.has_only_non_letters() {
-        return Ok(());
-    }
-    Err(Failure::refused(format!(
-        "stream {} has messages, but no dead letter. Here --stream names the dead-letter stream, \
-         not the source; nats stream ls lists the streams, and -c FILE finds the right one",
-        session.pages.stream()
-    )))
 }
 
 fn stages() -> PossibleValuesParser {

@@ -5,7 +5,7 @@ use serde_json::{Map, Value, json};
 
 use super::print::json_line;
 use super::selection::SelectionFlags;
-use super::selection::refuse_source_stream;
+use super::source_stream::refuse_source_stream;
 use super::target::Target;
 use super::{Failure, Terminal, close};
 use crate::base::clock::Timestamp;

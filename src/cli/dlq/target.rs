@@ -8,7 +8,7 @@ use std::time::Duration;
 use clap::{Arg, Args};
 use parking_lot::Mutex;
 
-use super::{CLOSE_TIMEOUT, Failure, Terminal};
+use super::{CLOSE_TIMEOUT, Failure, Terminal, source_stream};
 use crate::cli::connection::{ConnectionFlags, ConnectionFlagsError};
 use crate::cli::decrypt::Keys;
 use crate::cli::{ConfigFile, DEFAULT_CONFIG, folder, output};
@@ -112,11 +112,17 @@ impl Target {
             None => find_stream(&connection, &pipelines).await?,
         };
         let reporter = Arc::clone(terminal);
-        Ok(Session {
+        let mut session = Session {
             pipelines,
             request_timeout,
             ..Session::open(connection, &stream, reporter).await?
-        })
+        };
+        if settings.is_none()
+            && let Some(advice) = Box::pin(source_stream::advice(&mut session)).await
+        {
+            output::to_stderr(&advice);
+        }
+        Ok(session)
     }
 
     /// The same, for a command that can decrypt.

@@ -250,7 +250,7 @@ impl Draft {
     }
 }
 
-fn dead_letter_subject(flags: &PipelineFlags, stream: &str) -> String {
+pub(super) fn dead_letter_subject(flags: &PipelineFlags, stream: &str) -> String {
     let usual = || format!("dlq.{}", plain_name(stream));
     flags.dead_letter.clone().unwrap_or_else(usual)
 }

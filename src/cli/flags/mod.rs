@@ -105,6 +105,11 @@ pub(super) struct PipelineFlags {
     server: ConnectionFlags,
 }
 
+/// The subject that gets the dead letters of a stream, unless `--dead-letter` names another.
+pub(super) fn usual_dead_letter_subject(stream: &str) -> String {
+    draft::dead_letter_subject(&PipelineFlags::default(), stream)
+}
+
 /// clap would quote a value that it refuses, so such a flag is checked later.
 pub(super) fn secret(text: &str) -> Result<Secret, Infallible> {
     Ok(Secret::new(text.to_owned()))
