@@ -33,6 +33,45 @@ async fn release(shell: &Shell, job: Job) -> CommandOutput {
 }
 
 #[tokio::test]
+async fn keys_that_change_during_an_export_have_their_current_values() {
+    let shell = Shell::new(ServerKind::New).await;
+    let bucket = json!({ "name": "ORDERS", "subjects": ["orders.>"], "max_msgs_per_subject": 1 });
+    shell.client.update_stream(&bucket).await;
+    for key in 1..=MESSAGES {
+        let subject = format!("orders.{key}");
+        shell
+            .client
+            .core()
+            .publish(subject, "1".into())
+            .await
+            .unwrap();
+    }
+    shell.client.has_stored("ORDERS", MESSAGES).await;
+
+    let job = start_blocked(&shell, "--last-per-subject").await;
+    shell.client.publish("orders.1", "2").await;
+    let unread = shell.client.publish("orders.5900", "2").await;
+    let ran = release(&shell, job).await.assert_success();
+    let expected = (1..=MESSAGES)
+        .filter(|sequence| *sequence != 5900)
+        .chain([unread]);
+    assert_eq!(sequences(&ran), expected.collect::<Vec<_>>());
+
+    // This key has always moved on when a read reaches its sequence.
+    let updates = async {
+        loop {
+            shell.client.publish("orders.7", "3").await;
+        }
+    };
+    let export = "jetsink export --stream ORDERS --last-per-subject --column subject";
+    let line = format!("set -o pipefail; {export} | sort | uniq -u | grep -c orders");
+    tokio::select! {
+        ran = shell.run(&line) => assert_eq!(ran.assert_success().text(), format!("{MESSAGES}\n")),
+        () = updates => {}
+    }
+}
+
+#[tokio::test]
 async fn an_export_continues_after_a_restart_and_reports_what_was_removed() {
     let mut shell = filled_shell().await;
     let job = start_blocked(&shell, "").await;

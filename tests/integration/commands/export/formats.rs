@@ -2,11 +2,9 @@
 
 use serde_json::json;
 
-use super::assert_no_consumer;
+use super::{assert_no_consumer, guide_section};
 use crate::support::shell::{Shell, assert_ended};
 use crate::support::{ServerKind, Tmpfs};
-
-const GUIDE: &str = include_str!("../../../../docs/guides/restore.md");
 
 #[tokio::test]
 async fn the_commands_of_the_guide_write_their_files_whole_or_not_at_all() {
@@ -14,12 +12,11 @@ async fn the_commands_of_the_guide_write_their_files_whole_or_not_at_all() {
     shell.publish("orders.eu.new", 2).await;
     let mut printed = String::new();
     // The example's date must not depend on the clock of this machine.
-    let guide = GUIDE.replace("2026-11-01", "2020-11-01");
-    let (_, guide) = guide.split_once("\n## Exporting\n").unwrap();
+    let guide = guide_section("Files").replace("2026-11-01", "2020-11-01");
     for line in guide.lines().filter(|line| line.starts_with("jetsink ")) {
         printed.push_str(&shell.run(line).await.assert_success().text());
     }
-    let expected = "{\"order\":1}\n{\"order\":1}\nregion,is_first\neu,true\neu,true\n";
+    let expected = "region,is_first\neu,true\neu,true\n";
     assert_eq!(printed, expected);
     let read = |name: &str| std::fs::read(shell.path(name)).unwrap();
     let records = shell

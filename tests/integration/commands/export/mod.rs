@@ -1,11 +1,28 @@
 //! `jetsink export`.
 
 mod disturbed;
+mod follow;
 mod formats;
 mod ranges;
+mod selection;
+mod storing;
 
+use crate::guides::blocks;
 use crate::support::CommandOutput;
 use crate::support::shell::Shell;
+
+const GUIDE: &str = include_str!("../../../../docs/guides/export.md");
+
+/// The guide from this heading to the next main heading.
+fn guide_section(heading: &str) -> &'static str {
+    let (_, rest) = GUIDE.split_once(&format!("# {heading}\n")).unwrap();
+    rest.split("\n## ").next().unwrap()
+}
+
+/// The first commands below a heading of the guide.
+fn guide_commands(heading: &str) -> &'static str {
+    blocks(guide_section(heading), "sh")[0]
+}
 
 /// The stream sequences of the records that a command has printed.
 fn sequences(ran: &CommandOutput) -> Vec<u64> {

@@ -1,0 +1,186 @@
+//! The flags of an export in the commands that store, check and audit.
+
+use rustix::process::Signal;
+use serde_json::{Value, json};
+
+use super::{assert_no_consumer, guide_commands};
+use crate::support::shell::{Shell, assert_ended, durable};
+use crate::support::{Endpoint, ServerKind, ensure, eventually};
+
+const HOOK: &str = "https://example.com/hook";
+
+async fn publish_orders(shell: &Shell) {
+    for order in [
+        r#"{"id":1,"customer":"bo","total":500}"#,
+        r#"{"id":2,"customer":"ada","total":19.99}"#,
+        r#"{"id":3}"#,
+    ] {
+        shell.client.publish("orders.new", order).await;
+    }
+}
+
+/// One field of each request.
+fn received(endpoint: &Endpoint, field: &str) -> Vec<Value> {
+    let requests = endpoint.accepted().into_iter();
+    requests
+        .map(|request| serde_json::from_slice::<Value>(&request.body).unwrap()[field].clone())
+        .collect()
+}
+
+fn select(shell: &Shell, file: &str, query: &str) -> String {
+    let database = rusqlite::Connection::open(shell.path(file)).unwrap();
+    database.query_row(query, [], |row| row.get(0)).unwrap()
+}
+
+#[tokio::test]
+async fn each_condition_reads_the_stream_with_a_durable_of_its_own() {
+    let (shell, endpoint) = (Shell::new(ServerKind::New).await, Endpoint::start());
+    publish_orders(&shell).await;
+    let commands = guide_commands("One customer, then another").replace(HOOK, &endpoint.url());
+    assert_ended(&shell.run(&commands).await, 0, "1 message lacked a field");
+    assert_eq!(received(&endpoint, "id"), [2, 1]);
+    let again = shell.run(&commands).await.assert_success();
+    assert!(!again.err.contains("another filter"), "{}", again.err);
+    assert_eq!(endpoint.accepted().len(), 2);
+}
+
+#[tokio::test]
+async fn only_new_large_orders_reach_the_chat() {
+    let (shell, endpoint) = (Shell::new(ServerKind::New).await, Endpoint::start());
+    shell
+        .client
+        .publish("orders.new", r#"{"id":0,"total":900}"#)
+        .await;
+    let command = guide_commands("New, large orders to a chat").replace(HOOK, &endpoint.url());
+    let job = shell.start(&format!("exec {command}"));
+    job.logs("is new").await;
+    publish_orders(&shell).await;
+    eventually("the chat gets the order", async || {
+        ensure(!endpoint.accepted().is_empty(), "no request")
+    })
+    .await;
+    job.signal(Signal::INT);
+    job.ends().await.assert_success();
+    assert_eq!(received(&endpoint, "text"), ["Order 1"]);
+
+    let mistaken = shell.run("jetsink dlq ls --stream ORDERS").await;
+    let advised = mistaken
+        .err
+        .lines()
+        .find(|line| line.starts_with("  jetsink dlq"));
+    let listed = shell.run(advised.expect(&mistaken.err)).await;
+    assert_ended(&listed, 0, "no dead letter matches");
+}
+
+#[tokio::test]
+async fn sensor_rows_name_their_device() {
+    let shell = Shell::new(ServerKind::New).await;
+    let sensors = json!({ "name": "SENSORS", "subjects": ["sensors.>"] });
+    shell.client.create_stream(&sensors).await;
+    shell
+        .client
+        .publish("sensors.kitchen", r#"{"celsius":21.5}"#)
+        .await;
+    shell
+        .run(guide_commands("A typed table"))
+        .await
+        .assert_success();
+    let query = "SELECT device || ' ' || celsius || ' ' || typeof(celsius) FROM sensors";
+    assert_eq!(select(&shell, "readings.db", query), "kitchen 21.5 real");
+}
+
+#[tokio::test]
+async fn a_new_table_gets_proposed_types_and_all_commands_take_the_flags() {
+    let shell = Shell::new(ServerKind::New).await;
+    publish_orders(&shell).await;
+    publish_orders(&shell).await;
+    let flags = "--stream ORDERS --to sqlite:shop.db --column payload.id --column='cents=payload.total * 100' \
+                 --key id --where 'payload.total > 100'";
+    let untyped = shell.run(&format!("jetsink run {flags} --until-end")).await;
+    assert_ended(&untyped, 78, "cents:integer=payload.total * 100");
+    assert_no_consumer(&shell, "ORDERS").await;
+
+    let typed = shell.run(untyped.err.lines().last().unwrap()).await;
+    assert_ended(&typed, 0, "can skip the newest message of a key");
+    let query = "SELECT group_concat(typeof(id) || ' ' || cents) FROM orders";
+    assert_eq!(select(&shell, "shop.db", query), "integer 50000");
+
+    std::fs::write(shell.path("order"), r#"{"id":4,"total":1}"#).unwrap();
+    for (command, expected) in [
+        ("run --until-end", "had no message left"),
+        ("audit", "Nothing is missing"),
+        ("check", "configuration is valid"),
+        ("check --connect", "0 refusals"),
+        (
+            "explain --subject orders.new --payload order",
+            "payload.total > 100  →  false",
+        ),
+        ("columns", "From 2 messages"),
+        ("init", &durable(&typed)),
+    ] {
+        let output = shell
+            .run(&format!("jetsink {command} {flags} 2>&1"))
+            .await
+            .text();
+        assert!(output.contains(expected), "{command}: {output}");
+    }
+    publish_orders(&shell).await;
+    let of_file = shell.run("jetsink run --dlq-init --until-end").await;
+    assert_ended(&of_file, 0, "1 stored, 2 skipped");
+}
+
+#[tokio::test]
+async fn a_condition_consumes_neither_a_work_queue_nor_the_durable_of_a_file() {
+    let shell = Shell::new(ServerKind::New).await;
+    let queue = json!({ "name": "JOBS", "subjects": ["jobs"], "retention": "workqueue" });
+    shell.client.create_stream(&queue).await;
+    shell.publish("jobs", 2).await;
+    let run = "jetsink run --until-end --where 'stream_sequence == 1'";
+    let on_queue = format!("{run} --stream JOBS --to - --durable one");
+    assert_ended(&shell.run(&on_queue).await, 78, "allow_skip_loss");
+    assert_eq!(shell.client.messages("JOBS").await.len(), 2);
+    let allowed = format!("{on_queue} --set transform.allow_skip_loss=true");
+    assert_ended(&shell.run(&allowed).await, 0, "1 stored, 1 skipped");
+
+    shell.publish("orders.new", 2).await;
+    shell
+        .run("jetsink init --stream ORDERS --to - && jetsink dlq init")
+        .await
+        .assert_success();
+    assert_ended(&shell.run(run).await, 2, "--durable");
+    assert_ended(
+        &shell.run(&format!("{run} --durable first")).await,
+        0,
+        "1 stored",
+    );
+    assert_ended(&shell.run("jetsink run --until-end").await, 0, "2 stored");
+}
+
+#[tokio::test]
+async fn other_keep_rules_on_a_derived_durable_get_a_warning_where_the_server_has_metadata() {
+    for (kind, has_metadata) in [(ServerKind::New, true), (ServerKind::Old, false)] {
+        let shell = Shell::new(kind).await;
+        let run = async |rule: &str, flags: &str| {
+            let line = format!(
+                "jetsink run --stream ORDERS --to - --until-end --set 'transform.rules=[{{{rule}}}]' {flags}"
+            );
+            shell.run(&line).await.assert_success()
+        };
+        let named = format!(
+            "--durable {}",
+            durable(&run(r#"keep="payload.a""#, "").await)
+        );
+        for (rule, flags, warns) in [
+            (r#"keep="payload.a",mask=["payload.b"]"#, "", false),
+            (r#"keep="payload.b""#, "", has_metadata),
+            (r#"keep="payload.b""#, &named, false),
+        ] {
+            let log = run(rule, flags).await.err;
+            assert_eq!(
+                log.contains("was created with another filter"),
+                warns,
+                "{rule}: {log}"
+            );
+        }
+    }
+}
