@@ -155,6 +155,12 @@ impl Summary<'_> {
                 "Warning: a policy in mode warn found violations in {messages}."
             ));
         }
+        lines.extend(
+            written
+                .unmatched_masks
+                .iter()
+                .map(|warning| format!("Warning: {warning}.")),
+        );
         if written.exported > 0 {
             let columns = written.empty_columns.iter();
             lines.extend(

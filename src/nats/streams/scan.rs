@@ -212,11 +212,6 @@ pub(crate) struct Scan<'a> {
 }
 
 impl Scan<'_> {
-    /// The number of sequences in the range.
-    pub(crate) const fn length(&self) -> u64 {
-        self.end().saturating_sub(*self.sequences.start())
-    }
-
     /// The number of sequences of the range that are read.
     pub(crate) const fn done(&self) -> u64 {
         self.next - *self.sequences.start()

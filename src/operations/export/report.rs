@@ -33,6 +33,8 @@ pub(crate) struct Written {
     pub(crate) escaped: u64,
     /// The chosen columns of a CSV file in which no row has a value.
     pub(crate) empty_columns: Vec<String>,
+    /// A warning for each path of `hash`, `mask` or `remove` that no message had.
+    pub(crate) unmatched_masks: Vec<String>,
     /// The reader of the pipe went away, so the export ended early.
     pub(crate) is_pipe_closed: bool,
 }

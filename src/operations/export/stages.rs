@@ -14,6 +14,7 @@ use crate::message::record::Record;
 use crate::nats::{HeadersOnly, StreamMessage};
 use crate::operations::preview::{Keys, Outcome, Previewer, SinkCheck, Stages};
 use crate::stages::GateError;
+use crate::stages::watch::Role;
 
 /// The filters, and the stages of the configuration if there is one.
 pub(super) struct MessageStages {
@@ -63,6 +64,16 @@ impl MessageStages {
         self.previewer
             .as_ref()
             .map_or(0, Previewer::messages_lacking_field)
+    }
+
+    /// A warning for each path of `hash`, `mask` or `remove` that no message had so far.
+    pub(super) fn unmatched_masks(&self) -> Vec<String> {
+        let readings = self.previewer.iter().flat_map(Previewer::readings);
+        readings
+            .filter(|reading| reading.role == Role::Hide)
+            .filter(|reading| reading.counts.examined > 0 && reading.counts.matched == 0)
+            .map(|reading| reading.without_match("the messages"))
+            .collect()
     }
 
     pub(super) fn run(

@@ -99,6 +99,7 @@ impl Worker {
             result => result?,
         }
         self.written.lacking_field = self.stages.messages_lacking_field();
+        self.written.unmatched_masks = self.stages.unmatched_masks();
         Ok(self.written)
     }
 

@@ -122,11 +122,19 @@ async fn a_masked_sample_fills_a_test_server_and_a_file_needs_only_its_stream() 
         .client
         .publish("orders.new", r#"{"email":"ada@example.org"}"#)
         .await;
+    test.client.api("STREAM.DELETE.ORDERS", &json!(null)).await;
+    test.client
+        .create_stream(&json!({ "name": "SAMPLE", "subjects": ["orders.>"] }))
+        .await;
     let commands = guide_commands("A masked sample for a test server");
     let commands = commands.replace("nats://test.example:4222", &test.server.url());
-    shell.run(&commands).await.assert_success();
+    let ran = shell.run(&commands).await.assert_success();
+    assert!(!ran.err.contains("hides nothing"), "{}", ran.err);
+    let misspelt =
+        r#"jetsink export --stream ORDERS --set 'transform.rules=[{mask=["payload.mail"]}]'"#;
+    assert_ended(&shell.run(misspelt).await, 0, "mask hides nothing");
     let masked = json!({ "email": "***" });
-    assert_eq!(test.client.messages("ORDERS").await[0].json(), masked);
+    assert_eq!(test.client.messages("SAMPLE").await[0].json(), masked);
 
     let file = "consumer.stream = 'ORDERS'\ntransform.rules = [{ mask = ['payload.email'] }]";
     std::fs::write(shell.path("mask.toml"), file).unwrap();
