@@ -358,6 +358,22 @@ fn postpone_missing_durable(findings: &mut [Finding]) {
     }
 }
 
+/// Completes the findings whose advice depends on more than the pipeline's own streams.
+async fn add_advice(findings: &mut [Finding], connection: &Connection, settings: &Settings) {
+    for finding in findings {
+        if finding.code == Code::StreamMissing
+            && let Some(hint) = likely_streams(connection, Some(&settings.consumer.stream)).await
+        {
+            finding.remedy.push_str(&format!(". {hint}"));
+        }
+        if finding.code == Code::DeadLetterNotConfigured && settings.awaited_dead_letter.is_some() {
+            finding.seen =
+                "rejected messages need a dead-letter stream; jetsink run --dlq-init creates it"
+                    .into();
+        }
+    }
+}
+
 async fn inspect_server(
     mut settings: Settings,
     destination: DestinationCheck,
@@ -395,13 +411,7 @@ async fn inspect_server(
     facts.account = reader.account().await;
     facts.answers_once = reader.answers_once(&plan.stream).await;
     let mut findings = inspect(&plan, &facts);
-    if let Some(missing) = findings
-        .iter_mut()
-        .find(|finding| finding.code == Code::StreamMissing)
-        && let Some(hint) = likely_streams(&connection, Some(&plan.stream)).await
-    {
-        missing.remedy.push_str(&format!(". {hint}"));
-    }
+    add_advice(&mut findings, &connection, &settings).await;
     let is_work_queue = facts
         .stream
         .found()
