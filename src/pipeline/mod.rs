@@ -135,8 +135,11 @@ impl Pipeline {
         if let Some(context) = &settings.context {
             apply_context(context, &mut settings.connection)?;
         }
-        let gate =
-            Arc::new(Gate::open(settings.gate.clone())?.with_context(&settings.rule_context));
+        let gate = Arc::new(
+            Gate::open(settings.gate.clone())?
+                .with_context(&settings.rule_context)
+                .with_schemas(&settings.gate.transform),
+        );
         rule_watch::log_flaws(&settings);
         log_checks(&gate);
         log_encryption(&settings.gate.encryption);

@@ -41,6 +41,7 @@ pub struct Gate {
     source_may_delete: AtomicBool,
     context: RuleContext,
     sink_watch: SinkWatch,
+    declared_paths: watch::DeclaredPaths,
     /// The subjects that the stream and the durable could deliver at the last bind.
     reach: Mutex<Reach>,
 }
@@ -85,6 +86,7 @@ impl Gate {
             source_may_delete: AtomicBool::new(false),
             context: RuleContext::default(),
             sink_watch: SinkWatch::default(),
+            declared_paths: watch::DeclaredPaths::default(),
             reach: Mutex::default(),
         })
     }
@@ -94,6 +96,15 @@ impl Gate {
         Self {
             sink_watch: SinkWatch::new(context),
             context: context.clone(),
+            ..self
+        }
+    }
+
+    /// Keeps the gate from doubting the paths of the sink that the schemas of these rules declare.
+    /// Call it after [`with_context`](Self::with_context).
+    pub(crate) fn with_schemas(self, rules: &transform::TransformSettings) -> Self {
+        Self {
+            declared_paths: watch::DeclaredPaths::new(rules, &self.context),
             ..self
         }
     }
@@ -110,7 +121,11 @@ impl Gate {
             .subject_watch
             .readings()
             .chain(stages.transform.readings());
-        of_rules.chain(self.sink_watch.readings()).collect()
+        let of_sink = self
+            .sink_watch
+            .readings()
+            .filter(|reading| !self.declared_paths.awaits(reading));
+        of_rules.chain(of_sink).collect()
     }
 
     /// The lines of `columns` for the fields that no column reads. They have keys of messages, so

@@ -128,7 +128,9 @@ impl Previewer {
             gate.transform.forget_hash_key();
         }
         Ok(Self {
-            gate: Gate::open(gate)?.with_context(&settings.rule_context),
+            gate: Gate::open(gate)?
+                .with_context(&settings.rule_context)
+                .with_schemas(&settings.gate.transform),
             encryption: Gate::open(GateSettings {
                 encryption,
                 ..GateSettings::default()

@@ -8,6 +8,7 @@
 //! a mistake. Each `probe` counts the matches of one rule or path, which only suggests one. No text
 //! of these has a key or a value of a message. `unmapped` names the fields that no column reads.
 
+mod declared;
 mod flaws;
 mod paths;
 mod probe;
@@ -18,6 +19,7 @@ mod unmapped;
 #[cfg(test)]
 mod tests;
 
+pub(super) use self::declared::DeclaredPaths;
 pub(crate) use self::flaws::{Flaw, FlawKind, flaws_of_paths};
 pub(super) use self::paths::{PathProbes, SinkWatch};
 pub(crate) use self::probe::{Horizon, Reading, Role};
