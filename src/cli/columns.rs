@@ -9,63 +9,116 @@ use std::time::Duration;
 
 use clap::{ArgGroup, Args};
 
-use super::flags::PipelineFlags;
+use super::flags::{PipelineFlags, SurveyError};
 use super::{
     ConfigFile, Done, EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, connect, fail, folder, output,
     report,
 };
 use crate::base::error::chain;
+use crate::base::text::on_one_line;
 use crate::config::Settings;
 use crate::config::draft::Draft;
-use crate::operations::columns::{Proposal, Proposer};
+use crate::operations::columns::{
+    DEFAULT_SAMPLE_SIZE, Proposal, ProposedSetting, Proposer, Unsuitable,
+};
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Stands for the name of the sink in a proposal without a destination.
+const ANY_SINK: &str = "TYPE";
 const CANNOT_APPEND: &str = "these lines cannot be appended to the configuration, because it already has \
     columns, is not TOML, or has the sink in an inline table or not at all; add the columns by hand";
 
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("pipeline").args(["config", "to"])))]
+#[command(group(ArgGroup::new("source").args(["config", "stream"])))]
 pub(super) struct Arguments {
     #[command(flatten)]
     file: ConfigFile,
     /// How many messages to read
-    #[arg(long, value_name = "N", default_value_t = 1000, value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, value_name = "N", default_value_t = DEFAULT_SAMPLE_SIZE, value_parser = clap::value_parser!(u64).range(1..))]
     messages: u64,
     #[command(flatten)]
     flags: PipelineFlags,
 }
 
 pub(super) fn run(arguments: &Arguments) -> Done {
-    if let Some(draft) = arguments.flags.draft()? {
-        let proposal = propose(draft.settings()?, arguments.messages)?;
-        return Ok(output::to_stdout(&proposal.text));
+    let placeholder = arguments.flags.with_placeholder_destination();
+    let Some(mut draft) = placeholder.as_ref().unwrap_or(&arguments.flags).draft()? else {
+        return for_file(arguments);
+    };
+    draft.may_lack_columns = true;
+    match draft.survey()? {
+        // A sample takes nothing from a work queue.
+        Ok(_) | Err(SurveyError::WorkQueue(_)) => {}
+        Err(error) => return Err(error.report()),
     }
+    let settings = draft.for_run().load()?.settings;
+    let (proposer, sink) = match placeholder {
+        Some(_) => (Proposer::without_destination(&settings), ANY_SINK),
+        None => (Proposer::open(&settings), settings.sink.name()),
+    };
+    let proposal = propose(proposer, settings, arguments.messages)?;
+    report_notes(&proposal);
+    Ok(output::to_stdout(&proposal.text(sink)))
+}
+
+fn for_file(arguments: &Arguments) -> Done {
     let path = &arguments.file.config;
     if arguments.file.is_folder() {
         return Err(folder::refuse(path));
     }
-    let environment = arguments.file.environment(Vec::new());
+    let environment = arguments.file.environment(arguments.flags.assignments()?);
     let draft = Draft::load(path, &environment).map_err(|error| {
         report(&error);
         ExitCode::from(EXIT_CONFIG)
     })?;
-    let Proposal { text, without_rows } =
-        propose(draft.loaded.settings.clone(), arguments.messages)?;
-    let proposal = without_rows
-        .filter(|other| !draft.can_append(&text) && draft.can_append(other))
-        .unwrap_or(text);
-    if !draft.can_append(&proposal) {
-        if is_standard_output(path) {
-            let text = format!("{proposal}\nThe file is unchanged: {CANNOT_APPEND}.");
-            return Err(fail(EXIT_CONFIG, &text));
-        }
-        output::to_stderr(&format!("note: {CANNOT_APPEND}\n"));
+    let settings = &draft.loaded.settings;
+    let sink = settings.sink.name();
+    let proposal = propose(
+        Proposer::open(settings),
+        settings.clone(),
+        arguments.messages,
+    )?;
+    report_notes(&proposal);
+    let text = proposal.text(sink);
+    if draft.can_append(&text) {
+        return Ok(output::to_stdout(&text));
     }
-    Ok(output::to_stdout(&proposal))
+    let (columns, left_out) = proposal.text_without_settings(sink);
+    if draft.can_append(&columns) {
+        for ProposedSetting { key, value, .. } in left_out {
+            note(&format!(
+                "add {key} = {value} to [sink.{sink}] by hand, because the file does not end in that section"
+            ));
+        }
+        return Ok(output::to_stdout(&columns));
+    }
+    if is_standard_output(path) {
+        let text = format!("{text}\nThe file is unchanged: {CANNOT_APPEND}.");
+        return Err(fail(EXIT_CONFIG, &text));
+    }
+    note(CANNOT_APPEND);
+    Ok(output::to_stdout(&text))
 }
 
-fn propose(mut settings: Settings, messages: u64) -> Result<Proposal, ExitCode> {
-    let proposer = Proposer::open(&settings).map_err(|error| fail(EXIT_CONFIG, &chain(&error)))?;
+pub(super) fn report_notes(proposal: &Proposal) {
+    proposal.notes.iter().for_each(|text| note(text));
+    if let Some(misfit) = &proposal.misfit {
+        note(&format!("{misfit}; complete the columns by hand"));
+    }
+}
+
+fn note(text: &str) {
+    output::to_stderr(&format!("note: {}\n", on_one_line(text)));
+}
+
+/// Samples the stream. A failure has been reported.
+pub(super) fn propose(
+    proposer: Result<Proposer, Unsuitable>,
+    mut settings: Settings,
+    messages: u64,
+) -> Result<Proposal, ExitCode> {
+    let proposer = proposer.map_err(|error| fail(EXIT_CONFIG, &chain(&error)))?;
     let proposal = block_on(async {
         let connection = connect(&mut settings, "columns", Arc::new(())).await?;
         let proposal = proposer.propose(&connection, &settings, messages).await;

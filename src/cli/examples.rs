@@ -22,7 +22,7 @@ const EXAMPLES: &[(&str, &[Example])] = &[
     ]),
     ("jetsink init", &[
         ("Write ./jetsink.toml", "jetsink init --stream ORDERS --to s3://events/orders"),
-        ("A table; jetsink columns then adds typed columns", "jetsink init --stream ORDERS --to postgres://jetsink@db.example/shop"),
+        ("A table with typed columns", "jetsink init --stream ORDERS --to postgres://jetsink@db.example/shop --propose-columns"),
         ("A webhook; for a token, add headers_file to the sink in the file", "jetsink init --stream ORDERS --to https://hooks.example/orders"),
         ("Dead letters for the durable of an application", "jetsink init --stream ORDERS --watch billing"),
     ]),

@@ -21,7 +21,6 @@ mod flags;
 mod folder;
 mod help;
 mod init;
-mod init_watchers;
 mod keygen;
 mod man_pages;
 mod message;

@@ -6,6 +6,7 @@
 
 mod absent;
 pub(crate) mod archive;
+pub(crate) mod catalog;
 #[cfg(feature = "clickhouse")]
 pub mod clickhouse;
 mod copy_route;

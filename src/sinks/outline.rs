@@ -1,5 +1,9 @@
 //! What `jetsink columns` and `jetsink export` must know about the table of a sink.
 
+use std::sync::Arc;
+
+use super::ReadBackError;
+use super::catalog::{ExistingTable, TableCatalog};
 use crate::base::value::{DataType, Digits};
 use crate::message::expression::RowExpression;
 use crate::message::record::FieldPath;
@@ -12,6 +16,12 @@ pub struct TableOutline {
     pub(crate) rows: Option<RowExpression>,
     /// Whether the sink has the setting `rows`.
     pub(crate) supports_rows: bool,
+    /// Whether the sink can take the setting `ledger`.
+    pub(crate) supports_ledger: bool,
+    /// The setting `add_columns`.
+    pub(crate) adds_columns: bool,
+    /// `None` unless the sink names a table of an SQL database.
+    pub(crate) catalog: Option<Arc<dyn TableCatalog>>,
     /// The columns of the setting `key`.
     pub(crate) key: Vec<String>,
     pub(crate) limits: ColumnLimits,
@@ -31,6 +41,15 @@ impl TableOutline {
             values,
             ..Self::default()
         }
+    }
+
+    /// Reads the table from its database, and creates nothing. `None`: the table does not exist.
+    ///
+    /// # Errors
+    /// [`ReadBackError::Unsupported`] if there is no [`catalog`](Self::catalog).
+    pub(crate) async fn existing_table(&self) -> Result<Option<ExistingTable>, ReadBackError> {
+        let catalog = self.catalog.as_ref().ok_or(ReadBackError::Unsupported)?;
+        catalog.table(catalog.configured_table()).await
     }
 
     /// Whether the sink fills a column of this name itself.
@@ -65,6 +84,8 @@ pub(crate) struct ColumnLimits {
     pub(crate) pads_decimals: bool,
     /// Whether a decimal beyond 64-bit signed integers loses digits.
     pub(crate) rounds_decimals: bool,
+    /// Without a type for arrays, the database stores them as JSON, which cannot hold bytes.
+    pub(crate) has_arrays: bool,
 }
 
 impl ColumnLimits {
@@ -74,6 +95,7 @@ impl ColumnLimits {
         width_of: |_| 1,
         pads_decimals: false,
         rounds_decimals: false,
+        has_arrays: true,
     };
 
     /// The type to propose for the type that a schema declares.
@@ -87,6 +109,8 @@ impl ColumnLimits {
         );
         if is_long_integer && self.rounds_decimals {
             DataType::Text
+        } else if !self.has_arrays && declared == DataType::Array(Box::new(DataType::Bytes)) {
+            DataType::Json
         } else {
             declared
         }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::{CLOSE_TIMEOUT, REQUEST_TIMEOUT};
 use crate::base::error::chain;
 use crate::cli::connect;
-use crate::cli::init_watchers::is_turned_off;
+use crate::cli::init::is_turned_off;
 use crate::config::Settings;
 use crate::config::folder::{Folder, reads_same_stream};
 use crate::diagnostics::{Code, Finding};

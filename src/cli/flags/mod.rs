@@ -11,6 +11,7 @@
 //! | `draft` | the configuration that the flags stand for |
 //! | `survey` | asks the server what the flags cannot say |
 //! | `text` | writes a configuration, and names the flag behind a wrong key |
+//! | `variants` | the same flags with another stream, subject or destination |
 
 mod draft;
 mod route;
@@ -18,6 +19,7 @@ mod server;
 mod settings;
 mod survey;
 mod text;
+mod variants;
 
 use std::convert::Infallible;
 use std::process::ExitCode;

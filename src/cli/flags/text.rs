@@ -6,8 +6,10 @@ use std::process::ExitCode;
 use toml::Value;
 
 use super::settings::HEADER_FLAG;
+use crate::base::text::on_one_line;
 use crate::cli::{EXIT_CONFIG, fail};
 use crate::config::{self, Assignment, ConfigError, Environment, Loaded, Override, Place, Problem};
+use crate::operations::columns::{Proposal, ProposedSetting};
 
 /// Stands for the name of a file in problems and warnings.
 const NAME: &str = "the command line";
@@ -122,6 +124,34 @@ impl Text {
         }
         self.variables.dedup();
         self
+    }
+
+    /// Adds a proposal to the section of this sink. A column that is set already wins.
+    pub(in crate::cli) fn add_proposal(&mut self, sink: &str, proposal: &Proposal) {
+        let of_sink = format!("sink.{sink}");
+        self.section(&of_sink);
+        for ProposedSetting {
+            key,
+            value,
+            purpose,
+        } in proposal.settings()
+        {
+            self.push(Some(key), format!("{key} = {value}  # {purpose}"));
+        }
+        // TOML allows no section for a table that dotted keys have begun.
+        let is_column =
+            |line: &mut Line| line.section == of_sink && line.text.starts_with("columns.");
+        let configured: Vec<_> = self.lines.extract_if(.., is_column).collect();
+        let configured = configured
+            .iter()
+            .filter_map(|line| line.text.strip_prefix("columns."));
+        self.section(&format!("{of_sink}.columns"));
+        self.comment(&on_one_line(&proposal.heading));
+        for line in proposal.columns.lines().chain(configured) {
+            let parsed = line.parse::<toml::Table>().unwrap_or_default();
+            self.push(parsed.keys().next().map(String::as_str), line.to_owned());
+        }
+        self.may_lack_columns = false;
     }
 
     /// Names a variable in place of a secret.

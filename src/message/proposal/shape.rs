@@ -118,9 +118,18 @@ impl Shape {
         }
     }
 
+    /// The unit, if a field of this name with these numbers is a time since 1970.
+    pub(crate) fn unit(&self, name: &str) -> Option<&'static str> {
+        self.unix_time.unit(name).filter(|_| self.arrays == 0)
+    }
+
+    pub(crate) const fn has_empty_strings(&self) -> bool {
+        self.empty_strings > 0
+    }
+
     /// The options with another type for these values.
     pub(crate) fn options_with(&self, name: &str, data_type: &DataType) -> String {
-        let mut options = match self.unix_time.unit(name).filter(|_| self.arrays == 0) {
+        let mut options = match self.unit(name) {
             Some(unit) => format!("type = \"timestamp\", unit = \"{unit}\""),
             None => format!("type = \"{data_type}\""),
         };

@@ -23,14 +23,17 @@ pub(super) struct Lines<'a> {
     reserved: BTreeSet<String>,
 }
 
-struct Line {
-    name: String,
+/// A column of a new table.
+pub(super) struct Line {
+    pub(super) name: String,
+    /// The field path of its value.
+    pub(super) path: String,
     /// What follows the equals sign.
-    value: String,
+    pub(super) value: String,
     /// How much of a row the column takes.
     width: usize,
     /// Whether a column for the whole body would keep this value too.
-    is_in_body: bool,
+    pub(super) is_in_body: bool,
 }
 
 /// The body or an item.
@@ -70,6 +73,7 @@ impl<'a> Lines<'a> {
     pub(super) fn add_whole_body(&mut self, data_type: &str) {
         self.lines.push(Line {
             name: self.unused_name("body", "payload"),
+            path: "payload".to_owned(),
             value: format!("{{ from = \"payload\", type = \"{data_type}\" }}"),
             width: 0,
             is_in_body: true,
@@ -90,10 +94,10 @@ impl<'a> Lines<'a> {
 
     /// A column for the subject, unless another one has it.
     fn add_subject(&mut self) {
-        let is_read = ["subject", "kv_key"].into_iter().any(|path| {
-            let value = self.text_line(path, path).value;
-            self.lines.iter().any(|line| line.value == value)
-        });
+        let is_read = self
+            .lines
+            .iter()
+            .any(|line| ["subject", "kv_key"].contains(&line.path.as_str()));
         if !is_read && !self.table.has_builtin("subject") {
             let name = self.unused_name("subject", "nats");
             self.lines.push(self.text_line(&name, "subject"));
@@ -132,10 +136,18 @@ impl<'a> Lines<'a> {
         let note = note(field, root.count);
         self.lines.push(Line {
             name: self.unused_name(name, root.path),
+            path: path.to_owned(),
             value: format!("{{ from = {}, {options} }}{note}", toml_string(path)),
             is_in_body: true,
             width: (limits.width_of)(&data_type),
         });
+    }
+
+    /// All columns, however wide their row is.
+    pub(super) fn into_columns(mut self) -> Vec<Line> {
+        self.complete_key();
+        self.add_subject();
+        self.lines
     }
 
     /// The text of all lines.
@@ -192,6 +204,7 @@ impl<'a> Lines<'a> {
     fn text_line(&self, name: &str, path: &str) -> Line {
         Line {
             name: name.to_owned(),
+            path: path.to_owned(),
             value: format!("{{ from = {}, type = \"text\" }}", toml_string(path)),
             is_in_body: false,
             width: (self.table.limits.width_of)(&DataType::Text),

@@ -1,11 +1,22 @@
-//! Proposes `columns` with types, from the schemas of the rules and a sample of the stream.
+//! Proposes `columns`, from the schemas of the rules, a sample of the stream, and the destination.
+//!
+//! `proposal` collects the fields of the sample, and `lines` makes the columns of a new table from
+//! them. For a table that is `existing`, `supply` finds the value of each column. `text` has the
+//! result.
 
+mod existing;
+#[cfg(test)]
+mod existing_tests;
 mod lines;
 mod proposal;
+mod supply;
 #[cfg(test)]
 mod tests;
+mod text;
 
+use self::existing::{IDENTITY_COLUMNS, TableFit, ledger_name};
 use self::proposal::{MAX_DEPTH, Sample};
+pub(crate) use self::text::{Proposal, ProposedSetting};
 use super::preview::{Keys, Outcome, Previewer, SinkCheck, Stages};
 use super::sample::{self, Selection};
 use crate::base::json;
@@ -15,9 +26,10 @@ use crate::config::Settings;
 use crate::dead_letter::Redaction;
 use crate::message::envelope::{SourceNames, bucket_of, is_command};
 use crate::message::expression::RowExpression;
-use crate::message::record::{PathStep, Record};
+use crate::message::record::{PathStep, Record, Spelling};
 use crate::nats::{Connection, NatsError};
-use crate::sinks::TableOutline;
+use crate::sinks::catalog::ExistingTable;
+use crate::sinks::{ReadBackError, TableOutline};
 use crate::stages::GateError;
 
 /// The columns that a table without the setting `columns` has beside those of every table.
@@ -26,12 +38,11 @@ const KEPT_COLUMNS: &str = "# The table has these columns already. Without their
 const ROWS_ADVICE: &str = "# Each payload is an array of objects. For a row for each object, \
     set rows = \"payload\" beside table, and propose the columns again.\n";
 
-/// Lines of TOML for the end of a configuration.
-pub(crate) struct Proposal {
-    pub(crate) text: String,
-    /// If `text` sets `rows`: the proposal for a file that does not end in the section of its sink.
-    pub(crate) without_rows: Option<String>,
-}
+const BUCKET_KEY_ADVICE: &str = "each revision of a key gets a row; for the current value of each key, \
+    set key = [\"kv_key\"] beside table before the first run";
+
+/// How many messages a proposal reads, unless the user chooses.
+pub(crate) const DEFAULT_SAMPLE_SIZE: u64 = 1000;
 
 /// Why a configuration can have no columns from the body.
 #[derive(Debug, thiserror::Error)]
@@ -67,6 +78,7 @@ pub(crate) struct Proposer {
     transform: Option<Previewer>,
     table: TableOutline,
     secret_headers: Redaction,
+    mirrors_buckets: bool,
 }
 
 impl Proposer {
@@ -75,6 +87,19 @@ impl Proposer {
         let Some(table) = settings.sink.chosen().table_outline() else {
             return Err(Unsuitable::NoTable(settings.sink.name()));
         };
+        Self::for_table(table, settings)
+    }
+
+    /// Proposes columns that suit any database, whatever the sink of the settings is.
+    pub(crate) fn without_destination(settings: &Settings) -> Result<Self, Unsuitable> {
+        let table = TableOutline {
+            supports_rows: true,
+            ..TableOutline::default()
+        };
+        Self::for_table(table, settings)
+    }
+
+    fn for_table(table: TableOutline, settings: &Settings) -> Result<Self, Unsuitable> {
         let encryption = &settings.gate.encryption;
         if let Some(index) = encryption.rule_within(&settings.consumer.filter_subjects) {
             return Err(Unsuitable::Encrypted(index));
@@ -88,18 +113,75 @@ impl Proposer {
         };
         Ok(Self {
             secret_headers,
+            mirrors_buckets: false,
             transform: has_transform.then(open).transpose()?,
             table,
         })
     }
 
-    /// The section `columns` in TOML, from this many recent messages.
+    /// Gives the new table of a key-value bucket a `key`. Otherwise a note only suggests that,
+    /// because an existing configuration may be meant to keep every revision.
+    pub(crate) const fn mirroring_buckets(mut self) -> Self {
+        self.mirrors_buckets = true;
+        self
+    }
+
+    /// The proposal from this many recent messages, and from the table if that can be read.
     pub(crate) async fn propose(
         &self,
         connection: &Connection,
         settings: &Settings,
         messages: u64,
     ) -> Result<Proposal, NoSample> {
+        let (table, note) = match self.table.existing_table().await {
+            Ok(table) => (table, None),
+            Err(ReadBackError::Unsupported) => (None, None),
+            Err(error) => {
+                let note = format!(
+                    "these are the columns of a new table, because the destination cannot be read: {error}"
+                );
+                (None, Some(note))
+            }
+        };
+        let mut proposal = self
+            .propose_for(table.as_ref(), connection, settings, messages)
+            .await?;
+        proposal.notes.extend(note);
+        Ok(proposal)
+    }
+
+    /// As [`propose`](Self::propose), for a table that has been read. `None` is a new table.
+    pub(crate) async fn propose_for(
+        &self,
+        table: Option<&ExistingTable>,
+        connection: &Connection,
+        settings: &Settings,
+        messages: u64,
+    ) -> Result<Proposal, NoSample> {
+        let sample = self.sample(connection, settings, messages).await?;
+        let origin = format!(
+            "From {} of stream {}",
+            counted(sample.messages(), "message"),
+            settings.consumer.stream
+        );
+        Ok(match table {
+            Some(table) if !self.table.adds_columns && !has_builtin_columns(table) => Proposal {
+                heading: format!("{origin}, for the existing table {}.", table.name),
+                ..self.fit(&sample, settings, table)
+            },
+            Some(_) | None => Proposal {
+                heading: format!("{origin}. Check the types before jetsink creates the table."),
+                ..self.all_fields(&sample, settings, table)
+            },
+        })
+    }
+
+    async fn sample(
+        &self,
+        connection: &Connection,
+        settings: &Settings,
+        messages: u64,
+    ) -> Result<Sample, NoSample> {
         let stream = &settings.consumer.stream;
         let source = SourceNames::shared(stream, &settings.consumer.durable);
         let mut sample = Sample::default();
@@ -109,17 +191,32 @@ impl Proposer {
             is_partitioned: settings.partitioned.is_some(),
             messages,
         };
+        // A delete has little more than its key, but one of Debezium still names all fields.
+        let mut deleted_rows = Sample::default();
+        let mut add = |record: &Record| {
+            if !record.ends_key() && !record.is_delete() {
+                self.add(record, &mut sample);
+            } else if record
+                .change()
+                .is_some_and(|change| change.spelling != Spelling::Plain)
+            {
+                self.add(record, &mut deleted_rows);
+            }
+        };
         sample::read(connection, selection, |message| {
             let envelope = message.into_envelope(&source, 1);
             let Some(transform) = &self.transform else {
-                return self.add(&Record::new(envelope), &mut sample);
+                return add(&Record::new(envelope));
             };
             if let Outcome::Stored(stored) = transform.preview(envelope, SinkCheck::Nothing).outcome
             {
-                self.add(&stored.record, &mut sample);
+                add(&stored.record);
             }
         })
         .await?;
+        if sample.messages() == 0 {
+            sample = deleted_rows;
+        }
         if sample.messages() == 0 {
             return Err(match self.transform {
                 Some(_) => NoSample::NonePasses(stream.clone()),
@@ -127,10 +224,7 @@ impl Proposer {
             });
         }
         self.apply_schemas(settings, &mut sample);
-        let sink = settings.sink.chosen();
-        let has_builtin_table = self.table.values.is_empty()
-            && sink.check_destination(&source).await.has_builtin_columns;
-        Ok(self.write(&sample, settings, has_builtin_table))
+        Ok(sample)
     }
 
     fn apply_schemas(&self, settings: &Settings, sample: &mut Sample) {
@@ -159,45 +253,81 @@ impl Proposer {
         }
     }
 
-    /// `has_builtin_table`: jetsink has already created the table, without `columns`.
-    fn write(&self, sample: &Sample, settings: &Settings, has_builtin_table: bool) -> Proposal {
-        let stream = &settings.consumer.stream;
-        let sink = settings.sink.name();
-        let is_bucket = bucket_of(stream).is_some();
-        let section = |table: &TableOutline| {
-            format!(
-                "\n# From {} of stream {stream}. Check the types before jetsink creates the table.\n[sink.{sink}.columns]\n{}",
-                counted(sample.messages(), "message"),
-                sample.proposal(table, is_bucket),
-            )
+    fn suits_rows(&self, sample: &Sample) -> bool {
+        self.table.supports_rows && self.table.rows.is_none() && sample.has_only_batches()
+    }
+
+    /// The columns of a table that stays as it is.
+    fn fit(&self, sample: &Sample, settings: &Settings, table: &ExistingTable) -> Proposal {
+        let consumer = &settings.consumer;
+        let mut outline = self.table.clone();
+        let has_rows = self.suits_rows(sample) && table.column("item_index").is_some();
+        if has_rows {
+            outline.rows = RowExpression::parse("payload").ok();
+        }
+        let fit = TableFit {
+            sample,
+            outline: &outline,
+            table,
+            is_bucket: bucket_of(&consumer.stream).is_some(),
+            has_ledger: settings.sink.chosen().has_ledger(),
         };
+        let mut proposal = fit.propose(ledger_name(
+            &table.name,
+            &consumer.stream,
+            &consumer.filter_subjects,
+        ));
+        proposal.has_rows = has_rows;
+        if self.suits_rows(sample) && !has_rows {
+            proposal.columns.push_str(ROWS_ADVICE);
+        }
+        proposal
+    }
+
+    /// A column for each field, in a new table or as an addition to the `existing` one.
+    fn all_fields(
+        &self,
+        sample: &Sample,
+        settings: &Settings,
+        existing: Option<&ExistingTable>,
+    ) -> Proposal {
+        let is_bucket = bucket_of(&settings.consumer.stream).is_some();
         let mut table = self.table.clone();
+        let mut proposal = Proposal::default();
         let mut ending = String::new();
-        if has_builtin_table {
+        if table.values.is_empty() && existing.is_some_and(has_builtin_columns) {
             table.reserved.extend(BUILTIN_COLUMNS.map(str::to_owned));
             ending.push_str(KEPT_COLUMNS);
             ending.extend(BUILTIN_COLUMNS.map(|name| format!("{name} = \"{name}\"\n")));
         }
-        let suits_rows = table.supports_rows && table.rows.is_none() && sample.has_only_batches();
-        if suits_rows {
+        if let Some(existing) = existing.filter(|_| !table.adds_columns) {
+            proposal.notes.push(format!(
+                "table {} exists; jetsink check --connect prints the SQL that adds the new columns",
+                existing.name
+            ));
+        }
+        // A key or an existing table has decided what a row stands for.
+        let is_undecided = existing.is_none() && table.key.is_empty() && table.rows.is_none();
+        // The sinks that have the setting `rows` also have `key`.
+        if is_undecided && is_bucket && table.supports_rows {
+            if self.mirrors_buckets {
+                table.key = vec!["kv_key".to_owned()];
+                proposal.key.clone_from(&table.key);
+            } else {
+                proposal.notes.push(BUCKET_KEY_ADVICE.to_owned());
+            }
+        }
+        if self.suits_rows(sample) {
             ending.push_str(ROWS_ADVICE);
         }
-        let text = section(&table) + &ending;
-        // A key or an existing table may have room for only one row of each message.
-        if !suits_rows || has_builtin_table || is_bucket || !table.key.is_empty() {
-            return Proposal {
-                text,
-                without_rows: None,
-            };
+        proposal.columns = sample.proposal(&table, is_bucket) + &ending;
+        if is_undecided && !is_bucket && self.suits_rows(sample) {
+            table.rows = RowExpression::parse("payload").ok();
+            proposal.has_rows = true;
+            proposal.without_rows = Some(proposal.columns);
+            proposal.columns = sample.proposal(&table, is_bucket);
         }
-        table.rows = RowExpression::parse("payload").ok();
-        Proposal {
-            text: format!(
-                "\nrows = \"payload\"  # in [sink.{sink}]: a row for each item\n{}",
-                section(&table)
-            ),
-            without_rows: Some(text),
-        }
+        proposal
     }
 
     /// Whether the header is the publisher's, and no secret.
@@ -208,10 +338,8 @@ impl Proposer {
     }
 
     fn add(&self, record: &Record, sample: &mut Sample) {
-        // A delete has little more than its key.
-        if record.ends_key() || record.is_delete() {
-            return;
-        }
+        let has_id = record.headers.iter().any(|(name, _)| name == "Nats-Msg-Id");
+        sample.message_ids += usize::from(has_id);
         sample.add(&record.payload, record.stored_at);
         for (name, _) in record
             .headers
@@ -221,6 +349,7 @@ impl Proposer {
             sample.add_header(name);
         }
         if let Some(change) = record.change() {
+            sample.has_changes = true;
             sample.declare(record.stream_sequence, |name| {
                 change.field_type(name).cloned()
             });
@@ -237,6 +366,12 @@ impl Proposer {
             sample.add_items(&array, record.stored_at);
         }
     }
+}
+
+/// Whether jetsink has created the table without the setting `columns`.
+pub(crate) fn has_builtin_columns(table: &ExistingTable) -> bool {
+    let mut names = BUILTIN_COLUMNS.into_iter().chain(IDENTITY_COLUMNS);
+    names.all(|name| table.column(name).is_some())
 }
 
 /// The JSON that `rows` gives for a message.

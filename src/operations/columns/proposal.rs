@@ -8,7 +8,7 @@ use crate::base::json;
 use crate::base::text::counted;
 use crate::base::value::{DataType, Digits};
 use crate::message::proposal::declared::Declared;
-use crate::message::proposal::shape::Shape;
+use crate::message::proposal::shape::{Shape, declared_options};
 use crate::message::record::JsonBody;
 use crate::sinks::TableOutline;
 
@@ -26,13 +26,17 @@ const PORTABLE_PRECISION: u8 = 38;
 /// What the messages have contained so far.
 #[derive(Default)]
 pub(super) struct Sample {
-    body: Field,
+    pub(super) body: Field,
     /// The items of the array that `rows` names, or else of the bodies that are arrays.
-    item: Field,
+    pub(super) item: Field,
     /// How many arrays they come from.
     arrays: usize,
     headers: BTreeSet<String>,
     has_more_headers: bool,
+    /// How many messages have a `Nats-Msg-Id`.
+    pub(super) message_ids: usize,
+    /// Whether the bodies are rows that the transform has taken from Debezium's events.
+    pub(super) has_changes: bool,
     /// Bodies that are text, but not JSON.
     texts: usize,
     /// Bodies that are not UTF-8.
@@ -117,38 +121,50 @@ impl Sample {
         self.body.values + self.texts + self.binaries
     }
 
-    /// The lines of TOML. `is_bucket`: the stream is a key-value bucket.
-    pub(super) fn proposal(&self, table: &TableOutline, is_bucket: bool) -> String {
-        let mut lines = Lines::new(table, is_bucket);
+    /// Whether the body gets one column. The keys of a bucket often have values of different kinds,
+    /// and its table must have them all.
+    const fn keeps_whole_body(&self, is_bucket: bool) -> bool {
         let not_json = self.texts + self.binaries;
-        if not_json > self.body.values {
+        not_json > self.body.values || (is_bucket && not_json > 0)
+    }
+
+    fn has_items(&self) -> bool {
+        self.item.values > 0 || self.item.declared.is_some() || self.item.has_columns_within()
+    }
+
+    /// The columns of a new table. `is_bucket`: the stream is a key-value bucket.
+    pub(super) fn lines<'a>(&self, table: &'a TableOutline, is_bucket: bool) -> Lines<'a> {
+        let mut lines = Lines::new(table, is_bucket);
+        if self.keeps_whole_body(is_bucket) {
             lines.add_whole_body(if self.binaries > 0 { "bytes" } else { "text" });
-            return self.finish(lines);
+        } else {
+            lines.add_fields(&self.body, "payload");
+            if table.rows.is_some() && self.has_items() {
+                lines.add_fields(&self.item, "item");
+            }
         }
-        lines.add_fields(&self.body, "payload");
-        let has_items =
-            self.item.values > 0 || self.item.declared.is_some() || self.item.has_columns_within();
-        if table.rows.is_some() && has_items {
-            lines.add_fields(&self.item, "item");
+        lines.add_headers(&self.headers);
+        lines
+    }
+
+    /// Those columns as lines of TOML.
+    pub(super) fn proposal(&self, table: &TableOutline, is_bucket: bool) -> String {
+        let mut text = self.lines(table, is_bucket).finish();
+        if self.has_more_headers {
+            text.push_str("# Further headers have no column. headers = \"headers\" keeps all, including secret ones.\n");
         }
-        let mut text = self.finish(lines);
-        if table.rows.is_some() && !has_items {
+        if self.keeps_whole_body(is_bucket) {
+            return text;
+        }
+        if table.rows.is_some() && !self.has_items() {
             text.push_str("# The setting rows gives no item in these messages.\n");
         }
+        let not_json = self.texts + self.binaries;
         if not_json > 0 {
             let messages = counted(not_json, "message");
             text.push_str(&format!(
                 "# Not JSON, and so a dead letter with these columns: {messages}.\n"
             ));
-        }
-        text
-    }
-
-    fn finish(&self, mut lines: Lines<'_>) -> String {
-        lines.add_headers(&self.headers);
-        let mut text = lines.finish();
-        if self.has_more_headers {
-            text.push_str("# Further headers have no column. headers = \"headers\" keeps all, including secret ones.\n");
         }
         text
     }
@@ -177,6 +193,26 @@ impl Field {
         self.declared.is_none()
             && !self.children.is_empty()
             && self.shape.data_type() != DataType::Timestamp
+    }
+
+    /// The options of a text column with this name, if the type of the field changes its spelling.
+    pub(super) fn options_in_text(&self, name: &str) -> Option<String> {
+        let data_type = self
+            .declared
+            .clone()
+            .unwrap_or_else(|| self.shape.data_type());
+        let is_respelled = matches!(
+            data_type,
+            DataType::Timestamp | DataType::Uuid | DataType::Json
+        );
+        match &self.declared {
+            Some(declared) => {
+                (is_respelled || *declared == DataType::Bytes).then(|| declared_options(declared))
+            }
+            None => {
+                (is_respelled || self.shape.unit(name).is_some()).then(|| self.shape.options(name))
+            }
+        }
     }
 
     fn add(&mut self, json: &str, stored_at: Timestamp, depth: usize) {

@@ -55,6 +55,8 @@ impl Schema {
                ARRAY JOIN dependencies_database AS view_database, dependencies_table AS view_name {of_table} \
              UNION ALL SELECT 'key', name, '', '' FROM system.columns {of_columns} \
                AND (is_in_sorting_key OR is_in_partition_key) \
+             UNION ALL SELECT 'generated', name, '', '' FROM system.columns {of_columns} \
+               AND default_kind IN ('MATERIALIZED', 'ALIAS') \
              UNION ALL SELECT 'column', name, type, default_expression FROM system.columns {of_columns}",
             times = TimeSupport::QUERY,
             of_table = filter("name"),
@@ -79,6 +81,11 @@ impl Schema {
                 "view" => drop(schema.views.insert((name, detail))),
                 // The type of a column in the sorting or partition key cannot be changed.
                 "key" => schema.table.get_or_insert_default().fixed_types.push(name),
+                "generated" => schema
+                    .table
+                    .get_or_insert_default()
+                    .generated_columns
+                    .push(name),
                 "table" => {
                     // Marks in the definition say whether UUIDs and numbers in keys are normalized.
                     let forms = NormalForm::marked_in(&default);

@@ -110,6 +110,9 @@ impl Schema {
         {
             self.table.auto_increment_columns.push(name.to_owned());
         }
+        if is_generated {
+            self.table.generated_columns.push(name.to_owned());
+        }
         // MariaDB's `json` is a text with this constraint.
         let is_json = attributes.contains(&format!("CHECK (json_valid({}))", quoted(name)));
         if nullable == "YES" {
@@ -172,6 +175,9 @@ impl Schema {
         let [non_unique, index, column, prefix] = [1, 2, 4, 7].map(|at| cell(row, at));
         if non_unique != "0" {
             return;
+        }
+        if index == "PRIMARY" {
+            self.table.primary_key.push(column.to_owned());
         }
         if self.index_names.last().is_none_or(|last| last != index) {
             self.index_names.push(index.to_owned());

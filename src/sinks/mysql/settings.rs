@@ -85,6 +85,7 @@ impl SqlSettings for MysqlSettings {
         width_of: super::types::bytes_in_row,
         pads_decimals: true,
         rounds_decimals: false,
+        has_arrays: false,
     };
 
     /// MySQL and MariaDB have the same types.

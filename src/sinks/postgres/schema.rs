@@ -58,8 +58,6 @@ pub(super) struct Schema {
     unlogged: Vec<String>,
     /// The columns that are `GENERATED ALWAYS AS IDENTITY`.
     identity_columns: Vec<String>,
-    /// The columns whose values the server computes from others.
-    generated_columns: Vec<String>,
     /// The SQL that gives the user the privileges that it lacks.
     grants: Vec<String>,
     /// The SQL that lets the user create the table; empty if it may do so.
@@ -122,7 +120,12 @@ impl Schema {
                     forms.extend(NormalForm::marked_in(&name));
                 }
                 "identity" => schema.identity_columns.push(name),
-                "generated" => schema.generated_columns.push(name),
+                "generated" => schema
+                    .table
+                    .get_or_insert_default()
+                    .generated_columns
+                    .push(name),
+                "primary" => schema.table.get_or_insert_default().primary_key.push(name),
                 "no table" => schema.is_view_or_foreign = true,
                 "unlogged" => schema.unlogged.push(name),
                 "create" => schema.grant_to_create = name,
@@ -256,7 +259,7 @@ impl Schema {
                 "{name} is a view or a foreign table, which cannot have a unique index: name a table"
             ));
         }
-        if let Some(column) = written(&self.generated_columns) {
+        if let Some(column) = written(&self.table.as_ref()?.generated_columns) {
             return without_sql(format!(
                 "PostgreSQL computes column {column} of table {name}: remove it from the setting columns"
             ));
@@ -358,6 +361,8 @@ fn catalog_query(name: &str, namespace: Option<&str>, layout: &Layout) -> String
             AND has_column_privilege(attrelid, attnum, 'SELECT') AND has_column_privilege(attrelid, attnum, 'INSERT');
          SELECT 'constraint', conname, '' FROM pg_constraint WHERE conrelid = {table} AND contype = 'c';
          SELECT 'generated', attname, '' {columns} AND to_jsonb(a) ->> 'attgenerated' <> '';
+         SELECT 'primary', attname, '' {columns} AND EXISTS (SELECT FROM pg_constraint
+            WHERE conrelid = attrelid AND contype = 'p' AND attnum = ANY (conkey)) ORDER BY attnum;
          SELECT 'index', attname, indexrelid FROM pg_index JOIN pg_attribute ON attrelid = indrelid
             AND attnum = ANY ((indkey::int2[])[0:indnkeyatts - 1])
             WHERE indrelid = {table} AND indisunique AND indisvalid AND indimmediate AND indpred IS NULL AND indexprs IS NULL

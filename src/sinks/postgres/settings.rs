@@ -84,6 +84,7 @@ impl SqlSettings for PostgresSettings {
         width_of: super::types::bytes_in_row,
         pads_decimals: false,
         rounds_decimals: false,
+        has_arrays: true,
     };
 
     fn dialect() -> Dialect<'static> {

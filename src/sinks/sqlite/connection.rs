@@ -357,6 +357,7 @@ pub(super) fn read_table(
     if words.any(|word| word.eq_ignore_ascii_case("AUTOINCREMENT")) {
         table.auto_increment_columns.clone_from(&key);
     }
+    table.primary_key.clone_from(&key);
     let indexes = read_unique_indexes(connection, name)?;
     table.unique = indexes.into_values().chain([key]).collect();
     Ok(Some(table))

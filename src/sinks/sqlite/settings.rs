@@ -85,6 +85,7 @@ impl SqlSettings for SqliteSettings {
     const SHORTHAND: Shorthand = super::shorthand::SHORTHAND;
     const COLUMN_LIMITS: ColumnLimits = ColumnLimits {
         rounds_decimals: true,
+        has_arrays: false,
         ..ColumnLimits::DEFAULT
     };
 
@@ -94,6 +95,10 @@ impl SqlSettings for SqliteSettings {
 
     fn ledger_setup(&self) -> Option<&dyn LedgerSetup> {
         Some(self)
+    }
+
+    fn will_create_database(&self) -> bool {
+        self.path.try_exists().is_ok_and(|exists| !exists)
     }
 
     fn table(&self) -> &TableSettings {

@@ -26,6 +26,7 @@ async fn fields_that_the_sample_lacks_get_columns_unless_the_rule_removes_them()
         b"\x09",
         &0.5_f64.to_le_bytes()[..],
         b"\x1a\x06\x0a\x01k\x12\x01v",
+        b"\x42\x02\xff\xfe",
     ]
     .concat();
     shell.client.publish("orders.new", leak_and_tag).await;
@@ -40,7 +41,8 @@ async fn fields_that_the_sample_lacks_get_columns_unless_the_rule_removes_them()
         ("place.height", "float"),
         ("place.within.within", "json"),
         ("pin", "text"),
-        ("frames", "bytes[]"),
+        // SQLite keeps an array as JSON, which cannot hold binary values.
+        ("frames", "json"),
     ] {
         let line = format!(r#"from = "payload.{field}", type = "{data_type}""#);
         assert!(proposal.contains(&line), "{line}\n{proposal}");
@@ -52,4 +54,18 @@ async fn fields_that_the_sample_lacks_get_columns_unless_the_rule_removes_them()
         )
         .await;
     assert_ended(&ran, 0, "1 stored");
+    assert!(!ran.err.contains("finds no value"), "{}", ran.err);
+
+    // The schema confirms neither a removed field nor the key of a map.
+    shell
+        .client
+        .publish("orders.new", b"\x20\x01".to_vec())
+        .await;
+    let other_paths =
+        "sed -i 's/payload.fault/payload.secret/; s/payload.tags/payload.tags.x/' jetsink.toml";
+    let ran = shell
+        .run(&format!("{other_paths} && jetsink run --until-end"))
+        .await;
+    assert_ended(&ran, 0, "payload.secret matched none");
+    assert_ended(&ran, 0, "payload.tags.x matched none");
 }

@@ -74,7 +74,7 @@ impl Example {
 }
 
 /// The text of `page`, or of `page#Heading` from that heading on.
-fn guide(link: &str) -> String {
+pub(super) fn guide(link: &str) -> String {
     let (page, heading) = link.split_once('#').unwrap_or((link, ""));
     let text = fs::read_to_string(format!("{PROJECT}/docs/guides/{page}.md")).unwrap();
     if heading.is_empty() {

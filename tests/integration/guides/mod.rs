@@ -7,6 +7,7 @@ mod iceberg;
 mod misspelt;
 pub(crate) mod nats_command;
 mod pipelines;
+mod proposed_columns;
 pub(crate) mod table_recipes;
 mod transform;
 mod transform_recipes;

@@ -17,6 +17,10 @@ pub(in crate::sinks) struct Table {
     pub(in crate::sinks) allow_null: BTreeMap<String, String>,
     /// The columns of each unique index.
     pub(in crate::sinks) unique: Vec<Vec<String>>,
+    /// Empty if the table has no primary key.
+    pub(in crate::sinks) primary_key: Vec<String>,
+    /// The columns whose values the database computes from others.
+    pub(in crate::sinks) generated_columns: Vec<String>,
     /// The columns in which a NULL makes a row different from all others for a unique index.
     pub(in crate::sinks) nullable: Vec<String>,
     /// The columns that each unique index must have, because they decide about the partition. An

@@ -4,7 +4,8 @@
 //! table. For each batch, `sink` lets the `encoder` fill `rows`, and passes them to a `Database`,
 //! which uses `convert` for its types. With `key`, `version`, `epochs` and `history` decide which
 //! message is newer. `lookup` finds the messages that a table has already. `read_back` and `fill`
-//! serve `jetsink audit`. `ledger` writes into tables that have no columns of jetsink.
+//! serve `jetsink audit`. `ledger` writes into tables that have no columns of jetsink. `catalog`
+//! describes tables to `jetsink columns` and `jetsink init`.
 
 #![cfg_attr(
     not(all(
@@ -17,6 +18,7 @@
 )]
 
 mod additions;
+mod catalog;
 mod column_type;
 mod convert;
 #[cfg(feature = "object_store")]

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::catalog::SqlCatalog;
 use super::fill::TableFill;
 use super::ledger::LedgerSetup;
 use super::routing::check_tables;
@@ -33,6 +34,11 @@ pub(in crate::sinks) trait SqlSettings: Select + Clone + 'static {
     /// `None` for a database that does not support the setting `ledger`.
     fn ledger_setup(&self) -> Option<&dyn LedgerSetup> {
         None
+    }
+
+    /// Whether the database is a file that does not exist yet.
+    fn will_create_database(&self) -> bool {
+        false
     }
 
     fn table(&self) -> &TableSettings;
@@ -109,6 +115,10 @@ impl<S: SqlSettings> SinkSettings for S {
 
     fn table_outline(&self) -> Option<TableOutline> {
         Some(TableOutline {
+            catalog: (!self.table().has_sql()).then(|| Arc::new(SqlCatalog(self.clone())) as _),
+            supports_ledger: self.ledger_setup().is_some()
+                && self.table().mapping.tables.is_empty(),
+            adds_columns: self.table().add_columns,
             rows: self.table().mapping.rows.clone(),
             supports_rows: self.table().ledger().is_none(),
             key: self.table().key.clone(),

@@ -42,6 +42,28 @@ impl Database {
         settings
     }
 
+    /// The value of `--to` for this database.
+    pub(crate) fn address(&self) -> String {
+        match self {
+            Self::Postgres(server) => server.url(),
+            Self::Sqlite(folder) => format!("sqlite:{}/db", folder.path().display()),
+            Self::Clickhouse(server) => server.url().replace("http", "clickhouse"),
+            Self::Mysql(server) => server.url(),
+        }
+    }
+
+    /// A script that runs the manual's commands as a backfill, with this database in place of `shown`.
+    pub(crate) fn backfill_script(&self, commands: &str, shown: &str) -> String {
+        let address = url::Url::parse(&self.address()).unwrap();
+        let password = percent_encoding::percent_decode_str(address.password().unwrap_or_default())
+            .decode_utf8_lossy();
+        assert!(commands.contains(shown), "{commands}");
+        let commands = commands.replace(shown, &format!("'{address}'"));
+        format!(
+            "set -e\nexport PGPASSWORD='{password}' MYSQL_PWD='{password}'\n{commands} --until-end"
+        )
+    }
+
     fn sink(&self, recipe: &str) -> SinkTable {
         let mut root: toml::Table = self.settings(recipe).text().parse().unwrap();
         root.remove("sink").unwrap().try_into().unwrap()

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use toml::Value;
 
-use super::flags::{PipelineFlags, SurveyError, shell_word};
-use super::init::{create, next_steps};
-use super::{Done, EXIT_CONFIG, block_on, connect, fail, output};
+use super::{create, next_steps};
 use crate::base::text::{counted, on_one_line};
+use crate::cli::flags::{PipelineFlags, SurveyError, shell_word};
+use crate::cli::{Done, EXIT_CONFIG, block_on, connect, fail, output};
 use crate::config::Settings;
 use crate::config::folder::uses_same_account;
 use crate::nats::{NatsError, find_capturing_stream};
@@ -132,7 +132,7 @@ fn report(candidate: &Candidate) -> bool {
 }
 
 /// Whether the user has renamed the file of this durable to `NAME.toml.off`.
-pub(super) fn is_turned_off(folder: &Path, stream: &str, durable: &str) -> bool {
+pub(in crate::cli) fn is_turned_off(folder: &Path, stream: &str, durable: &str) -> bool {
     folder.join(file_name(stream, durable) + ".off").exists()
 }
 

@@ -1,5 +1,7 @@
 //! `jetsink init`: writes the configuration that the flags of `jetsink run` stand for.
 
+mod watchers;
+
 use std::fs::File;
 use std::io::{ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
@@ -7,13 +9,17 @@ use std::process::ExitCode;
 
 use clap::Args;
 
+pub(super) use self::watchers::is_turned_off;
 use super::flags::{
     EXIT_USAGE, FormatFlag, PipelineFlags, Secrets, Survey, SurveyError, Text, shell_word,
     variables_alone,
 };
-use super::{DEFAULT_CONFIG, Done, fail, init_watchers, output};
+use super::{DEFAULT_CONFIG, Done, EXIT_CONFIG, columns, fail, output};
 use crate::base::error::chain;
+use crate::base::text::on_one_line;
+use crate::config::Settings;
 use crate::jetstream::preflight::{never_exhausts, unwatchable};
+use crate::operations::columns::{DEFAULT_SAMPLE_SIZE, Proposer};
 
 #[derive(Debug, Args)]
 pub(super) struct Arguments {
@@ -26,6 +32,10 @@ pub(super) struct Arguments {
     #[arg(long, value_name = "DURABLE",
           conflicts_with_all = ["to", "table", "subject", "durable", "since", "from_sequence", "stray"])]
     watch: Option<String>,
+    /// Also write the columns that `jetsink columns` proposes, with a key and a ledger if the table
+    /// needs them
+    #[arg(long, requires = "to", conflicts_with = "watch")]
+    propose_columns: bool,
     #[command(flatten)]
     flags: PipelineFlags,
     #[command(flatten)]
@@ -41,9 +51,9 @@ pub(super) fn run(arguments: &Arguments) -> Done {
             ));
         }
         (Some("*"), Some(DEFAULT_CONFIG)) => {
-            return init_watchers::run(&arguments.flags, Path::new(init_watchers::DEFAULT_FOLDER));
+            return watchers::run(&arguments.flags, Path::new(watchers::DEFAULT_FOLDER));
         }
-        (Some("*"), _) => return init_watchers::run(&arguments.flags, &arguments.out),
+        (Some("*"), _) => return watchers::run(&arguments.flags, &arguments.out),
         (Some(_), _) => {
             "name the durable's stream with --stream, or use --watch '*' with its quotes"
         }
@@ -70,7 +80,7 @@ pub(super) fn run(arguments: &Arguments) -> Done {
             None => survey.dead_letter_stream.is_some(),
         },
         // A file is often written before its server can be reached.
-        Err(SurveyError::Server(error)) => {
+        Err(SurveyError::Server(error)) if !arguments.propose_columns => {
             output::to_stderr(&format!(
                 "warning: the flags were not compared with the server: {}\n",
                 chain(&error)
@@ -81,7 +91,31 @@ pub(super) fn run(arguments: &Arguments) -> Done {
         Err(refusal) => return Err(refusal.report()),
     };
     draft.warn_of_destination();
-    write(&arguments.out, &draft.for_file(), has_dead_letter_stream)
+    let mut text = draft.for_file();
+    if arguments.propose_columns {
+        add_proposal(&mut text, draft.for_run().load()?.settings)?;
+    }
+    write(&arguments.out, &text, has_dead_letter_stream)
+}
+
+fn add_proposal(text: &mut Text, settings: Settings) -> Result<(), ExitCode> {
+    let sink = settings.sink.name();
+    let proposer = Proposer::open(&settings).map(Proposer::mirroring_buckets);
+    let proposal = columns::propose(proposer, settings, DEFAULT_SAMPLE_SIZE)?;
+    // A file that cannot run would only stand in the way of the corrected command.
+    if let Some(misfit) = &proposal.misfit {
+        let problem = format!("{misfit}; add --column NAME=EXPRESSION, or choose another --table");
+        return Err(fail(EXIT_CONFIG, &on_one_line(&problem)));
+    }
+    for setting in proposal.settings() {
+        output::to_stderr(&format!(
+            "With {} = {}: {}.\n",
+            setting.key, setting.value, setting.purpose
+        ));
+    }
+    columns::report_notes(&proposal);
+    text.add_proposal(sink, &proposal);
+    Ok(())
 }
 
 fn write(out: &Path, text: &Text, has_dead_letter_stream: bool) -> Done {
@@ -121,7 +155,7 @@ fn warn_of_obstacles(survey: &Survey, durable: &str) {
 }
 
 /// What to do with a new file or directory, which reads secrets from these `variables`.
-pub(super) fn next_steps(file: &str, variables: &[String], has_dead_letter_stream: bool) -> String {
+fn next_steps(file: &str, variables: &[String], has_dead_letter_stream: bool) -> String {
     let mut steps = String::new();
     for variable in variables {
         steps.push_str(&format!(
@@ -136,7 +170,7 @@ pub(super) fn next_steps(file: &str, variables: &[String], has_dead_letter_strea
     steps
 }
 
-pub(super) fn create(path: &Path, text: &str) -> Result<(), ExitCode> {
+fn create(path: &Path, text: &str) -> Result<(), ExitCode> {
     let name = path.display();
     let mut file = File::create_new(path).map_err(|error| {
         let text = if error.kind() == ErrorKind::AlreadyExists {

@@ -1,0 +1,293 @@
+//! The proposal for a table that exists: its own columns and key, and a ledger if it needs one.
+
+use super::lines::Line;
+use super::proposal::Sample;
+use super::supply::{SuppliedValue, SuppliedValues};
+use super::text::{Proposal, TableMisfit};
+use crate::base::text::counted;
+use crate::base::value::DataType;
+use crate::message::proposal::names::{snake_case, toml_key, toml_string};
+use crate::sinks::TableOutline;
+use crate::sinks::catalog::{ColumnContent, ColumnFallback, ExistingColumn, ExistingTable};
+
+/// The columns by which jetsink recognizes a message in a table without a key.
+pub(super) const IDENTITY_COLUMNS: [&str; 3] = ["stream", "stream_sequence", "timestamp"];
+/// The columns by which jetsink finds the newer message in a table with a key.
+const VERSION_COLUMNS: [&str; 2] = ["stream_sequence", "stream_created"];
+/// With this much of the table's name, both tables of a ledger have names of at most 63 bytes.
+const MAX_TABLE_BYTES_IN_LEDGER: usize = 40;
+
+/// A sample, and the table that is to store it.
+pub(super) struct TableFit<'a> {
+    pub(super) sample: &'a Sample,
+    pub(super) outline: &'a TableOutline,
+    pub(super) table: &'a ExistingTable,
+    pub(super) is_bucket: bool,
+    /// Whether the configuration names a ledger.
+    pub(super) has_ledger: bool,
+}
+
+/// A column, and the value that the messages supply for it.
+type Pair<'a> = (&'a ExistingColumn, SuppliedValue<'a>);
+
+impl<'a> TableFit<'a> {
+    /// `ledger` is the name for a ledger, should the table need one.
+    pub(super) fn propose(&self, ledger: String) -> Proposal {
+        let lines = self
+            .sample
+            .lines(self.outline, self.is_bucket)
+            .into_columns();
+        let pairs = self.pairs(&lines);
+        let mut proposal = Proposal {
+            key: self.key(&pairs).unwrap_or_default(),
+            ledger: self.needs_ledger().then_some(ledger),
+            misfit: self.misfit(&pairs),
+            ..Proposal::default()
+        };
+        for (column, value) in &pairs {
+            let path = toml_string(&value.path);
+            let setting = match self.options(column, value).join(", ").as_str() {
+                "" => path,
+                options => format!("{{ from = {path}, {options} }}"),
+            };
+            proposal.columns += &format!("{} = {setting}\n", toml_key(&column.name));
+        }
+        self.list_unstored_fields(&lines, &pairs, &mut proposal);
+        if !self.uses_ledger() && !self.has_columns_of_jetsink() {
+            proposal.notes.push(format!(
+                "table {} lacks jetsink's own columns; jetsink check --connect prints the SQL that adds them",
+                self.table.name
+            ));
+        }
+        proposal
+    }
+
+    fn pairs(&self, lines: &[Line]) -> Vec<Pair<'a>> {
+        let has_rows = self.outline.rows.is_some();
+        let values = SuppliedValues::new(self.sample, lines, has_rows, self.is_bucket);
+        let bucket_key = self.bucket_key(&values);
+        let pair = |column: &'a ExistingColumn| {
+            let value = if bucket_key == Some(&column.name) {
+                SuppliedValue::of_message(&column.name, "kv_key")
+            } else {
+                values.find(&column.name)?.clone()
+            };
+            Some((column, value))
+        };
+        let columns = self.table.columns.iter();
+        columns
+            .filter(|column| self.is_open(column))
+            .filter_map(pair)
+            .collect()
+    }
+
+    /// The column for the key of a bucket. A delete has no body, so no field can supply it.
+    fn bucket_key(&self, values: &SuppliedValues<'_>) -> Option<&'a String> {
+        if !self.is_bucket || self.outline.rows.is_some() {
+            return None;
+        }
+        let table = self.table;
+        // A column that the database numbers by itself is not meant for the bucket's keys.
+        let takes_key = |name: &&String| {
+            let holds_names = table.column(name).is_some_and(|column| {
+                matches!(column.content, ColumnContent::Text | ColumnContent::Uuid)
+                    && column.fallback != ColumnFallback::Default
+            });
+            holds_names || values.find(name).is_some()
+        };
+        let column = if self.outline.key.is_empty() {
+            let indexes = [&table.primary_key]
+                .into_iter()
+                .chain(&table.unique_indexes);
+            indexes.filter_map(|index| only(index)).find(takes_key)
+        } else {
+            only(&self.outline.key)
+        };
+        column.filter(|name| *name != "subject")
+    }
+
+    /// Whether the table has these columns of jetsink, under their own or configured names.
+    fn has_all(&self, names: &[&str]) -> bool {
+        names.iter().all(|name| {
+            let mut paths = self
+                .outline
+                .values
+                .iter()
+                .filter_map(|(_, value)| value.as_path());
+            self.table.column(name).is_some() || paths.any(|path| path.to_string() == *name)
+        })
+    }
+
+    fn has_columns_of_jetsink(&self) -> bool {
+        self.has_all(&IDENTITY_COLUMNS) || self.has_all(&VERSION_COLUMNS)
+    }
+
+    fn needs_ledger(&self) -> bool {
+        let is_possible = self.outline.supports_ledger && self.outline.rows.is_none();
+        is_possible && !self.has_ledger && !self.has_columns_of_jetsink()
+    }
+
+    fn uses_ledger(&self) -> bool {
+        self.has_ledger || self.needs_ledger()
+    }
+
+    /// Whether neither the database nor jetsink fills the column by itself.
+    fn is_open(&self, column: &ExistingColumn) -> bool {
+        let name = column.name.as_str();
+        let is_of_jetsink = match name {
+            _ if self.uses_ledger() => false,
+            "item_index" => self.outline.rows.is_some(),
+            "deleted" => self.has_all(&VERSION_COLUMNS),
+            _ if self.has_all(&VERSION_COLUMNS) => VERSION_COLUMNS.contains(&name),
+            _ => IDENTITY_COLUMNS.contains(&name),
+        };
+        !is_of_jetsink && column.fallback != ColumnFallback::Computed
+    }
+
+    fn is_configured(&self, column: &str) -> bool {
+        self.outline.values.iter().any(|(name, _)| name == column)
+    }
+
+    /// The primary key if the messages supply all of it, or else the only such unique index.
+    fn key(&self, pairs: &[Pair<'_>]) -> Option<Vec<String>> {
+        let can_replace_rows = self.uses_ledger() || self.has_all(&VERSION_COLUMNS);
+        if !self.outline.key.is_empty() || !can_replace_rows {
+            return None;
+        }
+        let is_supplied = |name: &String| {
+            let pair = pairs.iter().find(|(column, _)| column.name == *name);
+            self.is_configured(name)
+                || pair.is_some_and(|(column, value)| {
+                    value.is_always_set || column.fallback == ColumnFallback::Error
+                })
+        };
+        let is_complete = |index: &Vec<String>| !index.is_empty() && index.iter().all(is_supplied);
+        if is_complete(&self.table.primary_key) {
+            return Some(self.table.primary_key.clone());
+        }
+        // A delete of Debezium has real values only in the primary key.
+        if self.sample.has_changes {
+            return None;
+        }
+        let mut indexes = self.table.unique_indexes.clone();
+        indexes.retain(is_complete);
+        only(&indexes).cloned()
+    }
+
+    fn misfit(&self, pairs: &[Pair<'_>]) -> Option<TableMisfit> {
+        let table = self.table.name.clone();
+        if pairs.is_empty() && self.outline.values.is_empty() {
+            return Some(TableMisfit::NoColumn(table));
+        }
+        let is_unsupplied = |column: &&ExistingColumn| {
+            (column.fallback == ColumnFallback::Error || self.outline.key.contains(&column.name))
+                && self.is_open(column)
+                && !self.is_configured(&column.name)
+                && !pairs.iter().any(|(paired, _)| paired.name == column.name)
+        };
+        let columns = self.table.columns.iter().filter(is_unsupplied);
+        let columns: Vec<_> = columns.map(|column| column.name.clone()).collect();
+        (!columns.is_empty()).then_some(TableMisfit::Unsupplied { table, columns })
+    }
+
+    /// What the type of the column does not say about reading the value.
+    fn options(&self, column: &ExistingColumn, value: &SuppliedValue<'_>) -> Vec<String> {
+        let Some(field) = value.field else {
+            return Vec::new();
+        };
+        let mut options = Vec::new();
+        let is_change = self.sample.has_changes;
+        let has_bytes = match &field.declared {
+            Some(DataType::Array(element)) => **element == DataType::Bytes,
+            Some(declared) => *declared == DataType::Bytes,
+            None => is_change,
+        };
+        match column.content {
+            ColumnContent::Bytes if has_bytes => options.push("format = \"base64\"".to_owned()),
+            ColumnContent::Time if !is_change => {
+                // The column proves that the field is a time, whatever its name is.
+                let unit = field.shape.unit("time");
+                options.extend(unit.map(|unit| format!("unit = \"{unit}\"")));
+            }
+            // jetsink creates text columns for the types that a database lacks. New rows must
+            // spell such values as the earlier rows do.
+            ColumnContent::Text if self.has_columns_of_jetsink() => {
+                options.extend(field.options_in_text(&snake_case(&column.name)));
+            }
+            ColumnContent::Text if field.declared == Some(DataType::Json) => {
+                options.push("type = \"json\"".to_owned());
+            }
+            ColumnContent::Text
+            | ColumnContent::Uuid
+            | ColumnContent::Json
+            | ColumnContent::Bytes
+            | ColumnContent::Time
+            | ColumnContent::Other => {}
+        }
+        let refuses_empty_string = matches!(
+            column.content,
+            ColumnContent::Time | ColumnContent::Uuid | ColumnContent::Other
+        );
+        if refuses_empty_string && field.shape.has_empty_strings() {
+            options.push("empty_is_null = true".to_owned());
+        }
+        // The NULL of a source table must stay NULL in its copy.
+        let is_optional = !value.is_always_set && !is_change;
+        if is_optional
+            && column.fallback == ColumnFallback::Default
+            && !self.outline.key.contains(&column.name)
+        {
+            options.push("use_default = true".to_owned());
+        }
+        options
+    }
+
+    /// Adds a comment for each field that no column stores, in the form that a new column needs.
+    fn list_unstored_fields(&self, lines: &[Line], pairs: &[Pair<'_>], proposal: &mut Proposal) {
+        let configured = self
+            .outline
+            .values
+            .iter()
+            .filter_map(|(_, value)| value.as_path());
+        let mut stored: Vec<_> = configured.map(ToString::to_string).collect();
+        stored.extend(pairs.iter().map(|(_, value)| value.path.clone()));
+        let is_unstored = |line: &&Line| {
+            let mut remainders = stored
+                .iter()
+                .filter_map(|path| line.path.strip_prefix(path.as_str()));
+            line.is_in_body
+                && self.table.column(&line.name).is_none()
+                && !remainders.any(|rest| rest.is_empty() || rest.starts_with(['.', '[']))
+        };
+        let unstored: Vec<_> = lines.iter().filter(is_unstored).collect();
+        if unstored.is_empty() {
+            return;
+        }
+        proposal.notes.push(format!(
+            "table {} has no column for {} of the messages; see the comments below the columns",
+            self.table.name,
+            counted(unstored.len(), "field")
+        ));
+        proposal.columns +=
+            "# The table has no columns for these fields, so they are not stored:\n";
+        for line in unstored {
+            proposal.columns += &format!("# {} = {}\n", toml_key(&line.name), line.value);
+        }
+    }
+}
+
+fn only<T>(items: &[T]) -> Option<&T> {
+    items.first().filter(|_| items.len() == 1)
+}
+
+/// A ledger belongs to one pipeline, so its name has a checksum of the source and the table. The
+/// durable does not count: with a new ledger, a new durable would apply every message again.
+pub(super) fn ledger_name(table: &str, stream: &str, subjects: &[String]) -> String {
+    let checksum = crc32fast::hash(format!("{table}\n{stream}\n{}", subjects.join(" ")).as_bytes());
+    let (schema, unqualified) = table.split_at(table.rfind('.').map_or(0, |dot| dot + 1));
+    let mut name = snake_case(unqualified);
+    while name.len() > MAX_TABLE_BYTES_IN_LEDGER {
+        name.pop();
+    }
+    format!("{schema}jetsink_{name}_{checksum:08x}")
+}

@@ -1,0 +1,160 @@
+use super::existing::{TableFit, ledger_name};
+use super::proposal::Sample;
+use super::text::{Proposal, TableMisfit};
+use crate::base::clock::Timestamp;
+use crate::sinks::TableOutline;
+use crate::sinks::catalog::{ColumnContent, ColumnFallback, ExistingColumn, ExistingTable};
+
+const NOW: Timestamp = Timestamp(1_798_240_615_000_000_000);
+
+/// A table from definitions such as `id primary, at time required`.
+fn table(definitions: &str) -> ExistingTable {
+    let mut table = ExistingTable::default();
+    for definition in definitions.split(", ") {
+        let mut words = definition.split(' ');
+        let mut column = ExistingColumn {
+            name: words.next().unwrap().to_owned(),
+            content: ColumnContent::Text,
+            fallback: ColumnFallback::Null,
+        };
+        for word in words {
+            match word {
+                "primary" => table.primary_key.push(column.name.clone()),
+                "unique" => table.unique_indexes.push(vec![column.name.clone()]),
+                "time" => column.content = ColumnContent::Time,
+                "required" => column.fallback = ColumnFallback::Error,
+                "default" => column.fallback = ColumnFallback::Default,
+                "computed" => column.fallback = ColumnFallback::Computed,
+                _ => panic!("{word}"),
+            }
+        }
+        table.columns.push(column);
+    }
+    table
+}
+
+#[derive(Default)]
+struct Case {
+    key: Vec<String>,
+    has_ledger: bool,
+    has_changes: bool,
+    is_bucket: bool,
+}
+
+impl Case {
+    fn propose(&self, definitions: &str, bodies: &[&str]) -> Proposal {
+        let mut sample = Sample::default();
+        for body in bodies {
+            sample.add(body.as_bytes(), NOW);
+        }
+        sample.has_changes = self.has_changes;
+        let fit = TableFit {
+            sample: &sample,
+            outline: &TableOutline {
+                supports_ledger: true,
+                key: self.key.clone(),
+                ..TableOutline::default()
+            },
+            table: &table(definitions),
+            is_bucket: self.is_bucket,
+            has_ledger: self.has_ledger,
+        };
+        fit.propose("applied".to_owned())
+    }
+}
+
+#[test]
+fn columns_keep_the_names_of_the_table_and_other_fields_become_comments() {
+    let proposal = Case::default().propose(
+        "OrderId, seen time, buyer_name, address, state default, total computed, remark",
+        &[
+            r#"{"order_id":1,"seen":1698240615123,"buyer":{"name":"a"},"address":{"zip":1},"total":1,"gift":true}"#,
+            r#"{"state":"paid","gift":false}"#,
+        ],
+    );
+    let expected = r#"OrderId = "payload.order_id"
+seen = { from = "payload.seen", unit = "ms" }
+buyer_name = "payload.buyer.name"
+address = "payload.address"
+state = { from = "payload.state", use_default = true }
+# The table has no columns for these fields, so they are not stored:
+# gift = { from = "payload.gift", type = "boolean" }
+"#;
+    assert_eq!(proposal.columns, expected);
+}
+
+#[test]
+fn a_key_must_be_complete_and_a_ledger_is_for_tables_without_columns_of_jetsink() {
+    for (definitions, key, has_ledger) in [
+        ("a primary, b primary", "a b", true),
+        ("a primary, id primary", "", true),
+        ("rare primary, a", "", true),
+        ("id primary, a unique", "a", true),
+        ("id primary, a unique, b unique", "", true),
+        ("a primary, stream_sequence, stream_created", "a", false),
+        (
+            "a primary, stream required, stream_sequence, timestamp",
+            "",
+            false,
+        ),
+    ] {
+        let bodies = [r#"{"a":1,"b":2,"rare":3}"#, r#"{"a":1,"b":2}"#];
+        let proposal = Case::default().propose(definitions, &bodies);
+        assert_eq!(proposal.key.join(" "), key, "{definitions}");
+        assert_eq!(proposal.ledger.is_some(), has_ledger, "{definitions}");
+        assert_eq!(proposal.misfit, None, "{definitions}");
+    }
+}
+
+#[test]
+fn a_configured_key_and_ledger_win() {
+    let case = Case {
+        key: vec!["b".to_owned()],
+        has_ledger: true,
+        ..Case::default()
+    };
+    let proposal = case.propose("a primary, b", &[r#"{"a":1,"b":2}"#]);
+    assert!(proposal.settings().is_empty());
+}
+
+#[test]
+fn the_copy_of_a_source_table_gets_neither_defaults_nor_another_key() {
+    let case = Case {
+        has_changes: true,
+        ..Case::default()
+    };
+    let proposal = case.propose("a unique, b default, payload", &[r#"{"a":1,"b":null}"#]);
+    assert_eq!(proposal.columns, "a = \"payload.a\"\nb = \"payload.b\"\n");
+    assert!(proposal.key.is_empty());
+}
+
+#[test]
+fn the_key_of_a_bucket_goes_into_a_unique_column_without_a_default() {
+    let case = Case {
+        is_bucket: true,
+        ..Case::default()
+    };
+    let proposal = case.propose("id primary default, name unique, value", &[r#"{"name":1}"#]);
+    assert_eq!(proposal.columns, "name = \"kv_key\"\nvalue = \"payload\"\n");
+    assert_eq!(proposal.key, ["name"]);
+}
+
+#[test]
+fn a_table_that_would_take_no_row_is_a_misfit() {
+    let misfit = |definitions| Case::default().propose(definitions, &[r#"{"a":1}"#]).misfit;
+    assert!(matches!(misfit("b"), Some(TableMisfit::NoColumn(_))));
+    assert!(matches!(
+        misfit("a, b required"),
+        Some(TableMisfit::Unsupplied { .. })
+    ));
+    assert_eq!(misfit("a required, b default"), None);
+}
+
+#[test]
+fn a_ledger_is_beside_its_table_and_has_a_short_name_of_its_own() {
+    let name = |table: &str, stream| ledger_name(table, stream, &[]);
+    assert!(name("sales.Order-Lines", "A").starts_with("sales.jetsink_order_lines_"));
+    assert_ne!(name("orders", "A"), name("orders", "B"));
+    assert_ne!(name("orders", "A"), name("Orders", "A"));
+    assert_eq!(name(&"x".repeat(63), "A").len() + "_state".len(), 63);
+}

@@ -1,0 +1,117 @@
+//! Finds the value that the sampled messages supply for a column of an existing table.
+
+use super::lines::Line;
+use super::proposal::{Field, Sample};
+use crate::message::proposal::names::snake_case;
+use crate::message::record::child_path;
+
+/// A value of the messages, and a name under which a table can have it.
+#[derive(Clone)]
+pub(super) struct SuppliedValue<'a> {
+    name: String,
+    pub(super) path: String,
+    /// `None` for a value that is no field of the body or of an item.
+    pub(super) field: Option<&'a Field>,
+    /// Whether every sampled message has the value.
+    pub(super) is_always_set: bool,
+}
+
+impl SuppliedValue<'_> {
+    /// A value that every message has.
+    pub(super) fn of_message(name: &str, path: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            path: path.to_owned(),
+            field: None,
+            is_always_set: true,
+        }
+    }
+}
+
+/// The values of a sample.
+pub(super) struct SuppliedValues<'a> {
+    fields: Vec<SuppliedValue<'a>>,
+    /// The names that count only if no field has them.
+    others: Vec<SuppliedValue<'a>>,
+}
+
+impl<'a> SuppliedValues<'a> {
+    /// `lines` are the columns that a new table would get.
+    pub(super) fn new(sample: &'a Sample, lines: &[Line], has_rows: bool, is_bucket: bool) -> Self {
+        let mut values = Self {
+            fields: Vec::new(),
+            others: Vec::new(),
+        };
+        values.add_fields(&sample.body, "", "payload", sample.body.values);
+        if has_rows {
+            values.add_fields(&sample.item, "", "item", sample.item.values);
+        }
+        for line in lines {
+            let field = values.fields.iter().find(|field| field.path == line.path);
+            values.others.push(SuppliedValue {
+                field: field.and_then(|field| field.field),
+                is_always_set: field.is_none_or(|field| field.is_always_set),
+                ..SuppliedValue::of_message(&line.name, &line.path)
+            });
+        }
+        // The copy of a source table must not get values that the source does not have.
+        if !sample.has_changes {
+            values.add_message_parts(sample, is_bucket);
+        }
+        values
+    }
+
+    /// Adds the fields within `parent` before their own fields, so that `a_b` wins against `a.b`.
+    fn add_fields(&mut self, parent: &'a Field, prefix: &str, path: &str, count: usize) {
+        for (name, field) in &parent.children {
+            self.fields.push(SuppliedValue {
+                name: format!("{prefix}{name}"),
+                path: child_path(path, name),
+                field: Some(field),
+                is_always_set: field.values == count,
+            });
+        }
+        for (name, field) in &parent.children {
+            self.add_fields(
+                field,
+                &format!("{prefix}{name}_"),
+                &child_path(path, name),
+                count,
+            );
+        }
+    }
+
+    fn add_message_parts(&mut self, sample: &Sample, is_bucket: bool) {
+        for path in ["payload", "subject", "timestamp"] {
+            self.others.push(SuppliedValue::of_message(path, path));
+        }
+        if is_bucket || self.fields.is_empty() {
+            self.others
+                .push(SuppliedValue::of_message("value", "payload"));
+        }
+        if sample.message_ids > 0 {
+            self.others.push(SuppliedValue {
+                is_always_set: sample.message_ids >= sample.messages(),
+                ..SuppliedValue::of_message("message_id", "message_id")
+            });
+        }
+    }
+
+    /// The value with the name of the column, or else with that name in another spelling.
+    pub(super) fn find(&self, column: &str) -> Option<&SuppliedValue<'a>> {
+        let wanted = letters_of(column);
+        [&self.fields, &self.others].into_iter().find_map(|values| {
+            let exact = values.iter().find(|value| value.name == column);
+            exact.or_else(|| {
+                values
+                    .iter()
+                    .find(|value| letters_of(&value.name) == wanted)
+            })
+        })
+    }
+}
+
+/// Equal for `AlbumId`, `album_id` and `albumid`.
+fn letters_of(name: &str) -> String {
+    snake_case(name).replace('_', "")
+}

@@ -1,0 +1,79 @@
+//! What a database says about its tables, for the commands that propose a configuration.
+
+#![cfg_attr(
+    not(feature = "_table"),
+    allow(dead_code, reason = "only a database has a catalog")
+)]
+
+use std::fmt;
+
+use super::ReadBackError;
+use crate::delivery::BoxFuture;
+
+/// Reads the catalog of a sink's database. No method creates or changes anything, and each has a
+/// deadline.
+pub(crate) trait TableCatalog: Send + Sync {
+    /// The table that the sink's settings name. The first of `tables` stands for them all.
+    fn configured_table(&self) -> &str;
+
+    /// `None` if the database has no table of this name.
+    fn table<'a>(
+        &'a self,
+        name: &'a str,
+    ) -> BoxFuture<'a, Result<Option<ExistingTable>, ReadBackError>>;
+}
+
+impl fmt::Debug for dyn TableCatalog {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter
+            .debug_struct("TableCatalog")
+            .finish_non_exhaustive()
+    }
+}
+
+/// A table of the destination.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ExistingTable {
+    pub(crate) name: String,
+    pub(crate) columns: Vec<ExistingColumn>,
+    /// Empty if the table has no primary key.
+    pub(crate) primary_key: Vec<String>,
+    /// The columns of each unique index.
+    pub(crate) unique_indexes: Vec<Vec<String>>,
+}
+
+impl ExistingTable {
+    pub(crate) fn column(&self, name: &str) -> Option<&ExistingColumn> {
+        self.columns.iter().find(|column| column.name == name)
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct ExistingColumn {
+    pub(crate) name: String,
+    pub(crate) content: ColumnContent,
+    pub(crate) fallback: ColumnFallback,
+}
+
+/// What a column or the elements of its array hold, as far as that decides about its options.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ColumnContent {
+    Text,
+    Uuid,
+    Json,
+    Bytes,
+    /// A point in time, or a date.
+    Time,
+    Other,
+}
+
+/// What a column gets if an insert does not name it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ColumnFallback {
+    Null,
+    Default,
+    /// The database always computes the value, and refuses any other.
+    Computed,
+    /// The insert fails.
+    Error,
+}

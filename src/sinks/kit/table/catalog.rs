@@ -1,0 +1,88 @@
+//! The one implementation of [`TableCatalog`] for the SQL databases.
+
+use super::lifecycle::in_time;
+use super::{ColumnType, SqlSettings, Table, TableColumn, TableSettings};
+use crate::delivery::BoxFuture;
+use crate::sinks::ReadBackError;
+use crate::sinks::catalog::{
+    ColumnContent, ColumnFallback, ExistingColumn, ExistingTable, TableCatalog,
+};
+
+/// The catalog of the database that these settings name.
+pub(super) struct SqlCatalog<S>(pub(super) S);
+
+impl<S: SqlSettings> TableCatalog for SqlCatalog<S> {
+    fn configured_table(&self) -> &str {
+        self.0
+            .table()
+            .table_names()
+            .first()
+            .map_or("", String::as_str)
+    }
+
+    fn table<'a>(
+        &'a self,
+        name: &'a str,
+    ) -> BoxFuture<'a, Result<Option<ExistingTable>, ReadBackError>> {
+        Box::pin(async move {
+            if self.0.will_create_database() {
+                return Ok(None);
+            }
+            let settings = TableSettings {
+                table: name.to_owned(),
+                ..TableSettings::default()
+            };
+            let described = async { Ok(self.0.describe(&settings).await) };
+            let (table, _) = in_time(self.0.shown_table(), described).await??;
+            Ok(table.map(|table| summarize(name, table)))
+        })
+    }
+}
+
+fn summarize(name: &str, table: Table) -> ExistingTable {
+    let columns = table.columns.iter().map(|column| ExistingColumn {
+        name: column.name.clone(),
+        content: content(column.column_type.innermost(), &column.type_name),
+        fallback: fallback(column, &table),
+    });
+    ExistingTable {
+        name: name.to_owned(),
+        columns: columns.collect(),
+        primary_key: table.primary_key,
+        unique_indexes: table.unique,
+    }
+}
+
+fn content(column_type: &ColumnType, type_name: &str) -> ColumnContent {
+    // SQLite has no type for times, so only the declared name shows the purpose of such a column.
+    let is_named_time = ["datetime", "timestamp"].contains(&type_name.to_lowercase().as_str());
+    match column_type {
+        ColumnType::Flexible(_) if is_named_time => ColumnContent::Time,
+        ColumnType::Flexible(preferred) => content(preferred, type_name),
+        ColumnType::Timestamp(_) | ColumnType::Date(_) => ColumnContent::Time,
+        ColumnType::Text | ColumnType::Other => ColumnContent::Text,
+        ColumnType::Uuid => ColumnContent::Uuid,
+        ColumnType::Json => ColumnContent::Json,
+        ColumnType::Bytes => ColumnContent::Bytes,
+        ColumnType::Integer(_)
+        | ColumnType::Decimal(_)
+        | ColumnType::Float32
+        | ColumnType::Float64
+        | ColumnType::Boolean
+        | ColumnType::Duration(_)
+        | ColumnType::Array(_)
+        | ColumnType::Map(_) => ColumnContent::Other,
+    }
+}
+
+fn fallback(column: &TableColumn, table: &Table) -> ColumnFallback {
+    if table.generated_columns.contains(&column.name) {
+        ColumnFallback::Computed
+    } else if column.needs_value {
+        ColumnFallback::Error
+    } else if column.default.as_ref().is_some_and(|sql| !sql.is_empty()) {
+        ColumnFallback::Default
+    } else {
+        ColumnFallback::Null
+    }
+}
