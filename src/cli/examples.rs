@@ -24,6 +24,8 @@ const EXAMPLES: &[(&str, &[Example])] = &[
         ("Write ./jetsink.toml", "jetsink init --stream ORDERS --to s3://events/orders"),
         ("A table with typed columns", "jetsink init --stream ORDERS --to postgres://jetsink@db.example/shop --propose-columns"),
         ("A webhook; for a token, add headers_file to the sink in the file", "jetsink init --stream ORDERS --to https://hooks.example/orders"),
+        ("A pipeline for each stream", "jetsink init --stream '*' --to archive"),
+        ("A pipeline and a table for each subject", "jetsink init --stream CDC --to postgres://jetsink@db.example/shop --table '*'"),
         ("Dead letters for the durable of an application", "jetsink init --stream ORDERS --watch billing"),
     ]),
     ("jetsink export", &[

@@ -79,7 +79,7 @@ pub(crate) use streams::read_ahead::ReadAhead;
 pub use streams::replay::replayed;
 pub(crate) use streams::scan::{Batch, Removed, Scan, StreamScanner};
 pub use streams::setup::{create_stream, stream_configuration};
-pub(crate) use streams::setup::{stream_names, update_stream};
+pub(crate) use streams::setup::{stream_names, stream_subjects, update_stream};
 pub(crate) use streams::stored::found;
 pub use streams::stored::{StreamMessage, StreamReader};
 

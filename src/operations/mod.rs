@@ -19,6 +19,7 @@
 //! | `pacer.rs` | keeps a redrive or a restore at its rate |
 //! | `discards.rs` | writes and parses the record of a discard |
 //! | `columns/`, `cases/` | propose the columns of a table; run the cases of `jetsink test` |
+//! | `watchable.rs`, `storable_streams.rs`, `subject_tables.rs` | find the durables, streams or subjects for which `init` writes a directory |
 //! | `config_import/` | translates a configuration of nats-sinks |
 
 pub(crate) mod arguments;
@@ -38,5 +39,7 @@ pub(crate) mod replay;
 pub(crate) mod restore;
 pub(crate) mod sample;
 pub(crate) mod signing;
+pub(crate) mod storable_streams;
+pub(crate) mod subject_tables;
 pub(crate) mod trial;
 pub(crate) mod watchable;

@@ -21,6 +21,24 @@ pub(crate) trait TableCatalog: Send + Sync {
         &'a self,
         name: &'a str,
     ) -> BoxFuture<'a, Result<Option<ExistingTable>, ReadBackError>>;
+
+    /// Whether names that differ only in case are certainly two tables.
+    fn is_case_sensitive(&self) -> bool;
+
+    /// The foreign keys by which a delete in this table deletes or changes other rows.
+    fn cascades<'a>(
+        &'a self,
+        name: &'a str,
+    ) -> BoxFuture<'a, Result<Vec<CascadingKey>, ReadBackError>>;
+}
+
+/// A foreign key with an `ON DELETE` action.
+#[derive(Debug)]
+pub(crate) struct CascadingKey {
+    /// The table that has the foreign key, without its schema.
+    pub(crate) child: String,
+    /// The SQL that removes the action. `None` if the database cannot change a foreign key.
+    pub(crate) removal: Option<String>,
 }
 
 impl fmt::Debug for dyn TableCatalog {

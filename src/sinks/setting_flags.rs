@@ -84,6 +84,22 @@ pub(crate) fn format_keys(
     Ok(keys)
 }
 
+/// Whether the address of the sink is a directory, below which each stream can have its own.
+pub(crate) fn has_directories(sink: &str) -> bool {
+    matches!(sink, "file" | "object_store")
+}
+
+/// The key that names the directory, table or index of one pipeline. A sink without such parts
+/// does not have the key.
+pub(crate) fn own_part_key(sink: &str) -> &'static str {
+    match sink {
+        "file" | "files" => "directory",
+        "object_store" => "url",
+        "elasticsearch" => "index",
+        _ => "table",
+    }
+}
+
 /// Whether the sink takes the headers of `--header`.
 pub(crate) fn takes_headers(sink: &str) -> bool {
     sink == "http"

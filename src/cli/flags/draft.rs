@@ -13,6 +13,7 @@ use crate::cli::output::to_stderr;
 use crate::cli::{EXIT_CONFIG, fail};
 use crate::config::Assignment;
 use crate::operations::arguments::WrittenTime;
+use crate::sinks::setting_flags::own_part_key;
 use crate::sinks::{Address, Destination};
 
 /// How much of the digest the name of a durable has.
@@ -47,8 +48,17 @@ pub(in crate::cli) struct Draft {
 
 impl Draft {
     pub(super) fn new(flags: &PipelineFlags, stream: &str, to: &Url) -> Result<Self, ExitCode> {
-        let plain_name = plain_name(stream);
-        let table = flags.table.as_deref().unwrap_or(&plain_name);
+        Self::with_default_table(flags, stream, to, &plain_name(stream))
+    }
+
+    /// `table` applies unless the flags name one.
+    pub(super) fn with_default_table(
+        flags: &PipelineFlags,
+        stream: &str,
+        to: &Url,
+        table: &str,
+    ) -> Result<Self, ExitCode> {
+        let table = flags.table.as_deref().unwrap_or(table);
         let refuse =
             |InvalidValue { what, remedy }| fail(EXIT_CONFIG, &format!("--to: {what}; {remedy}"));
         let (sink, destination) = Address::new(to.expose(), table).resolve().map_err(refuse)?;
@@ -131,6 +141,18 @@ impl Draft {
         }
     }
 
+    /// The value that `--to` gives to a key of the sink.
+    pub(in crate::cli) fn sink_value(&self, key: &str) -> Option<String> {
+        let (_, destination) = self.sink.as_ref()?;
+        let mut keys = destination.keys().into_iter();
+        keys.find_map(|(name, value)| (name == key).then_some(value))
+    }
+
+    /// The directory, table or index. `None` if the sink has no such parts.
+    pub(in crate::cli) fn own_part(&self) -> Option<String> {
+        self.sink_value(own_part_key(self.sink.as_ref()?.0))
+    }
+
     /// The configuration for this process, with the secrets of the flags.
     pub(in crate::cli) fn for_run(&self) -> Text {
         self.write(Secrets::Inline)
@@ -156,10 +178,10 @@ impl Draft {
         text
     }
 
-    /// What the files of `--watch '*'` extend.
+    /// What the files of a generated directory extend.
     pub(in crate::cli) fn for_shared_file(&self, dead_letter_stream: &str) -> Text {
         let mut text = Text::new(self.assignments.clone());
-        text.comment("What the watchers of this directory share.");
+        text.comment("What the files of this directory share.");
         self.server.write(&mut text, Secrets::InVariables);
         text.section("dead_letter");
         text.comment("Each durable has its own subject below this one.");
@@ -256,7 +278,7 @@ fn dead_letter_subject(flags: &PipelineFlags, stream: &str) -> String {
 }
 
 /// The name of a stream, fit for a table and for a token of a subject.
-fn plain_name(stream: &str) -> String {
+pub(super) fn plain_name(stream: &str) -> String {
     stream
         .to_lowercase()
         .replace(|sign: char| !sign.is_alphanumeric(), "_")

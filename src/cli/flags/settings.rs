@@ -109,7 +109,7 @@ impl PipelineFlags {
         Ok(assignments)
     }
 
-    pub(super) fn names_durable(&self) -> bool {
+    pub(in crate::cli) fn names_durable(&self) -> bool {
         self.durable.is_some() || self.set_value("consumer.durable").is_some()
     }
 

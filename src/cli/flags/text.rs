@@ -126,6 +126,29 @@ impl Text {
         self
     }
 
+    /// Sets a key, unless a flag or a variable has set it.
+    pub(in crate::cli) fn set_default(&mut self, section: &str, key: &str, value: &str) {
+        self.section(section);
+        if self.line_of(key).is_none() {
+            self.push(Some(key), format!("{key} = {value}"));
+        }
+    }
+
+    /// The first of these keys that a flag or a variable sets.
+    pub(in crate::cli) fn overridden(&self, keys: &[String]) -> Option<String> {
+        let mut set = self
+            .environment
+            .overrides()
+            .into_iter()
+            .map(|setting| setting.key);
+        set.find(|key| keys.contains(key))
+    }
+
+    /// Removes the sections for which `keeps` is false. The opening comment has the empty name.
+    pub(in crate::cli) fn retain_sections(&mut self, keeps: impl Fn(&str) -> bool) {
+        self.lines.retain(|line| keeps(&line.section));
+    }
+
     /// Adds a proposal to the section of this sink. A column that is set already wins.
     pub(in crate::cli) fn add_proposal(&mut self, sink: &str, proposal: &Proposal) {
         let of_sink = format!("sink.{sink}");

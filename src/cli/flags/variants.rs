@@ -1,6 +1,12 @@
 //! Pipelines that differ from what the flags say literally.
 
-use super::PipelineFlags;
+use std::process::ExitCode;
+
+use super::draft::plain_name;
+use super::{Draft, EXIT_USAGE, PipelineFlags};
+use crate::cli::fail;
+use crate::sinks::Address;
+use crate::sinks::setting_flags::has_directories;
 
 impl PipelineFlags {
     /// If the flags name a stream and no destination: the same flags with standard output, which
@@ -12,4 +18,50 @@ impl PipelineFlags {
             ..self.clone()
         })
     }
+
+    pub(in crate::cli) fn table(&self) -> Option<&str> {
+        self.table.as_deref()
+    }
+
+    /// The pipeline of the flags with another stream.
+    pub(in crate::cli) fn with_stream(&self, stream: &str) -> Result<Draft, ExitCode> {
+        let flags = Self {
+            stream: self.stream.as_ref().map(|_| stream.to_owned()),
+            ..self.clone()
+        };
+        let mut draft = flags.draft()?.ok_or_else(needs_destination)?;
+        draft.may_lack_columns = true;
+        Ok(draft)
+    }
+
+    /// The pipeline of one of several streams. `name` is that of its own directory, table or index.
+    pub(in crate::cli) fn for_stream(&self, stream: &str, name: &str) -> Result<Draft, ExitCode> {
+        let mut to = self.to.clone().ok_or_else(needs_destination)?;
+        let resolved = Address::new(to.expose(), name).resolve();
+        if resolved.is_ok_and(|(sink, _)| has_directories(sink)) {
+            to = format!("{}/{name}", to.expose().trim_end_matches('/')).into();
+        }
+        Draft::with_default_table(self, stream, &to, &plain_name(name))
+    }
+
+    /// The pipeline of one subject of the stream.
+    pub(in crate::cli) fn for_subject(
+        &self,
+        subject: &str,
+        table: &str,
+    ) -> Result<Draft, ExitCode> {
+        let flags = Self {
+            subject: vec![subject.to_owned()],
+            table: Some(table.to_owned()),
+            ..self.clone()
+        };
+        flags.with_stream(self.stream().unwrap_or_default())
+    }
+}
+
+fn needs_destination() -> ExitCode {
+    fail(
+        EXIT_USAGE,
+        "name a stream and a destination with --stream and --to",
+    )
 }

@@ -1,5 +1,13 @@
 //! `jetsink init`: writes the configuration that the flags of `jetsink run` stand for.
+//!
+//! With a `*` in a flag, it writes a `directory` instead: of `watchers`, or of `pipelines` for all
+//! `streams` or all `tables`. A second run adds only what the `existing_files` do not cover.
 
+mod directory;
+mod existing_files;
+mod pipelines;
+mod streams;
+mod tables;
 mod watchers;
 
 use std::fs::File;
@@ -24,7 +32,7 @@ use crate::operations::columns::{DEFAULT_SAMPLE_SIZE, Proposer};
 #[derive(Debug, Args)]
 pub(super) struct Arguments {
     /// The file to write, which must not exist; `-` for standard output. With --watch '*': a directory,
-    /// by default `watchers`
+    /// by default `watchers`. With --stream '*' or --table '*': a directory, by default `pipelines`
     #[arg(short, long = "output", alias = "out", value_name = "FILE", default_value = DEFAULT_CONFIG)]
     out: PathBuf,
     /// Instead of --to: make dead letters for this durable of an application; '*' for all durables of
@@ -42,22 +50,50 @@ pub(super) struct Arguments {
     format: FormatFlag,
 }
 
-pub(super) fn run(arguments: &Arguments) -> Done {
-    let usage_hint = match (arguments.watch.as_deref(), arguments.out.to_str()) {
-        (Some("*"), Some("-")) => {
-            return Err(fail(
+impl Arguments {
+    /// The directory that a `*` in a flag asks for.
+    fn directory(&self, flag: &str, default: &'static str) -> Result<&Path, ExitCode> {
+        match self.out.to_str() {
+            Some("-") => Err(fail(
                 EXIT_USAGE,
-                "--watch '*' writes a directory; name it with --output",
-            ));
+                &format!("{flag} '*' writes a directory; name it with --output"),
+            )),
+            Some(DEFAULT_CONFIG) => Ok(Path::new(default)),
+            Some(_) | None => Ok(&self.out),
         }
-        (Some("*"), Some(DEFAULT_CONFIG)) => {
-            return watchers::run(&arguments.flags, Path::new(watchers::DEFAULT_FOLDER));
+    }
+}
+
+pub(super) fn run(arguments: &Arguments) -> Done {
+    let flags = arguments.format.add_to(&arguments.flags);
+    let streams = flags.stream().filter(|name| name.contains('*'));
+    let tables = flags.table().filter(|name| name.contains('*'));
+    match (arguments.watch.as_deref(), streams, tables) {
+        (Some("*"), ..) => {
+            watchers::run(&flags, arguments.directory("--watch", watchers::CONTENTS)?)
         }
-        (Some("*"), _) => return watchers::run(&arguments.flags, &arguments.out),
-        (Some(_), _) => {
-            "name the durable's stream with --stream, or use --watch '*' with its quotes"
-        }
-        (None, _) => "name a stream and a destination: jetsink init --stream ORDERS --to archive",
+        (Some(_), ..) | (None, None, None) => write_one_file(arguments),
+        (None, Some(pattern), None) if !arguments.propose_columns => streams::run(
+            &flags,
+            pattern,
+            arguments.directory("--stream", pipelines::CONTENTS)?,
+        ),
+        (None, Some(_), _) => Err(fail(
+            EXIT_USAGE,
+            "--table '*' and --propose-columns read one stream; name it with --stream",
+        )),
+        (None, None, Some(pattern)) => tables::run(
+            &flags,
+            pattern,
+            arguments.directory("--table", pipelines::CONTENTS)?,
+        ),
+    }
+}
+
+fn write_one_file(arguments: &Arguments) -> Done {
+    let usage_hint = match arguments.watch {
+        Some(_) => "name the durable's stream with --stream, or use --watch '*' with its quotes",
+        None => "name a stream and a destination: jetsink init --stream ORDERS --to archive",
     };
     let draft = match &arguments.watch {
         Some(durable) => arguments.flags.watcher(durable)?,
@@ -156,18 +192,20 @@ fn warn_of_obstacles(survey: &Survey, durable: &str) {
 
 /// What to do with a new file or directory, which reads secrets from these `variables`.
 fn next_steps(file: &str, variables: &[String], has_dead_letter_stream: bool) -> String {
-    let mut steps = String::new();
-    for variable in variables {
-        steps.push_str(&format!(
-            "The file has no secret: it reads one from the variable {variable}.\n"
-        ));
-    }
+    let mut steps = secret_notes(variables);
     steps.push_str("Next:\n");
     let setup = (!has_dead_letter_stream).then_some("dlq init");
     for command in setup.into_iter().chain(["check --connect", "run"]) {
         steps.push_str(&format!("  jetsink {command} -c {}\n", shell_word(file)));
     }
     steps
+}
+
+fn secret_notes(variables: &[String]) -> String {
+    let note = |variable: &String| {
+        format!("The file has no secret: it reads one from the variable {variable}.\n")
+    };
+    variables.iter().map(note).collect()
 }
 
 fn create(path: &Path, text: &str) -> Result<(), ExitCode> {

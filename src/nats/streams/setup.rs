@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::jetstream::api::StreamNames;
+use crate::jetstream::api::{StreamInfo, StreamNames};
 use crate::nats::client::connect::Connection;
 use crate::nats::error::{ApiError, NatsError};
 
@@ -23,6 +23,25 @@ pub async fn stream_configuration(
         Err(ApiError::StreamNotFound) => Ok(None),
         Err(error) => Err(error.into()),
     }
+}
+
+/// The subjects that match a filter and have messages. The server lists at most 100,000.
+pub(crate) async fn stream_subjects(
+    connection: &Connection,
+    stream: &str,
+    filter: &str,
+) -> Result<Vec<String>, NatsError> {
+    let request = json!({ "subjects_filter": filter });
+    let info: StreamInfo = connection
+        .api
+        .call(&format!("STREAM.INFO.{stream}"), &request)
+        .await?;
+    Ok(info
+        .state
+        .subjects
+        .unwrap_or_default()
+        .into_keys()
+        .collect())
 }
 
 /// Creates a stream.

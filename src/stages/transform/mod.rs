@@ -22,7 +22,7 @@ mod tests;
 
 use std::borrow::Cow;
 
-pub(crate) use self::decode::NotInSchema;
+pub(crate) use self::decode::{DebeziumKind, NotInSchema};
 pub use self::hash::HashKeyError;
 pub(crate) use self::outline::BodySchema;
 pub use self::settings::TransformSettings;

@@ -1,5 +1,7 @@
 //! Runs the commands that the manual shows.
 
+mod all_streams;
+mod all_tables;
 mod cloudevents;
 pub(crate) mod examples;
 mod getting_started;

@@ -5,7 +5,7 @@ use super::{ColumnType, SqlSettings, Table, TableColumn, TableSettings};
 use crate::delivery::BoxFuture;
 use crate::sinks::ReadBackError;
 use crate::sinks::catalog::{
-    ColumnContent, ColumnFallback, ExistingColumn, ExistingTable, TableCatalog,
+    CascadingKey, ColumnContent, ColumnFallback, ExistingColumn, ExistingTable, TableCatalog,
 };
 
 /// The catalog of the database that these settings name.
@@ -35,6 +35,23 @@ impl<S: SqlSettings> TableCatalog for SqlCatalog<S> {
             let described = async { Ok(self.0.describe(&settings).await) };
             let (table, _) = in_time(self.0.shown_table(), described).await??;
             Ok(table.map(|table| summarize(name, table)))
+        })
+    }
+
+    fn is_case_sensitive(&self) -> bool {
+        S::dialect().is_case_sensitive
+    }
+
+    fn cascades<'a>(
+        &'a self,
+        name: &'a str,
+    ) -> BoxFuture<'a, Result<Vec<CascadingKey>, ReadBackError>> {
+        Box::pin(async move {
+            // Only a ledger deletes rows.
+            let Some(ledger) = self.0.ledger_setup() else {
+                return Ok(Vec::new());
+            };
+            Ok(in_time(self.0.shown_table(), ledger.cascades(name)).await?)
         })
     }
 }

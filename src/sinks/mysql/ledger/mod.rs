@@ -1,5 +1,6 @@
 //! The connection for the setting `ledger`.
 
+mod cascades;
 mod request;
 
 use mysql_async::Error;
@@ -16,7 +17,7 @@ use crate::sinks::kit::table::ledger::{
     Access, Connect, Description, Execution, FailureCause, Grammar, LEDGER_LOCK_TIMEOUT,
     LedgerConnection, PartFailure, Statement, TextRows,
 };
-use crate::sinks::kit::table::{Dialect, Layout, literal, qualified};
+use crate::sinks::kit::table::{Dialect, Layout, qualified};
 
 pub(in crate::sinks) struct MysqlLedger {
     connection: Connection,
@@ -219,16 +220,11 @@ impl LedgerConnection for MysqlLedger {
     }
 
     fn select_cascades(name: &str) -> String {
-        let (schema, table) = match name.split_once('.') {
-            Some((schema, table)) => (literal(schema), table),
-            None => ("DATABASE()".to_owned(), name),
-        };
-        format!(
-            "SELECT DISTINCT table_name FROM information_schema.referential_constraints \
-             WHERE unique_constraint_schema = {schema} AND referenced_table_name = {} \
-             AND delete_rule NOT IN ('RESTRICT', 'NO ACTION')",
-            literal(table)
-        )
+        cascades::select_tables(name)
+    }
+
+    fn select_cascade_removals(name: &str) -> String {
+        cascades::select_removals(name)
     }
 
     async fn table_version(&mut self, name: &str) -> Result<String, Fault> {

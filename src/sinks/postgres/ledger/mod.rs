@@ -289,6 +289,17 @@ impl LedgerConnection for PostgresLedger {
         )
     }
 
+    fn select_cascade_removals(name: &str) -> String {
+        format!(
+            "SELECT relname, format('ALTER TABLE %s DROP CONSTRAINT %2$I, ADD CONSTRAINT %2$I %3$s;', \
+               conrelid::regclass, conname, regexp_replace(pg_get_constraintdef(c.oid), \
+               ' ON DELETE (CASCADE|SET NULL|SET DEFAULT)( [(][^)]*[)])?', '')) \
+             FROM pg_constraint c JOIN pg_class ON pg_class.oid = conrelid \
+             WHERE confrelid = to_regclass({}) AND confdeltype IN ('c', 'n', 'd') AND conislocal",
+            text_literal(&qualified(name))
+        )
+    }
+
     async fn table_version(&mut self, name: &str) -> Result<String, Fault> {
         let sql = format!("{}; {}", version_query(name), select_row_security(name));
         let rows = self.query(&sql).await?;

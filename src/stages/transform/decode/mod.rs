@@ -21,8 +21,8 @@ mod tests;
 use std::borrow::Cow;
 use std::fmt;
 
-pub(crate) use self::debezium::Event;
 use self::debezium::EventError;
+pub(crate) use self::debezium::{DebeziumKind, Event};
 pub(crate) use self::error::DecodeError;
 use self::error::Failure;
 pub(crate) use self::protobuf::{MessageType, NotInSchema, SchemaError, UnknownFields};

@@ -169,6 +169,12 @@ pub(in crate::sinks) trait LedgerConnection: Send + Sync + 'static {
     /// The query for the names of the tables whose rows a delete in this table deletes or changes.
     fn select_cascades(name: &str) -> String;
 
+    /// The query for each such foreign key: the bare name of its table, and the statement that
+    /// removes its action, if the database has one.
+    fn select_cascade_removals(name: &str) -> String {
+        Self::select_cascades(name)
+    }
+
     /// A text that changes whenever a column of the table, or its row-level security, changes.
     fn table_version(&mut self, name: &str) -> impl Future<Output = Result<String, Fault>> + Send;
 

@@ -14,6 +14,7 @@ use crate::disposition::Fault;
 use crate::jetstream::preflight::DestinationHistory;
 use crate::message::envelope::SourceNames;
 use crate::message::record::Record;
+use crate::sinks::catalog::CascadingKey;
 use crate::sinks::kit::table::lifecycle::in_time;
 use crate::sinks::kit::table::{Database as _, TableSink};
 use crate::sinks::{DestinationCheck, OpenError};
@@ -24,6 +25,9 @@ pub(in crate::sinks) trait LedgerSetup: Sync {
 
     /// Inspects the statements and the ledger, and changes nothing.
     fn check<'a>(&'a self, source: &'a SourceNames) -> BoxFuture<'a, DestinationCheck>;
+
+    /// The foreign keys by which a delete in this table deletes or changes other rows.
+    fn cascades<'a>(&'a self, table: &'a str) -> BoxFuture<'a, Result<Vec<CascadingKey>, Fault>>;
 
     /// Creates the ledger if necessary, and opens the sink.
     fn open<'a>(
@@ -60,6 +64,24 @@ impl<S: Connect> LedgerSetup for S {
                 }
             }
             check
+        })
+    }
+
+    fn cascades<'a>(&'a self, table: &'a str) -> BoxFuture<'a, Result<Vec<CascadingKey>, Fault>> {
+        Box::pin(async move {
+            let mut session = Session::<S>::new(self.connect(Access::Check).await?);
+            let rows = session
+                .select(&S::Connection::select_cascade_removals(table))
+                .await?;
+            session.connection.close().await;
+            let keys = rows.into_iter().map(|row| {
+                let mut values = row.into_iter();
+                CascadingKey {
+                    child: values.next().flatten().unwrap_or_default(),
+                    removal: values.next().flatten(),
+                }
+            });
+            Ok(keys.collect())
         })
     }
 

@@ -1,6 +1,7 @@
 //! Turns a change event of Debezium into its row (docs/guides/table-recipes.md#debezium).
 
 mod decimal;
+mod kind;
 mod schema;
 mod values;
 
@@ -10,6 +11,7 @@ mod tests;
 use std::borrow::Cow;
 use std::fmt;
 
+pub(crate) use self::kind::DebeziumKind;
 use self::schema::Schema;
 use super::error::Cause;
 use super::writer::Writer;

@@ -1,0 +1,107 @@
+//! What the generators of a directory have in common: its shared file, and the names of its files.
+
+use std::path::Path;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use super::create;
+use crate::base::text::on_one_line;
+use crate::cli::flags::Text;
+use crate::cli::{EXIT_CONFIG, fail, output};
+use crate::config::Settings;
+use crate::config::folder::uses_same_account;
+use crate::nats::{Connection, NatsError, find_capturing_stream};
+use crate::operations::dead_letters::pipelines::{Pipeline, Pipelines};
+
+pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// File systems allow names of 255 bytes.
+const MAX_NAME_CHARACTERS: usize = 200;
+
+/// A directory to which `init` adds files. It changes none.
+pub(super) struct GeneratedDirectory<'a> {
+    pub(super) path: &'a Path,
+    /// What the files are: `watchers` or `pipelines`.
+    pub(super) contents: &'static str,
+}
+
+impl GeneratedDirectory<'_> {
+    fn shared_file(&self) -> String {
+        format!("shared-by-{}.toml", self.contents)
+    }
+
+    /// The pipelines that run from the directory. Fails if new files would inherit another server
+    /// than the one that is `asked` for.
+    pub(super) fn read(&self, asked: &Settings) -> Result<Pipelines, ExitCode> {
+        let existing = Pipelines::of_folder(self.path).unwrap_or_default();
+        let has_other_account = |pipeline: &Pipeline| {
+            let settings = pipeline.settings();
+            settings.consumer.watches() == asked.consumer.watches()
+                && !uses_same_account(settings, asked)
+        };
+        if existing.all().iter().any(has_other_account) {
+            let text = format!(
+                "the {} in {} use another server or other credentials; pass the same flags, or another --output",
+                self.contents,
+                self.path.display()
+            );
+            return Err(fail(EXIT_CONFIG, &text));
+        }
+        let listens_as_asked =
+            |pipeline: &Pipeline| pipeline.settings().admin.listen == asked.admin.listen;
+        if asked.admin.listen.is_some() && !existing.all().iter().all(listens_as_asked) {
+            report(&format!(
+                "Warning: --admin has no effect, because init changes no file; set admin.listen in {}.",
+                self.path.join(self.shared_file()).display()
+            ));
+        }
+        Ok(existing)
+    }
+
+    /// The stream that captures the dead letters, or else the one that `dlq init` will create.
+    pub(super) async fn dead_letter_stream(
+        &self,
+        connection: &Connection,
+        settings: &Settings,
+    ) -> Result<String, NatsError> {
+        let subject = settings.dead_letter.clone().unwrap_or_default().subject;
+        let capturing = find_capturing_stream(connection, &format!("{subject}.>")).await?;
+        Ok(capturing.unwrap_or_else(|| format!("{}_DLQ", self.contents.to_uppercase())))
+    }
+
+    /// Writes a file with these sections, and the `shared` file that it extends if that is missing.
+    pub(super) fn add(&self, name: &str, sections: &str, shared: &Text) -> Result<(), ExitCode> {
+        std::fs::create_dir_all(self.path).map_err(|error| {
+            fail(
+                1,
+                &format!("cannot create {}: {error}", self.path.display()),
+            )
+        })?;
+        let shared_file = self.shared_file();
+        if !self.path.join(&shared_file).exists() {
+            create(&self.path.join(&shared_file), &shared.toml())?;
+        }
+        create(
+            &self.path.join(format!("{name}.toml")),
+            &format!("extends = \"{shared_file}\"\n{sections}"),
+        )
+    }
+}
+
+/// A name for a pipeline. One that had to change gets a checksum, to keep it apart from others.
+pub(super) fn safe_name(exact: &str) -> String {
+    let mut name = exact.replace(
+        |sign: char| !sign.is_ascii_alphanumeric() && !"-_.".contains(sign),
+        "_",
+    );
+    name.truncate(MAX_NAME_CHARACTERS);
+    if name == exact {
+        name
+    } else {
+        format!("{name}.{:08x}", crc32fast::hash(exact.as_bytes()))
+    }
+}
+
+/// Prints a line that can have names from a server.
+pub(super) fn report(line: &str) {
+    output::to_stderr(&format!("{}\n", on_one_line(line)));
+}

@@ -1,0 +1,108 @@
+//! What the files of a directory read and write, whether they run or not.
+//!
+//! The files are only parsed. One that is turned off, has a mistake or needs a secret still covers
+//! its stream.
+
+use std::io::ErrorKind;
+use std::path::Path;
+use std::process::ExitCode;
+
+use toml::Value;
+
+use crate::base::input::{Input, SMALL_FILE};
+use crate::base::subject::SubjectPattern;
+use crate::cli::{EXIT_CONFIG, fail};
+use crate::sinks::setting_flags::own_part_key;
+
+/// A `*.toml` or `*.off` file.
+pub(super) struct ExistingFile {
+    /// The name without these endings.
+    pub(super) name: String,
+    pub(super) is_off: bool,
+    document: Value,
+}
+
+/// The files of a directory, which need not exist.
+pub(super) fn read(directory: &Path) -> Result<Vec<ExistingFile>, ExitCode> {
+    let unreadable = |error: std::io::Error| {
+        fail(
+            1,
+            &format!("cannot read the directory {}: {error}", directory.display()),
+        )
+    };
+    let entries = match directory.read_dir() {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
+        entries => entries.map_err(unreadable)?,
+    };
+    let mut files = Vec::new();
+    for entry in entries {
+        let path = entry.map_err(unreadable)?.path();
+        let file_name = path.file_name().unwrap_or_default().to_string_lossy();
+        let name = file_name.trim_end_matches(".off").trim_end_matches(".toml");
+        if name == file_name || name.starts_with('.') || !path.is_file() {
+            continue;
+        }
+        // The parser's error would quote the file, which can have a secret.
+        let text = Input::File(&path).text(SMALL_FILE).ok();
+        let Some(document) = text.and_then(|text| text.parse().ok()) else {
+            let problem = format!(
+                "{} cannot be read as TOML, so init cannot tell what it covers; correct or remove it",
+                path.display()
+            );
+            return Err(fail(EXIT_CONFIG, &problem));
+        };
+        files.push(ExistingFile {
+            name: name.to_owned(),
+            is_off: file_name.ends_with(".off"),
+            document: Value::Table(document),
+        });
+    }
+    Ok(files)
+}
+
+impl ExistingFile {
+    fn value(&self, path: &[&str]) -> Option<&Value> {
+        path.iter()
+            .try_fold(&self.document, |value, key| value.get(*key))
+    }
+
+    fn text(&self, path: &[&str]) -> Option<&str> {
+        self.value(path)?.as_str()
+    }
+
+    /// `None` for a shared file.
+    pub(super) fn stream(&self) -> Option<&str> {
+        self.text(&["consumer", "stream"])
+    }
+
+    pub(super) fn has_sink(&self, sink: &str) -> bool {
+        self.value(&["sink", sink]).is_some()
+    }
+
+    /// Its directory, table or index in a sink of this kind.
+    pub(super) fn own_part(&self, sink: &str) -> Option<&str> {
+        self.text(&["sink", sink, own_part_key(sink)])
+    }
+
+    /// Whether it can remove the rows of its table.
+    pub(super) fn is_mirror(&self, sink: &str) -> bool {
+        ["key", "ledger"]
+            .into_iter()
+            .all(|key| self.value(&["sink", sink, key]).is_some())
+    }
+
+    /// Empty if it reads the whole stream.
+    pub(super) fn filters(&self) -> Vec<SubjectPattern> {
+        let Some(filters) = self.value(&["consumer", "filter_subjects"]) else {
+            return Vec::new();
+        };
+        let filters = filters
+            .as_array()
+            .map_or_else(|| std::slice::from_ref(filters), Vec::as_slice);
+        filters
+            .iter()
+            .filter_map(Value::as_str)
+            .flat_map(SubjectPattern::parse)
+            .collect()
+    }
+}

@@ -1,0 +1,179 @@
+//! The directory that `--stream '*'` and `--table '*'` fill. No file is written before all are valid.
+
+use std::path::Path;
+use std::process::ExitCode;
+
+use super::directory::{GeneratedDirectory, safe_name};
+use super::existing_files::{self, ExistingFile};
+use super::secret_notes;
+use crate::base::text::{counted, shell_word};
+use crate::cli::flags::{Draft, EXIT_USAGE, PipelineFlags, Text};
+use crate::cli::{Done, fail, output};
+use crate::config::Settings;
+use crate::sinks::setting_flags::own_part_key;
+
+/// Also the default name of the directory, and the last token of the dead letters' subject.
+pub(super) const CONTENTS: &str = "pipelines";
+/// The opening comment, and the sections of the shared file.
+const SHARED_SECTIONS: [&str; 5] = ["", "nats", "dead_letter", "admin", "logging"];
+
+/// The files of a directory, and those that it is about to get.
+pub(super) struct PipelineDirectory<'a> {
+    pub(super) directory: GeneratedDirectory<'a>,
+    /// What all new pipelines have in common.
+    pub(super) common: Draft,
+    /// The settings of `common`.
+    pub(super) settings: Settings,
+    pub(super) existing: Vec<ExistingFile>,
+    /// How many streams or subjects have a file already.
+    pub(super) covered: usize,
+    /// The name and the sections of each new file.
+    new: Vec<(String, String)>,
+}
+
+impl<'a> PipelineDirectory<'a> {
+    pub(super) fn open(flags: &PipelineFlags, path: &'a Path) -> Result<Self, ExitCode> {
+        let common = flags.with_stream(CONTENTS)?;
+        let pipelines = Self {
+            directory: GeneratedDirectory {
+                path,
+                contents: CONTENTS,
+            },
+            settings: common.for_run().load()?.settings,
+            common,
+            existing: existing_files::read(path)?,
+            covered: 0,
+            new: Vec::new(),
+        };
+        if pipelines.settings.sink.chosen().writes_to_stdout() {
+            return Err(fail(
+                EXIT_USAGE,
+                "several pipelines cannot share standard output; choose another --to",
+            ));
+        }
+        pipelines.refuse_settings(
+            "consumer",
+            &["stream", "filter_subjects", "partitions.count"],
+        )?;
+        pipelines.refuse_settings("sink", &["type"])?;
+        let sink = pipelines.sink();
+        pipelines.refuse_settings(
+            &format!("sink.{sink}"),
+            &[own_part_key(sink), "tables", "ledger"],
+        )?;
+        pipelines
+            .directory
+            .read(&pipelines.common.for_file().load()?.settings)?;
+        pipelines.common.warn_of_destination();
+        Ok(pipelines)
+    }
+
+    pub(super) const fn sink(&self) -> &'static str {
+        self.settings.sink.name()
+    }
+
+    /// Fails if a flag or a variable would give all pipelines the same value for one of these keys.
+    pub(super) fn refuse_settings(&self, section: &str, keys: &[&str]) -> Result<(), ExitCode> {
+        let keys: Vec<_> = keys.iter().map(|key| format!("{section}.{key}")).collect();
+        let Some(key) = self.common.for_run().overridden(&keys) else {
+            return Ok(());
+        };
+        let text = format!(
+            "the pipelines of a directory cannot share {key}; remove its flag or variable, or write each file with its own init"
+        );
+        Err(fail(EXIT_USAGE, &text))
+    }
+
+    /// The directories, tables or indexes of the existing files.
+    pub(super) fn taken_parts(&self) -> Vec<String> {
+        let parts = self
+            .existing
+            .iter()
+            .filter_map(|file| file.own_part(self.sink()));
+        parts.map(str::to_owned).collect()
+    }
+
+    /// The existing files that store this stream in the same kind of sink.
+    pub(super) fn files_of(&self, stream: &str) -> Vec<&ExistingFile> {
+        let files = self.existing.iter();
+        files
+            .filter(|file| file.stream() == Some(stream) && file.has_sink(self.sink()))
+            .collect()
+    }
+
+    /// Checks a pipeline, and notes it for a file that is named after `source`.
+    pub(super) fn plan(&mut self, source: &str, mut text: Text) -> Result<(), ExitCode> {
+        text.load()?;
+        text.retain_sections(|section| !SHARED_SECTIONS.contains(&section));
+        let base = safe_name(source);
+        let mut name = base.clone();
+        let mut number = 1;
+        while self.has_file(&name) {
+            number += 1;
+            name = format!("{base}_{number}");
+        }
+        self.new.push((name, text.toml()));
+        Ok(())
+    }
+
+    /// Some file systems ignore the case of names.
+    fn has_file(&self, name: &str) -> bool {
+        let existing = self.existing.iter().map(|file| &file.name);
+        let mut names = existing.chain(self.new.iter().map(|(name, _)| name));
+        names.any(|other| other.eq_ignore_ascii_case(name))
+    }
+
+    /// Writes the planned files, each of which stands for one `unit`: a stream or a subject.
+    pub(super) fn write(&self, dead_letter_stream: &str, unit: &str) -> Done {
+        if self.new.is_empty() && self.covered == 0 {
+            return Err(fail(
+                1,
+                &format!("No {unit} gets a pipeline, so nothing was written."),
+            ));
+        }
+        let mut shared = self.common.for_shared_file(dead_letter_stream);
+        shared.retain_sections(|section| SHARED_SECTIONS.contains(&section));
+        for (name, sections) in &self.new {
+            self.directory.add(name, sections, &shared)?;
+        }
+        let path = shell_word(&self.directory.path.display().to_string());
+        let mut summary = format!("Wrote {} into {path}", counted(self.new.len(), "pipeline"));
+        if self.covered > 0 {
+            summary += &format!(
+                "; {} had a file already. For a second destination, use another --output",
+                counted(self.covered, unit)
+            );
+        }
+        summary += &format!(".\n{}.\n", self.connections());
+        summary += &secret_notes(self.common.for_file().variables());
+        summary += &format!("Next:\n  jetsink run -c {path} --dlq-init\n");
+        if self.existing.is_empty() {
+            summary += &format!("When there is a new {unit}, repeat this init command.\n");
+        } else if !self.new.is_empty() {
+            summary += &format!(
+                "If the daemon is running, run this instead, and then send it SIGHUP:\n  jetsink dlq init -c {path} --share-advisories\n"
+            );
+        }
+        output::to_stderr(&summary);
+        Ok(ExitCode::SUCCESS)
+    }
+
+    fn connections(&self) -> String {
+        let running = self
+            .existing
+            .iter()
+            .filter(|file| !file.is_off && file.stream().is_some());
+        let to_nats = self.new.len() + running.clone().count();
+        let mut text = format!(
+            "The directory needs {} to NATS",
+            counted(to_nats, "connection")
+        );
+        let table = self.settings.sink.chosen().table_outline();
+        if table.is_some_and(|table| table.catalog.is_some()) {
+            let to_database =
+                self.new.len() + running.filter(|file| file.has_sink(self.sink())).count();
+            text += &format!(", and {to_database} to the database");
+        }
+        text
+    }
+}

@@ -1,0 +1,98 @@
+//! Recognizes the messages of Debezium, for `jetsink init --table '*'`.
+
+use super::members;
+use crate::base::json;
+
+/// What Debezium publishes on a subject.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum DebeziumKind {
+    /// The changes of one table.
+    Changes { has_schema: bool },
+    /// Messages that belong to no table, in words: `heartbeats`.
+    Metadata(&'static str),
+}
+
+impl DebeziumKind {
+    /// `None` for a tombstone, and for the message of another publisher.
+    pub(crate) fn of(subject: &str, body: &[u8]) -> Option<Self> {
+        let text = json::strict(body)?;
+        let (has_schema, event) = match members(text, ["schema", "payload"]) {
+            [Some(schema), Some(payload)] => (schema != "null", payload),
+            [_, _] => (false, text),
+        };
+        let field = |name: &str| {
+            let [value] = members(event, [name]);
+            value
+        };
+        let has = |name: &str| field(name).is_some();
+        let is_boundary = matches!(field("status"), Some("\"BEGIN\"" | "\"END\""));
+        match field("op").and_then(json::string).as_deref() {
+            Some("c" | "r" | "u" | "d") if has("before") || has("after") => {
+                Some(Self::Changes { has_schema })
+            }
+            Some("t") if has("source") => Some(Self::Changes { has_schema }),
+            Some("m") if has("source") => Some(Self::Metadata("logical decoding messages")),
+            _ if subject.contains("debezium-heartbeat") => Some(Self::Metadata("heartbeats")),
+            _ if has("ddl") && (has("databaseName") || has("tableChanges")) => {
+                Some(Self::Metadata("schema changes"))
+            }
+            _ if is_boundary && (has("event_count") || subject.ends_with(".transaction")) => {
+                Some(Self::Metadata("transaction boundaries"))
+            }
+            // The prefix of heartbeats is a setting of Debezium.
+            _ if has_schema && text.contains("io.debezium.connector.common.Heartbeat") => {
+                Some(Self::Metadata("heartbeats"))
+            }
+            _ => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_content_decides_and_not_the_name_of_a_table() {
+        let changes = |has_schema| Some(DebeziumKind::Changes { has_schema });
+        let metadata = |kind| Some(DebeziumKind::Metadata(kind));
+        for (subject, body, expected) in [
+            (
+                "a.b.transaction",
+                r#"{"op":"c","after":{}}"#,
+                changes(false),
+            ),
+            (
+                "a.b.c",
+                r#"{"schema":{},"payload":{"op":"d","before":{}}}"#,
+                changes(true),
+            ),
+            (
+                "a.transaction",
+                r#"{"status":"END"}"#,
+                metadata("transaction boundaries"),
+            ),
+            (
+                "__debezium-heartbeat.a",
+                r#"{"ts_ms":1}"#,
+                metadata("heartbeats"),
+            ),
+            (
+                "a",
+                r#"{"ddl":"","databaseName":"b"}"#,
+                metadata("schema changes"),
+            ),
+            ("bank.transaction", r#"{"status":"paid"}"#, None),
+            ("device.heartbeat", r#"{"ts_ms":1}"#, None),
+            ("a", r#"{"op":"c","id":1}"#, None),
+            ("a", "[1]", None),
+            ("a", "", None),
+        ] {
+            assert_eq!(
+                DebeziumKind::of(subject, body.as_bytes()),
+                expected,
+                "{body}"
+            );
+        }
+    }
+}
