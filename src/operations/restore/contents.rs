@@ -9,7 +9,7 @@ use roaring::RoaringTreemap;
 use rustc_hash::FxHashSet;
 
 use super::sorter::{Head, Sorted, SortedReader};
-use super::spooled::{self, IS_ENCRYPTED, IS_JSON_VALUE, IS_TRANSFORMED, MAY_BE_TRANSFORMED};
+use super::spooled::{self, IS_ENCRYPTED, IS_TRANSFORMED, LOOKS_FLATTENED, MAY_BE_TRANSFORMED};
 use super::{Obstacle, RestoreError, as_u64};
 use crate::base::clock::Timestamp;
 use crate::base::text::counted;
@@ -52,7 +52,7 @@ pub(crate) struct Summary {
     /// Further records of the same messages.
     pub(crate) duplicates: u64,
     pub(crate) encrypted: u64,
-    pub(crate) json_values: u64,
+    pub(crate) flattened: u64,
     pub(crate) transformed: u64,
     pub(crate) maybe_transformed: u64,
     /// What is left out, in words.
@@ -79,7 +79,7 @@ impl Summary {
             selected: RoaringTreemap::new(),
             duplicates: 0,
             encrypted: 0,
-            json_values: 0,
+            flattened: 0,
             transformed: 0,
             maybe_transformed: 0,
             problems,
@@ -102,7 +102,7 @@ impl Summary {
         self.last = head.identity;
         self.selected.insert(head.identity.sequence);
         self.encrypted += has(IS_ENCRYPTED);
-        self.json_values += has(IS_JSON_VALUE);
+        self.flattened += has(LOOKS_FLATTENED);
         self.transformed += has(IS_TRANSFORMED);
         self.maybe_transformed += has(MAY_BE_TRANSFORMED);
     }
@@ -208,12 +208,12 @@ impl Contents {
                 counted(summary.transformed, "message")
             ));
         }
-        if summary.json_values > 0 {
+        if summary.flattened > 0 {
             warnings.push(format!(
                 "payloads may have changed if jetsink before 0.5.0 or another program wrote the archive: \
-                 {} stored as JSON values, whose line breaks would then be lost. A signature of a \
+                 the JSON of {} has spaces where line breaks are usual. A signature of a \
                  changed payload does not verify",
-                counted(summary.json_values, "message")
+                counted(summary.flattened, "message")
             ));
         }
         warnings

@@ -8,7 +8,9 @@ use rustc_hash::FxHashSet;
 
 use super::contents::{Contents, Summary};
 use super::sorter::Sorter;
-use super::spooled::{self, IS_ENCRYPTED, IS_JSON_VALUE, IS_TRANSFORMED, MAY_BE_TRANSFORMED};
+use super::spooled::{
+    self, IS_ENCRYPTED, IS_JSON_VALUE, IS_TRANSFORMED, LOOKS_FLATTENED, MAY_BE_TRANSFORMED,
+};
 use super::{Obstacle, RestoreError, Source, is_selected, is_stream_name};
 use crate::base::subject::SubjectPattern;
 use crate::base::text::counted;
@@ -264,6 +266,10 @@ impl Scan<'_> {
             ArchivedBody::Exact(body) => (0, body),
             ArchivedBody::Json(_) if is_object_chunk(record.subject) => {
                 return Err(Flaw::ChangedChunk);
+            }
+            // Indented JSON has a line break after its first bracket.
+            ArchivedBody::Json(body @ [b'{' | b'[', b' ', ..]) => {
+                (IS_JSON_VALUE | LOOKS_FLATTENED, body)
             }
             ArchivedBody::Json(body) => (IS_JSON_VALUE, body),
             ArchivedBody::Omitted => return Err(Flaw::NoBody),

@@ -19,8 +19,10 @@ pub(super) const IS_ENCRYPTED: u8 = 1;
 pub(super) const MAY_BE_TRANSFORMED: u8 = 2;
 /// The archive has the body as a JSON value, whose white space may have changed.
 pub(super) const IS_JSON_VALUE: u8 = 4;
+/// That JSON value looks as if its line breaks have become spaces.
+pub(super) const LOOKS_FLATTENED: u8 = 8;
 /// A transform has changed the message.
-pub(super) const IS_TRANSFORMED: u8 = 8;
+pub(super) const IS_TRANSFORMED: u8 = 16;
 
 /// A restore may be repeated. Some sinks look for a duplicate only if a message is a redelivery.
 const DELIVERY_COUNT: u64 = 2;

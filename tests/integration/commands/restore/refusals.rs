@@ -56,6 +56,26 @@ async fn a_target_that_leads_back_to_the_source_is_refused() {
 }
 
 #[tokio::test]
+async fn only_json_that_looks_flattened_may_have_changed() {
+    let shell = Shell::new(ServerKind::New).await;
+    create_target(&shell, json!({})).await;
+    for payload in ["{\"a\": 1, \"b\": 2}", "{\n  \"a\": 1\n}"] {
+        shell.client.publish("orders.new", payload).await;
+    }
+    shell
+        .run("jetsink run --stream ORDERS --to archive --until-end")
+        .await
+        .assert_success();
+    let exact = shell.run(RESTORE).await;
+    assert_ended(&exact, 1, "2 messages of stream ORDERS");
+    assert!(!exact.err.contains("may have changed"), "{}", exact.err);
+
+    let as_before_0_5 = r#"sed -i 's/,"payload_spelling":"[^"]*"//' archive/*.ndjson"#;
+    shell.run(as_before_0_5).await.assert_success();
+    assert_ended(&shell.run(RESTORE).await, 1, "payloads may have changed");
+}
+
+#[tokio::test]
 async fn the_preview_names_what_is_wrong_with_an_archive() {
     let shell = Shell::new(ServerKind::New).await;
     create_target(&shell, json!({})).await;
@@ -75,7 +95,6 @@ async fn the_preview_names_what_is_wrong_with_an_archive() {
         "1 duplicate record",
         "will see the messages: billing\n",
         "a transform has changed 1 message",
-        "payloads may have changed",
         "use --yes",
     ] {
         assert_ended(&unasked, 1, text);
