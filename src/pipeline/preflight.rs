@@ -278,7 +278,9 @@ pub(super) async fn check_bound(
     for finding in findings.iter().filter(|finding| {
         is_start && finding.code != Code::DeadLetterNotConfigured && Some(*finding) != exit_reason
     }) {
-        if !comparison.report_if_lasting(finding) {
+        if repeats_a_warning(finding, settings) {
+            info!(code = finding.code.as_str(), "{}", finding.text());
+        } else if !comparison.report_if_lasting(finding) {
             log(finding);
         }
     }
@@ -288,6 +290,18 @@ pub(super) async fn check_bound(
         .iter()
         .find(|finding| finding.code == Code::AckWaitUnusable);
     unusable.map_or(Ok(()), |finding| Err(NatsError::Changed(finding.text())))
+}
+
+/// Whether the check of the configuration, or the reader of advisories, warns of the same thing.
+fn repeats_a_warning(finding: &Finding, settings: &Settings) -> bool {
+    let configured = settings
+        .consumer
+        .max_deliver
+        .and_then(|limit| u64::try_from(limit).ok());
+    let is_configured_too_low =
+        configured.is_some_and(|limit| limit <= settings.delivery.crash_limit);
+    (finding.code == Code::MaxDeliverTooSmall && is_configured_too_low)
+        || (finding.code == Code::MaxDeliverUnwatched && settings.dead_letter.is_some())
 }
 
 fn first_refusal(findings: &[Finding]) -> Option<&Finding> {

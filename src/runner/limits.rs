@@ -4,7 +4,7 @@
 //! *permit* each; rejected messages, which are *parked* until their dead letters are confirmed; and
 //! failed messages in the *waiting room*.
 
-use tracing::{info, warn};
+use tracing::info;
 
 use super::settings::DeliverySettings;
 use super::unacked::{Load, WaitingLimit};
@@ -93,7 +93,8 @@ pub(super) fn fit_crash_limit(configured: u64, max_deliver: Option<u64>) -> u64 
             } else {
                 max_deliver.max(2)
             };
-            warn!(
+            // The check at the start has warned of this `max_deliver` already.
+            info!(
                 max_deliver,
                 crash_limit = limit,
                 "max_deliver of the durable is not above delivery.crash_limit, so jetsink uses a lower crash_limit; to avoid this, set max_deliver = -1"

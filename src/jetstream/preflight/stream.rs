@@ -4,11 +4,14 @@ use std::time::Duration;
 
 use super::facts::{Facts, FetchResult, NEARLY_FULL_PERCENT, percent};
 use super::plan::{Plan, time};
+use crate::base::text::counted;
 use crate::diagnostics::{Code, Finding};
 use crate::jetstream::api::{StreamInfo, StreamSource, limit, nanoseconds};
 
 /// The names of the MQTT gateway's own streams begin with this (docs/internals/architecture.md#mqtt-gateway).
 const MQTT_STREAM_PREFIX: &str = "$MQTT_";
+/// The name of a key-value bucket's stream begins with this.
+const BUCKET_STREAM_PREFIX: &str = "KV_";
 /// The server's file store marks an erased message with this bit of its sequence.
 const ERASED_BIT: u64 = 1 << 63;
 /// With discard `old`, unread messages are at risk when they fill this percentage of a limit.
@@ -214,11 +217,18 @@ fn check_limit_per_subject(stream: &StreamInfo, findings: &mut Vec<Finding>) {
     let discards = config.discard != "new" || !config.discard_new_per_subject;
     if let Some(limit) = limit(config.max_msgs_per_subject).filter(|_| discards) {
         let name = &config.name;
+        let kept = counted(limit, "message");
         let seen = format!(
-            "stream {name} keeps {limit} messages of a subject (max_msgs_per_subject): a newer message removes an older one, \
+            "stream {name} keeps {kept} of a subject (max_msgs_per_subject): a newer message removes an older one, \
              even if that one is unread"
         );
-        let remedy = "remove max_msgs_per_subject if the sink needs every message";
+        let remedy = if name.starts_with(BUCKET_STREAM_PREFIX) {
+            // Clients refuse a bucket that lacks the limit.
+            "if the sink needs every revision, give the bucket a longer history (at most 64); \
+             for only the current values, use a table with the setting key"
+        } else {
+            "remove max_msgs_per_subject if the sink needs every message"
+        };
         findings.push(Finding::warning(Code::UnreadAtRisk, seen, remedy));
     }
 }

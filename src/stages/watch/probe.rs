@@ -199,6 +199,10 @@ impl Reading {
         if counts.matched == 0 {
             return Some(self.without_match(&format!("{about}{messages}")));
         }
+        if self.role == Role::Keep && horizon == Horizon::Final {
+            // A filter that has found what it looked for is not broken.
+            return None;
+        }
         let warning = self.without_match(&format!("the last {about}{messages}"));
         counts
             .has_stopped()

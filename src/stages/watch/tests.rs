@@ -103,6 +103,22 @@ fn a_renamed_field_is_reported_until_it_comes_back() {
 }
 
 #[test]
+fn a_filter_is_called_broken_at_the_end_only_if_it_has_kept_nothing() {
+    let gate = gate(&format!(
+        "{STDOUT}transform.rules = [{{ keep = 'payload.id == 3' }}]"
+    ));
+    feed(&gate, 1..=2, r#"{"id":1}"#);
+    assert!(
+        texts(&gate, Horizon::Final)
+            .concat()
+            .contains("skips everything")
+    );
+    feed(&gate, 3..=3, r#"{"id":3}"#);
+    feed(&gate, 4..=2000, r#"{"id":4}"#);
+    assert_eq!(texts(&gate, Horizon::Final), [""; 0]);
+}
+
+#[test]
 fn a_rare_value_is_no_mismatch_and_one_kept_message_ends_the_warning() {
     let gate = gate(&format!(
         "{STDOUT}transform.rules = [{{ keep = 'has(payload.alarm)' }}]"

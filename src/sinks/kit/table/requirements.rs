@@ -6,7 +6,7 @@ use super::column_type::ColumnType;
 use super::convert::target_type;
 use super::deletes::Replacement;
 use super::existing::{Table, TableColumn};
-use super::layout::{ITEM_INDEX, Layout, Source};
+use super::layout::{BUILTIN, ITEM_INDEX, Layout, STREAM_CREATED, Source};
 use super::sql::{Dialect, Syntax, list, quoted};
 use crate::diagnostics::{Code, Finding};
 
@@ -220,15 +220,35 @@ pub(super) fn unwritten_required_column(
         .columns
         .iter()
         .find(|column| column.needs_value && !is_written(column))?;
-    let description = format!(
-        "column {} of table {name} is NOT NULL and has no default, and jetsink writes no value: name the column in the setting \
-         columns, or give it a default",
-        column.name
-    );
+    let description = match former_key_setting(table, layout, &column.name) {
+        Some(setting) => format!(
+            "table {name} was made {setting}, and its rows do not fit the present settings: use a new \
+             table, and a new durable to fill it from the start"
+        ),
+        None => format!(
+            "column {} of table {name} is NOT NULL and has no default, and jetsink writes no value: name the column in the setting \
+             columns, or give it a default",
+            column.name
+        ),
+    };
     Some(Missing {
         description,
         sql: String::new(),
     })
+}
+
+/// How the table was made, if `unwritten` is one of jetsink's own columns and is left over because
+/// the setting `key` was added or removed.
+fn former_key_setting(table: &Table, layout: &Layout, unwritten: &str) -> Option<&'static str> {
+    if layout.ledger.is_some() || table.column("stream_sequence").is_none() {
+        return None;
+    }
+    if layout.key.is_empty() {
+        return (unwritten == STREAM_CREATED).then_some("with key");
+    }
+    let has_row_for_each_message =
+        table.column(STREAM_CREATED).is_none() && table.index_for(layout).is_none();
+    (has_row_for_each_message && BUILTIN.contains(&unwritten)).then_some("without key")
 }
 
 /// A unique index on values that all items of a message share, which admits only one of them.

@@ -36,7 +36,11 @@ async fn limits_that_refuse_or_remove_and_what_is_missing() {
         sandbox.pull("O", "w", Some("+ACK")).await;
         sandbox.check(&sandbox.settings("O")).await.is_healthy();
         let subject = sandbox.check(&sandbox.settings("P")).await;
-        subject.says("unread_at_risk", "warning", &["1 messages of a subject"]);
+        subject.says(
+            "unread_at_risk",
+            "warning",
+            &["1 message of a subject", "remove max_msgs_per_subject"],
+        );
         sandbox.client.delete_many("G", &[3, 4]).await;
         let gaps = sandbox.check(&sandbox.settings("G")).await;
         gaps.says(
