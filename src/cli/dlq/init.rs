@@ -60,7 +60,7 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
         duplicate_window: arguments.duplicate_window,
         without_advisories: arguments.without_advisories,
         share_advisories: arguments.share_advisories,
-        sharing: None,
+        ..Request::default()
     };
     let pipelines = arguments.target.load()?;
     if arguments.share_advisories
@@ -162,9 +162,14 @@ async fn create(
     connection.close(CLOSE_TIMEOUT).await;
     for event in report.events {
         match event {
+            Event::Created { stream, contents } => {
+                writeln!(std::io::stdout(), "created stream {stream} for {contents}")?
+            }
             Event::Ready(line) | Event::Warning(line) if !reported.insert(line.clone()) => {}
             Event::Ready(line) => writeln!(std::io::stdout(), "{line}")?,
-            Event::Warning(line) => output::to_stderr(&format!("{line}\n")),
+            Event::DefaultSize(line) | Event::Warning(line) => {
+                output::to_stderr(&format!("{line}\n"))
+            }
         }
     }
     let last_error = report.errors.pop();

@@ -285,12 +285,13 @@ async fn dlq_init_makes_what_the_daemon_finds() {
         "{made}"
     );
     assert!(
-        made.contains("created durable jetsink-SRC-w on advisories-SRC-w"),
+        made.contains("created the advisory reader for durable w of SRC"),
         "{made}"
     );
     let again = dlq(&rig.server, &words).await.assert_success().text();
     assert!(
-        again.contains("exists and captures") && again.contains("durable jetsink-SRC-w exists"),
+        again.contains("exists and captures")
+            && again.contains("reader for durable w of SRC exists"),
         "{again}"
     );
     // A second pipeline on the same dead-letter stream.
@@ -299,9 +300,18 @@ async fn dlq_init_makes_what_the_daemon_finds() {
     let words = ["init", "-c", second.to_str().unwrap()];
     let made = dlq(&rig.server, &words).await.assert_success().text();
     assert!(
-        made.contains("created durable jetsink-SRC-x on advisories-SRC-x"),
+        made.contains("created the advisory reader for durable x of SRC"),
         "{made}"
     );
+    for (stream, reader) in [
+        ("advisories-SRC-w", "jetsink-SRC-w"),
+        ("advisories-SRC-x", "jetsink-SRC-x"),
+    ] {
+        assert_eq!(
+            rig.client.consumer_info(stream, reader).await["name"],
+            reader
+        );
+    }
     dlq(&rig.server, &words).await.assert_success();
     rig.client.publish("src.a", "{}").await;
     exhaust(&rig, 2).await;

@@ -155,7 +155,10 @@ async fn the_tools_see_subjects_as_they_were_published() {
     );
     let created = run_command(&settings, "dlq init").await;
     assert_eq!(
-        created.text().matches("created durable").count(),
+        created
+            .text()
+            .matches("created the advisory reader")
+            .count(),
         2,
         "{}",
         created.err

@@ -18,7 +18,7 @@ use crate::config::Settings;
 use crate::jetstream::api::{AccountInfo, version};
 use crate::nats::ApiError;
 use crate::nats::{
-    Connection, FactsReader, NatsError, PublisherSettings, advisory_durable, advisory_subjects,
+    Connection, FactsReader, NatsError, PublisherSettings, advisory_subjects,
     create_advisory_durable_for, find_capturing_stream, stream_configuration, update_stream,
 };
 
@@ -33,8 +33,15 @@ pub(crate) struct Report {
 
 #[derive(Debug)]
 pub(crate) enum Event {
-    /// A stream or a durable was created, or exists.
+    /// A stream was created for these contents.
+    Created {
+        stream: String,
+        contents: String,
+    },
+    /// A stream exists, or a durable is in place.
     Ready(String),
+    /// A new stream has a size that no flag has chosen.
+    DefaultSize(String),
     Warning(String),
 }
 
@@ -63,11 +70,12 @@ impl Request {
             (None, None) => 1,
         };
         let existing = match settings {
-            Some(settings) if self.name(Some(settings)).is_none() => {
+            Some(settings) if self.accepts_existing || self.name(Some(settings)).is_none() => {
                 existing(connection, settings).await?
             }
             Some(_) | None => None,
         };
+        let is_accepted = self.accepts_existing && existing.is_some();
         let mut plan = self.dead_letters(settings, existing, replicas)?;
         if let (None, Some(sharing)) = (self.replicas, &self.sharing)
             && stream_configuration(connection, &plan.name)
@@ -79,12 +87,10 @@ impl Request {
             }
         }
         let mut errors = Vec::new();
-        errors.extend(
-            provision
-                .ensure_stream(&plan, "is suitable", "--stream")
-                .await
-                .err(),
-        );
+        if !is_accepted {
+            let ensured = provision.ensure_stream(&plan, "is suitable", "--stream");
+            errors.extend(ensured.await.err());
+        }
         // The advisory stream is useful even if the dead-letter stream was created by hand with
         // other settings.
         if let Some(advisories) = self.advisories(settings, plan.replicas) {
@@ -152,11 +158,10 @@ impl Provision<'_> {
             let created =
                 create_advisory_durable_for(self.connection, stream, source, durable, watches);
             let is_new = created.await.map_err(explain_filter)?;
-            let durable = advisory_durable(source, durable);
             self.events.push(Event::Ready(if is_new {
-                format!("created durable {durable} on {stream}")
+                format!("created the advisory reader for durable {durable} of {source}")
             } else {
-                format!("durable {durable} exists on {stream}")
+                format!("the advisory reader for durable {durable} of {source} exists")
             }));
         }
         Ok(())
@@ -214,10 +219,15 @@ impl Provision<'_> {
             } else {
                 Box::pin(self.create_with_default_size(plan)).await?
             };
-            self.events.push(Event::Ready(format!(
-                "created stream {name} for {}",
+            let contents = if plan.needed == DEAD_LETTERS_NEED {
                 plan.subjects.join(", ")
-            )));
+            } else {
+                "the server's advisories".to_owned()
+            };
+            self.events.push(Event::Created {
+                stream: name.clone(),
+                contents,
+            });
             if let Some(bytes) = created
                 .max_bytes
                 .filter(|_| created.max_bytes != plan.max_bytes)
@@ -226,7 +236,7 @@ impl Provision<'_> {
                     Some(_) => ", to fit the limits of server and account",
                     None => "; --max-bytes sets another size, here or in nats stream edit",
                 };
-                self.events.push(Event::Warning(format!(
+                self.events.push(Event::DefaultSize(format!(
                     "stream {name} has max_bytes {bytes}{remark}"
                 )));
             }

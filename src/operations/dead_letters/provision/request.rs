@@ -20,7 +20,7 @@ const DEFAULT_ACK_WAIT: Duration = Duration::from_secs(30);
 const MIN_DUPLICATE_WINDOW: Duration = Duration::from_secs(300);
 
 /// The dead-letter stream to create. What is not set comes from the configuration or is a default.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Request {
     pub(crate) stream: Option<String>,
     pub(crate) subjects: Vec<SubjectPattern>,
@@ -29,7 +29,9 @@ pub(crate) struct Request {
     pub(crate) max_bytes: Option<u64>,
     pub(crate) duplicate_window: Option<Duration>,
     pub(crate) without_advisories: bool,
-    /// Whether the pipelines of a folder share one advisory stream, as its watchers always do.
+    /// Whether any stream that captures the dead letters will do, because a daemon checks it next.
+    pub(crate) accepts_existing: bool,
+    /// Whether pipelines share one advisory stream, as the watchers of a folder always do.
     pub(crate) share_advisories: bool,
     /// What the pipeline shares with the others of its folder. `None` for a single file.
     pub(crate) sharing: Option<Sharing>,
@@ -180,11 +182,9 @@ impl Request {
             subjects: subjects.collect(),
             ..StreamPlan::advisories(name, source, &settings.consumer.durable, replicas)
         };
-        let sharing = self
-            .sharing
-            .as_ref()
-            .filter(|_| !is_named && (watches || self.share_advisories));
-        if let Some(sharing) = sharing {
+        let is_shared = !is_named && (self.share_advisories || (watches && self.sharing.is_some()));
+        let sharing = self.sharing.as_ref().filter(|_| is_shared);
+        if is_shared {
             let (name, description) = if watches {
                 SHARED_BY_WATCHERS
             } else {
@@ -192,7 +192,8 @@ impl Request {
             };
             plan.name = name.into();
             plan.description = description;
-            if let Some(subjects) = sharing.advisory_subjects.get(name) {
+            if let Some(subjects) = sharing.and_then(|sharing| sharing.advisory_subjects.get(name))
+            {
                 plan.subjects.clone_from(subjects);
             }
         }
