@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::ExitCode;
 
-use super::{Done, EXIT_CONFIG, fail, report};
+use super::flags::EXIT_USAGE;
+use super::{EXIT_CONFIG, fail, report};
 use crate::base::text::counted;
 use crate::config::folder::Folder;
 use crate::config::{ConfigError, Environment};
@@ -28,12 +29,8 @@ pub(super) fn load(path: &Path) -> Result<Folder, ExitCode> {
     Ok(folder)
 }
 
-/// `jetsink run -c DIRECTORY`.
-pub(super) fn run(path: &Path, apply: bool) -> Done {
-    if apply {
-        let text = "jetsink run: --apply takes one file; in a directory, set consumer.apply = true in the files that need it";
-        return Err(fail(EXIT_CONFIG, text));
-    }
+/// Loads a directory that has a valid pipeline. Reports why it cannot.
+pub(super) fn load_usable(path: &Path) -> Result<Folder, ExitCode> {
     let folder = load(path)?;
     if folder.valid().next().is_none() {
         let problems = problems(&folder);
@@ -41,7 +38,32 @@ pub(super) fn run(path: &Path, apply: bool) -> Done {
         let text = format!("{}\nno pipeline is valid: {count}", problems.join("\n"));
         return Err(fail(EXIT_CONFIG, &text));
     }
-    Ok(crate::daemon::folder::run(path, folder))
+    Ok(folder)
+}
+
+/// Refuses a directory that has only watchers, for a job such as "an audit".
+pub(super) fn require_sink(folder: &Folder, job: &str) -> Result<(), ExitCode> {
+    if folder
+        .valid()
+        .any(|(_, file)| !file.loaded.settings.consumer.watches())
+    {
+        return Ok(());
+    }
+    let mut lines = problems(folder);
+    lines.push(format!(
+        "{job} needs a pipeline with a sink, and the directory has only watchers"
+    ));
+    Err(fail(EXIT_CONFIG, &lines.join("\n")))
+}
+
+/// Refuses the first of these flags that is given, because it applies to one pipeline.
+pub(super) fn refuse_flags(flags: &[(&str, bool)]) -> Result<(), ExitCode> {
+    let Some((flag, _)) = flags.iter().find(|(_, is_given)| *is_given) else {
+        return Ok(());
+    };
+    let text =
+        format!("{flag} applies to one pipeline, and -c names a directory; name one file of it");
+    Err(fail(EXIT_USAGE, &text))
 }
 
 /// A line for each problem. That of a shared file stands once, however many files extend it.

@@ -20,6 +20,16 @@ pub(super) enum Exit {
 }
 
 impl Exit {
+    pub(super) const fn code(self) -> u8 {
+        match self {
+            Self::Success => 0,
+            Self::Unfinished => 1,
+            Self::Unavailable => 69,
+            Self::Software => 70,
+            Self::Configuration => 78,
+        }
+    }
+
     /// Why a pipeline has stopped, if it has not said more.
     pub(super) const fn meaning(self) -> &'static str {
         match self {
@@ -46,12 +56,6 @@ impl From<Result<(), PipelineError>> for Exit {
 
 impl From<Exit> for ExitCode {
     fn from(exit: Exit) -> Self {
-        Self::from(match exit {
-            Exit::Success => 0,
-            Exit::Unfinished => 1,
-            Exit::Unavailable => 69,
-            Exit::Software => 70,
-            Exit::Configuration => 78,
-        })
+        Self::from(exit.code())
     }
 }

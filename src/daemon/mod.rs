@@ -49,7 +49,7 @@ use crate::admin::{self, Admin, AdminError};
 use crate::base::error::chain;
 use crate::config::{Loaded, Settings};
 use crate::pipeline::{Backfill, Pipeline, longest_stop};
-use crate::telemetry::{Health, LoggingSettings, Metrics, Spans, VERSION, logs};
+use crate::telemetry::{Health, LoggingSettings, Metrics, Spans, TerminalView, VERSION, logs};
 
 /// How long the daemon waits for the last spans to be sent.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
@@ -57,15 +57,16 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 /// Runs the daemon until it is told to stop.
 #[must_use]
 pub fn run(file: PathBuf, loaded: Loaded) -> ExitCode {
-    run_pipeline(Some(file), loaded, None)
+    run_pipeline(Some(file), loaded, None, None)
 }
 
 /// Runs the daemon until it is told to stop or its pipeline ends. Without a file SIGHUP changes
-/// nothing.
+/// nothing. A `view` takes the place of the log.
 pub(crate) fn run_pipeline(
     file: Option<PathBuf>,
     loaded: Loaded,
     backfill: Option<Backfill>,
+    view: Option<&TerminalView>,
 ) -> ExitCode {
     let Loaded {
         settings,
@@ -74,7 +75,7 @@ pub(crate) fn run_pipeline(
     let effective = Arc::new(effective);
     let source = ConfigSource { file, effective };
     if settings.partitioned.is_some() {
-        return partitions::run(source, settings);
+        return partitions::run(source, settings, view);
     }
     process::disable_huge_pages();
     process::raise_limit_on_open_files();
@@ -88,7 +89,7 @@ pub(crate) fn run_pipeline(
         tokio::select! {
             biased;
             () = second_signal(&stop, Some(longest_stop)) => Exit::Unfinished,
-            exit = serve(settings, source, backfill, &stop, runtimes.workers.handle()) => exit,
+            exit = serve(settings, source, backfill, view, &stop, runtimes.workers.handle()) => exit,
         }
     });
     runtimes.shut_down();
@@ -141,15 +142,19 @@ async fn serve(
     settings: Settings,
     source: ConfigSource,
     backfill: Option<Backfill>,
+    view: Option<&TerminalView>,
     stop: &CancellationToken,
     workers: &Handle,
 ) -> Exit {
-    let metrics = match start_logs(&settings.logging) {
+    let metrics = match start_logs(&settings.logging, view) {
         Ok(metrics) => metrics,
         Err(exit) => return exit,
     };
     memory_limit::warn_if_too_low([&settings]);
     let health = Health::new();
+    if let Some(view) = view {
+        view.add(None, &metrics, &health);
+    }
     for warning in &settings.warnings {
         warn!("{warning}");
     }
@@ -173,11 +178,18 @@ async fn serve(
 }
 
 /// Starts the log. Returns the metrics in which it counts dropped lines.
-fn start_logs(settings: &LoggingSettings) -> Result<Arc<Metrics>, Exit> {
+fn start_logs(
+    settings: &LoggingSettings,
+    view: Option<&TerminalView>,
+) -> Result<Arc<Metrics>, Exit> {
     // This fails only by a bug in jetsink, and there are no logs yet.
     let metrics = Metrics::new().map_err(|_| Exit::Software)?;
-    logs::init(settings, metrics.log_lines_left_out.clone())
-        .map_err(|error| cannot_start(&error))?;
+    let left_out = metrics.log_lines_left_out.clone();
+    let started = match view {
+        Some(view) => logs::init_for_terminal(view, left_out),
+        None => logs::init(settings, left_out),
+    };
+    started.map_err(|error| cannot_start(&error))?;
     info!(version = %*VERSION, "jetsink starts");
     Ok(Arc::new(metrics))
 }

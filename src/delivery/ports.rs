@@ -442,8 +442,8 @@ pub struct PublishReceipt {
 /// Why there is no confirmation.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DeadLetterError {
-    /// `dead_letter.subject` is not set.
-    #[error("no dead-letter subject is configured")]
+    /// `dead_letter.subject` is not set, or a pipeline without a file still awaits its stream.
+    #[error("the pipeline has no dead-letter stream")]
     NotConfigured,
     /// No stream captures the subject, or the server cannot be reached.
     #[error("the dead-letter stream is not available: {0}")]

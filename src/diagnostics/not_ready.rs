@@ -83,14 +83,13 @@ conditions! {
                 stream, or redrive or discard its letters. Otherwise rejected messages \
                 fill the memory, and the flow stops.",
         },
-        /// A message was rejected and there is no dead-letter subject. The message stays on its
+        /// A message was rejected and there is no dead-letter stream. The message stays on its
         /// stream.
         DeadLetterNotConfigured = "dead_letter_not_configured" {
-            title: "No dead-letter subject is set",
+            title: "There is no dead-letter stream",
             part: DeadLetters,
-            remedy: "Set dead_letter.subject, run jetsink dlq init, and restart jetsink. Without a \
-                file, only run the command that jetsink printed at its start. Otherwise rejected \
-                messages fill the memory, and the flow stops.",
+            remedy: "Restart jetsink with --dlq-init; a configuration file also needs \
+                dead_letter.subject. Otherwise rejected messages fill the memory, and the flow stops.",
         },
         /// [The breaker](docs/internals/guarantees.md#the-breaker) is open. jetsink pulls only an
         /// occasional sample.

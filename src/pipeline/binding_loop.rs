@@ -23,7 +23,7 @@ use crate::config::Settings;
 use crate::delivery::SourceError;
 use crate::diagnostics::NotReady;
 use crate::nats::{BoundConsumer, NatsError, OnGone};
-use crate::runner::{Ended, RunError, Runner};
+use crate::runner::{BackfillEnd, Ended, RunError, Runner};
 use crate::telemetry::{Health, Metrics};
 
 /// After a binding that lasted this long, the delays start from the shortest again.
@@ -82,8 +82,8 @@ impl BindingLoop<'_> {
         let result = self.bind_repeatedly().await;
         if let Some(backfill) = self.backfill {
             let given_back = self.runner.give_back_beyond_range().await;
-            if result.is_ok() && self.runner.has_reached_end() {
-                backfill.note_settled(given_back);
+            if let Some(end) = self.runner.backfill_end().filter(|_| result.is_ok()) {
+                backfill.note_end(end, given_back);
             }
             if self.runner.has_given_up() {
                 backfill.note_given_up(&self.health.with_redrive_advice(
@@ -185,7 +185,7 @@ impl BindingLoop<'_> {
                 return ControlFlow::Continue(());
             }
             Some(Err(error)) => return ControlFlow::Break(BindingEnd::NotBound(error)),
-            Some(Ok(None)) => backfill.note_settled(0),
+            Some(Ok(None)) => backfill.note_end(BackfillEnd::Settled, 0),
             None => {}
         }
         ControlFlow::Break(BindingEnd::Stopped(Ended {

@@ -22,7 +22,7 @@ use crate::stages::watch::{
     Flaw, FlawKind, Horizon, Mismatch, Reach, Role, flaws_of_paths, flaws_of_subjects,
     subject_rules,
 };
-use crate::telemetry::Health;
+use crate::telemetry::{Health, LogFormat};
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -127,10 +127,15 @@ impl RuleWatch {
     }
 
     /// Keeps the warnings current until it is dropped.
-    pub(super) async fn follow(self: Arc<Self>) {
+    pub(super) async fn follow(self: Arc<Self>, is_backfill: bool) {
         loop {
             self.health.activity().sleep(REPORT_INTERVAL).await;
-            self.report(&self.gate.mismatches(Horizon::Open));
+            let mut mismatches = self.gate.mismatches(Horizon::Open);
+            if is_backfill {
+                // The one message that a filter looks for can be the last of the range.
+                mismatches.retain(|mismatch| mismatch.role != Role::Keep);
+            }
+            self.report(&mismatches);
             self.report_missing_columns();
         }
     }
@@ -148,7 +153,7 @@ impl RuleWatch {
 
     /// Reports the mismatches when the pipeline ends. A backfill reports all of them, however few
     /// messages it had (`Horizon::Final`).
-    pub(super) fn finish(&self, backfill: Option<&Backfill>) {
+    pub(super) fn finish(&self, backfill: Option<&Backfill>, format: LogFormat) {
         self.report_missing_columns();
         let Some(backfill) = backfill else {
             // A mask that hides nothing has exposed data, however few the messages were.
@@ -158,11 +163,15 @@ impl RuleWatch {
             mismatches.extend(others.filter(|mismatch| mismatch.role != Role::Hide));
             return self.report(&mismatches);
         };
-        let mismatches = self.gate.mismatches(Horizon::Final);
-        self.report(&mismatches);
-        for mismatch in &mismatches {
-            backfill.note_warning(&mismatch.text);
+        let mut to_log = Vec::new();
+        for mismatch in self.gate.mismatches(Horizon::Final) {
+            // The summary follows at once, but a program that reads JSON lines does not see it.
+            let is_in_summary = backfill.note_warning(&mismatch.text);
+            if !is_in_summary || format == LogFormat::Json {
+                to_log.push(mismatch);
+            }
         }
+        self.report(&to_log);
     }
 
     fn report(&self, mismatches: &[Mismatch]) {

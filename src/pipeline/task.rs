@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use futures_util::future::OptionFuture;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -30,7 +29,7 @@ use crate::delivery::Sink;
 use crate::nats::{OwnPulls, SharedPolls};
 use crate::runner::{Ports, Runner, Turns};
 use crate::stages::Gate;
-use crate::telemetry::{Health, Metrics, Spans};
+use crate::telemetry::{Health, MessageTotals, Metrics, Spans};
 
 /// A pipeline's task before it runs.
 #[derive(Debug)]
@@ -100,7 +99,7 @@ impl Task {
         timers.spawn(expire_data_keys(Arc::clone(&gate)));
         let rule_watch = Arc::new(RuleWatch::new(Arc::clone(&gate), health.clone()));
         if !settings.consumer.watches() {
-            timers.spawn(Arc::clone(&rule_watch).follow());
+            timers.spawn(Arc::clone(&rule_watch).follow(backfill.is_some()));
         }
         let mut running = Box::pin(async {
             let opening = stop.run_until_cancelled(open_sink(&settings, &health, &stop));
@@ -153,7 +152,7 @@ impl Task {
             };
             let result = Box::pin(binding_loop.run()).await;
             comparison.report_notices(sink.take_notices());
-            rule_watch.finish(backfill);
+            rule_watch.finish(backfill, settings.logging.format);
             // A backfill has a summary of its own.
             if result.is_ok() && backfill.is_none() {
                 log_totals(&metrics);
@@ -170,8 +169,6 @@ impl Task {
             }
             result
         });
-        let stuck = backfill.map(|backfill| backfill.stop_if_stuck(&health, &stop));
-        let mut stuck = Box::pin(OptionFuture::from(stuck).fuse());
         loop {
             tokio::select! {
                 biased;
@@ -179,7 +176,6 @@ impl Task {
                     let _receiver_may_be_gone = ping.send(());
                 }
                 result = &mut running => return result,
-                Some(never) = &mut stuck => match never {},
             }
         }
     }
@@ -211,10 +207,11 @@ async fn expire_data_keys(gate: Arc<Gate>) {
 }
 
 fn log_totals(metrics: &Metrics) {
+    let totals = MessageTotals::of(metrics);
     info!(
-        stored = metrics.messages_committed.value(),
-        skipped = metrics.messages_skipped.value() + metrics.markers_acknowledged.value(),
-        dead_letters = metrics.dead_letters_published.value(),
+        stored = totals.stored,
+        skipped = totals.skipped,
+        dead_letters = totals.dead_letters,
         "the totals of this run"
     );
 }

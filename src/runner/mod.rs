@@ -72,6 +72,7 @@ mod waiting;
 mod work;
 mod writer;
 
+pub(crate) use self::backfill::BackfillEnd;
 pub use self::binding::{Binding, Durable};
 pub(crate) use self::context::Unstored;
 pub use self::event_loop::Runner;

@@ -16,7 +16,7 @@ const WRITE_TIMEOUT: Duration = Duration::from_millis(100);
 /// Bytes that a pipe takes without blocking if it takes any.
 const ATOMIC_WRITE_BYTES: usize = 4096;
 /// Moves to the start of the line on a terminal, and erases the line.
-const ERASE_LINE: &[u8] = b"\r\x1b[2K";
+pub(super) const ERASE_LINE: &str = "\r\x1b[2K";
 
 /// Writes whole lines. A line that the reader does not take is dropped and counted.
 #[derive(Debug)]
@@ -63,11 +63,17 @@ impl<W: Write + AsFd> LogWriter<W> {
         self.outlet.lock().erases_line = true;
     }
 
+    /// Writes a short text without waiting. Returns whether the reader has taken it.
+    pub(super) fn draw(&self, text: &str) -> bool {
+        let mut outlet = self.outlet.lock();
+        outlet.is_writable(Duration::ZERO) && outlet.to.write_all(text.as_bytes()).is_ok()
+    }
+
     /// Writes the line. Returns how many were dropped before it.
-    fn put(&self, line: &[u8]) -> io::Result<u64> {
+    pub(super) fn put(&self, line: &[u8]) -> io::Result<u64> {
         let mut outlet = self.outlet.lock();
         let is_written = if outlet.erases_line {
-            outlet.write(&[ERASE_LINE, line].concat())?
+            outlet.write(&[ERASE_LINE.as_bytes(), line].concat())?
         } else {
             outlet.write(line)?
         };

@@ -7,11 +7,13 @@ use std::panic::PanicHookInfo;
 
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::LevelFilter;
+use tracing_subscriber::layer::SubscriberExt as _;
+use tracing_subscriber::util::SubscriberInitExt as _;
 
-use super::Counter;
 use super::log_writer::LogWriter;
 use super::pipeline_field::{InJson, InText};
 use super::settings::{LogFormat, LoggingSettings};
+use super::{Counter, TerminalView};
 use crate::base::terminal::Colours;
 use crate::compat::moved_targets;
 
@@ -58,6 +60,19 @@ pub fn init(settings: &LoggingSettings, left_out: Counter) -> Result<(), LogsErr
             .try_init(),
     };
     done.map_err(|_| LogsError::AlreadySetUp)?;
+    std::panic::set_hook(Box::new(move |panic| log_panic(panic, writer.clone())));
+    Ok(())
+}
+
+/// As [`init`], but `view` gets the events and decides what a person sees of them.
+pub(crate) fn init_for_terminal(view: &TerminalView, left_out: Counter) -> Result<(), LogsError> {
+    let writer = LogWriter::new(std::io::stderr(), left_out);
+    view.write_to(writer.clone());
+    tracing_subscriber::registry()
+        .with(filter(&LoggingSettings::default().filter)?)
+        .with(view.clone())
+        .try_init()
+        .map_err(|_| LogsError::AlreadySetUp)?;
     std::panic::set_hook(Box::new(move |panic| log_panic(panic, writer.clone())));
     Ok(())
 }

@@ -12,6 +12,8 @@ mod partition;
 mod pipeline_field;
 mod settings;
 mod spans;
+mod terminal;
+mod totals;
 
 pub use build::VERSION;
 pub(crate) use health::ActiveCondition;
@@ -28,6 +30,8 @@ pub(crate) use partition::Assignment;
 pub use partition::{Holder, Role};
 pub use settings::{AdminSettings, LogFormat, LoggingSettings};
 pub use spans::{EndedSpan, Span, SpanEnd, Spans};
+pub(crate) use terminal::TerminalView;
+pub(crate) use totals::MessageTotals;
 
 #[doc(hidden)]
 pub use crate::compat::old_paths::telemetry::*;

@@ -9,6 +9,7 @@ use tempfile::{NamedTempFile, TempDir};
 use tokio::process::Child;
 use tokio::time::timeout;
 
+use super::terminal::Terminal;
 use super::{
     Client, CommandOutput, DEADLINE, Jetsink, Server, ServerKind, ServerPlan, ensure, eventually,
 };
@@ -63,14 +64,21 @@ impl Shell {
     /// Starts a command line. Begin it with `exec` to send it signals.
     pub(crate) fn start(&self, line: &str) -> Job {
         let stderr = NamedTempFile::new().unwrap();
-        let child = Jetsink::shell(line)
+        let child = self.command(line).stderr(stderr.reopen().unwrap()).spawn();
+        Job { child, stderr }
+    }
+
+    /// Starts a command line on a terminal without colours.
+    pub(crate) fn on_terminal(&self, line: &str) -> Terminal {
+        Terminal::start(self.command(line).env("TERM", "xterm").env("NO_COLOR", "1"))
+    }
+
+    fn command(&self, line: &str) -> Jetsink {
+        Jetsink::shell(line)
             .dir(&self.folder)
             .env("XDG_CONFIG_HOME", self.folder.path())
             .env("NATS_URL", self.server.url())
             .envs(&self.variables)
-            .stderr(stderr.reopen().unwrap())
-            .spawn();
-        Job { child, stderr }
     }
 
     pub(crate) async fn run(&self, line: &str) -> CommandOutput {

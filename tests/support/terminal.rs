@@ -32,7 +32,7 @@ impl Terminal {
         Self::start(Jetsink::under(&["setsid", "--ctty"]).args(arguments))
     }
 
-    fn start(command: Jetsink) -> Self {
+    pub(super) fn start(command: Jetsink) -> Self {
         let flags = OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC;
         let controller = openpt(flags).unwrap();
         grantpt(&controller).unwrap();

@@ -1,5 +1,6 @@
 //! `jetsink audit`: accounts for every message of a range (docs/guides/audit.md).
 
+mod directory;
 mod fill;
 mod print;
 mod repair;
@@ -30,6 +31,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 #[command(group(ArgGroup::new("pipeline").args(["config", "to"])))]
 #[command(group(ArgGroup::new("change").args(["repair", "fill"])))]
 #[command(
+    mut_arg("config", super::or_folder),
     mut_arg("since", begins_the_audit),
     mut_arg("durable", names_the_durable)
 )]
@@ -107,6 +109,11 @@ fn hidden(flag: Arg) -> Arg {
 }
 
 impl Arguments {
+    /// Whether the exit code is 0.
+    fn is_clean(&self, report: &Report) -> bool {
+        report.has_succeeded() && (report.tally.is_complete() || !self.strict)
+    }
+
     /// The command that repairs this pipeline, without its `--repair`. `None` without a file: the
     /// flags can have secrets.
     fn repair_command(&self, settings: &Settings, has_file: bool) -> Option<String> {
@@ -167,6 +174,7 @@ pub(super) fn run(arguments: &Arguments) -> Done {
     let has_file = draft.is_none();
     let settings = match draft {
         Some(draft) => draft.settings()?,
+        None if arguments.file.is_folder() => return directory::run(arguments, &request),
         None => arguments.file.load_with(flags.assignments()?)?.settings,
     };
     settings.require_sink("an audit").map_err(super::refuse)?;
@@ -181,7 +189,7 @@ pub(super) fn run(arguments: &Arguments) -> Done {
     }
     let repair_command = arguments.repair_command(&settings, has_file);
     let report = block_on(Box::pin(audit(arguments, &request, settings)))?.map_err(failed)?;
-    let is_clean = report.has_succeeded() && (report.tally.is_complete() || !arguments.strict);
+    let is_clean = arguments.is_clean(&report);
     let printer = Printer {
         report: &report,
         is_clean,

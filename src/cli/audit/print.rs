@@ -79,7 +79,31 @@ impl Printer<'_> {
         }
     }
 
-    fn json(&self) -> Value {
+    /// The verdict and the counts on one line, for a pipeline of a directory.
+    pub(super) fn line(&self) -> String {
+        let tally = &self.report.tally;
+        let verdict = match (self.is_clean, tally.is_complete()) {
+            (true, true) => "clean",
+            (true, false) => "clean, but not complete",
+            (false, _) => "not clean",
+        };
+        let mut counts = Vec::new();
+        for (outcome, _, name) in Outcome::NAMES {
+            let count = tally.count(outcome);
+            if count > 0 || outcome == Outcome::Stored {
+                counts.push(format!("{count} {name}"));
+            }
+        }
+        if !tally.lost.is_empty() {
+            counts.push(format!("{} lost", tally.lost.len()));
+        }
+        if let warnings @ 1.. = tally.warnings.texts().count() {
+            counts.push(counted(warnings, "warning"));
+        }
+        format!("{verdict}: {}", counts.join(", "))
+    }
+
+    pub(super) fn json(&self) -> Value {
         let report = self.report;
         let tally = &report.tally;
         let counts = Outcome::NAMES

@@ -1,26 +1,17 @@
-//! `jetsink run --until-…`: shows the progress of a backfill, and ends with a summary.
+//! `jetsink run --until-…`: the flags, the summary and the exit code of a backfill.
 
-use std::io::IsTerminal as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
-use std::time::Duration;
 
 use clap::Args;
-use tokio::time::Instant;
-use tracing::info;
 
+use super::display::RunDisplay;
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::base::text::counted;
 use crate::cli::flags::{EXIT_USAGE, parse_time};
-use crate::cli::progress::Progress;
 use crate::cli::{fail, output};
 use crate::config::Loaded;
 use crate::pipeline::{Backfill, Outcome, Report, Until};
-
-const REDRAW_INTERVAL: Duration = Duration::from_millis(100);
-/// Between two log lines about the progress, where no terminal shows it.
-const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Backfill")]
@@ -54,22 +45,18 @@ impl EndFlags {
     }
 }
 
-/// Runs the daemon as a backfill. The exit code is 0 only if the backfill is complete, and has not
-/// given up on its sink.
-pub(super) fn run(file: Option<PathBuf>, loaded: Loaded, until: Until) -> ExitCode {
-    let began = Instant::now();
+/// Runs the daemon as a backfill.
+pub(super) fn run(
+    file: Option<PathBuf>,
+    loaded: Loaded,
+    until: Until,
+    display: &RunDisplay,
+) -> ExitCode {
     let backfill = Backfill::new(until);
     let durable = loaded.settings.consumer.durable.clone();
-    let durable_source = file.as_ref().map_or("--durable", |_| "consumer.durable");
-    let records_use_terminal =
-        loaded.settings.sink.chosen().writes_to_stdout() && std::io::stdout().is_terminal();
-    let has_bar = loaded.settings.logging.is_for_terminal() && !records_use_terminal;
-    let code = std::thread::scope(|scope| {
-        let (_running, ended) = sync_channel(0);
-        let backfill = &backfill;
-        let show = move || show_progress(backfill, has_bar, &ended);
-        let _optional_thread = std::thread::Builder::new().spawn_scoped(scope, show);
-        crate::daemon::run_pipeline(file, loaded, Some(backfill.clone()))
+    let has_file = file.is_some();
+    let code = display.follow(&[&backfill], |view| {
+        crate::daemon::run_pipeline(file, loaded, Some(backfill.clone()), view)
     });
     let report = match backfill.report() {
         Some(report) => report,
@@ -77,85 +64,82 @@ pub(super) fn run(file: Option<PathBuf>, loaded: Loaded, until: Until) -> ExitCo
         // It could not start, and the last line of the log says why.
         None => return code,
     };
-    output::to_stderr(&summary(&report, &durable, began.elapsed()));
-    if report.outcome == Outcome::Complete && report.last.is_none() {
-        output::to_stderr(&format!(
-            "A durable reads each message once. To read messages again, use jetsink export, or name a new durable with \
-             {durable_source}.\n"
-        ));
+    let state = state(report.outcome == Outcome::Complete);
+    let mut lines = vec![format!(
+        "Backfill {state}: {}, in {}.",
+        report.totals,
+        display.elapsed()
+    )];
+    match (why_incomplete(report.outcome, has_file), report.last) {
+        (Some(sentences), _) => lines.extend(sentences.map(str::to_owned)),
+        (None, Some(last)) if display.shows_log() => lines.push(format!(
+            "Durable {durable} has settled its messages up to stream sequence {last}."
+        )),
+        (None, Some(_)) => {}
+        (None, None) => {
+            let setting = if has_file {
+                "consumer.durable"
+            } else {
+                "--durable"
+            };
+            lines.push(format!(
+                "Durable {durable} had no message left in the range."
+            ));
+            lines.push(format!(
+                "To read messages again, use jetsink export, or a new name in {setting}."
+            ));
+        }
     }
-    for warning in backfill.warnings() {
-        output::to_stderr(&format!("Warning: {warning}\n"));
+    if report.given_back > 0 {
+        let later = counted(report.given_back, "later message");
+        lines.push(format!("Gave back {later} unwritten, for the next run."));
     }
-    if code == ExitCode::SUCCESS && (report.outcome != Outcome::Complete || report.has_given_up) {
+    output::to_stderr(&(lines.join("\n") + "\n"));
+    display.print_warnings(None, &backfill);
+    display.point_to_dead_letters();
+    if code == ExitCode::SUCCESS && !has_succeeded(&report) {
         return ExitCode::FAILURE;
     }
     code
 }
 
-/// Returns when the sender of `ended` is dropped.
-fn show_progress(backfill: &Backfill, has_bar: bool, ended: &Receiver<()>) {
-    let period = if has_bar {
-        REDRAW_INTERVAL
+/// Whether the exit code can be 0.
+pub(super) fn has_succeeded(report: &Report) -> bool {
+    report.outcome == Outcome::Complete && !report.has_given_up
+}
+
+pub(super) const fn state(is_complete: bool) -> &'static str {
+    if is_complete {
+        "complete"
     } else {
-        LOG_INTERVAL
-    };
-    let mut bar = None;
-    while ended.recv_timeout(period) == Err(RecvTimeoutError::Timeout) {
-        let Some(report) = backfill.report() else {
-            continue;
-        };
-        if has_bar {
-            bar.get_or_insert_with(|| Progress::begin("backfill", report.expected))
-                .set(report.settled());
-        } else {
-            info!(
-                settled = report.settled(),
-                of = report.expected,
-                "the backfill is running"
-            );
-        }
+        "incomplete"
     }
 }
 
-fn summary(report: &Report, durable: &str, elapsed: Duration) -> String {
-    let (state, detail) = match (report.outcome, report.last) {
-        (Outcome::Complete, Some(last)) => (
-            "complete",
-            format!("Durable {durable} has settled its messages up to stream sequence {last}."),
-        ),
-        (Outcome::Complete, None) => (
-            "complete",
-            format!("Durable {durable} had no message left in the range."),
-        ),
-        (Outcome::Incomplete, _) => (
-            "incomplete",
-            "The backfill stopped early; the log says why. Run the same command to continue."
-                .into(),
-        ),
-        (Outcome::NeedsDeadLetters, _) => (
-            "incomplete",
-            "A message was rejected, and there is no dead-letter stream. Set one up (jetsink dlq \
-             init), and run the same command again."
-                .into(),
-        ),
-        (Outcome::SinkNotClosed, _) => (
-            "incomplete",
-            "All messages are settled, but the sink did not close cleanly; the log says why. Run the same command again to \
-             finish."
-                .into(),
-        ),
+/// What has happened, and what to do. `None` for a complete backfill.
+pub(super) const fn why_incomplete(outcome: Outcome, has_file: bool) -> Option<[&'static str; 2]> {
+    let add_stream = if has_file {
+        "Set dead_letter.subject, and run the command again with --dlq-init."
+    } else {
+        "Run the command again with --dlq-init."
     };
-    let mut text = format!(
-        "Backfill {state}: {} stored, {} skipped, {}, in {:.1} s.\n{detail}\n",
-        report.stored,
-        report.skipped,
-        counted(report.dead_letters, "dead letter"),
-        elapsed.as_secs_f64()
-    );
-    if report.given_back > 0 {
-        let later = counted(report.given_back, "later message");
-        text.push_str(&format!("Gave back {later} unwritten, for the next run.\n"));
-    }
-    text
+    Some(match outcome {
+        Outcome::Complete => return None,
+        Outcome::Incomplete => [
+            "The backfill stopped early.",
+            "Run the same command to continue.",
+        ],
+        Outcome::OnlyRejectedLeft => [
+            "Only rejected messages are left, and there is no dead-letter stream.",
+            add_stream,
+        ],
+        Outcome::BlockedByRejected => [
+            "Rejected messages prevent further pulls, and there is no dead-letter stream.",
+            add_stream,
+        ],
+        Outcome::SinkNotClosed => [
+            "All messages are settled, but the sink did not close cleanly.",
+            "Run the same command again to finish.",
+        ],
+    })
 }

@@ -1,16 +1,26 @@
 //! `jetsink run`: with a configuration or with flags, until a signal or as a backfill.
+//!
+//! | file | what it does |
+//! |---|---|
+//! | `without_file`, `directory` | prepare the pipeline of `--to`, and run those of a directory |
+//! | `dlq_init` | creates the missing streams for dead letters |
+//! | `backfill` | the flags, the summary and the exit code of a backfill |
+//! | `display` | chooses between the log and the view for a terminal, and keeps the progress current |
 
 mod backfill;
+mod directory;
+mod display;
+mod dlq_init;
 mod without_file;
 
 use clap::{ArgGroup, Args};
 
 use self::backfill::EndFlags;
+use self::display::RunDisplay;
 use super::flags::{EXIT_USAGE, FormatFlag, PipelineFlags};
 use super::partition::PartitionFlag;
 use super::{ConfigFile, Done, EXIT_CONFIG, fail, refuse};
 use crate::nats::BindMode;
-use crate::pipeline::Until;
 
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("pipeline").args(["config", "to"])))]
@@ -22,6 +32,10 @@ pub(super) struct Arguments {
     /// configuration. The same as consumer.apply = true
     #[arg(long, conflicts_with = "to")]
     apply: bool,
+    /// First create the streams for dead letters and advisories if they are missing, as jetsink dlq
+    /// init does
+    #[arg(long)]
+    dlq_init: bool,
     #[command(flatten)]
     flags: PipelineFlags,
     #[command(flatten)]
@@ -38,17 +52,20 @@ pub(super) fn run(arguments: &Arguments) -> Done {
         let text = "--partition is for a backfill; a daemon takes its partitions from the number in its name";
         return Err(fail(EXIT_USAGE, text));
     }
-    let (file, mut loaded) = match arguments.format.add_to(&arguments.flags).draft()? {
-        Some(mut draft) => {
-            draft.is_backfill = until.is_some();
-            (None, without_file::prepare(draft)?)
-        }
-        None if arguments.file.is_folder() => return run_folder(arguments, until),
-        None => (
-            Some(arguments.file.config.clone()),
-            arguments.file.load_with(arguments.flags.assignments()?)?,
-        ),
-    };
+    let (file, mut loaded, list_command) =
+        match arguments.format.add_to(&arguments.flags).draft()? {
+            Some(mut draft) => {
+                draft.is_backfill = until.is_some();
+                let (loaded, list_command) = without_file::prepare(draft, arguments.dlq_init)?;
+                (None, loaded, list_command)
+            }
+            None if arguments.file.is_folder() => return directory::run(arguments, until),
+            None => (
+                Some(arguments.file.config.clone()),
+                arguments.file.load_with(arguments.flags.assignments()?)?,
+                Some(display::list_command(&arguments.file.config)),
+            ),
+        };
     if arguments.apply && loaded.settings.consumer.mode != BindMode::Reconcile {
         return Err(fail(
             EXIT_CONFIG,
@@ -56,27 +73,22 @@ pub(super) fn run(arguments: &Arguments) -> Done {
         ));
     }
     loaded.settings.consumer.apply |= arguments.apply;
-    Ok(match until {
-        Some(until) => {
-            loaded.settings.require_sink("a backfill").map_err(refuse)?;
-            let chosen = arguments.partition.choose(loaded.settings, "a backfill");
-            loaded.settings = chosen.map_err(|error| error.report())?;
-            backfill::run(file, loaded, until)
-        }
-        None => crate::daemon::run_pipeline(file, loaded, None),
-    })
-}
-
-fn run_folder(arguments: &Arguments, until: Option<Until>) -> Done {
+    // The advisory stream must capture all partitions, even if a backfill runs only one.
+    let all_partitions = loaded.settings.clone();
     if until.is_some() {
-        let text = "a backfill runs one pipeline, and -c names a directory; name one file of it";
-        return Err(fail(EXIT_USAGE, text));
+        loaded.settings.require_sink("a backfill").map_err(refuse)?;
+        let chosen = arguments.partition.choose(loaded.settings, "a backfill");
+        loaded.settings = chosen.map_err(|error| error.report())?;
     }
-    if !arguments.flags.assignments()?.is_empty() {
-        return Err(fail(
-            EXIT_USAGE,
-            "--set changes one pipeline, and -c names a directory; use a JETSINK_ variable",
-        ));
+    let display = RunDisplay::new(&[&loaded], list_command);
+    if file.is_some() {
+        if arguments.dlq_init {
+            dlq_init::for_file(&all_partitions)?;
+        }
+        display.introduce(&display::describe_job(&loaded.settings), until.is_some());
     }
-    super::folder::run(&arguments.file.config, arguments.apply)
+    Ok(match until {
+        Some(until) => backfill::run(file, loaded, until, &display),
+        None => display.follow_daemon(|view| crate::daemon::run_pipeline(file, loaded, None, view)),
+    })
 }

@@ -6,38 +6,58 @@ use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::retry_on_intr;
 use rustix::process::{Signal, getpid, kill_process};
 
+use super::{display, dlq_init};
 use crate::cli::flags::{Draft, Survey, shell_word};
 use crate::cli::output;
 use crate::config::{Loaded, Settings};
 
 /// Checks the flags at the server, describes the pipeline on standard error, and loads it.
-pub(super) fn prepare(mut draft: Draft) -> Result<Loaded, ExitCode> {
-    let survey = draft.survey()?.map_err(|error| error.report())?;
+/// Also returns the command that lists its dead letters, if they have a stream.
+pub(super) fn prepare(
+    mut draft: Draft,
+    creates_streams: bool,
+) -> Result<(Loaded, Option<String>), ExitCode> {
+    let mut survey = draft.survey()?.map_err(|error| error.report())?;
     let mut loaded = draft.for_run().load()?;
+    if creates_streams {
+        dlq_init::for_flags(&loaded.settings)?;
+        if survey.dead_letter_stream.is_none() {
+            survey = draft.survey()?.map_err(|error| error.report())?;
+        }
+    }
     survey.await_missing_dead_letter_stream(&mut loaded.settings);
     output::to_stderr(&describe_pipeline(&loaded.settings, &survey));
     draft.warn_of_destination();
-    output::to_stderr(&describe_dead_letters(&draft, &survey));
+    let list_command = |stream: &String| draft.dlq_command("ls", &[("--stream", stream.clone())]);
+    match &survey.dead_letter_stream {
+        // A terminal gets the command with the summary, if there is something to list.
+        Some(_) if display::replaces_log(&loaded) => {}
+        Some(stream) => output::to_stderr(&format!(
+            "Dead letters go to {} in stream {stream}. List them with:\n{}",
+            survey.dead_letter_subject,
+            list_command(stream)
+        )),
+        None if creates_streams => {
+            output::to_stderr("Rejected messages will wait for a dead-letter stream.\n")
+        }
+        None => output::to_stderr(
+            "Rejected messages need a dead-letter stream; add --dlq-init to create it.\n",
+        ),
+    }
     if loaded.settings.sink.chosen().writes_to_stdout() {
         stop_with_reader();
     }
-    Ok(loaded)
+    Ok((loaded, survey.dead_letter_stream.as_ref().map(list_command)))
 }
 
 fn describe_pipeline(settings: &Settings, survey: &Survey) -> String {
     let (stream, durable) = (&settings.consumer.stream, &settings.consumer.durable);
-    let server = match &settings.context {
-        Some(context) => format!("context {context}"),
-        None => settings.connection.servers.join(", "),
-    };
-    let destination = settings.sink.chosen().destination();
+    let job = display::describe_job(settings);
     let position = match survey.durable {
         Some(_) => "exists, so jetsink continues at its position",
         None => "is new; it keeps the position for the next run",
     };
-    let mut text = format!(
-        "Writing stream {stream} ({server}) {destination}.\nDurable {durable} {position}.\n"
-    );
+    let mut text = format!("{job}\nDurable {durable} {position}.\n");
     if survey.stream.retention == "interest" {
         text.push_str(&format!(
             "The stream has interest retention, and keeps messages for this durable until you \
@@ -47,24 +67,6 @@ fn describe_pipeline(settings: &Settings, survey: &Survey) -> String {
         ));
     }
     text
-}
-
-fn describe_dead_letters(draft: &Draft, survey: &Survey) -> String {
-    let subject = &survey.dead_letter_subject;
-    if let Some(stream) = &survey.dead_letter_stream {
-        let list = draft.dlq_command("ls", &[("--stream", stream.clone())]);
-        return format!("Dead letters go to {subject} in stream {stream}. List them with:\n{list}");
-    }
-    let stream = format!("{}_DLQ", survey.stream.name);
-    let mut flags = vec![("--stream", stream), ("--subject", subject.clone())];
-    if survey.stream.num_replicas > 1 {
-        flags.push(("--replicas", survey.stream.num_replicas.to_string()));
-    }
-    format!(
-        "A rejected message stays unacknowledged until you create a dead-letter stream, and many \
-         of them stop the flow. You can create it while jetsink runs:\n{}",
-        draft.dlq_command("init", &flags)
-    )
 }
 
 /// Stops gracefully when the reader of standard output has gone, as in `jetsink run … | head`. To

@@ -5,6 +5,7 @@
 
 mod supervisor;
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -18,16 +19,43 @@ use super::signals::Listener;
 use super::{cannot_start, finish, run_on_control_thread, start_logs, start_traces};
 use crate::admin::{self, Pipelines};
 use crate::config::folder::Folder;
+use crate::pipeline::Backfill;
+use crate::telemetry::TerminalView;
 
-/// Runs the pipelines of the folder at `path`, until a signal comes or the last one has ended.
-pub(crate) fn run(path: &Path, folder: Folder) -> ExitCode {
-    run_on_control_thread(None, async move |stop| serve(path, folder, stop).await)
+/// Why a pipeline did not start, or did not stop gracefully.
+#[derive(Debug)]
+pub(crate) struct PipelineFailure {
+    /// The exit code of a daemon that runs only this pipeline.
+    pub(crate) code: u8,
+    pub(crate) cause: String,
 }
 
-async fn serve(path: &Path, folder: Folder, stop: &CancellationToken) -> Exit {
+/// Runs the pipelines of the folder at `path`, until a signal comes or the last one has ended.
+/// `backfills` is empty, or has a backfill for each pipeline. Also returns the failed pipelines.
+pub(crate) fn run(
+    path: &Path,
+    folder: Folder,
+    backfills: BTreeMap<String, Backfill>,
+    view: Option<&TerminalView>,
+) -> (ExitCode, BTreeMap<String, PipelineFailure>) {
+    let mut failures = BTreeMap::new();
+    let code = run_on_control_thread(None, async |stop| {
+        serve(path, folder, backfills, view, stop, &mut failures).await
+    });
+    (code, failures)
+}
+
+async fn serve(
+    path: &Path,
+    folder: Folder,
+    backfills: BTreeMap<String, Backfill>,
+    view: Option<&TerminalView>,
+    stop: &CancellationToken,
+    failures: &mut BTreeMap<String, PipelineFailure>,
+) -> Exit {
     // Without a handler SIGHUP ends the process, so the handler comes first.
     let hangup = Listener::hangup();
-    let metrics = match start_logs(&folder.process.logging) {
+    let metrics = match start_logs(&folder.process.logging, view) {
         Ok(metrics) => metrics,
         Err(exit) => return exit,
     };
@@ -45,12 +73,14 @@ async fn serve(path: &Path, folder: Folder, stop: &CancellationToken) -> Exit {
     }
     let (spans, export) = start_traces(&metrics);
 
-    let shared = Shared::new(pipelines, spans);
+    let shared = Shared::new(pipelines, spans, view.cloned());
     let watchdog = shared.feed_watchdog();
+    let mut supervisor = Supervisor::new(path, folder, backfills, shared);
     let exit = tokio::select! {
-        exit = Supervisor::new(path, folder, shared).run(hangup, stop) => exit,
+        exit = supervisor.run(hangup, stop) => exit,
         never = watchdog => match never {},
     };
+    *failures = supervisor.into_failures();
     finish(export, admin, &admin_stop).await;
     exit
 }

@@ -14,6 +14,7 @@ use tokio::time::{MissedTickBehavior, interval, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 
+use super::PipelineFailure;
 use crate::admin::Pipeline as PipelineStatus;
 use crate::base::pipeline_name;
 use crate::config::folder::{
@@ -25,7 +26,7 @@ use crate::daemon::member::{Member, STOP_MARGIN, Shared, Telemetry, Threads};
 use crate::daemon::signals::Listener;
 use crate::daemon::{FLUSH_TIMEOUT, pipeline_status, process, systemd};
 use crate::nats::{OnGone, OwnPulls};
-use crate::pipeline::longest_stop;
+use crate::pipeline::{Backfill, longest_stop};
 use crate::telemetry::{Metrics, Reload};
 
 /// How often a pipeline is started again while its stream or its durable does not exist.
@@ -55,6 +56,22 @@ impl Slot {
         }
     }
 
+    const fn exit(&self) -> Exit {
+        match self.phase {
+            Phase::Stopped(exit) => exit,
+            Phase::Active(_) => Exit::Unfinished,
+        }
+    }
+
+    fn failure(&self) -> Option<PipelineFailure> {
+        let exit = self.exit();
+        let cause = self.telemetry.health.fatal();
+        (exit != Exit::Success).then(|| PipelineFailure {
+            code: exit.code(),
+            cause: cause.unwrap_or_else(|| exit.meaning().into()),
+        })
+    }
+
     /// The file of a pipeline that has not started because a stream or its durable is missing. With
     /// `on_gone = "exit"` the durable may have been deleted, and a new one would lose the position.
     fn waiting_file(&self) -> Option<&PipelineFile> {
@@ -71,6 +88,8 @@ pub(super) struct Supervisor {
     path: PathBuf,
     process: ProcessSettings,
     shared: Shared,
+    /// If there are any, each pipeline runs once, and the files are not read again.
+    backfills: BTreeMap<String, Backfill>,
     slots: BTreeMap<String, Slot>,
     /// Files to start. One stays here while a removed pipeline still has its name or its durable.
     pending_starts: BTreeMap<String, Checked>,
@@ -82,11 +101,17 @@ pub(super) struct Supervisor {
 
 impl Supervisor {
     /// Starts the pipelines whose files are valid.
-    pub(super) fn new(path: &Path, folder: Folder, shared: Shared) -> Self {
+    pub(super) fn new(
+        path: &Path,
+        folder: Folder,
+        backfills: BTreeMap<String, Backfill>,
+        shared: Shared,
+    ) -> Self {
         let mut supervisor = Self {
             path: path.to_path_buf(),
             process: folder.process.clone(),
             shared,
+            backfills,
             slots: BTreeMap::new(),
             pending_starts: BTreeMap::new(),
             ends: FuturesUnordered::new(),
@@ -97,7 +122,7 @@ impl Supervisor {
     }
 
     /// Supervises until `stop`, a bug, or the end of the last pipeline. Returns the worst exit.
-    pub(super) async fn run(mut self, mut hangup: Listener, stop: &CancellationToken) -> Exit {
+    pub(super) async fn run(&mut self, mut hangup: Listener, stop: &CancellationToken) -> Exit {
         let mut reading: Option<Reading> = None;
         let mut last_exit = Exit::Success;
         let mut retries = interval(RETRY_INTERVAL);
@@ -119,12 +144,24 @@ impl Supervisor {
                     reading = None;
                     self.reload(read);
                 }
-                () = hangup.received(), if reading.is_none() => reading = Some(self.read()),
-                _ = retries.tick() => self.retry_waiting(),
+                () = hangup.received(), if reading.is_none() && !self.is_backfill() => reading = Some(self.read()),
+                _ = retries.tick(), if !self.is_backfill() => self.retry_waiting(),
             }
         }
         info!("no pipeline is left, so jetsink exits");
         self.worst_exit().max(last_exit)
+    }
+
+    fn is_backfill(&self) -> bool {
+        !self.backfills.is_empty()
+    }
+
+    /// The pipelines that did not start, or did not stop gracefully.
+    pub(super) fn into_failures(self) -> BTreeMap<String, PipelineFailure> {
+        let slots = self.slots.into_iter();
+        slots
+            .filter_map(|(name, slot)| Some((name, slot.failure()?)))
+            .collect()
     }
 
     /// Reading files can be slow, and this thread also serves signals and the admin listener.
@@ -255,6 +292,7 @@ impl Supervisor {
             &telemetry,
             &self.shared,
             OwnPulls::default(),
+            self.backfills.get(name).cloned(),
         );
         let phase = Phase::Active(member);
         let name = name.to_owned();
@@ -283,6 +321,7 @@ impl Supervisor {
             None => self.register(name, PipelineStatus::default()),
         };
         if let Some(telemetry) = telemetry {
+            telemetry.health.note_fatal(error.clone());
             telemetry.health.stopped(error);
             let phase = Phase::Stopped(Exit::Configuration);
             self.slots.insert(
@@ -308,6 +347,9 @@ impl Supervisor {
 
     /// Notes the end of a pipeline while the daemon goes on.
     fn note_end(&mut self, name: &str, exit: Exit) {
+        if self.is_backfill() {
+            return self.mark_finished(name, exit);
+        }
         pipeline_name::scope(name, || {
             let member = self.slots.get(name).and_then(Slot::member);
             if member.is_some_and(Member::is_stopping) {
@@ -335,6 +377,14 @@ impl Supervisor {
         }
     }
 
+    /// Notes an end that was expected, and so needs no warning.
+    fn mark_finished(&mut self, name: &str, exit: Exit) {
+        if let Some(slot) = self.slots.get_mut(name) {
+            slot.phase = Phase::Stopped(exit);
+            slot.telemetry.health.end_liveness();
+        }
+    }
+
     fn forget(&mut self, name: &str) {
         self.slots.remove(name);
         self.shared.shown.remove(name);
@@ -350,10 +400,7 @@ impl Supervisor {
         self.members().for_each(|(_, member)| member.stop());
         let all_ended = async {
             while let Some((name, exit)) = self.ends.next().await {
-                if let Some(slot) = self.slots.get_mut(&name) {
-                    slot.phase = Phase::Stopped(exit);
-                    slot.telemetry.health.end_liveness();
-                }
+                self.mark_finished(&name, exit);
             }
         };
         if timeout(deadline, all_ended).await.is_err() {
@@ -369,10 +416,7 @@ impl Supervisor {
     }
 
     fn worst_exit(&self) -> Exit {
-        let exits = self.slots.values().map(|slot| match slot.phase {
-            Phase::Stopped(exit) => exit,
-            Phase::Active(_) => Exit::Unfinished,
-        });
+        let exits = self.slots.values().map(Slot::exit);
         exits.max().unwrap_or(Exit::Success)
     }
 

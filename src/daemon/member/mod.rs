@@ -26,9 +26,9 @@ use crate::diagnostics::Lifetime;
 use crate::diagnostics::Warning;
 use crate::nats::{OwnPulls, PollGroups};
 use crate::operations::audit::find_lost_commits;
-use crate::pipeline::Pipeline;
+use crate::pipeline::{Backfill, Pipeline};
 use crate::runner::Turns;
-use crate::telemetry::{Health, Metrics, Spans};
+use crate::telemetry::{Health, Metrics, Spans, TerminalView};
 
 /// What a pipeline gets beyond its longest stop, before the daemon exits without it.
 pub(super) const STOP_MARGIN: Duration = Duration::from_secs(2);
@@ -41,6 +41,7 @@ type Reloaded = Result<Loaded, Arc<ConfigError>>;
 pub(super) struct Shared {
     /// The pipelines that the admin listener reports.
     pub(super) shown: Pipelines,
+    view: Option<TerminalView>,
     pings: Pings,
     spans: Option<Spans>,
     /// The queue in which pipelines on probation wait for each other.
@@ -49,9 +50,10 @@ pub(super) struct Shared {
 }
 
 impl Shared {
-    pub(super) fn new(shown: Pipelines, spans: Option<Spans>) -> Self {
+    pub(super) fn new(shown: Pipelines, spans: Option<Spans>, view: Option<TerminalView>) -> Self {
         Self {
             shown,
+            view,
             pings: Pings::default(),
             spans,
             turns: Turns::new(),
@@ -63,6 +65,9 @@ impl Shared {
     pub(super) fn show(&self, name: &str, metrics: Metrics, status: PipelineStatus) -> Telemetry {
         let metrics = Arc::new(metrics);
         let health = Health::new();
+        if let Some(view) = &self.view {
+            view.add(Some(name), &metrics, &health);
+        }
         self.shown
             .insert(name, Arc::clone(&metrics), health.clone(), status);
         Telemetry { metrics, health }
@@ -139,6 +144,7 @@ impl Member {
         telemetry: &Telemetry,
         shared: &Shared,
         own_pulls: OwnPulls,
+        backfill: Option<Backfill>,
     ) -> (Self, impl Future<Output = Exit> + use<>) {
         let member = Self {
             settings: Box::new(loaded.settings.clone()),
@@ -152,6 +158,7 @@ impl Member {
             polls: shared.polls.clone(),
             stop: member.stop.clone(),
             own_pulls,
+            backfill,
         };
         let (spans, turns) = (shared.spans.clone(), shared.turns.clone());
         let running = task.run(loaded.settings, spans, turns, member.reloads.subscribe());
@@ -187,6 +194,7 @@ struct Task {
     polls: PollGroups,
     stop: CancellationToken,
     own_pulls: OwnPulls,
+    backfill: Option<Backfill>,
 }
 
 impl Task {
@@ -204,7 +212,7 @@ impl Task {
         // This call reads files, but the runtime has no other task yet. A separate thread would
         // leave a mostly empty heap behind for each pipeline (adr/0018).
         let mut pipeline = match Pipeline::new(settings, metrics, health, spans) {
-            Ok(pipeline) => pipeline,
+            Ok(pipeline) => pipeline.with_backfill(self.backfill.clone()),
             Err(error) => {
                 let error = chain(&error);
                 error!(error, "the pipeline cannot start");

@@ -48,22 +48,32 @@ use crate::base::pipeline_name;
 use crate::config::Settings;
 use crate::nats::{OccupancyReader, apply_context};
 use crate::pipeline::longest_stop;
+use crate::telemetry::TerminalView;
 
 /// More threads would not help a pipeline, and a daemon can come to run all partitions.
 const MAX_WORKERS: usize = 2;
 
 /// Runs this daemon's share of the partitions, until a signal comes or one of its own fails.
-pub(super) fn run(source: ConfigSource, settings: Settings) -> ExitCode {
+pub(super) fn run(
+    source: ConfigSource,
+    settings: Settings,
+    view: Option<&TerminalView>,
+) -> ExitCode {
     let longest_stop = longest_stop(&settings).saturating_add(FLUSH_TIMEOUT);
     run_on_control_thread(Some(longest_stop), async move |stop| {
-        Box::pin(serve(source, settings, stop)).await
+        Box::pin(serve(source, settings, view, stop)).await
     })
 }
 
-async fn serve(source: ConfigSource, settings: Settings, stop: &CancellationToken) -> Exit {
+async fn serve(
+    source: ConfigSource,
+    settings: Settings,
+    view: Option<&TerminalView>,
+    stop: &CancellationToken,
+) -> Exit {
     // Without a handler SIGHUP ends the process, so the handler comes first.
     let hangup = Listener::hangup();
-    let metrics = match start_logs(&settings.logging) {
+    let metrics = match start_logs(&settings.logging, view) {
         Ok(metrics) => metrics,
         Err(exit) => return exit,
     };
@@ -107,7 +117,7 @@ async fn serve(source: ConfigSource, settings: Settings, stop: &CancellationToke
 
     let homes = placement.homes().count().max(1);
     let common = Common {
-        shared: Shared::new(pipelines, spans),
+        shared: Shared::new(pipelines, spans, view.cloned()),
         reader: OccupancyReader::new(connection),
         reloader,
         workers: process::workers().div_ceil(homes).min(MAX_WORKERS),

@@ -144,7 +144,8 @@ impl<'a> Partition<'a> {
         let deadline = longest_stop(&loaded.settings).saturating_add(STOP_MARGIN);
         self.telemetry.health.reset(Some(NotReady::Starting));
         let own_pulls = self.own_pulls.clone();
-        let (member, end) = Member::start(loaded, threads, &self.telemetry, shared, own_pulls);
+        let (member, end) =
+            Member::start(loaded, threads, &self.telemetry, shared, own_pulls, None);
         let mut end = pin!(end);
         let failure = tokio::select! {
             biased;

@@ -2,25 +2,19 @@
 
 mod range;
 
-use std::convert::Infallible;
 use std::sync::Arc;
-use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::time::sleep;
-use tokio_util::sync::CancellationToken;
 use tracing::info;
 
 use self::range::Range;
 use crate::base::clock::Timestamp;
-use crate::diagnostics::NotReady;
 use crate::message::envelope::Identity;
 use crate::nats::{BoundConsumer, NatsError};
-use crate::telemetry::{Health, Metrics};
+use crate::runner::BackfillEnd;
+use crate::telemetry::{MessageTotals, Metrics};
 
-/// How often a backfill checks whether it can still end.
-const HEALTH_CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// The maximum number of warnings in the summary. The log has all of them.
+/// The maximum number of warnings in the summary. The log has the others.
 const MAX_WARNINGS: usize = 10;
 
 /// Where a backfill ends.
@@ -40,8 +34,10 @@ pub(crate) enum Outcome {
     /// Messages of the range are not settled.
     #[default]
     Incomplete,
-    /// It has stopped at a rejected message, since there is no place for dead letters.
-    NeedsDeadLetters,
+    /// Only rejected messages are left, since there is no place for dead letters.
+    OnlyRejectedLeft,
+    /// Such messages have kept it from reading the rest of its range.
+    BlockedByRejected,
     /// The range is settled, but the sink has not finished its last work, such as closing a file.
     SinkNotClosed,
     /// The range is settled, and the sink is closed.
@@ -56,20 +52,11 @@ pub(crate) struct Report {
     pub(crate) last: Option<u64>,
     /// About how many messages the range has.
     pub(crate) expected: Option<u64>,
-    pub(crate) stored: u64,
-    /// Messages that the transform skipped, and deletion markers.
-    pub(crate) skipped: u64,
-    pub(crate) dead_letters: u64,
+    pub(crate) totals: MessageTotals,
     /// Messages after the range that arrived, and were given back.
     pub(crate) given_back: usize,
     /// The sink has refused messages beyond `delivery.give_up_after`, and stored none since.
     pub(crate) has_given_up: bool,
-}
-
-impl Report {
-    pub(crate) const fn settled(&self) -> u64 {
-        self.stored + self.skipped + self.dead_letters
-    }
 }
 
 /// A backfill. The pipeline has one clone, and whoever shows the progress has another.
@@ -105,9 +92,7 @@ impl Backfill {
             outcome: shared.outcome,
             last: range.last.map(|last| last.sequence),
             expected: range.messages,
-            stored: metrics.messages_committed.value(),
-            skipped: metrics.messages_skipped.value() + metrics.markers_acknowledged.value(),
-            dead_letters: metrics.dead_letters_published.value(),
+            totals: MessageTotals::of(metrics),
             given_back: shared.given_back,
             has_given_up: shared.has_given_up,
         })
@@ -118,11 +103,14 @@ impl Backfill {
         self.shared.lock().warnings.clone()
     }
 
-    pub(super) fn note_warning(&self, text: &str) {
+    /// Adds a warning to the summary. Returns false if the summary has no room for it.
+    pub(super) fn note_warning(&self, text: &str) -> bool {
         let warnings = &mut self.shared.lock().warnings;
-        if warnings.len() < MAX_WARNINGS {
+        let has_room = warnings.len() < MAX_WARNINGS;
+        if has_room {
             warnings.push(text.to_owned());
         }
+        has_room
     }
 
     /// Fixes the range, and returns its last message. `None`: there is nothing to do.
@@ -146,28 +134,14 @@ impl Backfill {
         Ok(range.last)
     }
 
-    /// Stops the pipeline at the first message that needs a dead letter and can never get one.
-    pub(super) async fn stop_if_stuck(
-        &self,
-        health: &Health,
-        stop: &CancellationToken,
-    ) -> Infallible {
-        let is_stuck = || {
-            let mut reasons = health.reasons().into_iter();
-            reasons.any(|(reason, _)| reason == NotReady::DeadLetterNotConfigured)
-        };
-        while !is_stuck() {
-            sleep(HEALTH_CHECK_INTERVAL).await;
-        }
-        self.shared.lock().outcome = Outcome::NeedsDeadLetters;
-        stop.cancel();
-        std::future::pending().await
-    }
-
-    /// Notes that the server has confirmed the whole range.
-    pub(super) fn note_settled(&self, given_back: usize) {
+    /// Notes that the runner has nothing more to do.
+    pub(super) fn note_end(&self, end: BackfillEnd, given_back: usize) {
         let mut shared = self.shared.lock();
-        shared.outcome = Outcome::SinkNotClosed;
+        shared.outcome = match end {
+            BackfillEnd::Settled => Outcome::SinkNotClosed,
+            BackfillEnd::OnlyRejectedLeft => Outcome::OnlyRejectedLeft,
+            BackfillEnd::BlockedByRejected => Outcome::BlockedByRejected,
+        };
         shared.given_back = given_back;
     }
 

@@ -3,6 +3,9 @@
 //! Only the server can say that they are: an earlier process or another daemon can have some of
 //! them. Later messages that arrive are held without their payloads, and given back at the stop.
 //! Given back earlier, they would come again with the next pull.
+//!
+//! Without a dead-letter stream, a rejected message can never be settled. The backfill then ends
+//! when it has stored all other messages that it can get.
 
 mod remaining;
 
@@ -26,6 +29,9 @@ const IDLE_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 const BUSY_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// After this time with nothing to do, the log says what the backfill waits for.
 const NOTICE_AFTER: Duration = Duration::from_secs(2);
+/// Without a dead-letter stream, jetsink never gives up on a sink that refuses everything. A
+/// backfill looks for a message that the sink accepts for this long, and then ends.
+const MAX_REFUSAL_TIME: Duration = Duration::from_secs(5);
 const LEASES_PER_ACK_WAIT: u32 = 3;
 
 /// The part of the loop that knows where a backfill ends.
@@ -46,7 +52,28 @@ pub(super) struct Backfill {
     is_quiet: bool,
     /// When a message of the range last arrived. `None` once the log has said why none does.
     last_progress: Option<Instant>,
-    is_complete: bool,
+    /// Since when the sink refuses every message, while there is no dead-letter stream.
+    refusing_since: Option<Instant>,
+    end: Option<BackfillEnd>,
+}
+
+/// Why a backfill has nothing more to do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum BackfillEnd {
+    /// The server has confirmed that the whole range is settled.
+    Settled,
+    /// Only messages that wait for a missing dead-letter stream are left.
+    OnlyRejectedLeft,
+    /// Such messages keep the backfill from pulling the rest of its range.
+    BlockedByRejected,
+}
+
+/// The messages of the range that are in memory.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct MessagesInMemory {
+    pub(super) count: usize,
+    /// Whether there are none, or all wait for a missing dead-letter stream.
+    pub(super) is_idle: bool,
 }
 
 #[derive(Debug)]
@@ -60,8 +87,8 @@ struct LaterMessage {
 struct Check {
     facts: ConsumerFacts,
     /// Messages of the range that were in memory when it began.
-    in_memory: usize,
-    is_complete: bool,
+    in_memory: MessagesInMemory,
+    end: Option<BackfillEnd>,
 }
 
 impl Backfill {
@@ -77,7 +104,8 @@ impl Backfill {
             last_check: None,
             is_quiet: false,
             last_progress: Some(now),
-            is_complete: false,
+            refusing_since: None,
+            end: None,
         }
     }
 
@@ -94,9 +122,28 @@ impl Backfill {
         }
     }
 
-    /// Whether the server has confirmed that the whole range is settled.
-    pub(super) const fn is_complete(&self) -> bool {
-        self.is_complete
+    /// `None` while the backfill has work to do.
+    pub(super) const fn end(&self) -> Option<BackfillEnd> {
+        self.end
+    }
+
+    /// Ends the backfill, because messages without a dead-letter stream prevent further pulls.
+    pub(super) fn note_blocked(&mut self) {
+        self.end.get_or_insert(BackfillEnd::BlockedByRejected);
+    }
+
+    /// Notes whether the sink refuses every message while there is no dead-letter stream.
+    pub(super) fn note_refusals(&mut self, refuses_all: bool) {
+        if !refuses_all {
+            self.refusing_since = None;
+        } else if self
+            .refusing_since
+            .get_or_insert_with(Instant::now)
+            .elapsed()
+            >= MAX_REFUSAL_TIME
+        {
+            self.note_blocked();
+        }
     }
 
     /// How many messages the open pulls can ask for together.
@@ -139,8 +186,8 @@ impl Backfill {
     }
 
     /// When the next check is due. `None` while one is in flight.
-    pub(super) fn next_check(&self, in_memory: usize, now: Instant) -> Option<Instant> {
-        let period = if in_memory == 0 {
+    pub(super) fn next_check(&self, in_memory: MessagesInMemory, now: Instant) -> Option<Instant> {
+        let period = if in_memory.is_idle {
             IDLE_CHECK_INTERVAL
         } else {
             BUSY_CHECK_INTERVAL.min(self.lease_period)
@@ -150,7 +197,12 @@ impl Backfill {
     }
 
     /// Asks the server whether the range is settled, and extends the leases of later messages.
-    pub(super) fn check_if_due(&mut self, bound: Arc<Bound>, in_memory: usize, open_pulls: usize) {
+    pub(super) fn check_if_due(
+        &mut self,
+        bound: Arc<Bound>,
+        in_memory: MessagesInMemory,
+        open_pulls: usize,
+    ) {
         let now = Instant::now();
         if self.next_check(in_memory, now).is_none_or(|due| due > now) {
             return;
@@ -164,11 +216,19 @@ impl Backfill {
             }
             // The monitor makes the same request, and reports its failures.
             let facts = bound.watch.facts().await.ok()?;
-            let is_complete = in_memory == 0 && is_settled(&bound, &facts, last, later).await;
+            let end = if in_memory.count == 0 {
+                is_settled(&bound, &facts, last, later)
+                    .await
+                    .then_some(BackfillEnd::Settled)
+            } else if in_memory.is_idle {
+                end_with_rejected(&facts, last, in_memory.count + later.len())
+            } else {
+                None
+            };
             Some(Check {
                 facts,
                 in_memory,
-                is_complete,
+                end,
             })
         });
     }
@@ -196,23 +256,23 @@ impl Backfill {
     }
 
     fn accept(&mut self, check: &Check, now: Instant) {
-        self.is_complete |= check.is_complete;
-        if self.is_complete {
+        self.end = self.end.or(check.end);
+        if self.end.is_some() {
             return;
         }
+        let held = check.in_memory.count + self.later.len();
         // While pulls are open, the server's counts include deliveries that are still in transit.
         if self.is_quiet {
-            self.remaining
-                .correct(&check.facts, check.in_memory + self.later.len());
+            self.remaining.correct(&check.facts, held);
         }
-        if check.in_memory > 0 {
+        if !check.in_memory.is_idle {
             self.last_progress = self.last_progress.map(|_| now);
             return;
         }
         if self.is_quiet {
             self.remaining.expect_more();
         }
-        let unsettled = check.facts.ack_pending.saturating_sub(self.later.len());
+        let unsettled = check.facts.ack_pending.saturating_sub(held);
         let is_overdue = |last: &mut Instant| unsettled > 0 && now >= *last + NOTICE_AFTER;
         if self.last_progress.take_if(is_overdue).is_some() {
             info!(
@@ -222,6 +282,13 @@ impl Backfill {
             );
         }
     }
+}
+
+/// Ends the backfill if the server has nothing of the range left to deliver. This process holds
+/// `held` messages that it will not settle.
+fn end_with_rejected(facts: &ConsumerFacts, last: Identity, held: usize) -> Option<BackfillEnd> {
+    let is_all_delivered = facts.delivered >= last.sequence || facts.pending == 0;
+    (is_all_delivered && facts.ack_pending <= held).then_some(BackfillEnd::OnlyRejectedLeft)
 }
 
 /// Whether the durable has settled all its messages up to `last`, while this process holds `later`.

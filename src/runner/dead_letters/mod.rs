@@ -69,6 +69,14 @@ impl DeadLetters {
         self.parking.backlog().stalled
     }
 
+    /// Whether rejected messages wait because there is no dead-letter stream at all.
+    pub(super) fn lack_stream(&self) -> bool {
+        self.stalled() > 0
+            && self
+                .problems()
+                .contains_key(&NotReady::DeadLetterNotConfigured)
+    }
+
     /// Logs how many lines about rejected messages were left out.
     pub(super) fn log_suppressed(&self) {
         self.parking.rejection_log.log_suppressed();

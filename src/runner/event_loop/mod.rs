@@ -14,6 +14,7 @@
 //! - In a *handover*, messages that have been stuck here for an ack wait go back to the server, so
 //!   that another daemon can store them.
 
+mod backfill;
 mod bind;
 mod handover;
 mod stop;
@@ -31,7 +32,7 @@ use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use super::backfill::Backfill;
+use super::backfill::{Backfill, BackfillEnd};
 use super::context::{Context, Unstored};
 use super::dead_letters::{DeadLetters, PublishQueue};
 use super::flow_control::{FlowControl, View};
@@ -130,9 +131,9 @@ impl Runner {
         self.backfill = Some(Box::new(Backfill::new(last)));
     }
 
-    /// Whether the server has confirmed the messages of [`end_after`](Self::end_after) as settled.
-    pub(crate) fn has_reached_end(&self) -> bool {
-        self.backfill.as_deref().is_some_and(Backfill::is_complete)
+    /// Why the backfill of [`end_after`](Self::end_after) has ended, if it has.
+    pub(crate) fn backfill_end(&self) -> Option<BackfillEnd> {
+        self.backfill.as_deref().and_then(Backfill::end)
     }
 
     /// Whether jetsink has given up on a sink that refuses everything, and has stored nothing since.
@@ -156,7 +157,7 @@ impl Runner {
     /// See [`RunError`]. Call [`work_unbound`](Self::work_unbound) until there is a new binding for
     /// [`bind`](Self::bind).
     pub async fn run(&mut self, stop: &CancellationToken) -> Result<Ended, RunError> {
-        while !self.has_reached_end() {
+        while self.backfill_end().is_none() {
             self.start_due_rounds();
             tokio::select! {
                 biased;
@@ -391,7 +392,7 @@ impl Runner {
             .backfill
             .as_ref()
             .filter(|_| self.context.binding.get().is_some())
-            .and_then(|backfill| backfill.next_check(self.messages_in_memory(), now));
+            .and_then(|backfill| backfill.next_check(self.backfill_memory(), now));
         let tick = if self.context.activity.is_quiet() {
             QUIET_TICK_INTERVAL
         } else {

@@ -122,11 +122,4 @@ impl Runner {
             self.check_backfill();
         }
     }
-
-    fn check_backfill(&mut self) {
-        let (in_memory, open_pulls) = (self.messages_in_memory(), self.intake.open_pulls());
-        if let (Some(backfill), Some(bound)) = (&mut self.backfill, self.context.binding.get()) {
-            backfill.check_if_due(bound, in_memory, open_pulls);
-        }
-    }
 }

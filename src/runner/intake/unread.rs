@@ -72,7 +72,8 @@ impl UnreadSettler {
                     stream_sequence = received.identity().sequence,
                     subject = received.envelope().subject,
                     deliveries,
-                    "the message was delivered delivery.crash_limit times and perhaps crashes jetsink: jetsink publishes a dead letter without reading it"
+                    "the message was delivered delivery.crash_limit times and perhaps crashes jetsink, unless repeated runs \
+                     without a dead-letter stream have left it unsettled: jetsink publishes a dead letter without reading it"
                 );
                 self.parking.reject(received.reject_unread(Rejection {
                     stage: Stage::Delivery,
@@ -80,7 +81,7 @@ impl UnreadSettler {
                     error_type: ErrorType::UndeliverableMessage,
                     detail: format!(
                         "delivered {deliveries} times and never settled; dead-lettered unread. Crashes cause \
-                         this, and so do repeated restarts while the sink fails"
+                         this, and so do repeated runs while the sink fails or the dead-letter stream is missing"
                     ),
                     quote: None,
                     position: None,

@@ -100,7 +100,7 @@ async fn a_terminal_gets_ticks_totals_and_the_mask_that_hides_nothing() {
     let run = Terminal::jetsink(&["run", "-c", file]);
     rig.drained().await;
     run.signal(Signal::INT);
-    run.shows("the totals of this run").await;
+    run.shows("Stopped: 1 stored").await;
     let text = run.text();
     assert!(
         text.contains("payload.email") && !text.contains("jetsink::"),

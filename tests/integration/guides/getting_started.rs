@@ -15,7 +15,7 @@ const HOW_IT_WORKS: &str = include_str!("../../../docs/how-it-works.md");
 /// The only commands that are not run, each with the reason.
 const NOT_RUN: [(&str, &str); 9] = [
     (
-        "jetsink init --watch '*' --admin 127.0.0.1:9464 && jetsink dlq init -c watchers && jetsink run -c watchers",
+        "jetsink init --watch '*' --admin 127.0.0.1:9464 && jetsink run -c watchers --dlq-init",
         "needs an application, as in commands/run/watchers.rs",
     ),
     ("cargo build", "builds jetsink"),
@@ -54,9 +54,10 @@ const EXPECTED: [(&str, &str); 5] = [
 
 /// A reader waits between two commands until the first one has worked. `soon` instead runs a command again until it succeeds
 /// and prints what is expected, apart from times, generated names and spacing. `daemon` stops a command once it has archived a new order.
-/// `cargo` gives the demo the binary under test, so that the demo builds nothing.
+/// `cargo` gives the demo the binary under test, so that the demo builds nothing. `terminal` runs a command on a terminal
+/// that gets no live count.
 const FUNCTIONS: &str = r#"set -m; trap 'kill $(jobs -p) 2>/dev/null' EXIT
-    plain() { sed -E 's/[0-9-]{10}T[0-9:.]+Z|file-[0-9a-f]{12}|in [0-9.]+ s\.//g' <<<"$1" | tr -d ' \n'; }
+    plain() { sed -E 's/[0-9-]{10}T[0-9:.]+Z|(file|sqlite)-[0-9a-f]{12}|\/[^ ]*\/orders.db|in [0-9.]+ s\.//g' <<<"$1" | tr -d ' \r\n'; }
     soon() {
         for _ in $(seq 120); do
             output=$(bash -c "$1" 2>&1) && [[ $(plain "$output") == *"$(plain "$2")"* ]] && return
@@ -65,6 +66,8 @@ const FUNCTIONS: &str = r#"set -m; trap 'kill $(jobs -p) 2>/dev/null' EXIT
         printf 'failed: %s\nexpected: %s\n%s\n' "$1" "$2" "$output"
         exit 1
     }
+    terminal() { TERM=dumb python3 -c 'import pty, sys; sys.exit(pty.spawn(sys.argv[1:]) != 0)' "$@"; }
+    export -f terminal
     cargo() { printf '{"executable":"%s","target":{"name":"jetsink"}}\n' "$(command -v jetsink)"; }
     daemon() {
         id=order-$((++orders))
@@ -116,6 +119,12 @@ fn step(command: &str, shown: Option<&str>) -> String {
         format!("daemon {}", quoted(command))
     } else if command == "deploy/quickstart.sh" {
         format!("(export -f cargo; \"$PROJECT\"/{command}) || exit 1")
+    } else if let Some(shown) = shown.filter(|_| command.starts_with("jetsink run --stream")) {
+        return format!(
+            "soon {} {}",
+            quoted(&format!("terminal {command}")),
+            quoted(shown)
+        );
     } else {
         let listed = EXPECTED
             .iter()

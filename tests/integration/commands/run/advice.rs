@@ -121,3 +121,46 @@ async fn the_source_stream_is_not_taken_for_an_empty_dead_letter_stream() {
         assert!(!ran.err.contains("rmm"), "{}", ran.err);
     }
 }
+
+#[tokio::test]
+async fn a_key_that_is_added_or_removed_needs_a_new_table() {
+    let shell = Shell::new(ServerKind::New).await;
+    shell.publish("orders.new", 2).await;
+    let key = "--set sink.sqlite.key=id";
+    for (table, before, after, advice) in [
+        ("history", "", key, "made without key"),
+        ("latest", key, "", "made with key"),
+    ] {
+        let run = format!(
+            "exec jetsink run --stream ORDERS --to sqlite:o.db --table {table} --until-end \
+             --set 'sink.sqlite.columns={{id={{from=\"payload.order\",type=\"integer\"}}}}'"
+        );
+        shell.run(&format!("{run} {before}")).await.assert_success();
+        shell.start(&format!("{run} {after}")).logs(advice).await;
+    }
+}
+
+#[tokio::test]
+async fn a_bucket_is_not_told_to_drop_its_history_limit() {
+    let shell = Shell::new(ServerKind::New).await;
+    let ran = shell
+        .run("nats kv add stock && jetsink run --stream KV_stock --to archive --until-end")
+        .await;
+    assert_ended(&ran, 0, "give the bucket a longer history");
+    assert!(!ran.err.contains("remove max_msgs"), "{}", ran.err);
+}
+
+#[tokio::test]
+async fn each_cause_gets_one_warning() {
+    let shell = Shell::new(ServerKind::New).await;
+    shell.publish("orders.new", 1).await;
+    let run = "jetsink run --stream ORDERS --to archive --until-end --dlq-init --set consumer.max_deliver=3 \
+        --set 'transform.rules=[{keep=\"!has(payload.battery)\"}]'";
+    let log = shell.run(run).await.assert_success().err;
+    for cause in ["max_deliver", "payload.battery matched none"] {
+        let warnings = log
+            .lines()
+            .filter(|line| line.to_lowercase().contains("warn") && line.contains(cause));
+        assert_eq!(warnings.count(), 1, "{log}");
+    }
+}

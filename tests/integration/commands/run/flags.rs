@@ -60,12 +60,8 @@ async fn the_printed_commands_prepare_and_list_dead_letters() {
     let first = shell.run(line).await;
     assert_ended(&first, 1, "there is no dead-letter stream");
     assert!(!first.err.contains("dead_letter: not"), "{}", first.err);
-    let prepare = printed_command(&first);
-    shell
-        .run(&format!("NATS_URL= {prepare}"))
-        .await
-        .assert_success();
-    let second = shell.run(line).await;
+    assert_ended(&first, 1, "add --dlq-init to create it");
+    let second = shell.run(&format!("{line} --dlq-init")).await;
     assert_ended(&second, 0, "0 stored, 0 skipped, 1 dead letter");
     let list = printed_command(&second);
     let listed = shell

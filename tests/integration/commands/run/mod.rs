@@ -3,8 +3,11 @@
 mod advice;
 mod backfill;
 mod destinations;
+mod directory;
 mod flags;
+mod missing_dead_letters;
 mod quiet;
 mod settings;
+mod terminal;
 mod text;
 mod watchers;

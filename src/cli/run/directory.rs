@@ -1,0 +1,147 @@
+//! `jetsink run -c DIRECTORY`: all pipelines as one daemon, or as concurrent backfills.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::process::ExitCode;
+
+use super::backfill::{has_succeeded, state, why_incomplete};
+use super::display::{RunDisplay, list_command};
+use super::{Arguments, dlq_init};
+use crate::base::text::{counted, on_one_line};
+use crate::cli::flags::EXIT_USAGE;
+use crate::cli::{Done, EXIT_CONFIG, fail, folder, output};
+use crate::config::folder::Folder;
+use crate::daemon;
+use crate::daemon::folder::PipelineFailure;
+use crate::pipeline::{Backfill, Report, Until};
+use crate::telemetry::MessageTotals;
+
+/// How one pipeline of a directory has ended.
+struct PipelineSummary {
+    code: u8,
+    text: String,
+}
+
+pub(super) fn run(arguments: &Arguments, until: Option<Until>) -> Done {
+    check_flags(arguments, until)?;
+    let path = &arguments.file.config;
+    let directory = folder::load_usable(path)?;
+    if until.is_some() {
+        folder::require_sink(&directory, "a backfill")?;
+    }
+    if arguments.dlq_init {
+        dlq_init::for_directory(path)?;
+    }
+    let pipelines: Vec<_> = directory.valid().map(|(_, file)| &file.loaded).collect();
+    let display = RunDisplay::new(&pipelines, Some(list_command(path)));
+    let Some(until) = until else {
+        display.introduce(&describe_job(path, &directory), false);
+        return Ok(display.follow_daemon(|view| {
+            let (code, _logged_failures) =
+                daemon::folder::run(path, directory, BTreeMap::new(), view);
+            code
+        }));
+    };
+    Ok(run_backfills(path, directory, until, &display))
+}
+
+fn check_flags(arguments: &Arguments, until: Option<Until>) -> Result<(), ExitCode> {
+    folder::refuse_flags(&[
+        (
+            "--until-sequence",
+            matches!(until, Some(Until::Sequence(_))),
+        ),
+        ("--partition", arguments.partition.is_given()),
+    ])?;
+    if !arguments.flags.assignments()?.is_empty() {
+        let text = "--set changes one pipeline, and -c names a directory; use a JETSINK_ variable";
+        return Err(fail(EXIT_USAGE, text));
+    }
+    if arguments.apply {
+        let text = "jetsink run: --apply takes one file; in a directory, set consumer.apply = true in the files that need it";
+        return Err(fail(EXIT_CONFIG, text));
+    }
+    Ok(())
+}
+
+fn describe_job(path: &Path, directory: &Folder) -> String {
+    let pipelines = counted(directory.valid().count(), "pipeline");
+    format!("Running {pipelines} of the directory {}.", path.display())
+}
+
+/// Prints a line for each pipeline, and returns the highest of their exit codes.
+fn run_backfills(
+    path: &Path,
+    mut directory: Folder,
+    until: Until,
+    display: &RunDisplay,
+) -> ExitCode {
+    let mut summaries = remove_unfit(&mut directory);
+    display.introduce(&describe_job(path, &directory), true);
+    let names = directory.pipelines.keys();
+    let backfills: BTreeMap<_, _> = names
+        .map(|name| (name.clone(), Backfill::new(until)))
+        .collect();
+    let all: Vec<_> = backfills.values().collect();
+    let (code, failures) = display.follow(&all, |view| {
+        daemon::folder::run(path, directory, backfills.clone(), view)
+    });
+    let reports: Vec<_> = backfills.values().filter_map(Backfill::report).collect();
+    if code != ExitCode::SUCCESS && failures.is_empty() && reports.is_empty() {
+        // The process could not start, and the last line of the log says why.
+        return code;
+    }
+    for (name, backfill) in &backfills {
+        display.print_warnings(Some(name), backfill);
+        let report = backfill.report().unwrap_or_default();
+        summaries.insert(name.clone(), summarize(&report, failures.get(name)));
+    }
+    for (name, summary) in &summaries {
+        output::to_stderr(&format!("{name}: {}\n", on_one_line(&summary.text)));
+    }
+    let highest = summaries
+        .values()
+        .map(|summary| summary.code)
+        .max()
+        .unwrap_or_default();
+    let totals: MessageTotals = reports.iter().map(|report| report.totals).sum();
+    output::to_stderr(&format!(
+        "Backfill {}: {totals}, in {}.\n",
+        state(highest == 0),
+        display.elapsed()
+    ));
+    display.point_to_dead_letters();
+    ExitCode::from(highest)
+}
+
+/// Takes watchers and invalid files out of the directory, and returns their summaries.
+fn remove_unfit(directory: &mut Folder) -> BTreeMap<String, PipelineSummary> {
+    let mut summaries = BTreeMap::new();
+    for (name, file) in &directory.pipelines {
+        let (code, text) = match file {
+            Ok(file) if file.loaded.settings.consumer.watches() => {
+                (0, "skipped: it is a watcher".to_owned())
+            }
+            Ok(_) => continue,
+            Err(error) => (EXIT_CONFIG, format!("failed: {}", error.brief())),
+        };
+        summaries.insert(name.clone(), PipelineSummary { code, text });
+    }
+    directory
+        .pipelines
+        .retain(|name, _| !summaries.contains_key(name));
+    summaries
+}
+
+fn summarize(report: &Report, failure: Option<&PipelineFailure>) -> PipelineSummary {
+    let totals = report.totals;
+    let has_file = true;
+    let text = match (failure, why_incomplete(report.outcome, has_file)) {
+        (Some(failure), _) => format!("failed: {}", failure.cause),
+        (None, Some([cause, remedy])) => format!("incomplete: {totals}. {cause} {remedy}"),
+        (None, None) if report.has_given_up => format!("gave up on its sink: {totals}"),
+        (None, None) => format!("complete: {totals}"),
+    };
+    let code = failure.map_or_else(|| u8::from(!has_succeeded(report)), |failure| failure.code);
+    PipelineSummary { code, text }
+}

@@ -1,0 +1,112 @@
+//! `jetsink run --dlq-init`: creates the missing streams for dead letters and advisories.
+//!
+//! A failure is only a warning, so the flag never stops a pipeline that would run without it. The
+//! pipeline checks its dead-letter stream itself, at its start.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::base::error::chain;
+use crate::cli::{EXIT_CONFIG, block_on, connect, fail, output, refuse};
+use crate::config::Settings;
+use crate::nats::FactsReader;
+use crate::operations::dead_letters::DlqError;
+use crate::operations::dead_letters::pipelines::Pipelines;
+use crate::operations::dead_letters::provision::{Event, Report, Request};
+
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+const NEEDS_SUBJECT: &str =
+    "--dlq-init needs dead_letter.subject in the configuration, such as \"dlq.orders\"";
+
+/// Creates the same streams as `jetsink dlq init` does for this file.
+pub(super) fn for_file(settings: &Settings) -> Result<(), ExitCode> {
+    if settings.dead_letter.is_none() {
+        return Err(fail(EXIT_CONFIG, NEEDS_SUBJECT));
+    }
+    let request = Request {
+        share_advisories: false,
+        ..sharing_request()
+    };
+    create_all([(settings, request)])
+}
+
+/// Pipelines without a file share an advisory stream, so that experiments do not leave one each.
+pub(super) fn for_flags(settings: &Settings) -> Result<(), ExitCode> {
+    create_all([(settings, sharing_request())])
+}
+
+/// Creates the same streams as `jetsink dlq init --share-advisories` does for this directory.
+pub(super) fn for_directory(path: &Path) -> Result<(), ExitCode> {
+    let pipelines = Pipelines::of_folder(path).map_err(refuse)?;
+    let wanted = pipelines
+        .all()
+        .iter()
+        .filter(|pipeline| pipeline.settings().dead_letter.is_some() && !pipeline.is_stopped());
+    let requests = sharing_request().for_each(wanted).map_err(refuse)?;
+    if requests.is_empty() {
+        return Err(fail(EXIT_CONFIG, NEEDS_SUBJECT));
+    }
+    let requests = requests.into_iter();
+    create_all(requests.map(|(pipeline, request)| (pipeline.settings(), request)))
+}
+
+fn sharing_request() -> Request {
+    Request {
+        accepts_existing: true,
+        share_advisories: true,
+        ..Request::default()
+    }
+}
+
+fn create_all<'a>(
+    requests: impl IntoIterator<Item = (&'a Settings, Request)>,
+) -> Result<(), ExitCode> {
+    // Pipelines that share a stream or a server report the same about it.
+    let mut printed = BTreeSet::new();
+    for (settings, request) in requests {
+        let report = block_on(Box::pin(create(settings.clone(), &request)))?;
+        let report = report.unwrap_or_else(|error| Report {
+            events: Vec::new(),
+            errors: vec![error],
+        });
+        for line in lines(report) {
+            if printed.insert(line.clone()) {
+                output::to_stderr(&line);
+            }
+        }
+    }
+    Ok(())
+}
+
+async fn create(mut settings: Settings, request: &Request) -> Result<Report, DlqError> {
+    let connection = connect(&mut settings, "dlq", Arc::new(())).await?;
+    let reader = FactsReader::new(&connection, settings.connection.request_timeout);
+    let mut report = request.run(&connection, &reader, Some(&settings)).await?;
+    if !report.errors.is_empty() {
+        // Another job that started at the same time may have created the stream first.
+        let second = request.run(&connection, &reader, Some(&settings)).await?;
+        report.events.extend(second.events);
+        report.errors = second.errors;
+    }
+    connection.close(CLOSE_TIMEOUT).await;
+    Ok(report)
+}
+
+/// What has changed or failed. A run that finds everything in place prints nothing.
+fn lines(report: Report) -> impl Iterator<Item = String> {
+    let events = report.events.into_iter().filter_map(|event| match event {
+        Event::Created { stream, contents } => {
+            Some(format!("Created stream {stream} for {contents}.\n"))
+        }
+        Event::Warning(text) => Some(format!("{text}\n")),
+        Event::Ready(_) | Event::DefaultSize(_) => None,
+    });
+    // The advice of an error names the flags of `dlq init`.
+    let errors = report.errors.into_iter();
+    events.chain(
+        errors.map(|error| format!("Warning: jetsink dlq init has failed: {}\n", chain(&error))),
+    )
+}

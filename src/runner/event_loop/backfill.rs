@@ -1,0 +1,57 @@
+//! Tells a backfill what is in memory, and whether rejected messages keep it from going on.
+
+use super::Runner;
+use crate::runner::backfill::MessagesInMemory;
+
+impl Runner {
+    /// Ends a backfill that is blocked, and otherwise lets it ask the server what is left.
+    pub(super) fn check_backfill(&mut self) {
+        let in_memory = self.backfill_memory();
+        let is_blocked = self.is_blocked_by_rejected(in_memory);
+        let (Some(backfill), Some(bound)) = (&mut self.backfill, self.context.binding.get()) else {
+            return;
+        };
+        backfill
+            .note_refusals(self.dead_letters.lack_stream() && self.output.waits_after_refusals());
+        if is_blocked {
+            backfill.note_blocked();
+        } else {
+            backfill.check_if_due(bound, in_memory, self.intake.open_pulls());
+        }
+    }
+
+    pub(super) fn backfill_memory(&self) -> MessagesInMemory {
+        let count = self.messages_in_memory();
+        MessagesInMemory {
+            count,
+            is_idle: count == 0 || self.all_wait_for_dead_letter_stream(),
+        }
+    }
+
+    fn all_wait_for_dead_letter_stream(&self) -> bool {
+        if !self.dead_letters.lack_stream() {
+            return false;
+        }
+        // With the ack policy `all`, the stored messages after a rejected one stay in memory too.
+        let unfinished = if self.context.binding.is_ack_all() {
+            self.context.unacked.not_stored().len()
+        } else {
+            self.messages_in_memory()
+        };
+        unfinished <= self.dead_letters.stalled()
+    }
+
+    /// Whether messages that wait for a missing dead-letter stream prevent further pulls.
+    fn is_blocked_by_rejected(&self, in_memory: MessagesInMemory) -> bool {
+        if !self.dead_letters.lack_stream() {
+            return false;
+        }
+        let free = self.context.unacked.free();
+        let has_no_room = free.messages == 0
+            || free.bytes < self.context.settings.batch_bytes
+            || self.intake.room(0) == 0;
+        self.dead_letters.is_parking_full()
+            || self.breaker.is_open()
+            || (in_memory.is_idle && has_no_room)
+    }
+}

@@ -1,0 +1,149 @@
+//! What a person at a terminal sees in place of the log: problems, above a live count.
+//!
+//! | file | what it does |
+//! |---|---|
+//! | `notice` | turns an event of the log into a short line, and recognizes repeats |
+//! | `conditions` | finds the warnings and the reasons for not being ready that begin or end |
+//! | `count` | the line with the totals, the rate and the backlog |
+//! | `screen` | writes notices and the count to standard error |
+
+mod conditions;
+mod count;
+mod notice;
+mod screen;
+
+use std::collections::BTreeMap;
+use std::io::Stderr;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+use tracing::{Event, Subscriber};
+use tracing_subscriber::layer::{Context, Layer};
+
+use self::conditions::ShownConditions;
+use self::count::LiveCount;
+use self::notice::Notice;
+use self::screen::Screen;
+use super::log_writer::LogWriter;
+use super::{Health, MessageTotals, Metrics};
+use crate::base::clock::{Clock as _, SystemClock};
+use crate::diagnostics::NotReady;
+
+/// Shows the pipelines of a process on standard error. Clones share their state.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct TerminalView {
+    pipelines: Arc<Mutex<ShownPipelines>>,
+    /// Any thread that logs takes this lock, so no other lock may be taken while it is held.
+    screen: Arc<Mutex<Screen>>,
+}
+
+#[derive(Debug, Default)]
+struct ShownPipelines {
+    /// The only pipeline of a process has no name.
+    by_name: BTreeMap<Option<Arc<str>>, ShownPipeline>,
+    /// The totals of pipelines that were started again since.
+    replaced: MessageTotals,
+    count: LiveCount,
+}
+
+#[derive(Debug)]
+struct ShownPipeline {
+    metrics: Arc<Metrics>,
+    health: Health,
+    conditions: ShownConditions,
+}
+
+impl TerminalView {
+    pub(super) fn write_to(&self, writer: LogWriter<Stderr>) {
+        self.screen.lock().write_to(writer);
+    }
+
+    /// Adds a pipeline, in place of an earlier one of this name.
+    pub(crate) fn add(&self, name: Option<&str>, metrics: &Arc<Metrics>, health: &Health) {
+        let pipeline = ShownPipeline {
+            metrics: Arc::clone(metrics),
+            health: health.clone(),
+            conditions: ShownConditions::default(),
+        };
+        let mut pipelines = self.pipelines.lock();
+        if let Some(earlier) = pipelines.by_name.insert(name.map(Arc::from), pipeline) {
+            let totals = [pipelines.replaced, MessageTotals::of(&earlier.metrics)];
+            pipelines.replaced = totals.into_iter().sum();
+        }
+    }
+
+    /// The totals of all pipelines.
+    pub(crate) fn totals(&self) -> MessageTotals {
+        let pipelines = self.pipelines.lock();
+        let running = pipelines.by_name.values();
+        running
+            .map(|pipeline| MessageTotals::of(&pipeline.metrics))
+            .chain([pipelines.replaced])
+            .sum()
+    }
+
+    /// Prints the conditions that have begun or ended since the last call.
+    pub(crate) fn print_changes(&self) {
+        let now = SystemClock.now();
+        for (name, pipeline) in &mut self.pipelines.lock().by_name {
+            for change in pipeline.conditions.update(&pipeline.health, now) {
+                self.screen.lock().print_change(name.clone(), change);
+            }
+        }
+    }
+
+    /// Draws the count. A backfill passes what is `left` of its range, in place of the backlog.
+    pub(crate) fn draw_count(&self, left: Option<u64>) {
+        let totals = self.totals();
+        let mut pipelines = self.pipelines.lock();
+        let backlog = left.or_else(|| {
+            let backlogs = pipelines
+                .by_name
+                .values()
+                .filter_map(ShownPipeline::backlog);
+            backlogs.reduce(u64::saturating_add)
+        });
+        let line = pipelines.count.line(totals, backlog, Instant::now());
+        self.screen.lock().draw_count(&line);
+    }
+
+    /// Makes room for the summary.
+    pub(crate) fn erase_count(&self) {
+        self.screen.lock().draw_count("");
+    }
+
+    /// Whether a recent line has said this.
+    pub(crate) fn has_said(&self, pipeline: Option<&str>, text: &str) -> bool {
+        self.screen.lock().has_said(pipeline, text)
+    }
+}
+
+impl ShownPipeline {
+    /// `None` while the pipeline does not read the state of its durable, and for a watcher.
+    fn backlog(&self) -> Option<u64> {
+        let blind = [
+            NotReady::Starting,
+            NotReady::Disconnected,
+            NotReady::Draining,
+            NotReady::Stopped,
+        ];
+        if self.health.is_watcher()
+            || blind
+                .into_iter()
+                .any(|reason| self.health.has_reason(reason))
+        {
+            return None;
+        }
+        let pending = self.metrics.consumer_pending.value();
+        u64::try_from(pending.saturating_add(self.metrics.in_hand_messages.value())).ok()
+    }
+}
+
+impl<S: Subscriber> Layer<S> for TerminalView {
+    fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
+        if let Some(notice) = Notice::of_event(event) {
+            self.screen.lock().print_unless_repeated(&notice);
+        }
+    }
+}

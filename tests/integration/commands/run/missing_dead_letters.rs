@@ -1,0 +1,114 @@
+//! Backfills without a dead-letter stream, and `--dlq-init`.
+
+use axum::http::StatusCode;
+use axum::response::IntoResponse as _;
+use serde_json::json;
+
+use crate::support::shell::{Shell, assert_ended};
+use crate::support::{Endpoint, ServerKind, on_both, sequences};
+
+const BACKFILL: &str = "jetsink run --stream ORDERS --until-end --set consumer.ack_wait=2s \
+    --set size_policy.max_payload_bytes=16B";
+
+async fn publish_too_large(shell: &Shell, count: usize) {
+    shell
+        .client
+        .publish_many("orders.new", vec![vec![b'x'; 17]; count])
+        .await;
+}
+
+#[tokio::test]
+async fn each_run_stores_all_good_messages_and_the_advised_flag_finishes_the_job() {
+    on_both(async |kind| {
+        let shell = Shell::new(kind).await;
+        publish_too_large(&shell, 1).await;
+        let line = format!("{BACKFILL} --to archive");
+        for last in [3001, 6001] {
+            shell.publish("orders.new", 3000).await;
+            let ran = shell.run(&line).await;
+            assert_ended(&ran, 1, "Only rejected messages are left");
+            assert_ended(&ran, 1, "again with --dlq-init");
+            assert_eq!(sequences(&shell.path("archive")), Vec::from_iter(2..=last));
+        }
+        let ran = shell.run(&format!("{line} --dlq-init")).await;
+        assert_ended(&ran, 0, "complete: 0 stored, 0 skipped, 1 dead letter");
+        assert_eq!(shell.client.messages("ORDERS_DLQ").await.len(), 1);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_backfill_ends_when_rejected_messages_prevent_further_pulls() {
+    let shell = Shell::new(ServerKind::New).await;
+    publish_too_large(&shell, 3).await;
+    shell.publish("orders.new", 200).await;
+    for (name, setting, text) in [
+        ("roomy", "delivery.max_parked=3", "incomplete: 200 stored"),
+        ("parking", "delivery.max_parked=2", "prevent further pulls"),
+        (
+            "pending",
+            "consumer.max_ack_pending=1",
+            "prevent further pulls",
+        ),
+        (
+            "together",
+            "consumer.ack_policy=all",
+            "prevent further pulls",
+        ),
+    ] {
+        let line = format!("{BACKFILL} --to {name} --set delivery.batch_size=10 --set {setting}");
+        assert_ended(&shell.run(&line).await, 1, text);
+    }
+}
+
+#[tokio::test]
+async fn a_backfill_does_not_wait_for_ever_for_a_sink_that_refuses_everything() {
+    let shell = Shell::new(ServerKind::New).await;
+    let endpoint = Endpoint::start();
+    endpoint.answer(|_| StatusCode::BAD_REQUEST.into_response());
+    shell.publish("orders.new", 40).await;
+    let ran = shell
+        .run(&format!("{BACKFILL} --to {}", endpoint.url()))
+        .await;
+    assert_ended(&ran, 1, "there is no dead-letter stream");
+}
+
+#[tokio::test]
+async fn the_flag_keeps_an_existing_stream_and_jobs_without_a_file_share_their_advisories() {
+    let shell = Shell::new(ServerKind::New).await;
+    let own = json!({ "name": "OWN", "subjects": ["dlq.>"], "deny_delete": true });
+    shell.client.create_stream(&own).await;
+    publish_too_large(&shell, 1).await;
+    for directory in ["first", "second"] {
+        let ran = shell
+            .run(&format!("{BACKFILL} --to {directory} --dlq-init"))
+            .await;
+        assert_ended(&ran, 0, "1 dead letter");
+        assert!(
+            !ran.err.contains("Warning") && !ran.err.contains("no stream captures"),
+            "{}",
+            ran.err
+        );
+    }
+    let names = shell.client.api("STREAM.NAMES", &json!({})).await;
+    assert_eq!(
+        names["streams"],
+        json!(["ORDERS", "OWN", "advisories-pipelines"])
+    );
+}
+
+#[tokio::test]
+async fn a_file_gets_its_stream_only_with_the_flag_and_a_subject() {
+    let shell = Shell::new(ServerKind::New).await;
+    let without_flag = "jetsink init --stream ORDERS --to archive && jetsink run --until-end";
+    assert_ended(&shell.run(without_flag).await, 69, "no stream captures");
+    let run = "jetsink run --until-end --dlq-init";
+    assert_ended(&shell.run(run).await, 0, "Created stream ORDERS_DLQ");
+    shell.run("jetsink check --connect").await.assert_success();
+    let without_subject = format!("sed -i '/^subject/d' jetsink.toml && {run}");
+    assert_ended(
+        &shell.run(&without_subject).await,
+        78,
+        "needs dead_letter.subject",
+    );
+}
