@@ -165,6 +165,7 @@ async fn create(
             Event::Created { stream, contents } => {
                 writeln!(std::io::stdout(), "created stream {stream} for {contents}")?
             }
+            Event::Widened => {}
             Event::Ready(line) | Event::Warning(line) if !reported.insert(line.clone()) => {}
             Event::Ready(line) => writeln!(std::io::stdout(), "{line}")?,
             Event::DefaultSize(line) | Event::Warning(line) => {

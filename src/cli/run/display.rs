@@ -135,7 +135,8 @@ impl RunDisplay {
             bar.get_or_insert_with(|| Progress::begin("backfill", total))
                 .set(settled);
         } else if has_begun {
-            info!(settled, of = expected, "the backfill is running");
+            // Filters in `logging.filter` can name this target.
+            info!(target: "jetsink::cli::run::backfill", settled, of = expected, "the backfill is running");
         }
     }
 

@@ -9,6 +9,9 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::time::sleep;
+
+use crate::base::backoff::{Backoff, Rng};
 use crate::base::error::chain;
 use crate::cli::{EXIT_CONFIG, block_on, connect, fail, output, refuse};
 use crate::config::Settings;
@@ -18,6 +21,8 @@ use crate::operations::dead_letters::pipelines::Pipelines;
 use crate::operations::dead_letters::provision::{Event, Report, Request};
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+const MAX_PASSES: u32 = 6;
+const PASS_DELAY: Backoff = Backoff::between(Duration::from_millis(200), Duration::from_secs(1));
 const NEEDS_SUBJECT: &str =
     "--dlq-init needs dead_letter.subject in the configuration, such as \"dlq.orders\"";
 
@@ -64,35 +69,53 @@ fn sharing_request() -> Request {
 fn create_all<'a>(
     requests: impl IntoIterator<Item = (&'a Settings, Request)>,
 ) -> Result<(), ExitCode> {
+    let requests: Vec<_> = requests.into_iter().collect();
+    let report = block_on(Box::pin(create_until_unchanged(&requests)))?;
     // Pipelines that share a stream or a server report the same about it.
     let mut printed = BTreeSet::new();
-    for (settings, request) in requests {
-        let report = block_on(Box::pin(create(settings.clone(), &request)))?;
-        let report = report.unwrap_or_else(|error| Report {
-            events: Vec::new(),
-            errors: vec![error],
-        });
-        for line in lines(report) {
-            if printed.insert(line.clone()) {
-                output::to_stderr(&line);
-            }
+    for line in lines(report) {
+        if printed.insert(line.clone()) {
+            output::to_stderr(&line);
         }
     }
     Ok(())
 }
 
+/// Jobs that start together compete to create a stream, and overwrite each other's subjects in a
+/// shared one, because the server has no conditional update. So a further pass verifies each change.
+async fn create_until_unchanged(requests: &[(&Settings, Request)]) -> Report {
+    let mut report = Report::default();
+    let mut rng = Rng::random();
+    for pass in 1..=MAX_PASSES {
+        let mut needs_another_pass = false;
+        report.errors.clear();
+        for (settings, request) in requests {
+            match Box::pin(create((*settings).clone(), request)).await {
+                Ok(Report { events, errors }) => {
+                    let has_changed = events
+                        .iter()
+                        .any(|event| matches!(event, Event::Created { .. } | Event::Widened));
+                    needs_another_pass |= has_changed || (pass == 1 && !errors.is_empty());
+                    report.events.extend(events);
+                    report.errors.extend(errors);
+                }
+                Err(error) => report.errors.push(error),
+            }
+        }
+        if !needs_another_pass {
+            break;
+        }
+        sleep(PASS_DELAY.delay(pass, &mut rng)).await;
+    }
+    report
+}
+
 async fn create(mut settings: Settings, request: &Request) -> Result<Report, DlqError> {
     let connection = connect(&mut settings, "dlq", Arc::new(())).await?;
     let reader = FactsReader::new(&connection, settings.connection.request_timeout);
-    let mut report = request.run(&connection, &reader, Some(&settings)).await?;
-    if !report.errors.is_empty() {
-        // Another job that started at the same time may have created the stream first.
-        let second = request.run(&connection, &reader, Some(&settings)).await?;
-        report.events.extend(second.events);
-        report.errors = second.errors;
-    }
+    let report = request.run(&connection, &reader, Some(&settings)).await;
     connection.close(CLOSE_TIMEOUT).await;
-    Ok(report)
+    report
 }
 
 /// What has changed or failed. A run that finds everything in place prints nothing.
@@ -102,7 +125,7 @@ fn lines(report: Report) -> impl Iterator<Item = String> {
             Some(format!("Created stream {stream} for {contents}.\n"))
         }
         Event::Warning(text) => Some(format!("{text}\n")),
-        Event::Ready(_) | Event::DefaultSize(_) => None,
+        Event::Ready(_) | Event::Widened | Event::DefaultSize(_) => None,
     });
     // The advice of an error names the flags of `dlq init`.
     let errors = report.errors.into_iter();

@@ -38,6 +38,8 @@ pub(crate) enum Event {
         stream: String,
         contents: String,
     },
+    /// A shared advisory stream got further subjects.
+    Widened,
     /// A stream exists, or a durable is in place.
     Ready(String),
     /// A new stream has a size that no flag has chosen.
@@ -258,6 +260,7 @@ impl Provision<'_> {
         {
             *subjects = widened.into();
             update_stream(self.connection, name, &config).await?;
+            self.events.push(Event::Widened);
         }
         let differences = plan.differences(&config);
         if differences.is_empty() {
