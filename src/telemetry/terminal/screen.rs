@@ -46,8 +46,13 @@ impl Screen {
             {
                 (NoticeKind::Warning, condition, vec![detail])
             }
-            // The log has announced this warning itself.
+            // The log has announced these conditions itself.
             ConditionChange::Began(HealthCondition::Warning(_), _) => return,
+            ConditionChange::Began(condition, _)
+                if self.has_said(pipeline.as_deref(), &condition.title().to_lowercase()) =>
+            {
+                return;
+            }
             ConditionChange::Began(condition, _) => (NoticeKind::Warning, condition, Vec::new()),
             ConditionChange::Ended(condition) => {
                 self.recent.forget(pipeline.as_deref());
