@@ -42,8 +42,8 @@ pub(super) struct Backfill {
     remaining: Remaining,
     /// The messages after the range that have arrived.
     later: BTreeMap<Identity, LaterMessage>,
-    /// How often the later messages get an in-progress reply: a third of the ack wait.
-    lease_period: Duration,
+    /// The later messages get several in-progress replies within this time.
+    ack_wait: Duration,
     leases_extended: Instant,
     /// The request for the state of the durable, if a request is in flight.
     checks: JoinSet<Option<Check>>,
@@ -98,7 +98,7 @@ impl Backfill {
             last,
             remaining: Remaining::unknown(last.sequence),
             later: BTreeMap::new(),
-            lease_period: BUSY_CHECK_INTERVAL,
+            ack_wait: BUSY_CHECK_INTERVAL * LEASES_PER_ACK_WAIT,
             leases_extended: now,
             checks: JoinSet::new(),
             last_check: None,
@@ -112,7 +112,7 @@ impl Backfill {
     /// Forgets what was read through the last binding.
     pub(super) fn bind(&mut self, durable: &Durable) {
         self.remaining = Remaining::unknown(self.last.sequence);
-        self.lease_period = durable.ack_wait / LEASES_PER_ACK_WAIT;
+        self.ack_wait = durable.ack_wait;
         self.checks = JoinSet::new();
         self.last_check = None;
         if durable.settles_together {
@@ -190,7 +190,7 @@ impl Backfill {
         let period = if in_memory.is_idle {
             IDLE_CHECK_INTERVAL
         } else {
-            BUSY_CHECK_INTERVAL.min(self.lease_period)
+            BUSY_CHECK_INTERVAL.min(self.ack_wait / LEASES_PER_ACK_WAIT)
         };
         let due = self.last_check.map_or(now, |last| last + period);
         self.checks.is_empty().then_some(due)
@@ -221,7 +221,7 @@ impl Backfill {
                     .await
                     .then_some(BackfillEnd::Settled)
             } else if in_memory.is_idle {
-                end_with_rejected(&facts, last, in_memory.count + later.len())
+                end_with_rejected(&bound.durable, &facts, last, in_memory.count + later.len())
             } else {
                 None
             };
@@ -234,7 +234,7 @@ impl Backfill {
     }
 
     fn due_leases(&mut self, now: Instant) -> Vec<Lease> {
-        if now < self.leases_extended + self.lease_period {
+        if now < self.leases_extended + self.ack_wait / LEASES_PER_ACK_WAIT {
             return Vec::new();
         }
         self.leases_extended = now;
@@ -277,18 +277,33 @@ impl Backfill {
         if self.last_progress.take_if(is_overdue).is_some() {
             info!(
                 unsettled,
-                ack_wait = ?(self.lease_period * LEASES_PER_ACK_WAIT),
+                ack_wait = ?self.ack_wait,
                 "the backfill waits for messages that an earlier run or another client has not settled; the server delivers them again after the ack wait"
             );
         }
     }
 }
 
-/// Ends the backfill if the server has nothing of the range left to deliver. This process holds
+/// Ends the backfill if the server will deliver nothing more of the range. This process holds
 /// `held` messages that it will not settle.
-fn end_with_rejected(facts: &ConsumerFacts, last: Identity, held: usize) -> Option<BackfillEnd> {
+fn end_with_rejected(
+    durable: &Durable,
+    facts: &ConsumerFacts,
+    last: Identity,
+    held: usize,
+) -> Option<BackfillEnd> {
     let is_all_delivered = facts.delivered >= last.sequence || facts.pending == 0;
-    (is_all_delivered && facts.ack_pending <= held).then_some(BackfillEnd::OnlyRejectedLeft)
+    let is_at_limit = durable
+        .max_ack_pending
+        .is_some_and(|limit| facts.ack_pending >= limit);
+    if facts.ack_pending > held {
+        // The others are delivered again after their ack wait.
+        None
+    } else if is_all_delivered {
+        Some(BackfillEnd::OnlyRejectedLeft)
+    } else {
+        is_at_limit.then_some(BackfillEnd::BlockedByRejected)
+    }
 }
 
 /// Whether the durable has settled all its messages up to `last`, while this process holds `later`.

@@ -22,23 +22,12 @@ impl Runner {
 
     pub(super) fn backfill_memory(&self) -> MessagesInMemory {
         let count = self.messages_in_memory();
+        let all_lack_stream =
+            self.dead_letters.lack_stream() && count <= self.dead_letters.stalled();
         MessagesInMemory {
             count,
-            is_idle: count == 0 || self.all_wait_for_dead_letter_stream(),
+            is_idle: count == 0 || all_lack_stream,
         }
-    }
-
-    fn all_wait_for_dead_letter_stream(&self) -> bool {
-        if !self.dead_letters.lack_stream() {
-            return false;
-        }
-        // With the ack policy `all`, the stored messages after a rejected one stay in memory too.
-        let unfinished = if self.context.binding.is_ack_all() {
-            self.context.unacked.not_stored().len()
-        } else {
-            self.messages_in_memory()
-        };
-        unfinished <= self.dead_letters.stalled()
     }
 
     /// Whether messages that wait for a missing dead-letter stream prevent further pulls.
@@ -46,12 +35,11 @@ impl Runner {
         if !self.dead_letters.lack_stream() {
             return false;
         }
-        let free = self.context.unacked.free();
-        let has_no_room = free.messages == 0
-            || free.bytes < self.context.settings.batch_bytes
-            || self.intake.room(0) == 0;
-        self.dead_letters.is_parking_full()
+        // With the ack policy `all`, no later message can be acknowledged, so each run would write
+        // them all again.
+        self.context.binding.is_ack_all()
+            || self.dead_letters.is_parking_full()
             || self.breaker.is_open()
-            || (in_memory.is_idle && has_no_room)
+            || (in_memory.is_idle && self.context.unacked.free().messages == 0)
     }
 }

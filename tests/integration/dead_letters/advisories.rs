@@ -257,7 +257,7 @@ async fn without_the_stream_a_finite_limit_is_a_warning_and_no_limit_is_none() {
             let log = daemon.log();
             let line = log
                 .lines()
-                .find(|line| line.contains("jetsink dlq init"))
+                .find(|line| line.contains("jetsink dlq init -c FILE"))
                 .map(str::to_owned);
             line.ok_or(log)
         })

@@ -102,7 +102,7 @@ async fn a_mistake_names_its_flag_and_no_secret_and_creates_nothing() {
         }
     }
     assert_ended(
-        &shell.run("jetsink run -c . --until-end").await,
+        &shell.run("jetsink run -c . --until-sequence 1").await,
         2,
         "directory",
     );

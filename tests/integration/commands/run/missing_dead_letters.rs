@@ -105,10 +105,22 @@ async fn a_file_gets_its_stream_only_with_the_flag_and_a_subject() {
     let run = "jetsink run --until-end --dlq-init";
     assert_ended(&shell.run(run).await, 0, "Created stream ORDERS_DLQ");
     shell.run("jetsink check --connect").await.assert_success();
-    let without_subject = format!("sed -i '/^subject/d' jetsink.toml && {run}");
+    let without_subject = format!("sed -i '/^subject/d; /^.dead_letter.$/d' jetsink.toml && {run}");
     assert_ended(
         &shell.run(&without_subject).await,
         78,
         "needs dead_letter.subject",
     );
+}
+
+#[tokio::test]
+async fn jobs_that_start_together_all_get_their_dead_letters() {
+    let shell = Shell::new(ServerKind::New).await;
+    publish_too_large(&shell, 1).await;
+    let jobs =
+        ["a", "b", "c"].map(|name| shell.start(&format!("{BACKFILL} --to {name} --dlq-init")));
+    for job in jobs {
+        assert_ended(&job.ends().await, 0, "1 dead letter");
+    }
+    assert_eq!(shell.client.messages("ORDERS_DLQ").await.len(), 3);
 }
