@@ -14,7 +14,7 @@
 //! - In a *handover*, messages that have been stuck here for an ack wait go back to the server, so
 //!   that another daemon can store them.
 
-mod backfill;
+mod backfill_check;
 mod bind;
 mod handover;
 mod stop;
