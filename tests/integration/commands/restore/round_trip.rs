@@ -126,10 +126,7 @@ async fn round_trip(kind: ServerKind, sink: &str) {
         }
     }
     let ran = shell.run(&restore).await.assert_success();
-    // A record of compact JSON does not show whether an older release has changed the payload.
-    let warnings = usize::from(sink == DEFAULT_FILES);
-    assert_eq!(ran.err.matches("warning").count(), warnings, "{}", ran.err);
-    assert_eq!(ran.err.matches("before 0.5.0").count(), warnings);
+    assert!(!ran.err.contains("warning"), "{}", ran.err);
 
     let copies = client.messages("COPY").await;
     assert_eq!(copies.len(), originals.len());
