@@ -31,7 +31,7 @@ async fn the_recipe_archives_an_account_and_restores_it_into_an_empty_server() {
     shell.publish("orders.new", 3).await;
     add_stream(&shell, "JOBS", "workqueue").await;
     let buckets = "nats kv add stock; nats kv put stock a 17
-        nats object add files; seq 50000 > numbers; nats object put files numbers";
+        nats object add files; seq 5000 > numbers; nats object put files numbers";
     output_of(&shell, buckets).await;
 
     let ran = shell.run(&format!("set -e\n{}", steps[0])).await;
@@ -48,6 +48,7 @@ async fn the_recipe_archives_an_account_and_restores_it_into_an_empty_server() {
     shell.lose_cluster().await;
     shell.client.api("STREAM.DELETE.ORDERS", &Value::Null).await;
     output_of(&shell, steps[2]).await;
+    output_of(&shell, steps[3]).await;
     assert_eq!(output_of(&shell, "nats kv get stock a --raw").await, "17");
     output_of(
         &shell,
