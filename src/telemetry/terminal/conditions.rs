@@ -18,6 +18,10 @@ const HIDING: [NotReady; 3] = [
     NotReady::Stopped,
 ];
 
+/// The reasons that have begun since the last update, with their details. A short outage can be
+/// over before the next update sees it in `Health`.
+pub(super) type AnnouncedReasons = BTreeMap<NotReady, String>;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum HealthCondition {
     NotReady(NotReady),
@@ -54,9 +58,20 @@ impl HealthCondition {
 pub(super) struct ShownConditions(BTreeSet<HealthCondition>);
 
 impl ShownConditions {
-    pub(super) fn update(&mut self, health: &Health, now: Timestamp) -> Vec<ConditionChange> {
+    pub(super) fn update(
+        &mut self,
+        announced: AnnouncedReasons,
+        health: &Health,
+        now: Timestamp,
+    ) -> Vec<ConditionChange> {
         let active = active_conditions(health);
         let mut changes = Vec::new();
+        for (reason, detail) in announced {
+            let condition = HealthCondition::NotReady(reason);
+            if !STEPS.contains(&reason) && self.0.insert(condition) {
+                changes.push(ConditionChange::Began(condition, detail));
+            }
+        }
         if !HIDING.into_iter().any(|reason| health.has_reason(reason)) {
             let ended = self
                 .0
@@ -90,10 +105,24 @@ mod tests {
     use super::*;
 
     #[test]
+    fn an_outage_between_two_updates_has_an_end() {
+        let announced = AnnouncedReasons::from([(NotReady::SinkDown, "refused".into())]);
+        let changes = ShownConditions::default().update(announced, &Health::new(), Timestamp(0));
+        let outage = HealthCondition::NotReady(NotReady::SinkDown);
+        assert_eq!(
+            changes,
+            [
+                ConditionChange::Began(outage, "refused".into()),
+                ConditionChange::Ended(outage)
+            ]
+        );
+    }
+
+    #[test]
     fn an_outage_begins_and_ends_once_and_a_loss_never_ends() {
         let health = Health::new();
         let mut shown = ShownConditions::default();
-        let mut changes = || shown.update(&health, Timestamp(i64::MAX));
+        let mut changes = || shown.update(AnnouncedReasons::new(), &health, Timestamp(i64::MAX));
         let outage = HealthCondition::NotReady(NotReady::SinkDown);
         health.not_ready(NotReady::SinkDown, "refused");
         assert_eq!(

@@ -21,7 +21,7 @@ use tokio::time::Instant;
 use tracing::{Event, Subscriber};
 use tracing_subscriber::layer::{Context, Layer};
 
-use self::conditions::ShownConditions;
+use self::conditions::{AnnouncedReasons, ShownConditions};
 use self::count::LiveCount;
 use self::notice::Notice;
 use self::screen::Screen;
@@ -30,18 +30,21 @@ use super::{Health, MessageTotals, Metrics};
 use crate::base::clock::{Clock as _, SystemClock};
 use crate::diagnostics::NotReady;
 
+/// The only pipeline of a process has no name.
+type PipelineName = Option<Arc<str>>;
+
 /// Shows the pipelines of a process on standard error. Clones share their state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TerminalView {
     pipelines: Arc<Mutex<ShownPipelines>>,
-    /// Any thread that logs takes this lock, so no other lock may be taken while it is held.
+    // Any thread that logs takes these two locks, so `Health` must not be read while one is held.
     screen: Arc<Mutex<Screen>>,
+    announced: Arc<Mutex<BTreeMap<PipelineName, AnnouncedReasons>>>,
 }
 
 #[derive(Debug, Default)]
 struct ShownPipelines {
-    /// The only pipeline of a process has no name.
-    by_name: BTreeMap<Option<Arc<str>>, ShownPipeline>,
+    by_name: BTreeMap<PipelineName, ShownPipeline>,
     /// The totals of pipelines that were started again since.
     replaced: MessageTotals,
     count: LiveCount,
@@ -87,7 +90,8 @@ impl TerminalView {
     pub(crate) fn print_changes(&self) {
         let now = SystemClock.now();
         for (name, pipeline) in &mut self.pipelines.lock().by_name {
-            for change in pipeline.conditions.update(&pipeline.health, now) {
+            let announced = self.announced.lock().remove(name).unwrap_or_default();
+            for change in pipeline.conditions.update(announced, &pipeline.health, now) {
                 self.screen.lock().print_change(name.clone(), change);
             }
         }
@@ -142,8 +146,18 @@ impl ShownPipeline {
 
 impl<S: Subscriber> Layer<S> for TerminalView {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
-        if let Some(notice) = Notice::of_event(event) {
-            self.screen.lock().print_unless_repeated(&notice);
+        let Some(notice) = Notice::of_event(event) else {
+            return;
+        };
+        match notice.announced_reason(event) {
+            Some(reason) => {
+                let mut announced = self.announced.lock();
+                announced
+                    .entry(notice.pipeline)
+                    .or_default()
+                    .insert(reason, notice.details.concat());
+            }
+            None => self.screen.lock().print_unless_repeated(&notice),
         }
     }
 }

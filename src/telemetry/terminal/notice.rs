@@ -10,6 +10,7 @@ use tracing::field::{Field, Visit};
 use tracing::{Event, Level};
 
 use crate::base::pipeline_name;
+use crate::diagnostics::NotReady;
 
 /// The modules whose information a person waits for: why a message is rejected, why a backfill
 /// waits, and what SIGHUP has changed.
@@ -51,7 +52,7 @@ impl Notice {
         let target = event.metadata().target();
         let kind = match *event.metadata().level() {
             Level::ERROR => NoticeKind::Error,
-            Level::WARN if target != READINESS_TARGET => NoticeKind::Warning,
+            Level::WARN => NoticeKind::Warning,
             Level::INFO if NOTABLE_TARGETS.contains(&target) => NoticeKind::Note,
             _ => return None,
         };
@@ -62,6 +63,21 @@ impl Notice {
         };
         event.record(&mut notice);
         Some(notice)
+    }
+
+    /// The reason for not being ready whose beginning this event of the log announces.
+    pub(super) fn announced_reason(&self, event: &Event<'_>) -> Option<NotReady> {
+        if event.metadata().target() != READINESS_TARGET {
+            return None;
+        }
+        let code = self
+            .fields
+            .iter()
+            .find_map(|field| field.strip_prefix("reason="))?;
+        NotReady::ALL
+            .iter()
+            .copied()
+            .find(|reason| reason.as_str() == code)
     }
 
     fn repeats(&self, other: &Self) -> bool {
