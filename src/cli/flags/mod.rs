@@ -12,6 +12,7 @@
 //! | `draft` | the configuration that the flags stand for |
 //! | `survey` | asks the server what the flags cannot say |
 //! | `text` | writes a configuration, and names the flag behind a wrong key |
+//! | `variants` | the same flags with another stream, subject or destination |
 
 mod draft;
 mod offline;
@@ -20,6 +21,7 @@ mod server;
 mod settings;
 mod survey;
 mod text;
+mod variants;
 
 use std::convert::Infallible;
 use std::process::ExitCode;

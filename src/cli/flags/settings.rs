@@ -154,7 +154,7 @@ impl PipelineFlags {
         self.durable.as_ref()
     }
 
-    pub(super) fn names_durable(&self) -> bool {
+    pub(in crate::cli) fn names_durable(&self) -> bool {
         self.durable.is_some() || self.set_value("consumer.durable").is_some()
     }
 

@@ -24,7 +24,7 @@ mod tests;
 
 use std::borrow::Cow;
 
-pub(crate) use self::decode::NotInSchema;
+pub(crate) use self::decode::{DebeziumKind, NotInSchema};
 pub(crate) use self::filter::WHERE_KEY;
 pub use self::hash::HashKeyError;
 pub(crate) use self::outline::BodySchema;

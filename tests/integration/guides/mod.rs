@@ -1,5 +1,7 @@
 //! Runs the commands that the manual shows.
 
+mod all_streams;
+mod all_tables;
 mod cloudevents;
 pub(crate) mod examples;
 mod getting_started;
@@ -7,6 +9,7 @@ mod iceberg;
 mod misspelt;
 pub(crate) mod nats_command;
 mod pipelines;
+mod proposed_columns;
 pub(crate) mod table_recipes;
 mod transform;
 mod transform_recipes;

@@ -1,4 +1,14 @@
 //! `jetsink init`: writes the configuration that the flags of `jetsink run` stand for.
+//!
+//! With a `*` in a flag, it writes a `directory` instead: of `watchers`, or of `pipelines` for all
+//! `streams` or all `tables`. A second run adds only what the `existing_files` do not cover.
+
+mod directory;
+mod existing_files;
+mod pipelines;
+mod streams;
+mod tables;
+mod watchers;
 
 use std::fs::File;
 use std::io::{ErrorKind, Write as _};
@@ -7,18 +17,22 @@ use std::process::ExitCode;
 
 use clap::Args;
 
+pub(super) use self::watchers::is_turned_off;
 use super::flags::{
     EXIT_USAGE, FormatFlag, PipelineFlags, Secrets, Survey, SurveyError, Text, shell_word,
     variables_alone,
 };
-use super::{DEFAULT_CONFIG, Done, fail, init_watchers, output};
+use super::{DEFAULT_CONFIG, Done, EXIT_CONFIG, columns, fail, output};
 use crate::base::error::chain;
+use crate::base::text::on_one_line;
+use crate::config::Settings;
 use crate::jetstream::preflight::{never_exhausts, unwatchable};
+use crate::operations::columns::{DEFAULT_SAMPLE_SIZE, Proposer};
 
 #[derive(Debug, Args)]
 pub(super) struct Arguments {
     /// The file to write, which must not exist; `-` for standard output. With --watch '*': a directory,
-    /// by default `watchers`
+    /// by default `watchers`. With --stream '*' or --table '*': a directory, by default `pipelines`
     #[arg(short, long = "output", alias = "out", value_name = "FILE", default_value = DEFAULT_CONFIG)]
     out: PathBuf,
     /// Instead of --to: make dead letters for this durable of an application; '*' for all durables of
@@ -26,28 +40,60 @@ pub(super) struct Arguments {
     #[arg(long, value_name = "DURABLE",
           conflicts_with_all = ["to", "table", "subject", "durable", "since", "from_sequence", "stray"])]
     watch: Option<String>,
+    /// Also write the columns that `jetsink columns` proposes, with a key and a ledger if the table
+    /// needs them
+    #[arg(long, requires = "to", conflicts_with = "watch")]
+    propose_columns: bool,
     #[command(flatten)]
     flags: PipelineFlags,
     #[command(flatten)]
     format: FormatFlag,
 }
 
-pub(super) fn run(arguments: &Arguments) -> Done {
-    let usage_hint = match (arguments.watch.as_deref(), arguments.out.to_str()) {
-        (Some("*"), Some("-")) => {
-            return Err(fail(
+impl Arguments {
+    /// The directory that a `*` in a flag asks for.
+    fn directory(&self, flag: &str, default: &'static str) -> Result<&Path, ExitCode> {
+        match self.out.to_str() {
+            Some("-") => Err(fail(
                 EXIT_USAGE,
-                "--watch '*' writes a directory; name it with --output",
-            ));
+                &format!("{flag} '*' writes a directory; name it with --output"),
+            )),
+            Some(DEFAULT_CONFIG) => Ok(Path::new(default)),
+            Some(_) | None => Ok(&self.out),
         }
-        (Some("*"), Some(DEFAULT_CONFIG)) => {
-            return init_watchers::run(&arguments.flags, Path::new(init_watchers::DEFAULT_FOLDER));
+    }
+}
+
+pub(super) fn run(arguments: &Arguments) -> Done {
+    let flags = arguments.format.add_to(&arguments.flags);
+    let streams = flags.stream().filter(|name| name.contains('*'));
+    let tables = flags.table().filter(|name| name.contains('*'));
+    match (arguments.watch.as_deref(), streams, tables) {
+        (Some("*"), ..) => {
+            watchers::run(&flags, arguments.directory("--watch", watchers::CONTENTS)?)
         }
-        (Some("*"), _) => return init_watchers::run(&arguments.flags, &arguments.out),
-        (Some(_), _) => {
-            "name the durable's stream with --stream, or use --watch '*' with its quotes"
-        }
-        (None, _) => "name a stream and a destination: jetsink init --stream ORDERS --to archive",
+        (Some(_), ..) | (None, None, None) => write_one_file(arguments),
+        (None, Some(pattern), None) if !arguments.propose_columns => streams::run(
+            &flags,
+            pattern,
+            arguments.directory("--stream", pipelines::CONTENTS)?,
+        ),
+        (None, Some(_), _) => Err(fail(
+            EXIT_USAGE,
+            "--table '*' and --propose-columns read one stream; name it with --stream",
+        )),
+        (None, None, Some(pattern)) => tables::run(
+            &flags,
+            pattern,
+            arguments.directory("--table", pipelines::CONTENTS)?,
+        ),
+    }
+}
+
+fn write_one_file(arguments: &Arguments) -> Done {
+    let usage_hint = match arguments.watch {
+        Some(_) => "name the durable's stream with --stream, or use --watch '*' with its quotes",
+        None => "name a stream and a destination: jetsink init --stream ORDERS --to archive",
     };
     let draft = match &arguments.watch {
         Some(durable) => arguments.flags.watcher(durable)?,
@@ -70,7 +116,7 @@ pub(super) fn run(arguments: &Arguments) -> Done {
             None => survey.dead_letter_stream.is_some(),
         },
         // A file is often written before its server can be reached.
-        Err(SurveyError::Server(error)) => {
+        Err(SurveyError::Server(error)) if !arguments.propose_columns => {
             output::to_stderr(&format!(
                 "warning: the flags were not compared with the server: {}\n",
                 chain(&error)
@@ -81,7 +127,31 @@ pub(super) fn run(arguments: &Arguments) -> Done {
         Err(refusal) => return Err(refusal.report()),
     };
     draft.warn_of_destination();
-    write(&arguments.out, &draft.for_file(), has_dead_letter_stream)
+    let mut text = draft.for_file();
+    if arguments.propose_columns {
+        add_proposal(&mut text, draft.for_run().load()?.settings)?;
+    }
+    write(&arguments.out, &text, has_dead_letter_stream)
+}
+
+fn add_proposal(text: &mut Text, settings: Settings) -> Result<(), ExitCode> {
+    let sink = settings.sink.name();
+    let proposer = Proposer::open(&settings).map(Proposer::mirroring_buckets);
+    let proposal = columns::propose(proposer, settings, DEFAULT_SAMPLE_SIZE)?;
+    // A file that cannot run would only stand in the way of the corrected command.
+    if let Some(misfit) = &proposal.misfit {
+        let problem = format!("{misfit}; add --column NAME=EXPRESSION, or choose another --table");
+        return Err(fail(EXIT_CONFIG, &on_one_line(&problem)));
+    }
+    for setting in proposal.settings() {
+        output::to_stderr(&format!(
+            "With {} = {}: {}.\n",
+            setting.key, setting.value, setting.purpose
+        ));
+    }
+    columns::report_notes(&proposal);
+    text.add_proposal(sink, &proposal);
+    Ok(())
 }
 
 fn write(out: &Path, text: &Text, has_dead_letter_stream: bool) -> Done {
@@ -121,13 +191,8 @@ fn warn_of_obstacles(survey: &Survey, durable: &str) {
 }
 
 /// What to do with a new file or directory, which reads secrets from these `variables`.
-pub(super) fn next_steps(file: &str, variables: &[String], has_dead_letter_stream: bool) -> String {
-    let mut steps = String::new();
-    for variable in variables {
-        steps.push_str(&format!(
-            "The file has no secret: it reads one from the variable {variable}.\n"
-        ));
-    }
+fn next_steps(file: &str, variables: &[String], has_dead_letter_stream: bool) -> String {
+    let mut steps = secret_notes(variables);
     steps.push_str("Next:\n");
     let setup = (!has_dead_letter_stream).then_some("dlq init");
     for command in setup.into_iter().chain(["check --connect", "run"]) {
@@ -136,7 +201,14 @@ pub(super) fn next_steps(file: &str, variables: &[String], has_dead_letter_strea
     steps
 }
 
-pub(super) fn create(path: &Path, text: &str) -> Result<(), ExitCode> {
+fn secret_notes(variables: &[String]) -> String {
+    let note = |variable: &String| {
+        format!("The file has no secret: it reads one from the variable {variable}.\n")
+    };
+    variables.iter().map(note).collect()
+}
+
+fn create(path: &Path, text: &str) -> Result<(), ExitCode> {
     let name = path.display();
     let mut file = File::create_new(path).map_err(|error| {
         let text = if error.kind() == ErrorKind::AlreadyExists {

@@ -1,0 +1,127 @@
+//! `jetsink init --watch '*'`: writes a folder with a watcher for each durable.
+
+use std::path::Path;
+use std::process::ExitCode;
+use std::sync::Arc;
+
+use toml::Value;
+
+use super::directory::{self, CLOSE_TIMEOUT, GeneratedDirectory, safe_name};
+use super::next_steps;
+use crate::base::text::counted;
+use crate::cli::flags::{PipelineFlags, SurveyError, shell_word};
+use crate::cli::{Done, block_on, connect, fail, output};
+use crate::config::Settings;
+use crate::nats::NatsError;
+use crate::operations::watchable::{self, Candidate, Suitability};
+
+/// Also the default name of the directory.
+pub(super) const CONTENTS: &str = "watchers";
+const CAUTIONS: &str = "\
+Warning: jetsink cannot recognize the durable of every pipeline. Rename such a file to NAME.toml.off.
+Warning: dead letters have the payloads in plain text, unless you add [encryption] to the shared file.
+Warning: a work queue or an interest stream can delete a terminated message before its dead letter is made.
+";
+
+pub(super) fn run(flags: &PipelineFlags, folder: &Path) -> Done {
+    let draft = flags.any_watcher()?;
+    let directory = GeneratedDirectory {
+        path: folder,
+        contents: CONTENTS,
+    };
+    let existing = directory.read(&draft.for_file().load()?.settings)?;
+    let settings = draft.for_run().load()?.settings;
+    let (dead_letter_stream, candidates) =
+        block_on(Box::pin(survey(&directory, settings, flags.stream())))?
+            .map_err(|error| SurveyError::from(error).report())?;
+    let watchable: Vec<_> = candidates
+        .iter()
+        .filter(|candidate| report(candidate))
+        .collect();
+    if watchable.is_empty() {
+        return Err(fail(
+            1,
+            "there is no durable to watch; start the applications first",
+        ));
+    }
+
+    let shared = draft.for_shared_file(&dead_letter_stream);
+    let mut written = 0_usize;
+    for Candidate {
+        stream, durable, ..
+    } in &watchable
+    {
+        let name = watcher_name(stream, durable);
+        let has_file =
+            folder.join(format!("{name}.toml")).exists() || is_turned_off(folder, stream, durable);
+        if has_file
+            || existing
+                .all()
+                .iter()
+                .any(|pipeline| pipeline.has_durable(stream, durable))
+        {
+            continue;
+        }
+        directory.add(&name, &file_text(stream, durable), &shared)?;
+        written += 1;
+    }
+    let folder = folder.display().to_string();
+    output::to_stderr(&format!(
+        "Wrote {} into {}; {} had a file already.\n{CAUTIONS}{}",
+        counted(written, "watcher"),
+        shell_word(&folder),
+        counted(watchable.len() - written, "durable"),
+        next_steps(&folder, shared.variables(), false)
+    ));
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Returns the name of the dead-letter stream, and the consumers.
+async fn survey(
+    directory: &GeneratedDirectory<'_>,
+    mut settings: Settings,
+    stream: Option<&str>,
+) -> Result<(String, Vec<Candidate>), NatsError> {
+    let connection = connect(&mut settings, "setup", Arc::new(())).await?;
+    let dead_letter_stream = directory.dead_letter_stream(&connection, &settings).await?;
+    let timeout = settings.connection.request_timeout;
+    let candidates = watchable::list(&connection, timeout, stream, &dead_letter_stream).await?;
+    connection.close(CLOSE_TIMEOUT).await;
+    Ok((dead_letter_stream, candidates))
+}
+
+/// Prints the obstacle of a consumer, if it has one. Returns whether it can be watched.
+fn report(candidate: &Candidate) -> bool {
+    let Candidate {
+        stream,
+        durable,
+        suitability,
+    } = candidate;
+    let line = match suitability {
+        Suitability::Watchable(None) => return true,
+        Suitability::Watchable(Some(finding)) => format!("Warning: {}", finding.text()),
+        Suitability::LeftOut(reason) => format!("Left out {stream} > {durable}: {reason}"),
+    };
+    directory::report(&line);
+    matches!(suitability, Suitability::Watchable(_))
+}
+
+/// Whether the user has renamed the file of this durable to `NAME.toml.off`.
+pub(in crate::cli) fn is_turned_off(folder: &Path, stream: &str, durable: &str) -> bool {
+    folder
+        .join(watcher_name(stream, durable) + ".toml.off")
+        .exists()
+}
+
+/// `ORDERS.billing`.
+fn watcher_name(stream: &str, durable: &str) -> String {
+    safe_name(&format!("{stream}.{durable}"))
+}
+
+fn file_text(stream: &str, durable: &str) -> String {
+    format!(
+        "\n[consumer]\nstream = {}\ndurable = {}\nmode = \"watch\"\n",
+        Value::from(stream),
+        Value::from(durable)
+    )
+}
