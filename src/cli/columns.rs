@@ -67,7 +67,9 @@ fn for_file(arguments: &Arguments) -> Done {
     if arguments.file.is_folder() {
         return Err(folder::refuse(path));
     }
-    let environment = arguments.file.environment(arguments.flags.assignments()?);
+    let environment = arguments
+        .file
+        .environment(arguments.flags.assignments_without_consuming()?);
     let draft = Draft::load(path, &environment).map_err(|error| {
         report(&error);
         ExitCode::from(EXIT_CONFIG)

@@ -4,7 +4,6 @@ use std::path::Path;
 
 use super::extends::Layers;
 use super::{Assignment, ConfigError, Environment, Problem, Settings, check_except, read_text};
-use crate::sinks::setting_flags::chooses_destination;
 
 /// As [`load`](super::load).
 pub(crate) fn load(path: &Path, environment: &Environment) -> Result<Settings, ConfigError> {
@@ -27,5 +26,9 @@ pub(crate) fn of_flags(flags: Vec<Assignment>) -> Result<Settings, ConfigError> 
 /// Whether the problem concerns a key that an export does not use.
 fn is_unused(problem: &Problem) -> bool {
     let key = problem.key.as_deref().unwrap_or_default();
-    key == "consumer.durable" || chooses_destination(key)
+    match key.split('.').collect::<Vec<_>>()[..] {
+        ["sink", _, name] => name != "columns",
+        ["consumer", "durable"] => true,
+        _ => false,
+    }
 }

@@ -78,7 +78,10 @@ impl Arguments {
 
 pub(super) fn check(arguments: &Arguments) -> Done {
     let settings = match arguments.flags.draft()? {
-        Some(draft) if arguments.connect => draft.settings()?,
+        Some(draft) if arguments.connect => {
+            arguments.flags.require_column_types(&draft)?;
+            draft.settings()?
+        }
         Some(draft) => draft.for_run().load()?.settings,
         None => {
             let assignments = arguments.flags.assignments()?;

@@ -40,10 +40,9 @@ pub(in crate::cli) struct OfflineFlags {
 impl OfflineFlags {
     /// Loads the pipeline of the flags, or else the file with their settings. Reports all problems.
     pub(in crate::cli) fn load(&self, file: &ConfigFile) -> Result<Loaded, ExitCode> {
-        let standard_output = || self.stream.as_ref().map(|_| Url::from("-".to_owned()));
         let flags = PipelineFlags {
             stream: self.stream.clone(),
-            to: self.to.clone().or_else(standard_output),
+            to: self.to.clone(),
             table: self.table.clone(),
             condition: self.condition.clone(),
             column: self.column.clone(),
@@ -51,6 +50,7 @@ impl OfflineFlags {
             set: self.set.clone(),
             ..PipelineFlags::default()
         };
+        let flags = flags.with_placeholder_destination().unwrap_or(flags);
         match flags.draft()? {
             Some(draft) => draft.for_run().load(),
             None => file.load_with(flags.assignments_without_consuming()?),

@@ -15,6 +15,8 @@ impl PipelineFlags {
         (self.stream.is_some() && self.to.is_none()).then(|| Self {
             to: Some("-".to_owned().into()),
             table: None,
+            column: Vec::new(),
+            key: Vec::new(),
             ..self.clone()
         })
     }

@@ -38,7 +38,7 @@ pub(super) struct Arguments {
     /// Instead of --to: make dead letters for this durable of an application; '*' for all durables of
     /// --stream, or without it of the account
     #[arg(long, value_name = "DURABLE",
-          conflicts_with_all = ["to", "table", "subject", "durable", "since", "from_sequence", "stray"])]
+          conflicts_with_all = ["to", "table", "subject", "durable", "since", "from_sequence", "stray", "condition", "column", "key"])]
     watch: Option<String>,
     /// Also write the columns that `jetsink columns` proposes, with a key and a ledger if the table
     /// needs them
@@ -126,6 +126,7 @@ fn write_one_file(arguments: &Arguments) -> Done {
         }
         Err(refusal) => return Err(refusal.report()),
     };
+    arguments.flags.require_column_types(&draft)?;
     draft.warn_of_destination();
     let mut text = draft.for_file();
     if arguments.propose_columns {

@@ -56,6 +56,7 @@ pub(super) fn run(arguments: &Arguments) -> Done {
         match arguments.format.add_to(&arguments.flags).draft()? {
             Some(mut draft) => {
                 draft.is_backfill = until.is_some();
+                arguments.flags.require_column_types(&draft)?;
                 let (loaded, list_command) = without_file::prepare(draft, arguments.dlq_init)?;
                 (None, loaded, list_command)
             }

@@ -2,7 +2,7 @@
 //!
 //! `proposal` collects the fields of the sample, and `lines` makes the columns of a new table from
 //! them. For a table that is `existing`, `supply` finds the value of each column. `text` has the
-//! result.
+//! result. `types` proposes only the types, for the columns of flags.
 
 mod existing;
 #[cfg(test)]
@@ -13,6 +13,7 @@ mod supply;
 #[cfg(test)]
 mod tests;
 mod text;
+mod types;
 
 use self::existing::{IDENTITY_COLUMNS, TableFit, ledger_name};
 use self::proposal::{MAX_DEPTH, Sample};
@@ -183,17 +184,10 @@ impl Proposer {
         messages: u64,
     ) -> Result<Sample, NoSample> {
         let stream = &settings.consumer.stream;
-        let source = SourceNames::shared(stream, &settings.consumer.durable);
         let mut sample = Sample::default();
-        let selection = Selection {
-            stream,
-            filters: settings.consumer.filter_subjects.clone(),
-            is_partitioned: settings.partitioned.is_some(),
-            messages,
-        };
         // A delete has little more than its key, but one of Debezium still names all fields.
         let mut deleted_rows = Sample::default();
-        let mut add = |record: &Record| {
+        let add = |record: &Record| {
             if !record.ends_key() && !record.is_delete() {
                 self.add(record, &mut sample);
             } else if record
@@ -203,17 +197,8 @@ impl Proposer {
                 self.add(record, &mut deleted_rows);
             }
         };
-        sample::read(connection, selection, |message| {
-            let envelope = message.into_envelope(&source, 1);
-            let Some(transform) = &self.transform else {
-                return add(&Record::new(envelope));
-            };
-            if let Outcome::Stored(stored) = transform.preview(envelope, SinkCheck::Nothing).outcome
-            {
-                add(&stored.record);
-            }
-        })
-        .await?;
+        self.read_records(connection, settings, messages, add)
+            .await?;
         if sample.messages() == 0 {
             sample = deleted_rows;
         }
@@ -225,6 +210,35 @@ impl Proposer {
         }
         self.apply_schemas(settings, &mut sample);
         Ok(sample)
+    }
+
+    /// Calls `add` with each of the recent messages, as the sink would get it.
+    async fn read_records(
+        &self,
+        connection: &Connection,
+        settings: &Settings,
+        messages: u64,
+        mut add: impl FnMut(&Record) + Send,
+    ) -> Result<(), NatsError> {
+        let stream = &settings.consumer.stream;
+        let source = SourceNames::shared(stream, &settings.consumer.durable);
+        let selection = Selection {
+            stream,
+            filters: settings.consumer.filter_subjects.clone(),
+            is_partitioned: settings.partitioned.is_some(),
+            messages,
+        };
+        sample::read(connection, selection, |message| {
+            let envelope = message.into_envelope(&source, 1);
+            let Some(transform) = &self.transform else {
+                return add(&Record::new(envelope));
+            };
+            if let Outcome::Stored(stored) = transform.preview(envelope, SinkCheck::Nothing).outcome
+            {
+                add(&stored.record);
+            }
+        })
+        .await
     }
 
     fn apply_schemas(&self, settings: &Settings, sample: &mut Sample) {
