@@ -22,7 +22,7 @@ use crate::stages::watch::{
     Flaw, FlawKind, Horizon, Mismatch, Reach, Role, flaws_of_paths, flaws_of_subjects,
     subject_rules,
 };
-use crate::telemetry::{Health, LogFormat};
+use crate::telemetry::{Health, LogFormat, Metrics};
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -119,11 +119,16 @@ fn finding(flaw: Flaw) -> Finding {
 pub(super) struct RuleWatch {
     gate: Arc<Gate>,
     health: Health,
+    metrics: Arc<Metrics>,
 }
 
 impl RuleWatch {
-    pub(super) fn new(gate: Arc<Gate>, health: Health) -> Self {
-        Self { gate, health }
+    pub(super) fn new(gate: Arc<Gate>, health: Health, metrics: Arc<Metrics>) -> Self {
+        Self {
+            gate,
+            health,
+            metrics,
+        }
     }
 
     /// Keeps the warnings current until it is dropped.
@@ -137,7 +142,15 @@ impl RuleWatch {
             }
             self.report(&mismatches);
             self.report_missing_columns();
+            self.count_lacking_fields();
         }
+    }
+
+    fn count_lacking_fields(&self) {
+        let count = self.gate.take_lacking_field_count();
+        self.metrics
+            .messages_lacking_field
+            .add(usize::try_from(count).unwrap_or(usize::MAX));
     }
 
     /// Logs fields for which the table has no column. That may be intended, so it is not a warning.
@@ -155,6 +168,7 @@ impl RuleWatch {
     /// messages it had (`Horizon::Final`).
     pub(super) fn finish(&self, backfill: Option<&Backfill>, format: LogFormat) {
         self.report_missing_columns();
+        self.count_lacking_fields();
         let Some(backfill) = backfill else {
             // A mask that hides nothing has exposed data, however few the messages were.
             let mut mismatches = self.gate.mismatches(Horizon::Final);

@@ -97,7 +97,11 @@ impl Task {
         // Dropping the set ends its tasks.
         let mut timers = tokio::task::JoinSet::new();
         timers.spawn(expire_data_keys(Arc::clone(&gate)));
-        let rule_watch = Arc::new(RuleWatch::new(Arc::clone(&gate), health.clone()));
+        let rule_watch = Arc::new(RuleWatch::new(
+            Arc::clone(&gate),
+            health.clone(),
+            Arc::clone(&metrics),
+        ));
         if !settings.consumer.watches() {
             timers.spawn(Arc::clone(&rule_watch).follow(backfill.is_some()));
         }

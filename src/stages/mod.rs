@@ -128,10 +128,10 @@ impl Gate {
         of_rules.chain(of_sink).collect()
     }
 
-    /// How many messages `transform.where` has skipped because they lack one of its fields. A reload
-    /// resets the count.
-    pub(crate) fn messages_lacking_field(&self) -> u64 {
-        self.stages().transform.messages_lacking_field()
+    /// How many messages `transform.where` has skipped because they lack one of its fields, since the
+    /// last call or reload.
+    pub(crate) fn take_lacking_field_count(&self) -> u64 {
+        self.stages().transform.take_lacking_field_count()
     }
 
     /// The lines of `columns` for the fields that no column reads. They have keys of messages, so

@@ -73,6 +73,8 @@ metrics! {
     bytes_committed: Counter = "jetsink_committed_bytes_total",
     /// Messages that a transform has skipped: acknowledged and not stored.
     messages_skipped: Counter = "jetsink_messages_skipped_total",
+    /// Skipped messages that lack a field of `transform.where`.
+    messages_lacking_field: Counter = "jetsink_messages_lacking_field_total",
     /// Protobuf fields that records lack because the schema does not have them.
     unknown_fields: Counter = "jetsink_protobuf_unknown_fields_total",
     /// Messages that were rejected, by stage and reason code.

@@ -12,6 +12,8 @@ pub(crate) struct MessageTotals {
     pub(crate) stored: u64,
     /// Messages that the transform skipped, and deletion markers.
     pub(crate) skipped: u64,
+    /// Skipped messages that lack a field of `transform.where`.
+    pub(crate) lacking_field: u64,
     pub(crate) dead_letters: u64,
 }
 
@@ -20,8 +22,15 @@ impl MessageTotals {
         Self {
             stored: metrics.messages_committed.value(),
             skipped: metrics.messages_skipped.value() + metrics.markers_acknowledged.value(),
+            lacking_field: metrics.messages_lacking_field.value(),
             dead_letters: metrics.dead_letters_published.value(),
         }
+    }
+
+    /// A sentence for a summary, if some messages lacked a field.
+    pub(crate) fn remark(self) -> Option<String> {
+        let messages = counted(self.lacking_field, "skipped message");
+        (self.lacking_field > 0).then(|| format!("{messages} lacked a field of --where."))
     }
 
     pub(crate) const fn settled(self) -> u64 {
@@ -34,6 +43,7 @@ impl Sum for MessageTotals {
         totals.fold(Self::default(), |sum, next| Self {
             stored: sum.stored + next.stored,
             skipped: sum.skipped + next.skipped,
+            lacking_field: sum.lacking_field + next.lacking_field,
             dead_letters: sum.dead_letters + next.dead_letters,
         })
     }

@@ -70,6 +70,7 @@ pub(super) fn run(
         report.totals,
         display.elapsed()
     )];
+    lines.extend(report.totals.remark());
     match (why_incomplete(report.outcome, has_file), report.last) {
         (Some(sentences), _) => lines.extend(sentences.map(str::to_owned)),
         (None, Some(last)) if display.shows_log() => lines.push(format!(

@@ -81,6 +81,9 @@ impl RunDisplay {
         let totals = view.totals();
         if code == ExitCode::SUCCESS || totals.settled() > 0 {
             output::to_stderr(&format!("Stopped: {totals}, in {}.\n", self.elapsed()));
+            if let Some(remark) = totals.remark() {
+                output::to_stderr(&format!("{remark}\n"));
+            }
             self.point_to_dead_letters();
         }
         code

@@ -59,11 +59,11 @@ impl MessageStages {
         })
     }
 
-    /// See [`Previewer::messages_lacking_field`].
-    pub(super) fn messages_lacking_field(&self) -> u64 {
+    /// See [`Previewer::take_lacking_field_count`].
+    pub(super) fn take_lacking_field_count(&self) -> u64 {
         self.previewer
             .as_ref()
-            .map_or(0, Previewer::messages_lacking_field)
+            .map_or(0, Previewer::take_lacking_field_count)
     }
 
     /// A warning for each path of `hash`, `mask` or `remove` that no message had so far.

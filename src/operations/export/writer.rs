@@ -98,7 +98,7 @@ impl Worker {
             }
             result => result?,
         }
-        self.written.lacking_field = self.stages.messages_lacking_field();
+        self.written.lacking_field = self.stages.take_lacking_field_count();
         self.written.unmatched_masks = self.stages.unmatched_masks();
         Ok(self.written)
     }

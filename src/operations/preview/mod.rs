@@ -186,9 +186,9 @@ impl Previewer {
         self.gate.readings()
     }
 
-    /// See [`Gate::messages_lacking_field`].
-    pub(crate) fn messages_lacking_field(&self) -> u64 {
-        self.gate.messages_lacking_field()
+    /// See [`Gate::take_lacking_field_count`].
+    pub(crate) fn take_lacking_field_count(&self) -> u64 {
+        self.gate.take_lacking_field_count()
     }
 
     /// See [`Gate::missing_columns`].

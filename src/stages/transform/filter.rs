@@ -83,8 +83,8 @@ impl WhereFilter {
         self.condition.is_heavy()
     }
 
-    pub(super) fn messages_lacking_field(&self) -> u64 {
-        self.messages_lacking_field.load(Ordering::Relaxed)
+    pub(super) fn take_lacking_field_count(&self) -> u64 {
+        self.messages_lacking_field.swap(0, Ordering::Relaxed)
     }
 
     pub(super) fn readings(&self) -> impl Iterator<Item = Reading> {

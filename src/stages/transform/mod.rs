@@ -170,9 +170,9 @@ impl Transform {
         of_filter.chain(self.rules.iter().flat_map(|rule| rule.probes.readings()))
     }
 
-    pub(super) fn messages_lacking_field(&self) -> u64 {
+    pub(super) fn take_lacking_field_count(&self) -> u64 {
         let filter = self.shared.filter.as_ref();
-        filter.map_or(0, WhereFilter::messages_lacking_field)
+        filter.map_or(0, WhereFilter::take_lacking_field_count)
     }
 
     /// The rules for the subject, up to the first one without a condition.

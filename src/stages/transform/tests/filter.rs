@@ -17,7 +17,7 @@ fn a_missing_field_skips_and_is_counted_while_other_failures_reject() {
         let found = outcome(&gate, body(payload));
         assert!(found.starts_with(expected), "{payload}: {found}");
     }
-    assert_eq!(gate.messages_lacking_field(), 1);
+    assert_eq!(gate.take_lacking_field_count(), 1);
 }
 
 #[test]

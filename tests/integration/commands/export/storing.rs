@@ -37,7 +37,11 @@ async fn each_condition_reads_the_stream_with_a_durable_of_its_own() {
     let (shell, endpoint) = (Shell::new(ServerKind::New).await, Endpoint::start());
     publish_orders(&shell).await;
     let commands = guide_commands("One customer, then another").replace(HOOK, &endpoint.url());
-    assert_ended(&shell.run(&commands).await, 0, "1 message lacked a field");
+    assert_ended(
+        &shell.run(&commands).await,
+        0,
+        "1 skipped message lacked a field",
+    );
     assert_eq!(received(&endpoint, "id"), [2, 1]);
     let again = shell.run(&commands).await.assert_success();
     assert!(!again.err.contains("another filter"), "{}", again.err);
