@@ -206,6 +206,11 @@ impl<'a> Auditor<'a> {
             let part = &remaining & &sequences_between(first, last);
             remaining.remove_range(first..=last);
             let window = Box::pin(self.read_window(first, &part)).await?;
+            if let Some(created) = self.snapshot.bucket_durable_created() {
+                tally.last_before_durable = window
+                    .last_record_before(created)
+                    .or(tally.last_before_durable);
+            }
             window.finish(&part, tally, &mut unaccounted);
         }
         Ok(unaccounted)

@@ -96,6 +96,14 @@ impl Snapshot {
         durables.find(|durable| durable.delivers(subject))
     }
 
+    /// When the durable was created, if it reads a whole key-value bucket or object store.
+    pub(super) fn bucket_durable_created(&self) -> Option<Timestamp> {
+        let stream = self.stream_name();
+        let is_bucket = stream.starts_with("KV_") || stream.starts_with("OBJ_");
+        let durable = self.unfiltered_durable()?;
+        is_bucket.then(|| Timestamp(nanoseconds(&durable.info.created)))
+    }
+
     /// The one durable, if it gets every message of the stream.
     pub(super) fn unfiltered_durable(&self) -> Option<&Durable> {
         let [durable] = self.durables.as_slice() else {

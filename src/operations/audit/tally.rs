@@ -94,6 +94,9 @@ pub(crate) struct Tally {
     pub(crate) repeated: RoaringTreemap,
     /// The sequences with a record.
     pub(super) recorded: RoaringTreemap,
+    /// In a bucket: the last record that is older than the durable. Earlier gaps are revisions that the
+    /// bucket had replaced, so they are not lost.
+    pub(super) last_before_durable: Option<u64>,
     /// Data that may hold records or dead letters was not read. A warning names it.
     pub(crate) has_unread_data: bool,
     pub(crate) warnings: Warnings,
@@ -154,6 +157,7 @@ impl Tally {
         let Some((first, last)) = self.recorded.min().zip(self.recorded.max()) else {
             return;
         };
+        let first = self.last_before_durable.unwrap_or(first);
         let between = sequences_between(first.max(*settled.start()), last.min(*settled.end()));
         let candidates = &self.untraced & &between;
         let discarded = self.count(Outcome::Discarded) + self.gone_discarded;

@@ -126,6 +126,13 @@ impl Window {
         }
     }
 
+    /// The highest sequence with a record whose message the stream stored before `time`.
+    pub(super) fn last_record_before(&self, time: Timestamp) -> Option<u64> {
+        let mut slots = self.slots.iter();
+        let index = slots.rposition(|slot| slot.found > 0 && slot.stored_at < time)?;
+        Some(self.first + u64::try_from(index).ok()?)
+    }
+
     /// Counts the outcomes of these sequences, as far as the window can tell them.
     pub(super) fn finish(
         mut self,

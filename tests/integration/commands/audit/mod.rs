@@ -1,5 +1,6 @@
 //! `jetsink audit` against real servers and sinks.
 
+mod buckets;
 mod bulk;
 mod damage;
 mod discards;
