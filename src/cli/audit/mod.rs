@@ -114,9 +114,9 @@ impl Arguments {
         report.has_succeeded() && (report.tally.is_complete() || !self.strict)
     }
 
-    /// The command that repairs this pipeline, without its `--repair`. `None` without a file: the
-    /// flags can have secrets.
-    fn repair_command(&self, settings: &Settings, has_file: bool) -> Option<String> {
+    /// The command that repairs this pipeline, without its `--repair`. `None` if flags describe or
+    /// change the pipeline, because flags can have secrets.
+    fn repair_command(&self, settings: &Settings, has_only_file: bool) -> Option<String> {
         let path = |path: &PathBuf| quoted(&path.display().to_string());
         let mut command = format!("jetsink audit -c {}", path(&self.file.config));
         if let Some(partition) = settings.consumer.partition {
@@ -128,7 +128,7 @@ impl Arguments {
         for file in &self.discards {
             command.push_str(&format!(" --discards {}", path(file)));
         }
-        has_file.then_some(command)
+        has_only_file.then_some(command)
     }
 }
 
@@ -171,7 +171,7 @@ pub(super) fn run(arguments: &Arguments) -> Done {
         since: flags.take_since(),
     };
     let draft = flags.draft()?;
-    let has_file = draft.is_none();
+    let has_only_file = draft.is_none() && flags.assignments()?.is_empty();
     let settings = match draft {
         Some(draft) => draft.settings()?,
         None if arguments.file.is_folder() => return directory::run(arguments, &request),
@@ -187,7 +187,7 @@ pub(super) fn run(arguments: &Arguments) -> Done {
     if !arguments.fill.is_empty() {
         return block_on(Box::pin(fill::run(arguments, &request, settings)))?.map_err(failed);
     }
-    let repair_command = arguments.repair_command(&settings, has_file);
+    let repair_command = arguments.repair_command(&settings, has_only_file);
     let report = block_on(Box::pin(audit(arguments, &request, settings)))?.map_err(failed)?;
     let is_clean = arguments.is_clean(&report);
     let printer = Printer {
