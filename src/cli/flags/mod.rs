@@ -51,7 +51,7 @@ pub(super) const EXIT_USAGE: u8 = 2;
 #[derive(Clone, Debug, Default, PartialEq, Args)]
 #[command(next_help_heading = "Without a file")]
 pub(super) struct PipelineFlags {
-    /// The stream to read
+    /// The stream to read; init also takes a pattern such as '*'
     #[arg(long, value_name = "NAME")]
     stream: Option<String>,
     /// Where messages go: a directory, sqlite:FILE, postgres://…, clickhouse://…, s3://…, gs://…,
@@ -59,7 +59,8 @@ pub(super) struct PipelineFlags {
     /// iceberg:FOLDER, exec:COMMAND, or - for standard output
     #[arg(long, value_name = "DESTINATION")]
     to: Option<Url>,
-    /// The table in a database; by default the stream's name in lower case
+    /// The table in a database; by default the stream's name in lower case. With '*', init writes a
+    /// pipeline for each subject
     #[arg(long, value_name = "NAME")]
     table: Option<String>,
     /// Read only messages with this subject; wildcards are allowed, and the flag can be repeated

@@ -81,7 +81,7 @@ enum ReadFailure {
 impl From<NatsError> for ReadFailure {
     fn from(error: NatsError) -> Self {
         let remedy = if matches!(error, NatsError::Missing(_)) {
-            " (jetsink dlq init -c FILE creates the stream and the durable)"
+            " (--dlq-init or jetsink dlq init -c FILE creates the stream and the durable)"
         } else {
             ""
         };
@@ -231,7 +231,7 @@ impl AdvisoryReader {
         let text = match failure {
             ReadFailure::NoStream if max_deliver > 0 => format!(
                 "the durable has max_deliver = {max_deliver}, and no stream captures its advisories: a message that exceeds max_deliver \
-                 gets no dead letter. Create the stream with jetsink dlq init -c FILE"
+                 gets no dead letter. Create the stream with --dlq-init or jetsink dlq init -c FILE"
             ),
             ReadFailure::NoStream => "no stream captures the advisories of the durable: a message that somebody else terminates gets no dead \
                               letter (jetsink dlq init -c FILE creates the stream)"
