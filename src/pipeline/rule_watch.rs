@@ -148,9 +148,7 @@ impl RuleWatch {
 
     fn count_lacking_fields(&self) {
         let count = self.gate.take_lacking_field_count();
-        self.metrics
-            .messages_lacking_field
-            .add(usize::try_from(count).unwrap_or(usize::MAX));
+        self.metrics.messages_lacking_field.add(count);
     }
 
     /// Logs fields for which the table has no column. That may be intended, so it is not a warning.

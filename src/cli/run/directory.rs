@@ -110,6 +110,9 @@ fn run_backfills(
         state(highest == 0),
         display.elapsed()
     ));
+    if let Some(remark) = totals.remark() {
+        output::to_stderr(&format!("{remark}\n"));
+    }
     display.point_to_dead_letters();
     ExitCode::from(highest)
 }
