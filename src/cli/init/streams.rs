@@ -59,6 +59,7 @@ pub(super) fn run(flags: &PipelineFlags, pattern: &str, path: &Path) -> Done {
             } else {
                 with_own_part(flags, name, &taken)?
             };
+            flags.require_column_types(&draft)?;
             taken.extend(draft.own_part());
             pipelines.plan(name, draft.for_file())?;
             for note in stream.notes() {

@@ -190,11 +190,11 @@ fn write_field(text: &str, needs_escape: bool, out: &mut Vec<u8>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::operations::export::Column;
+    use crate::operations::arguments::ColumnFlag;
     use crate::testing::builders::envelope;
 
     fn encoder(columns: &[&str]) -> CsvEncoder {
-        let columns = columns.iter().map(|text| Column::parse(text).unwrap());
+        let columns = columns.iter().map(|text| ColumnFlag::parse(text).unwrap());
         CsvEncoder::new(columns.map(|column| (column.name, column.value)).collect())
     }
 
