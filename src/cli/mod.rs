@@ -92,7 +92,7 @@ enum Command {
     /// Watch a running daemon in a full-screen view
     Top(status::Target),
     /// Check a configuration; with --connect, also its servers
-    Check(check::Arguments),
+    Check(Box<check::Arguments>),
     /// Print the NATS permissions that a configuration needs
     ///
     /// The permissions are minimal, and have the syntax of the server's configuration file.
@@ -112,7 +112,7 @@ enum Command {
     /// Compare the results of test messages with expected ones
     Test(test_cases::Arguments),
     /// Explain what a configuration does with a message
-    Explain(explain::Arguments),
+    Explain(Box<explain::Arguments>),
     /// Propose typed columns from the newest messages
     Columns(Box<columns::Arguments>),
     /// Print the mapping of the elasticsearch sink

@@ -19,7 +19,7 @@ use crate::jetstream::api::OWN_API;
 #[serde(default)]
 pub struct ConnectionSettings {
     /// The servers, each as `host`, `host:port` or a URL with `nats://`, `tls://`, `ws://` or
-    /// `wss://`. If neither `servers` nor `context` is set, the variable `NATS_URL` must name them.
+    /// `wss://`. Required, unless `context` or the variable `NATS_URL` is set.
     /// Example: `["nats://127.0.0.1:4222"]`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(with = "Vec<Server>")]
