@@ -28,7 +28,7 @@ impl BatchReceiver for MatchCollector<'_> {
             let noted = self.latest.and_then(|latest| latest.sequence_for(&message));
             let sequence = noted.unwrap_or(message.sequence);
             let is_subject_exact = !batch.inexact_subjects.contains(&message.sequence);
-            if self.stages.run(message, is_subject_exact).is_ok() {
+            if self.stages.is_match(message, is_subject_exact) {
                 self.matches.insert(sequence);
             }
         }

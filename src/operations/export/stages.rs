@@ -21,6 +21,7 @@ pub(super) struct MessageStages {
     subjects: Subjects,
     source: Arc<SourceNames>,
     previewer: Option<Previewer>,
+    has_where: bool,
     skips_markers: bool,
     omits_bodies: bool,
 }
@@ -53,6 +54,8 @@ impl MessageStages {
             subjects,
             source: SourceNames::shared(&stream.name, durable),
             previewer: previewer.transpose()?,
+            has_where: pipeline
+                .is_some_and(|settings| settings.gate.transform.filter_outline().is_some()),
             skips_markers: stream.makes_markers(),
             omits_bodies: consumer
                 .is_some_and(|consumer| consumer.headers_only == HeadersOnly::Expected),
@@ -74,6 +77,15 @@ impl MessageStages {
             .filter(|reading| reading.counts.examined > 0 && reading.counts.matched == 0)
             .map(|reading| reading.without_match("the messages"))
             .collect()
+    }
+
+    /// Whether the message counts for `--last`. A delete passes `where` without matching it.
+    pub(super) fn is_match(&self, message: StreamMessage, is_subject_exact: bool) -> bool {
+        self.run(message, is_subject_exact)
+            .is_ok_and(|Passed { record, .. }| {
+                let is_delete = record.is_delete() || record.ends_key();
+                !(is_delete && self.has_where)
+            })
     }
 
     pub(super) fn run(

@@ -99,6 +99,8 @@ async fn a_bucket_is_found_by_its_name_and_exports_its_current_values() {
         .publish_with("$KV.status.fan", delete, "")
         .await;
 
+    let search = r#"jetsink export --stream KV_status --where 'payload == "on"' --last 1"#;
+    assert_eq!(sequences(&shell.run(search).await), [3, 5]);
     for command in ["export", "run --to -", "check --connect --to -"] {
         let unknown = shell
             .run(&format!("jetsink {command} --stream status"))
