@@ -171,12 +171,7 @@ fn assign(
             "set the whole list, as in transform.rules='[{ keep = \"…\" }]'",
         ));
     }
-    let target = Target::find(table, path).ok_or_else(|| {
-        InvalidValue::new(
-            "unknown key",
-            nearest::remedy(path, table, written.sink(table)),
-        )
-    })?;
+    let target = Target::find(table, path).ok_or_else(|| unknown_key(path, table, written))?;
     quotes::check(text.expose(), &target)?;
     if let Some(warning) = quotes::warning(text.expose(), &target) {
         findings.warnings.push(format!("{place}: {path} {warning}"));
@@ -205,6 +200,22 @@ fn assign(
         written.append_path(format!("{path}{inner}"), place);
     }
     Ok(())
+}
+
+fn unknown_key(path: &str, table: &Table, written: &Written) -> InvalidValue {
+    let parent = path
+        .rsplit_once('.')
+        .and_then(|(parent, _)| Target::find(table, parent));
+    if parent.is_some_and(|parent| parent.entry.is_some() && parent.key.ends_with(".columns")) {
+        return InvalidValue::new(
+            "names one option of a column",
+            "set the whole entry instead of --column, as in columns.NAME='{ from = \"payload.at\", type = \"timestamp\", unit = \"ms\" }'",
+        );
+    }
+    InvalidValue::new(
+        "unknown key",
+        nearest::remedy(path, table, written.sink(table)),
+    )
 }
 
 /// The key of a variable, whose name is given without the prefix.

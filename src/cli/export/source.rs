@@ -1,5 +1,6 @@
 //! The stream, the server and the stages of an export, from flags or from a configuration.
 
+use std::collections::BTreeSet;
 use std::process::ExitCode;
 use std::sync::Arc;
 
@@ -27,6 +28,7 @@ impl ExportSource {
     /// Reports all problems.
     pub(super) fn load(arguments: &Arguments) -> Result<Self, ExitCode> {
         let assignments = parse_assignments(&arguments.set, arguments.range.condition.as_deref())?;
+        refuse_repeated_keys(&assignments)?;
         if let Some(stream) = &arguments.stream {
             return Self::of_flags(stream, &arguments.server, assignments);
         }
@@ -96,6 +98,18 @@ impl ExportSource {
             Self::File(settings) => connect(settings, "export", Arc::new(())).await,
         }
     }
+}
+
+/// The last value of a key would win, so a second list of rules would drop the masks of the first.
+fn refuse_repeated_keys(assignments: &[Assignment]) -> Result<(), ExitCode> {
+    let mut keys = BTreeSet::new();
+    for Assignment { path, .. } in assignments {
+        if !keys.insert(path) {
+            let text = format!("{path} is set twice; put its whole value into one flag");
+            return Err(fail(EXIT_USAGE, &text));
+        }
+    }
+    Ok(())
 }
 
 /// The settings that these assignments give; `None` without an assignment.

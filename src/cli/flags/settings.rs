@@ -51,9 +51,10 @@ impl FormatFlag {
 impl PipelineFlags {
     /// What `--set`, `--where` and `--durable` change in a configuration that has its own durable.
     pub(in crate::cli) fn assignments(&self) -> Result<Vec<Assignment>, ExitCode> {
-        if self.condition.is_some() && !self.names_durable() {
-            let text = "--where would make the durable of the configuration skip messages for good; \
-                        name a durable for this selection with --durable, or use jetsink export";
+        let has_condition = self.condition.is_some() || self.set_value(WHERE_KEY).is_some();
+        if has_condition && !self.names_durable() {
+            let text = "with -c, --where needs its own durable, because a durable passes each message only once; \
+                        name that durable with --durable, or use jetsink export";
             return Err(fail(EXIT_USAGE, text));
         }
         let assignments = self.assignments_without_consuming()?;
@@ -108,8 +109,9 @@ impl PipelineFlags {
             let path = format!("sink.{sink}.headers.{}", name.to_ascii_lowercase());
             assignments.push(Assignment::of_flag(HEADER_FLAG, path, value));
         }
-        assignments.extend(self.table_assignments(sink)?);
         assignments.extend(self.assignments_without_consuming()?);
+        // These come last, because a `--set` of all columns would replace them.
+        assignments.extend(self.table_assignments(sink)?);
         Ok(assignments)
     }
 

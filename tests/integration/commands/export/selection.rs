@@ -135,6 +135,8 @@ async fn a_masked_sample_fills_a_test_server_and_a_file_needs_only_its_stream() 
     let misspelt =
         r#"jetsink export --stream ORDERS --set 'transform.rules=[{mask=["payload.mail"]}]'"#;
     assert_ended(&shell.run(misspelt).await, 0, "mask hides nothing");
+    let twice = format!("{misspelt} --set 'transform.rules=[]'");
+    assert_ended(&shell.run(&twice).await, 2, "is set twice");
     let masked = json!({ "email": "***" });
     assert_eq!(test.client.messages("SAMPLE").await[0].json(), masked);
 

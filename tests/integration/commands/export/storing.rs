@@ -91,6 +91,15 @@ async fn sensor_rows_name_their_device() {
         .assert_success();
     let query = "SELECT device || ' ' || celsius || ' ' || typeof(celsius) FROM sensors";
     assert_eq!(select(&shell, "readings.db", query), "kitchen 21.5 real");
+
+    let both = "jetsink run --stream SENSORS --to sqlite:both.db --until-end \
+                --column 'at:timestamp=timestamp_millis(1500)' --set";
+    let one_option = format!("{both} sink.sqlite.columns.at.unit=ms");
+    assert_ended(&shell.run(&one_option).await, 78, "set the whole entry");
+    let all_columns = format!(r#"{both} 'sink.sqlite.columns={{device="tokens[1]"}}'"#);
+    shell.run(&all_columns).await.assert_success();
+    let row = select(&shell, "both.db", "SELECT device || ' ' || at FROM sensors");
+    assert_eq!(row, "kitchen 1970-01-01T00:00:01.500000Z");
 }
 
 #[tokio::test]
@@ -152,6 +161,8 @@ async fn a_condition_consumes_neither_a_work_queue_nor_the_durable_of_a_file() {
         .await
         .assert_success();
     assert_ended(&shell.run(run).await, 2, "--durable");
+    let by_setting = run.replace("--where ", "--set transform.where=");
+    assert_ended(&shell.run(&by_setting).await, 2, "--durable");
     assert_ended(
         &shell.run(&format!("{run} --durable first")).await,
         0,
