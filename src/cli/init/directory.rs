@@ -25,7 +25,7 @@ pub(super) struct GeneratedDirectory<'a> {
 }
 
 impl GeneratedDirectory<'_> {
-    fn shared_file(&self) -> String {
+    pub(super) fn shared_file(&self) -> String {
         format!("shared-by-{}.toml", self.contents)
     }
 

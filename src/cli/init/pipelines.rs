@@ -120,7 +120,11 @@ impl<'a> PipelineDirectory<'a> {
     fn has_file(&self, name: &str) -> bool {
         let existing = self.existing.iter().map(|file| &file.name);
         let mut names = existing.chain(self.new.iter().map(|(name, _)| name));
-        names.any(|other| other.eq_ignore_ascii_case(name))
+        let is_shared_file = self
+            .directory
+            .shared_file()
+            .eq_ignore_ascii_case(&format!("{name}.toml"));
+        is_shared_file || names.any(|other| other.eq_ignore_ascii_case(name))
     }
 
     /// Writes the planned files, each of which stands for one `unit`: a stream or a subject.
@@ -140,7 +144,7 @@ impl<'a> PipelineDirectory<'a> {
         let mut summary = format!("Wrote {} into {path}", counted(self.new.len(), "pipeline"));
         if self.covered > 0 {
             summary += &format!(
-                "; {} had a file already. For a second destination, use another --output",
+                "; {} had a file already, which is unchanged. For other settings or a second destination, use another --output",
                 counted(self.covered, unit)
             );
         }

@@ -53,6 +53,13 @@ pub(super) fn run(flags: &PipelineFlags, pattern: &str, path: &Path) -> Done {
             pipelines.covered += 1;
         } else if let Some(exclusion) = choice.exclusion(stream) {
             report(&format!("Left out {name}: {exclusion}"));
+        } else if pipelines.settings.gate.transform.needs_kept_source()
+            && !stream.config.keeps_what_is_settled()
+        {
+            report(&format!(
+                "Left out {name}: it would delete the messages that the filter skips; if that is intended, add \
+                 --set transform.allow_skip_loss=true"
+            ));
         } else {
             let draft = if is_shared {
                 flags.for_stream(name, name)?

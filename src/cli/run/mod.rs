@@ -19,7 +19,7 @@ use self::backfill::EndFlags;
 use self::display::RunDisplay;
 use super::flags::{EXIT_USAGE, FormatFlag, PipelineFlags};
 use super::partition::PartitionFlag;
-use super::{ConfigFile, Done, EXIT_CONFIG, fail, refuse};
+use super::{ConfigFile, Done, EXIT_CONFIG, fail, output, refuse};
 use crate::nats::BindMode;
 
 #[derive(Debug, Args)]
@@ -51,6 +51,16 @@ pub(super) fn run(arguments: &Arguments) -> Done {
     if arguments.partition.is_given() && until.is_none() {
         let text = "--partition is for a backfill; a daemon takes its partitions from the number in its name";
         return Err(fail(EXIT_USAGE, text));
+    }
+    let mut names = arguments
+        .flags
+        .stream()
+        .into_iter()
+        .chain(arguments.flags.table());
+    if names.any(|name| name.contains('*')) {
+        output::to_stderr(
+            "Warning: * is a pattern only in jetsink init, which writes a pipeline for each stream or table.\n",
+        );
     }
     let (file, mut loaded, list_command) =
         match arguments.format.add_to(&arguments.flags).draft()? {

@@ -129,3 +129,29 @@ async fn streams_share_a_table_only_without_key_and_ledger() {
         ["ORDERS", "USERS"]
     );
 }
+
+#[tokio::test]
+async fn a_filter_leaves_interest_streams_out_and_no_stream_takes_the_shared_file() {
+    let shell = Shell::new(ServerKind::New).await;
+    for stream in [
+        json!({ "name": "LIVE", "retention": "interest" }),
+        json!({ "name": "shared-by-pipelines" }),
+    ] {
+        shell.client.create_stream(&stream).await;
+    }
+    shell.publish("shared-by-pipelines", 2).await;
+    let flags = "--stream '*' --to archive --where 'stream_sequence == 1'";
+    assert_ended(
+        &shell.run(&format!("jetsink run {flags}")).await,
+        78,
+        "jetsink init",
+    );
+    let init = format!("jetsink init {flags}");
+    assert_ended(&shell.run(&init).await, 0, "Left out LIVE");
+    let allowed = format!("{init} --set transform.allow_skip_loss=true");
+    assert_ended(&shell.run(&allowed).await, 0, "Wrote 1 pipeline");
+    let ran = shell
+        .run("jetsink run -c pipelines --dlq-init --until-end")
+        .await;
+    assert_ended(&ran, 0, "Backfill complete: 1 stored, 1 skipped");
+}
