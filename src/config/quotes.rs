@@ -37,7 +37,7 @@ fn describe_quotes(text: &str, target: &Target<'_>) -> Option<&'static str> {
     let text = text.trim();
     let is_plain_list = matches!(target.kind, Kind::List(member) if matches!(**member, Kind::Text(_) | Kind::Choice(_)))
         && !text.starts_with('[');
-    if unquoted(text).is_some() && !can_be_meant(target) {
+    if unquoted(text).is_some() && (!can_be_meant(target) || is_constant_condition(text, target)) {
         Some("is in quotes, which become part of the value")
     } else if is_plain_list && text.starts_with('{') && text.ends_with('}') {
         Some("is a list in braces, which become part of its members")
@@ -86,6 +86,12 @@ fn can_be_meant(target: &Target<'_>) -> bool {
     is_free_entry
         || is_expression(target.kind)
         || matches!(target.kind, Kind::Text(Form::SecretText))
+}
+
+/// A text in place of a condition would reject every message.
+fn is_constant_condition(text: &str, target: &Target<'_>) -> bool {
+    target.key == "transform.where"
+        && RowExpression::parse(text).is_ok_and(|condition| condition.outline().reads.is_empty())
 }
 
 fn is_expression(kind: &Kind) -> bool {

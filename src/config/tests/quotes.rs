@@ -75,6 +75,12 @@ fn names_paths_and_arguments_keep_their_quotes_and_compared_values_are_refused()
             "\"secret\"",
             true,
         ),
+        ("transform.where", "'payload.total > 100'", true),
+        (
+            "transform.where",
+            "'Id' in headers && subject == 'a'",
+            false,
+        ),
         ("delivery.linger", "\"1s\"", true),
     ] {
         assert_eq!(is_refused(path, text, "in quotes"), [refused; 2], "{path}");
