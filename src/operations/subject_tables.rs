@@ -90,12 +90,15 @@ impl TableSearch<'_> {
         } else {
             filters
         };
+        let too_many = || TableSearchError::TooManySubjects(self.stream.to_owned());
         let mut subjects = BTreeSet::new();
         for filter in filters {
-            subjects.extend(stream_subjects(self.connection, self.stream, filter).await?);
+            let listed =
+                stream_subjects(self.connection, self.stream, filter, MAX_SUBJECTS).await?;
+            subjects.extend(listed.ok_or_else(too_many)?);
         }
         if subjects.len() > MAX_SUBJECTS {
-            return Err(TableSearchError::TooManySubjects(self.stream.to_owned()));
+            return Err(too_many());
         }
         Ok(subjects)
     }

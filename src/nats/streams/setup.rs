@@ -25,23 +25,25 @@ pub async fn stream_configuration(
     }
 }
 
-/// The subjects that match a filter and have messages. The server lists at most 100,000.
+/// The subjects that match a filter and have messages; `None` if there are more than `limit`, which
+/// must not exceed the server's page of 100,000 subjects.
 pub(crate) async fn stream_subjects(
     connection: &Connection,
     stream: &str,
     filter: &str,
-) -> Result<Vec<String>, NatsError> {
+    limit: usize,
+) -> Result<Option<Vec<String>>, NatsError> {
+    let operation = format!("STREAM.INFO.{stream}");
+    // A long list could close a leaf link. A page beyond its end has only the total.
+    let beyond_end = json!({ "subjects_filter": filter, "offset": i32::MAX });
+    let counted: StreamInfo = connection.api.call(&operation, &beyond_end).await?;
+    if counted.total > limit {
+        return Ok(None);
+    }
     let request = json!({ "subjects_filter": filter });
-    let info: StreamInfo = connection
-        .api
-        .call(&format!("STREAM.INFO.{stream}"), &request)
-        .await?;
-    Ok(info
-        .state
-        .subjects
-        .unwrap_or_default()
-        .into_keys()
-        .collect())
+    let listed: StreamInfo = connection.api.call(&operation, &request).await?;
+    let subjects = listed.state.subjects.unwrap_or_default();
+    Ok(Some(subjects.into_keys().collect()))
 }
 
 /// Creates a stream.
