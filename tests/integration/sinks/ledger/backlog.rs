@@ -29,6 +29,13 @@ enum Job {
     Counter,
 }
 
+/// Whether the table has its rows at the start, or jetsink and the application race to insert them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Start {
+    Empty,
+    Filled,
+}
+
 /// The messages write `cents`, and the application writes `visits`.
 #[derive(Default)]
 struct Account {
@@ -120,7 +127,28 @@ impl Scenario<'_> {
         (1..=total).map(payload).collect()
     }
 
-    async fn run(&self, job: Job) {
+    async fn fill_table(&self) {
+        let rows: Vec<_> = (0..ROWS).map(|id| format!("({id})")).collect();
+        let insert = format!("INSERT INTO accounts (id) VALUES {}", rows.join(","));
+        self.database.sql(&insert).await;
+        let accounts = (0..ROWS).map(|id| (id, Account::default()));
+        self.model.lock().extend(accounts);
+    }
+
+    /// Whether this is one of the exceptions in docs/guides/own-tables.md#beside-your-application.
+    fn can_deadlock(&self, job: Job, start: Start) -> bool {
+        // When InnoDB rolls an insert back, each session that waits for the row gets a lock on the
+        // gap, and two such sessions deadlock with each other.
+        let rolls_back_inserts = start == Start::Empty;
+        // MySQL cannot keep the user's statements from waiting for a lock.
+        let statements_wait = job == Job::Counter && !Mysql::is_mariadb();
+        matches!(self.database, Database::Mysql(_)) && (rolls_back_inserts || statements_wait)
+    }
+
+    async fn run(&self, job: Job, start: Start) {
+        if start == Start::Filled {
+            self.fill_table().await;
+        }
         let total: u64 = number_from_env("JETSINK_LEDGER_MESSAGES", 1500);
         let kills: u64 = number_from_env("JETSINK_KILLS", 1);
         let rig = RigPlan::redelivering().start().await;
@@ -166,15 +194,11 @@ impl Scenario<'_> {
             .await;
         let mut failures = take(&mut *self.failures.lock());
         println!(
-            "{job:?}, {duration:.0?}: {} failed of {beside}; alone: {alone}",
+            "{job:?}, {start:?}, {duration:.0?}: {} failed of {beside}; alone: {alone}",
             failures.len()
         );
 
-        // MySQL cannot keep the user's statements from waiting for a lock.
-        if job == Job::Counter
-            && matches!(self.database, Database::Mysql(_))
-            && !Mysql::is_mariadb()
-        {
+        if self.can_deadlock(job, start) {
             failures.retain(|failure| !failure.contains("1213"));
         }
         assert!(failures.is_empty(), "{failures:?}");
@@ -190,7 +214,7 @@ impl Scenario<'_> {
     }
 }
 
-async fn the_application_never_fails(database: &Database) {
+async fn run_beside_application(database: &Database, start: Start) {
     for job in [Job::Mirror, Job::Counter] {
         database
             .create("accounts (id int PRIMARY KEY, cents bigint DEFAULT 0, visits int DEFAULT 0)")
@@ -201,25 +225,30 @@ async fn the_application_never_fails(database: &Database) {
             latencies: Mutex::default(),
             failures: Mutex::default(),
         };
-        Box::pin(scenario.run(job)).await;
+        Box::pin(scenario.run(job, start)).await;
         database.sql("DROP TABLE accounts").await;
     }
 }
 
 #[tokio::test]
 async fn on_postgres() {
-    the_application_never_fails(&Database::Postgres(Postgres::start().await)).await;
+    run_beside_application(&Database::Postgres(Postgres::start().await), Start::Empty).await;
 }
 
 #[tokio::test]
 async fn on_mysql() {
-    the_application_never_fails(&Database::Mysql(Mysql::start().await)).await;
+    run_beside_application(&Database::Mysql(Mysql::start().await), Start::Filled).await;
+}
+
+#[tokio::test]
+async fn on_mysql_with_racing_inserts() {
+    run_beside_application(&Database::Mysql(Mysql::start().await), Start::Empty).await;
 }
 
 /// The application's busy timeout is an upper bound on time.
 mod timing {
     #[tokio::test]
     async fn on_sqlite() {
-        super::the_application_never_fails(&super::Database::sqlite()).await;
+        super::run_beside_application(&super::Database::sqlite(), super::Start::Empty).await;
     }
 }
