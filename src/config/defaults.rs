@@ -9,7 +9,8 @@ use serde_json::{Value, json};
 use super::settings::Sections;
 use super::written::Places;
 use crate::base::value::{ByteSize, ConfigDuration, Defaulted};
-use crate::nats::ConsumerSettings;
+use crate::delivery::BacklogStrategy;
+use crate::nats::{AckPolicy, ConsumerSettings};
 use crate::runner::{DeliverySettings, Order, TemporaryFailureAction};
 use crate::stages::SizeLimits;
 
@@ -65,6 +66,34 @@ pub(super) fn defaulted(places: &Places, needs_large_batches: bool) -> Defaulted
         batch_bytes: is_default("delivery.batch_bytes"),
         max_in_flight_batches: is_default("delivery.max_in_flight_batches"),
         watch_interval: is_default("delivery.watch_interval"),
+    }
+}
+
+/// The sink's strategy for a backlog, unless the user has set something that it would change.
+pub(super) fn backlog_strategy(sections: &Sections, places: &Places) -> BacklogStrategy {
+    const KEYS_THAT_SHAPE_BATCHES: [&str; 11] = [
+        "delivery.ack_confirmation.enabled",
+        "delivery.batch_size",
+        "delivery.in_progress",
+        "delivery.in_progress_cap",
+        "delivery.linger",
+        "delivery.max_in_flight_batches",
+        "delivery.order",
+        "delivery.rate_limit",
+        "delivery.strict",
+        "delivery.write_timeout",
+        "size_policy.max_batch_messages",
+    ];
+    let has_own_batches = KEYS_THAT_SHAPE_BATCHES
+        .iter()
+        .any(|key| places.contains_key(*key));
+    // These durables get a `max_ack_pending` that has no room beyond the ordinary batches.
+    let has_tight_durable = sections.consumer.priority_group.is_some()
+        || sections.consumer.ack_policy == AckPolicy::All;
+    if has_own_batches || has_tight_durable {
+        BacklogStrategy::Ordinary
+    } else {
+        sections.sink.chosen().backlog_strategy()
     }
 }
 

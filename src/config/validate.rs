@@ -109,6 +109,7 @@ pub(super) fn validate(
             warn_of_originals(&transform, letters, are_encrypted, checks);
         }
     });
+    sections.delivery.backlog_strategy = super::defaults::backlog_strategy(&sections, places);
     let Sections {
         nats,
         consumer,

@@ -20,6 +20,7 @@
 //! must be read to trust it.
 
 mod admitted;
+mod backlog;
 mod batch;
 mod history;
 mod in_flight;
@@ -33,6 +34,7 @@ mod turn;
 
 pub use admitted::{Admitted, CommitProof, Committed, WriteOutcome, write, write_until};
 pub(crate) use admitted::{LookupResult, write_paced};
+pub use backlog::BacklogStrategy;
 pub use batch::{BatchOrder, WriteBatch, WriteReport};
 pub(crate) use batch::{FaultContext, Origin};
 pub use history::{StreamHistory, StreamUnavailable};

@@ -285,6 +285,12 @@ pub trait Sink: Send + Sync {
         false
     }
 
+    /// Whether nothing at the destination is known to make a batch of 10,000 messages slow. jetsink
+    /// asks before each batch under [`LargeBatches`](super::BacklogStrategy::LargeBatches).
+    fn takes_large_batches(&self) -> bool {
+        false
+    }
+
     /// A hash of the key within which the record must keep its order, if it has one. jetsink asks
     /// only if the sink's settings have
     /// [`needs_key_order`](crate::disposition::PartialOutages::needs_key_order) or

@@ -74,7 +74,8 @@ pub struct ConsumerSettings {
     /// durable gets 4/3 of `batch_size × max_in_flight_batches`, plus 5000 for messages that wait
     /// for a retry. With `strict` or `ack_policy = "all"` it gets only the 4/3, and at least 1000.
     /// With a `priority_group` and a `delivery.order` other than `any`, it gets 5/4 of the product,
-    /// so that all unsettled messages fit in memory. jetsink raises this default if
+    /// so that all unsettled messages fit in memory. jetsink raises this default to 37000 for the
+    /// large batches of PostgreSQL and MySQL, or if
     /// `delivery.max_parked` needs more room, and lowers it to the limits of the server, the
     /// account and the stream. Example: `1000`.
     pub max_ack_pending: Option<i64>,

@@ -20,7 +20,7 @@ use crate::nats::{
     advisory_durable,
 };
 use crate::runner::Order;
-use crate::runner::WAITING_ROOM;
+use crate::runner::{WAITING_ROOM, ack_pending_for_large_batches};
 use crate::sinks::DestinationCheck;
 use crate::stages::Gate;
 use crate::stages::authenticity::{Authenticity, SignedField};
@@ -49,7 +49,8 @@ pub(crate) fn wanted_ack_pending(settings: &Settings) -> usize {
     if delivery.strict || settings.consumer.ack_policy == AckPolicy::All {
         return working.max(1000);
     }
-    working.saturating_add(WAITING_ROOM)
+    let for_large_batches = ack_pending_for_large_batches(delivery).unwrap_or(0);
+    working.saturating_add(WAITING_ROOM).max(for_large_batches)
 }
 
 /// What jetsink is going to do with this configuration.

@@ -8,13 +8,44 @@ use tracing::info;
 
 use super::settings::DeliverySettings;
 use super::unacked::{Load, WaitingLimit};
-use crate::delivery::Budget;
+use crate::delivery::{BacklogStrategy, Budget};
 
 /// How many messages can wait for a retry without using the permits of the batches.
 pub(crate) const WAITING_ROOM: usize = 5_000;
 
-/// What `max_ack_pending` leaves beside the batches and the parked messages. There is no waiting
-/// room if a waiting message blocks the others, or their acknowledgements, anyway.
+/// The batch size under [`BacklogStrategy::LargeBatches`].
+const LARGE_BATCH_SIZE: usize = 10_000;
+/// While the sink stores one large batch, it encodes a second batch, and a third batch arrives.
+const LARGE_BATCH_PERMITS: usize = 3 * LARGE_BATCH_SIZE;
+
+/// Returns the `max_ack_pending` that large batches need without taking room from parked or waiting
+/// messages. Returns `None` if the settings allow no large batches.
+pub(crate) fn ack_pending_for_large_batches(settings: &DeliverySettings) -> Option<usize> {
+    if settings.backlog_strategy != BacklogStrategy::LargeBatches {
+        return None;
+    }
+    let (_, unlimited) = fit_memory(settings, None);
+    Some((LARGE_BATCH_PERMITS + WAITING_ROOM).saturating_add(unlimited.parked.messages))
+}
+
+/// Returns the batch size and the limits of memory for large batches, if the settings and the
+/// durable allow them. The limits in bytes are the ordinary limits.
+pub(super) fn fit_large_batches(
+    settings: &DeliverySettings,
+    max_ack_pending: Option<usize>,
+) -> Option<(usize, Load)> {
+    let needed = ack_pending_for_large_batches(settings)?;
+    if max_ack_pending.is_some_and(|limit| limit < needed) {
+        return None;
+    }
+    let (_, mut bounds) = fit_memory(settings, max_ack_pending);
+    bounds.batches.messages = LARGE_BATCH_PERMITS;
+    Some((LARGE_BATCH_SIZE, bounds))
+}
+
+/// Returns the waiting room that `max_ack_pending` leaves beside the batches and the parked
+/// messages. There is no waiting room if a waiting message blocks the other messages, or their
+/// acknowledgements, anyway.
 pub(super) fn fit_waiting_room(
     bounds: Load,
     max_ack_pending: Option<usize>,
@@ -102,5 +133,31 @@ pub(super) fn fit_crash_limit(configured: u64, max_deliver: Option<u64>) -> u64 
             limit
         }
         Some(_) | None => configured,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn large_batches_take_no_room_from_other_messages_and_no_more_bytes() {
+        let mut settings = DeliverySettings {
+            batch_size: 2000,
+            ..DeliverySettings::default()
+        };
+        assert_eq!(fit_large_batches(&settings, None), None);
+        settings.backlog_strategy = BacklogStrategy::LargeBatches;
+        for too_small in [1, 1000, 15_667, 36_999] {
+            assert_eq!(fit_large_batches(&settings, Some(too_small)), None);
+        }
+        for limit in [Some(37_000), None] {
+            let (_, ordinary) = fit_memory(&settings, limit);
+            let (batch_size, large) = fit_large_batches(&settings, limit).unwrap();
+            assert_eq!((batch_size, large.batches.messages), (10_000, 30_000));
+            assert_eq!(large.batches.bytes, ordinary.batches.bytes);
+            assert_eq!(large.parked, ordinary.parked);
+            assert_eq!(fit_waiting_room(large, limit, false).messages, WAITING_ROOM);
+        }
     }
 }

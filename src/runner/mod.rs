@@ -76,7 +76,7 @@ pub(crate) use self::backfill::BackfillEnd;
 pub use self::binding::{Binding, Durable};
 pub(crate) use self::context::Unstored;
 pub use self::event_loop::Runner;
-pub(crate) use self::limits::WAITING_ROOM;
+pub(crate) use self::limits::{WAITING_ROOM, ack_pending_for_large_batches};
 pub use self::outcome::{Ended, RunError};
 pub use self::ports::Ports;
 pub(crate) use self::replay::{Added, Replay};

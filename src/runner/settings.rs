@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::base::backoff::Backoff;
 use crate::base::value::{ByteSize, Checks, ConfigDuration};
+use crate::delivery::BacklogStrategy;
 pub use crate::delivery::Order;
 use crate::disposition::{GiveUpAfter, PartialOutages};
 
@@ -15,7 +16,8 @@ use crate::disposition::{GiveUpAfter, PartialOutages};
 #[serde(default)]
 pub struct DeliverySettings {
     /// The maximum number of messages in a batch. At most `size_policy.max_batch_messages`; with a
-    /// `linger`, also at most `consumer.max_ack_pending`.
+    /// `linger`, also at most `consumer.max_ack_pending`. Unless you set this key, a backlog for
+    /// PostgreSQL or MySQL can use larger batches. See docs/internals/performance.md#at-a-distance.
     #[schemars(range(min = 1))]
     pub batch_size: usize,
     /// The maximum size of a batch. A value that you set must be at least the server's
@@ -118,7 +120,7 @@ pub struct DeliverySettings {
     /// Copied from [`RejectionSettings`].
     #[serde(skip)]
     pub breaker: Option<BreakerSettings>,
-    /// What the settings of the sink say.
+    /// How the sink can fail for only some messages, as its settings declare.
     #[serde(skip)]
     pub partial_outages: PartialOutages,
     /// The messages of each destination keep their order, even if `order` is `any`.
@@ -130,6 +132,9 @@ pub struct DeliverySettings {
     /// Whether a late write of an old message can replace a newer value in the sink.
     #[serde(skip)]
     pub last_write_wins: bool,
+    /// The sink's strategy, if the other settings allow it.
+    #[serde(skip)]
+    pub backlog_strategy: BacklogStrategy,
 }
 
 /// Confirmation of acknowledgements.
@@ -209,6 +214,7 @@ impl Default for DeliverySettings {
             keeps_destination_order: false,
             overtakes_slow_batches: false,
             last_write_wins: false,
+            backlog_strategy: BacklogStrategy::Ordinary,
         }
     }
 }

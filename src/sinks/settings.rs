@@ -14,7 +14,7 @@ use super::outline::TableOutline;
 use super::read_back::{ReadBack, ReadBackError, ReadScope};
 use super::shorthand::Shorthand;
 use crate::base::value::{ByteSize, Checks, ConfigDuration};
-use crate::delivery::{BoxFuture, Order, Sink};
+use crate::delivery::{BacklogStrategy, BoxFuture, Order, Sink};
 use crate::diagnostics::sink_remedy;
 use crate::diagnostics::{Code, Finding};
 use crate::disposition::{PartialOutages, Refusal};
@@ -55,6 +55,11 @@ pub trait SinkSettings: Send + Sync {
     /// Defaults of `[delivery]` that suit this sink. Written values win.
     fn batch_defaults(&self) -> BatchDefaults {
         BatchDefaults::default()
+    }
+
+    /// The strategy that suits this sink in a backlog, unless `[delivery]` shapes the batches.
+    fn backlog_strategy(&self) -> BacklogStrategy {
+        BacklogStrategy::Ordinary
     }
 
     /// Whether small batches harm the destination. jetsink then warns if a limit of the durable

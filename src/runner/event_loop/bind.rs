@@ -8,7 +8,7 @@ use super::Runner;
 use crate::delivery::Sink;
 use crate::runner::binding::{Binding, Bound};
 use crate::runner::dead_letters::PublishQueue;
-use crate::runner::limits::{fit_crash_limit, fit_memory, fit_waiting_room};
+use crate::runner::limits::{fit_crash_limit, fit_large_batches, fit_memory, fit_waiting_room};
 
 impl Runner {
     /// Continues with this binding of the durable. Lowers limits to what the durable allows.
@@ -22,7 +22,11 @@ impl Runner {
         } = binding;
         let now = Instant::now();
         let crash_limit = fit_crash_limit(self.context.settings.crash_limit, durable.max_deliver);
-        let (batch_size, bounds) = fit_memory(&self.context.settings, durable.max_ack_pending);
+        let settings = &self.context.settings;
+        let (batch_size, bounds) = match fit_large_batches(settings, durable.max_ack_pending) {
+            Some(large) if self.output.sink_takes_large_batches() => large,
+            Some(_) | None => fit_memory(settings, durable.max_ack_pending),
+        };
         self.context
             .unacked
             .set_bounds(bounds, durable.settles_together, durable.max_ack_pending);

@@ -142,6 +142,10 @@ impl Output {
         self.rounds.refusals.note_new_binding();
     }
 
+    pub(super) fn sink_takes_large_batches(&self) -> bool {
+        self.rounds.writer.sink().takes_large_batches()
+    }
+
     /// Follows the changes of `delivery.dead_letter_sequences`.
     pub(super) fn follow_dead_letter_sequences(&mut self, sequences: watch::Receiver<Vec<u64>>) {
         self.dead_letter_sequences = sequences;
@@ -219,8 +223,11 @@ impl Output {
     fn start_batches(&mut self, max_rounds: usize, limits: RoundLimits, now: Instant) {
         let max_records = if limits.is_breaker_open {
             TRIAL_SIZE
-        } else {
+        } else if self.sink_takes_large_batches() {
             usize::MAX
+        } else {
+            // The lanes allow large batches if the sink still took them at the last bind.
+            self.context.settings.batch_size.max(1)
         };
         while self.running.free(max_rounds) > 0 && !self.scheduler.health().is_trials_only {
             let linger = self.linger(limits);

@@ -10,6 +10,7 @@ mod dialect;
 mod error;
 mod fill;
 mod insert;
+mod large_batches;
 mod ledger;
 mod literal;
 mod read_back;
@@ -25,6 +26,7 @@ mod types;
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex as SyncMutex;
 use tokio::sync::Mutex;
@@ -53,6 +55,8 @@ pub(in crate::sinks) struct Mysql {
     locks: Locks,
     /// jetsink has just created the table.
     is_new: bool,
+    /// A copy of the newest session's flag, which can be read while a write has the session.
+    takes_large_batches: AtomicBool,
 }
 
 impl Mysql {
@@ -62,9 +66,18 @@ impl Mysql {
         Ok(Self {
             settings,
             is_new: session.has_created_table,
+            takes_large_batches: AtomicBool::new(session.takes_large_batches),
             session: Mutex::new(Some(session)),
             locks: Locks::default(),
         })
+    }
+
+    /// Opens a new session, which reads the table again.
+    async fn reconnect(&self) -> Result<Session, Fault> {
+        let session = Session::connect(&self.settings, false).await?;
+        self.takes_large_batches
+            .store(session.takes_large_batches, Ordering::Relaxed);
+        Ok(session)
     }
 
     /// Begins a transaction in the open session, or else in a new one. An idle connection can be
@@ -81,7 +94,7 @@ impl Mysql {
                 Err(failure) => return Err(failure),
             }
         }
-        let session = Session::connect(&self.settings, false).await;
+        let session = self.reconnect().await;
         let mut session = session.map_err(Failure::Fault)?;
         session.begin(waits_for_locks).await?;
         Ok(session)
@@ -183,6 +196,10 @@ impl Database for Mysql {
         qualified(&self.settings.table.table)
     }
 
+    fn takes_large_batches(&self) -> bool {
+        self.takes_large_batches.load(Ordering::Relaxed)
+    }
+
     fn is_new(&self) -> bool {
         self.is_new
     }
@@ -242,7 +259,7 @@ impl Database for Mysql {
             let mut slot = self.session.lock().await;
             let session = match slot.take() {
                 Some(session) => session,
-                None => Session::connect(&self.settings, false).await?,
+                None => self.reconnect().await?,
             };
             Ok(slot.insert(session).literals(rows))
         })

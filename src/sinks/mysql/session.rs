@@ -5,7 +5,6 @@ use std::ops::Range;
 
 use mysql_async::prelude::Queryable as _;
 
-use super::MysqlSettings;
 use super::connect::{Connection, cell};
 use super::counter::{Counter, KEYS_PER_QUERY};
 use super::dialect::Flavor;
@@ -13,14 +12,18 @@ use super::error::{Classifier, Failure, Verdict};
 use super::insert::{Insert, Tuples};
 use super::requirements::Inspection;
 use super::schema::definition;
+use super::{MysqlSettings, large_batches};
 use crate::disposition::Fault;
 use crate::sinks::kit::table::locks::LOCK_TIMEOUT;
 use crate::sinks::kit::table::{
     IntegerRows, Literals, Rows, Search, StoredMessage, Version, lifecycle,
 };
+use crate::sinks::kit::url::UrlSettings as _;
 
-/// A statement has about this size. Larger ones are no faster, and cost more to repeat.
+/// The usual size of a statement. A larger statement costs more to repeat after a refused row.
 pub(super) const STATEMENT_BYTES: usize = 256 << 10;
+/// The size of a statement for a table that takes large batches. Each statement is a round trip.
+const LARGE_STATEMENT_BYTES: usize = 4 << 20;
 
 /// Takes the position of a message that is left out, and the reason.
 pub(super) type LeaveOut<'a> = &'a (dyn Fn(usize, Verdict) + Sync);
@@ -52,6 +55,9 @@ pub(super) struct Session {
     insert: Insert,
     classifier: Classifier,
     pub(super) has_created_table: bool,
+    pub(super) takes_large_batches: bool,
+    /// Whether the last transaction had a statement that the server refused.
+    has_refused_rows: bool,
 }
 
 impl Session {
@@ -61,7 +67,7 @@ impl Session {
         let mut inspection = Inspection::connect(settings).await?;
         let has_created_table = lifecycle::prepare(&mut inspection, may_create).await?;
         let Inspection {
-            connection,
+            mut connection,
             name,
             layout,
             schema,
@@ -69,7 +75,15 @@ impl Session {
         } = inspection;
         let schema =
             schema.ok_or_else(|| Fault::sink_down(format!("table {name} does not exist")))?;
+        let table = &settings.table.table;
+        let takes_large_batches = lifecycle::in_time(settings.shown_url(), async {
+            Ok(layout.key.is_empty()
+                && large_batches::suit_table(&mut connection, table, &schema.definition).await)
+        })
+        .await?;
         Ok(Self {
+            takes_large_batches,
+            has_refused_rows: false,
             // If jetsink's machine dies, the server would keep the locks of the transaction until
             // `wait_timeout`, which is eight hours by default.
             begin: format!(
@@ -77,7 +91,7 @@ impl Session {
                  SELECT 1 FROM {name} LIMIT 0 FOR UPDATE; SHOW CREATE TABLE {name}"
             ),
             insert: Insert::new(&name, &layout, &schema, connection.flavor),
-            classifier: Classifier::new(&settings.table.table, &layout, &schema),
+            classifier: Classifier::new(table, &layout, &schema),
             definition: schema.definition,
             has_created_table,
             connection,
@@ -125,11 +139,18 @@ impl Session {
         let mut values = Vec::new();
         let mut inserted = Inserted::default();
         let mut version_queries = Vec::new();
+        let had_refused_rows = std::mem::take(&mut self.has_refused_rows);
+        let statement_bytes = if self.takes_large_batches && !had_refused_rows {
+            // The last row can take a statement beyond this size.
+            (self.connection.max_packet / 2).clamp(STATEMENT_BYTES, LARGE_STATEMENT_BYTES)
+        } else {
+            STATEMENT_BYTES
+        };
         for position in positions.clone() {
             if let Err(refusal) = self.insert.add(rows, position, &mut values, &mut tuples) {
                 leave_out(position, Verdict::Refused(refusal));
             }
-            if tuples.bytes() >= STATEMENT_BYTES || position + 1 == positions.end {
+            if tuples.bytes() >= statement_bytes || position + 1 == positions.end {
                 let changed = match self.insert.counter.clone() {
                     Some(counter) => {
                         self.send_numbered(&counter, &tuples, rows, leave_out)
@@ -205,6 +226,7 @@ impl Session {
                 Err(Verdict::Failed(failure)) => return Err(failure),
                 Err(verdict) => verdict,
             };
+            self.has_refused_rows = true;
             let Some(position) = search.note_failed().map(|number| tuples.position(number)) else {
                 continue;
             };

@@ -13,6 +13,7 @@ use super::server::Server;
 use super::time_zone;
 use crate::base::value::{Checks, Password, Url};
 use crate::base::variable;
+use crate::delivery::BacklogStrategy;
 use crate::disposition::Fault;
 use crate::message::envelope::SourceNames;
 use crate::sinks::kit::table::ledger::LedgerSetup;
@@ -79,6 +80,7 @@ impl UrlSettings for MysqlSettings {
 
 impl SqlSettings for MysqlSettings {
     const SHORTHAND: Shorthand = super::shorthand::SHORTHAND;
+    const BACKLOG_STRATEGY: BacklogStrategy = BacklogStrategy::LargeBatches;
     /// A row has 8,126 bytes, and the unique index takes some.
     const COLUMN_LIMITS: ColumnLimits = ColumnLimits {
         row_width: 6800,

@@ -69,6 +69,8 @@ pub(in crate::sinks) struct Postgres {
     locks: Locks,
     /// jetsink has just created the table.
     is_new: bool,
+    /// A copy of the newest session's flag, which can be read while a write has the session.
+    takes_large_batches: AtomicBool,
 }
 
 impl Postgres {
@@ -76,10 +78,12 @@ impl Postgres {
     async fn open(settings: PostgresSettings) -> Result<Self, Fault> {
         let session = Session::connect(&settings, true).await?;
         let is_new = session.has_created_table;
+        let takes_large_batches = AtomicBool::new(session.takes_large_batches);
         let session = Arc::new(Mutex::new(Some(session)));
         let database = Self {
             settings,
             is_new,
+            takes_large_batches,
             _expiry: AbortOnDropHandle::new(tokio::spawn(expire_stage(Arc::clone(&session)))),
             session,
             locks: Locks::default(),
@@ -88,11 +92,19 @@ impl Postgres {
         Ok(database)
     }
 
+    /// Opens a new session, which reads the table again.
+    async fn reconnect(&self) -> Result<Session, Fault> {
+        let session = Session::connect(&self.settings, false).await?;
+        self.takes_large_batches
+            .store(session.takes_large_batches, Ordering::Relaxed);
+        Ok(session)
+    }
+
     /// Takes the open session, or connects. Also returns whether the session is new.
     async fn take(&self, slot: &mut Option<Session>) -> Result<(Session, bool), Fault> {
         match slot.take() {
             Some(session) => Ok((session, false)),
-            None => Ok((Session::connect(&self.settings, false).await?, true)),
+            None => Ok((self.reconnect().await?, true)),
         }
     }
 
@@ -262,6 +274,10 @@ impl Database for Postgres {
 
     fn table(&self) -> String {
         qualified(&self.settings.table.table)
+    }
+
+    fn takes_large_batches(&self) -> bool {
+        self.takes_large_batches.load(Ordering::Relaxed)
     }
 
     fn is_new(&self) -> bool {

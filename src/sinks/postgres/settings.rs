@@ -13,6 +13,7 @@ use super::schema::DIALECT;
 use super::server::Server;
 use super::ssl_mode::Variables;
 use crate::base::value::{Checks, Password, Url};
+use crate::delivery::BacklogStrategy;
 use crate::disposition::Fault;
 use crate::message::envelope::SourceNames;
 use crate::sinks::kit::table::ledger::LedgerSetup;
@@ -78,6 +79,7 @@ impl UrlSettings for PostgresSettings {
 
 impl SqlSettings for PostgresSettings {
     const SHORTHAND: Shorthand = super::shorthand::SHORTHAND;
+    const BACKLOG_STRATEGY: BacklogStrategy = BacklogStrategy::LargeBatches;
     /// A row has 8,160 bytes, and jetsink's own columns take some.
     const COLUMN_LIMITS: ColumnLimits = ColumnLimits {
         row_width: 7700,

@@ -9,7 +9,7 @@ use super::ledger::LedgerSetup;
 use super::routing::check_tables;
 use super::{Database, Dialect, Layout, Select, TableReader, TableSettings, TableSink, Updater};
 use crate::base::value::Checks;
-use crate::delivery::{BoxFuture, Sink};
+use crate::delivery::{BacklogStrategy, BoxFuture, Sink};
 use crate::disposition::{Fault, PartialOutages, Refusal};
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::Record;
@@ -22,6 +22,8 @@ use crate::sinks::{
 pub(in crate::sinks) trait SqlSettings: Select + Clone + 'static {
     const SHORTHAND: Shorthand;
     const COLUMN_LIMITS: ColumnLimits = ColumnLimits::DEFAULT;
+    /// The strategy for a table that has neither `key` nor `ledger`.
+    const BACKLOG_STRATEGY: BacklogStrategy = BacklogStrategy::Ordinary;
 
     /// The dialect that converts the rows of a preview.
     fn dialect() -> Dialect<'static>;
@@ -107,6 +109,15 @@ impl<S: SqlSettings> SinkSettings for S {
 
     fn batch_defaults(&self) -> BatchDefaults {
         S::preferred_batches()
+    }
+
+    fn backlog_strategy(&self) -> BacklogStrategy {
+        // A transaction that changes existing rows holds their locks, so it must stay short.
+        if self.table().key.is_empty() && !self.has_ledger() {
+            S::BACKLOG_STRATEGY
+        } else {
+            BacklogStrategy::Ordinary
+        }
     }
 
     fn shorthand(&self) -> Option<Shorthand> {

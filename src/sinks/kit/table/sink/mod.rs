@@ -106,6 +106,12 @@ pub(in crate::sinks) trait Database: Send + Sync {
     /// Whether jetsink has just created the table.
     fn is_new(&self) -> bool;
 
+    /// Whether the table had nothing that makes a large insert slow, such as a trigger, when
+    /// jetsink last connected.
+    fn takes_large_batches(&self) -> bool {
+        false
+    }
+
     /// A statement as an operator's client needs it.
     fn for_operator(sql: String) -> String {
         sql
@@ -338,6 +344,12 @@ impl<D: Database> Sink for TableSink<D> {
 
     fn takes_markers(&self) -> bool {
         self.layout.takes_markers()
+    }
+
+    fn takes_large_batches(&self) -> bool {
+        self.tables
+            .iter()
+            .all(|table| table.database.takes_large_batches())
     }
 
     fn write<'a>(&'a self, batch: &'a WriteBatch, turn: Turn) -> BoxFuture<'a, WriteReport> {
