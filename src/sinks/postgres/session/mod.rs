@@ -12,6 +12,7 @@ use std::pin::pin;
 
 use bytes::Bytes;
 use futures_util::SinkExt as _;
+use futures_util::future::join;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::{Client, Error};
 use tokio_util::task::AbortOnDropHandle;
@@ -288,19 +289,17 @@ impl Session {
         method: InsertMethod,
         progress: &mut Progress<'_>,
     ) -> Result<Vec<Version>, Abort> {
-        let responses = query(&self.client, &self.begin()).await?;
-        self.check_version(&responses).map_err(Abort::Classified)?;
+        self.begin_and_copy(method, lines).await?;
         let mut screened_out = Vec::new();
         let mut conflicting_versions = Vec::new();
         match (method, &self.parts) {
-            (InsertMethod::Direct, _) => self.copy(&self.table, lines).await?,
+            (InsertMethod::Direct, _) => {}
             (InsertMethod::InParts, Some(parts)) => {
                 self.insert_in_parts(parts, rows, lines, progress).await?;
                 conflicting_versions = self.conflicting_versions(PARTS_TABLE, 0).await?;
                 self.client.batch_execute(DROP_PARTS).await?;
             }
             (InsertMethod::Staged | InsertMethod::Screened | InsertMethod::InParts, _) => {
-                self.fill_stage(lines).await?;
                 if method == InsertMethod::Screened {
                     let errors = screen(
                         &self.client,
@@ -318,7 +317,6 @@ impl Session {
                 }
             }
             (InsertMethod::Rehearsal, _) => {
-                self.fill_stage(lines).await?;
                 let inserted = self.insert_staged().await?;
                 // A trigger or a conflict has skipped the row, so it has not passed all checks.
                 if lines.refused.is_empty() && inserted == 0 {
@@ -370,9 +368,41 @@ impl Session {
         Ok(())
     }
 
-    async fn fill_stage(&self, lines: &mut Lines<'_>) -> Result<(), Error> {
-        self.client.batch_execute(&self.stage.create).await?;
-        self.copy(&self.stage.name, lines).await
+    /// Begins a transaction, and copies the lines into the table that the method fills first: the
+    /// real table or a temporary table.
+    async fn begin_and_copy(&self, method: InsertMethod, lines: &mut Lines<'_>) -> Result<(), Abort> {
+        let (table, create): (&str, &str) = match (method, &self.parts) {
+            (InsertMethod::Direct, _) => (&self.table, ""),
+            (InsertMethod::InParts, Some(parts)) => (PARTS_TABLE, &parts.create),
+            _ => (&self.stage.name, &self.stage.create),
+        };
+        let mut columns = self.classifier.layout.columns_in_sql();
+        if lines.is_numbered {
+            columns = format!("{NUMBER_COLUMNS}, {columns}");
+        }
+        let begin = format!("{}; {create}", self.begin());
+        let copy = format!("COPY {table} ({columns}) FROM STDIN");
+        // Both requests share a round trip. The client sends them in this order, so the statement
+        // is prepared within the transaction, where a pooler keeps it.
+        let mut responses = Responses::default();
+        let (begun, prepared) = join(
+            responses.receive(&self.client, &begin),
+            self.client.prepare(&copy),
+        )
+        .await;
+        // A changed table can be the cause of an error, so the version is checked first.
+        self.check_version(&responses).map_err(Abort::Classified)?;
+        begun?;
+        let statement = prepared?;
+        let sink = self.client.copy_in::<_, Bytes>(&statement).await?;
+        // This queues the request that closes the statement, behind the rows.
+        drop(statement);
+        let mut sink = pin!(sink);
+        while let Some(chunk) = lines.next_chunk() {
+            sink.send(chunk).await?;
+        }
+        sink.finish().await?;
+        Ok(())
     }
 
     /// Inserts the rows of the temporary table. Returns how many rows have changed.
@@ -429,19 +459,6 @@ impl Session {
     /// Whether the next transaction can use this connection.
     pub(super) const fn is_usable(&self) -> bool {
         !self.is_broken
-    }
-
-    async fn copy(&self, table: &str, lines: &mut Lines<'_>) -> Result<(), Error> {
-        let mut columns = self.classifier.layout.columns_in_sql();
-        if lines.is_numbered {
-            columns = format!("{NUMBER_COLUMNS}, {columns}");
-        }
-        let sql = format!("COPY {table} ({columns}) FROM STDIN");
-        let mut sink = pin!(self.client.copy_in::<_, Bytes>(&sql).await?);
-        while let Some(chunk) = lines.next_chunk() {
-            sink.send(chunk).await?;
-        }
-        sink.finish().await.map(drop)
     }
 
     /// Which of the messages at these positions the table has.

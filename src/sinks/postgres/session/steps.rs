@@ -8,7 +8,7 @@ use crate::disposition::Fault;
 use crate::sinks::kit::table::Rows;
 use crate::sinks::postgres::copy_text::Lines;
 use crate::sinks::postgres::error::Failure;
-use crate::sinks::postgres::parts::{PARTS_TABLE, Parts, Step};
+use crate::sinks::postgres::parts::{Parts, Step};
 use crate::sinks::postgres::query::{Responses, query};
 
 /// What a write has achieved so far, whatever fails later.
@@ -46,7 +46,7 @@ impl<'a> Progress<'a> {
 }
 
 impl Session {
-    /// Inserts the good messages, and commits all steps but the last.
+    /// Inserts the good messages of the filled temporary table, and commits all steps but the last.
     pub(super) async fn insert_in_parts(
         &self,
         parts: &Parts,
@@ -54,8 +54,6 @@ impl Session {
         lines: &mut Lines<'_>,
         progress: &mut Progress<'_>,
     ) -> Result<(), Abort> {
-        self.client.batch_execute(&parts.create).await?;
-        self.copy(PARTS_TABLE, lines).await?;
         progress.leave_out_unsent(lines);
         let mut failure_rate = self.failure_rate;
         let mut next = 0;
