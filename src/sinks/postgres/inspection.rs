@@ -10,7 +10,7 @@ use crate::diagnostics::Finding;
 use crate::disposition::Fault;
 use crate::sinks::kit::table::lifecycle::Inspect;
 use crate::sinks::kit::table::locks::LOCK_TIMEOUT;
-use crate::sinks::kit::table::{Dialect, Layout, Table, TableSettings};
+use crate::sinks::kit::table::{Dialect, Layout, Table, TableSettings, quoted};
 use crate::sinks::kit::url::UrlSettings as _;
 
 /// The table of the settings, as the server has it now.
@@ -81,8 +81,26 @@ impl Inspect for Inspection<'_> {
     }
 
     async fn create(&mut self) -> Result<(), Fault> {
-        let sql = DIALECT.create(&self.name(), &self.layout(), None);
-        self.alter(&sql).await
+        let name = self.name();
+        let layout = self.layout();
+        let create = DIALECT.create(&name, &layout, None);
+        // lz4 compresses large values much faster than the default method. A server that lacks lz4
+        // refuses the whole request, and then gets the plain statement.
+        let compressions: Vec<_> = DIALECT
+            .new_column_types(&layout)
+            .filter(|(_, type_name)| ["jsonb", "text", "bytea"].contains(&type_name.as_str()))
+            .map(|(column, _)| {
+                format!(
+                    "ALTER TABLE {name} ALTER {} SET COMPRESSION lz4;",
+                    quoted(column)
+                )
+            })
+            .collect();
+        let with_lz4 = format!("{create} {}", compressions.join(" "));
+        if self.alter(&with_lz4).await.is_ok() {
+            return Ok(());
+        }
+        self.alter(&create).await
     }
 
     async fn alter(&mut self, sql: &str) -> Result<(), Fault> {

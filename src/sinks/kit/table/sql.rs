@@ -113,6 +113,16 @@ impl Dialect<'_> {
         )
     }
 
+    /// The name and the SQL type of each column of a new table.
+    #[cfg(feature = "postgres")]
+    pub(in crate::sinks) fn new_column_types<'l>(
+        &self,
+        layout: &'l Layout,
+    ) -> impl Iterator<Item = (&'l str, String)> {
+        let columns = layout.columns.iter();
+        columns.map(move |column| (column.name.as_str(), self.new_type(column, layout, true)))
+    }
+
     /// The type of a new column, which suits the unique index if it belongs to it.
     pub(super) fn new_type(&self, column: &Column, layout: &Layout, nullable: bool) -> String {
         let usual = self.type_for(column, nullable);
