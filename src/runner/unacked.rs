@@ -66,6 +66,8 @@ struct Entry {
     parked: bool,
     /// The message has given its permit back.
     has_released_permit: bool,
+    /// The message counts in `stored_in_waiting_room`.
+    is_stored_in_waiting_room: bool,
     /// The record or the dead letter of the message is stored. Only the settlement is missing.
     stored: bool,
     /// Whether the transform has skipped the message, which then counts as stored.
@@ -110,6 +112,9 @@ struct Contents {
     waiting_room: WaitingLimit,
     /// How many messages may use the waiting room although they have not failed.
     untried_in_waiting_room: usize,
+    /// How many stored messages use the waiting room until the server confirms their
+    /// acknowledgements.
+    stored_in_waiting_room: usize,
     /// Whether a stored message releases its permit before its ack. With the ack policy `all`, the
     /// ack can come much later than the write, so only `max_ack_pending` limits these messages.
     /// After a new binding they must be pulled again.
@@ -206,6 +211,7 @@ impl UnackedMessages {
                     rejected: None,
                     parked: false,
                     has_released_permit: false,
+                    is_stored_in_waiting_room: false,
                     stored: false,
                     skipped: false,
                     only_copy: false,
@@ -266,6 +272,21 @@ impl UnackedMessages {
     /// Notes that the records or dead letters of these messages are stored. Returns their bytes.
     pub(super) fn note_stored(&self, identities: impl IntoIterator<Item = Identity>) -> usize {
         self.mark(identities, |entry| entry.stored = true)
+    }
+
+    /// Moves stored messages to the waiting room until they are removed, which frees their permits
+    /// for the next pull. Their bytes still count.
+    pub(super) fn move_stored_to_waiting_room(&self, identities: impl Iterator<Item = Identity>) {
+        let contents = &mut *self.lock();
+        for identity in identities {
+            if let Some(entry) = contents.entries.get_mut(&identity)
+                && !entry.parked
+                && !entry.is_stored_in_waiting_room
+            {
+                entry.is_stored_in_waiting_room = true;
+                contents.stored_in_waiting_room += 1;
+            }
+        }
     }
 
     /// Notes that these messages need nothing but their settlement.
@@ -361,6 +382,9 @@ impl UnackedMessages {
                 }
                 if !entry.has_released_permit {
                     contents.usage.release(&entry);
+                }
+                if entry.is_stored_in_waiting_room {
+                    contents.stored_in_waiting_room -= 1;
                 }
                 if let Some(partition) = &entry.partition {
                     contents.leave_partition(partition);
@@ -582,10 +606,15 @@ impl Entry {
 
 impl Contents {
     fn waiting_room_in_use(&self) -> usize {
+        // This limit bounds the messages that are written again if their acknowledgements are lost.
+        let stored = self
+            .stored_in_waiting_room
+            .min(self.bounds.batches.messages);
         let wanted = self
             .waiting
             .len()
-            .saturating_add(self.untried_in_waiting_room);
+            .saturating_add(self.untried_in_waiting_room)
+            .saturating_add(stored);
         wanted.min(self.waiting_room.messages)
     }
 

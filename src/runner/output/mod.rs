@@ -32,7 +32,7 @@ use super::retry::{Change, Hold, RetryScheduler, RoundResult, TRIAL_SIZE, WaitRe
 use super::settlement::Redelivery;
 use super::unacked::Load;
 use super::work::Work;
-use crate::delivery::{Committed, Received, Skipped};
+use crate::delivery::{BacklogStrategy, Committed, Received, Skipped};
 use crate::disposition::Fault;
 use crate::telemetry::BatchEnd;
 
@@ -414,6 +414,10 @@ impl Output {
     /// Sends the acknowledgements that a round has left to the loop, in separate tasks.
     fn start_acknowledging(&mut self, committed: Vec<Committed>, skipped: Vec<Skipped>) {
         if !committed.is_empty() {
+            if self.context.settings.backlog_strategy == BacklogStrategy::EarlyPulls {
+                let identities = committed.iter().map(|message| message.proof().identity());
+                self.context.unacked.move_stored_to_waiting_room(identities);
+            }
             let settler = Arc::clone(&self.rounds.settler);
             self.tasks.spawn(async move {
                 settler.acknowledge(committed).await;

@@ -597,7 +597,7 @@ impl<'a> Round<'a> {
 
     /// See [`RoundOutcome::unacknowledged`].
     fn leaves_acks_to_caller(&self) -> bool {
-        self.outcome.purpose == Purpose::Replay || self.rounds.settler.is_ack_all()
+        self.outcome.purpose == Purpose::Replay || self.rounds.settler.acknowledges_after_round()
     }
 
     /// Whether the remaining records go back to the loop.

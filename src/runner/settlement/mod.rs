@@ -24,7 +24,7 @@ use super::freeze::Freeze;
 use super::ports::Ports;
 use super::work::Work;
 use crate::base::clock::Timestamp;
-use crate::delivery::{
+use crate::delivery::{BacklogStrategy, 
     CommitProof, Committed, Confirm, DeadLetterProof, DeadLettered, Marker, Presence, Settlement,
     SkipProof, Skipped,
 };
@@ -181,6 +181,12 @@ impl Settler {
     /// Whether the ack policy is `all`, so that one ack settles a message and all before it.
     pub(super) fn is_ack_all(&self) -> bool {
         self.context.binding.is_ack_all()
+    }
+
+    /// Whether a round ends before its messages are acknowledged, so that the next round need not
+    /// wait for the server's confirmation.
+    pub(super) fn acknowledges_after_round(&self) -> bool {
+        self.is_ack_all() || self.context.settings.backlog_strategy == BacklogStrategy::EarlyPulls
     }
 
     /// Whether every message can still be redriven after its dead letter.

@@ -16,7 +16,7 @@ use super::url::UrlTemplate;
 use crate::base::json;
 use crate::base::value::secret::secret_setting;
 use crate::base::value::{Checks, JsonObject, Url};
-use crate::delivery::{BoxFuture, Order, Sink};
+use crate::delivery::{BacklogStrategy, BoxFuture, Order, Sink};
 use crate::disposition::{Fault, PartialOutages, Refusal};
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::expression::Expression;
@@ -316,6 +316,17 @@ impl SinkSettings for HttpSettings {
                 ..BatchDefaults::default()
             },
             Batching::Ndjson | Batching::Lines | Batching::JsonArray => BatchDefaults::default(),
+        }
+    }
+
+    /// Single requests have small batches, so that a slow endpoint leaves the backlog to other
+    /// daemons. Where requests keep an order, the next request waits for the acknowledgement.
+    fn backlog_strategy(&self) -> BacklogStrategy {
+        let is_ordered = self.delete_when.is_some() || self.overwrites_destinations();
+        if self.batch == Batching::None && !is_ordered {
+            BacklogStrategy::EarlyPulls
+        } else {
+            BacklogStrategy::Ordinary
         }
     }
 
