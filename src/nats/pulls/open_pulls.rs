@@ -84,6 +84,9 @@ pub(crate) struct OpenPulls {
     limits: PullLimits,
     last_number: u64,
     size: PullSize,
+    /// How many messages the link carries without delay, if the durable has a backlog; otherwise 0.
+    /// Within this number, a second pull need not wait for the messages of the first.
+    backlog_window: usize,
     /// No message has arrived since the last pull for a message of any size.
     awaits_any_size: bool,
 }
@@ -94,6 +97,7 @@ impl OpenPulls {
             pulls: VecDeque::new(),
             limits,
             last_number: 0,
+            backlog_window: 0,
             awaits_any_size: false,
             size: PullSize {
                 messages: limits.messages,
@@ -105,6 +109,11 @@ impl OpenPulls {
     /// Sizes the next pulls for the link, within the limits.
     pub(super) fn resize(&mut self, throughput: &Throughput) {
         let (size, limits) = (throughput.pull_size(), self.limits);
+        self.backlog_window = if throughput.has_backlog() {
+            size.messages
+        } else {
+            0
+        };
         self.size = PullSize {
             messages: size.messages.min(limits.messages),
             bytes: size.bytes.max(limits.largest_message).min(limits.bytes),
@@ -131,7 +140,8 @@ impl OpenPulls {
             let is_half_served =
                 first.has_ended || first.messages_left <= first.request.messages / 2;
             let is_worthwhile = messages >= first.request.messages / 2;
-            if !is_half_served || !is_worthwhile {
+            let link_has_room = first.messages_left.saturating_add(messages) <= self.backlog_window;
+            if !(is_half_served || link_has_room) || !is_worthwhile {
                 return None;
             }
         }
@@ -329,6 +339,20 @@ mod tests {
         };
         let second = pulls.next(rest).unwrap();
         assert_eq!((second.number, second.messages), (2, 1000));
+    }
+
+    #[test]
+    fn a_second_pull_goes_out_at_once_only_in_a_backlog_on_a_link_with_room() {
+        for (message_bytes, pending, goes_out) in
+            [(10, 5000, true), (10, 0, false), (20, 5000, false)]
+        {
+            let mut throughput = Throughput::default();
+            throughput.arrived(message_bytes, pending, Instant::now());
+            let mut pulls = OpenPulls::new(LIMITS);
+            pulls.resize(&throughput);
+            pulls.sent(pulls.next(BUDGET).unwrap(), Instant::now(), LASTS);
+            assert_eq!(pulls.next(BUDGET).is_some(), goes_out);
+        }
     }
 
     #[test]
