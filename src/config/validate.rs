@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::defaults::{ack_wait, defaulted};
+use super::defaults::{ack_wait, backlog_strategy, defaulted};
 use super::keys::join;
 use super::mirrors;
 use super::partitions::Partitioned;
@@ -109,7 +109,7 @@ pub(super) fn validate(
             warn_of_originals(&transform, letters, are_encrypted, checks);
         }
     });
-    sections.delivery.backlog_strategy = super::defaults::backlog_strategy(&sections, places);
+    sections.delivery.backlog_strategy = backlog_strategy(&sections, places);
     let Sections {
         nats,
         consumer,

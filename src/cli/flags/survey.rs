@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join3;
 use serde::Deserialize as _;
 
 use super::draft::{Draft, Start};
@@ -198,34 +199,37 @@ impl Survey {
         exact_start: Option<Timestamp>,
     ) -> Result<Self, NatsError> {
         let name = &settings.consumer.stream;
-        let Some(stream) = stream_configuration(connection, name).await? else {
+        let only_bind = ConsumerSettings {
+            mode: BindMode::Bind,
+            ..settings.consumer.clone()
+        };
+        let letters = settings.dead_letter.as_ref();
+        let subject = letters.map(|letters| letters.subject.clone());
+        let subject = subject.unwrap_or_default();
+        let reader = FactsReader::new(connection, settings.connection.request_timeout);
+        let (stream, facts, capturing) = join3(
+            stream_configuration(connection, name),
+            Box::pin(reader.read_durable(&only_bind, &plan(settings))),
+            find_capturing_stream(connection, &subject),
+        )
+        .await;
+        let Some(stream) = stream? else {
             return Err(unknown_stream(connection, name).await);
         };
         let stream = StreamConfig::deserialize(stream).map_err(|error| {
             NatsError::Settings(format!("stream {name} cannot be read: {error}"))
         })?;
-        let only_bind = ConsumerSettings {
-            mode: BindMode::Bind,
-            ..settings.consumer.clone()
-        };
-        let facts = FactsReader::new(connection, settings.connection.request_timeout)
-            .read_durable(&only_bind, &plan(settings))
-            .await;
         let before_start = match facts.durable.found().zip(exact_start) {
             Some((durable, time)) => {
                 first_unsettled_before(connection, name, durable, time).await?
             }
             None => None,
         };
-        let letters = settings.dead_letter.as_ref();
-        let subject = letters.map(|letters| letters.subject.clone());
-        let subject = subject.unwrap_or_default();
-        let capturing = find_capturing_stream(connection, &subject).await?;
         Ok(Self {
             stream,
             durable: facts.durable.found().cloned(),
             dead_letter_subject: subject,
-            dead_letter_stream: capturing.filter(|capturing| capturing != name),
+            dead_letter_stream: capturing?.filter(|capturing| capturing != name),
             before_start,
         })
     }

@@ -46,14 +46,16 @@ impl Range {
         let first = stream.state.first_seq.max(bound.info.done_up_to() + 1);
 
         // A binary search: the server finds the next message of a subject, but not the previous.
+        // It begins at the end, where the last message usually is.
         let (mut low, mut high, mut last) = (first, end, None);
+        let mut candidate = end;
         while low <= high {
-            let middle = low.midpoint(high);
-            let next = next_message(&reader, &filters, middle).await?;
+            let next = next_message(&reader, &filters, candidate).await?;
             match next.filter(is_within) {
                 Some(message) => (low, last) = (message.sequence + 1, Some(message)),
-                None => high = middle - 1,
+                None => high = candidate - 1,
             }
+            candidate = low.midpoint(high);
         }
 
         let sequences = last.map_or(0, |last| (last.sequence + 1).saturating_sub(first));

@@ -24,9 +24,9 @@ use super::freeze::Freeze;
 use super::ports::Ports;
 use super::work::Work;
 use crate::base::clock::Timestamp;
-use crate::delivery::{BacklogStrategy, 
-    CommitProof, Committed, Confirm, DeadLetterProof, DeadLettered, Marker, Presence, Settlement,
-    SkipProof, Skipped,
+use crate::delivery::{
+    BacklogStrategy, CommitProof, Committed, Confirm, DeadLetterProof, DeadLettered, Marker,
+    Presence, Settlement, SkipProof, Skipped,
 };
 use crate::disposition::RetryHistory;
 use crate::message::envelope::Identity;

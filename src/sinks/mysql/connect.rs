@@ -40,6 +40,8 @@ const SET_UP: &str = "SET NAMES utf8mb4; SET SESSION \
     sql_quote_show_create = 1, sql_select_limit = 18446744073709551615, \
     lock_wait_timeout = 2, innodb_lock_wait_timeout = 2 /*M!110602 , innodb_snapshot_isolation = OFF */; \
     SELECT VERSION(), CURRENT_USER(), @@max_allowed_packet, @@innodb_flush_log_at_trx_commit";
+/// The name of this variable depends on the server.
+const SHOW_ISOLATION: &str = "SHOW SESSION VARIABLES LIKE 't%_isolation'";
 
 /// A row as text. `None` is NULL.
 pub(super) type TextRow = Vec<Option<String>>;
@@ -66,8 +68,11 @@ impl Connection {
         let options = options(settings, server).map_err(down)?;
         let connect = async {
             let mut client = authenticate(options).await?;
-            let facts = query(&mut client, SET_UP).await?.pop();
-            avoid_dirty_reads(&mut client).await?;
+            let mut rows = query(&mut client, &format!("{SET_UP}; {SHOW_ISOLATION}"))
+                .await?
+                .into_iter();
+            let facts = rows.next();
+            avoid_dirty_reads(&mut client, rows.as_slice()).await?;
             if let Some(zone) = &settings.time_zone {
                 query(&mut client, &format!("SET time_zone = {}", literal(zone))).await?;
             }
@@ -103,6 +108,11 @@ impl Connection {
         query(&mut self.client, sql).await
     }
 
+    /// The rows of each statement in `sql`, which needs only one round trip.
+    pub(super) async fn query_each(&mut self, sql: &str) -> Result<Vec<Vec<TextRow>>, Error> {
+        query_each(&mut self.client, sql).await
+    }
+
     /// Disconnects gracefully, so that the server does not log an aborted connection.
     pub(super) async fn close(self) {
         drop(timeout(CONNECT_TIMEOUT, self.client.disconnect()).await);
@@ -111,9 +121,7 @@ impl Connection {
 
 /// jetsink acknowledges a message whose row it finds, so it must see only committed rows. Other
 /// isolation levels stay, since the user's triggers run in them.
-async fn avoid_dirty_reads(client: &mut Conn) -> Result<(), Error> {
-    // The name of the variable depends on the server.
-    let levels = query(client, "SHOW SESSION VARIABLES LIKE 't%_isolation'").await?;
+async fn avoid_dirty_reads(client: &mut Conn, levels: &[TextRow]) -> Result<(), Error> {
     if levels.iter().any(|row| cell(row, 1) == "READ-UNCOMMITTED") {
         query(
             client,
@@ -186,16 +194,23 @@ fn flavor(version: &str) -> Result<Flavor, String> {
 }
 
 async fn query(client: &mut Conn, sql: &str) -> Result<Vec<TextRow>, Error> {
+    let result_sets = query_each(client, sql).await?;
+    Ok(result_sets.into_iter().flatten().collect())
+}
+
+async fn query_each(client: &mut Conn, sql: &str) -> Result<Vec<Vec<TextRow>>, Error> {
     let mut results = client.query_iter(sql).await?;
-    let mut rows = Vec::new();
+    let mut result_sets = Vec::new();
     while !results.is_empty() {
+        let mut rows = Vec::new();
         while let Some(row) = results.next().await? {
             rows.push(texts(&row));
         }
+        result_sets.push(rows);
     }
     // This reports the error of a later statement.
     results.drop_result().await?;
-    Ok(rows)
+    Ok(result_sets)
 }
 
 pub(super) fn texts(row: &Row) -> TextRow {

@@ -67,25 +67,27 @@ impl Schema {
         connection: &mut Connection,
         name: &str,
     ) -> Result<Option<Self>, Error> {
-        // If the table changes after this query, the first transaction notices.
-        let definition = match connection.query(&format!("SHOW CREATE TABLE {name}")).await {
+        // If the table changes after the first statement, the first transaction notices.
+        let sql = format!(
+            "SHOW CREATE TABLE {name}; SHOW FULL COLUMNS FROM {name}; SHOW INDEX FROM {name}"
+        );
+        let mut result_sets = match connection.query_each(&sql).await {
             Err(error) if code_of(&error) == Some(NO_SUCH_TABLE) => return Ok(None),
-            rows => definition(&rows?),
+            result_sets => result_sets?.into_iter(),
         };
+        let [create, columns, indexes] =
+            std::array::from_fn(|_| result_sets.next().unwrap_or_default());
         let mut schema = Self {
             table: Table::default(),
             columns: Vec::new(),
             index_names: Vec::new(),
-            definition,
+            definition: definition(&create),
         };
-        for row in connection
-            .query(&format!("SHOW FULL COLUMNS FROM {name}"))
-            .await?
-        {
-            schema.add_column(&row);
+        for row in &columns {
+            schema.add_column(row);
         }
-        for row in connection.query(&format!("SHOW INDEX FROM {name}")).await? {
-            schema.add_index_column(&row);
+        for row in &indexes {
+            schema.add_index_column(row);
         }
         schema.table.partitioned_by = schema.partition_columns();
         schema.table.normal_forms = NormalForm::marked_in(&schema.definition);

@@ -6,10 +6,10 @@ use super::PostgresSettings;
 use super::error::cannot_use;
 use super::query::rows;
 use super::schema::{DIALECT, Schema};
+use super::session::set_lock_timeout;
 use crate::diagnostics::Finding;
 use crate::disposition::Fault;
 use crate::sinks::kit::table::lifecycle::Inspect;
-use crate::sinks::kit::table::locks::LOCK_TIMEOUT;
 use crate::sinks::kit::table::{Dialect, Layout, Table, TableSettings, quoted};
 use crate::sinks::kit::url::UrlSettings as _;
 
@@ -32,10 +32,7 @@ impl<'a> Inspection<'a> {
     /// Runs SQL with a lock timeout. A statement that waits for a lock makes other sessions wait
     /// behind it, and outlives its connection, so the server must end the wait.
     async fn run(&self, sql: &str) -> Result<Vec<[String; 1]>, Fault> {
-        let sql = format!(
-            "SET LOCAL lock_timeout = {}; {sql}",
-            LOCK_TIMEOUT.as_millis()
-        );
+        let sql = format!("{}; {sql}", set_lock_timeout(true));
         rows(self.client, &sql)
             .await
             .map_err(|error| self.fault(&error))
@@ -69,11 +66,11 @@ impl Inspect for Inspection<'_> {
 
     async fn read(&mut self) -> Result<(), Fault> {
         let table = &self.settings.table;
-        // The lock timeout lasts as long as this transaction.
-        self.run("BEGIN").await?;
-        let schema = Schema::read(self.client, &table.table, &Layout::new(table)).await;
+        let layout = Layout::new(table);
+        let schema =
+            Schema::read_after(self.client, &set_lock_timeout(true), &table.table, &layout).await;
         self.schema = schema.map_err(|error| self.fault(&error))?;
-        self.run("COMMIT").await.map(drop)
+        Ok(())
     }
 
     fn can_create(&self) -> bool {

@@ -72,6 +72,17 @@ pub(super) struct Schema {
 impl Schema {
     /// Reads the table.
     pub(super) async fn read(client: &Client, name: &str, layout: &Layout) -> Result<Self, Error> {
+        Self::read_after(client, "", name, layout).await
+    }
+
+    /// Reads the table. `set_up` is a statement that runs before the catalog's queries, in the same
+    /// request and transaction.
+    pub(super) async fn read_after(
+        client: &Client,
+        set_up: &str,
+        name: &str,
+        layout: &Layout,
+    ) -> Result<Self, Error> {
         let namespace = name.rsplit('.').nth(1);
         if let Some(namespace) = namespace
             && let Some(missing) = read_namespace(client, namespace).await?
@@ -83,7 +94,8 @@ impl Schema {
         }
         let mut schema = Self::default();
         let mut index = String::new();
-        for [tag, name, detail] in rows(client, &catalog_query(name, namespace, layout)).await? {
+        let sql = format!("{set_up}; {}", catalog_query(name, namespace, layout));
+        for [tag, name, detail] in rows(client, &sql).await? {
             match tag.as_str() {
                 "version" => schema.version = name,
                 "default" => {

@@ -370,7 +370,11 @@ impl Session {
 
     /// Begins a transaction, and copies the lines into the table that the method fills first: the
     /// real table or a temporary table.
-    async fn begin_and_copy(&self, method: InsertMethod, lines: &mut Lines<'_>) -> Result<(), Abort> {
+    async fn begin_and_copy(
+        &self,
+        method: InsertMethod,
+        lines: &mut Lines<'_>,
+    ) -> Result<(), Abort> {
         let (table, create): (&str, &str) = match (method, &self.parts) {
             (InsertMethod::Direct, _) => (&self.table, ""),
             (InsertMethod::InParts, Some(parts)) => (PARTS_TABLE, &parts.create),
