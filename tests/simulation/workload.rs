@@ -5,7 +5,7 @@ use std::fmt;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::Duration;
 
-use jetsink::delivery::Guarantee;
+use jetsink::delivery::{BacklogStrategy, Guarantee};
 use jetsink::disposition::{Backoff, Rng};
 use jetsink::envelope::Identity;
 use jetsink::reason::ReasonCode;
@@ -273,8 +273,8 @@ fn vary_server(seed: u64, setup: &mut Setup, plan: &mut FaultPlan, horizon: Dura
     }
 }
 
-/// Some seeds have a retry limit, the order of URLs or quiet mode, except those of `seeds.txt`. This
-/// has a generator of its own, so that it changes nothing else of a case.
+/// Some seeds have a retry limit, the order of URLs, early pulls or quiet mode, except those of
+/// `seeds.txt`. This has a generator of its own, so that it changes nothing else of a case.
 fn vary_delivery(seed: u64, setup: &mut Setup) {
     if crate::seeds::that_failed_once().contains(&seed) {
         return;
@@ -288,6 +288,8 @@ fn vary_delivery(seed: u64, setup: &mut Setup) {
         delivery.order = Order::Any;
         delivery.temporary_failure_action = TemporaryFailureAction::HoldBatch;
         setup.guarantee = Guarantee::AtLeastOnce;
+    } else if delivery.order == Order::Any && !setup.durable.ack_all && rng.below(2) == 0 {
+        delivery.backlog_strategy = BacklogStrategy::EarlyPulls;
     }
 }
 

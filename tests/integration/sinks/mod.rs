@@ -3,6 +3,7 @@
 pub(crate) mod clickhouse;
 mod column_types;
 mod databases;
+mod distance;
 pub(crate) mod elasticsearch;
 pub(crate) mod exec;
 mod file;

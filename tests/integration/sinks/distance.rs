@@ -1,0 +1,207 @@
+//! What keeps a backlog fast if the database or the NATS server is far away, and its limits.
+
+use std::time::Duration;
+
+use jetsink::config::{Environment, load};
+use jetsink::delivery::BacklogStrategy::{EarlyPulls, LargeBatches, Ordinary};
+
+use crate::guides::table_recipes::database::Database;
+use crate::servers::{Mysql, Postgres};
+use crate::support::{Daemon, Endpoint, Proxy, Rig, RigPlan, Settings, ensure, eventually, small};
+
+const ORDERS: &str = "[sink.postgres]\ntable = 'orders'";
+
+#[test]
+fn only_default_batches_without_row_locks_or_an_order_change_in_a_backlog() {
+    let table = "sink.type = 'postgres'\nsink.postgres.url = 'postgres://me@127.0.0.1/shop'\nsink.postgres.table = 'orders'";
+    let hook = "sink.type = 'http'\nsink.http.url = 'http://127.0.0.1:1/{subject}'";
+    let ledger = "sink.postgres.ledger = 'applied'\nsink.postgres.columns.id = 'payload.id'";
+    for (sink, more, expected) in [
+        (table, "", LargeBatches),
+        (table, "delivery.batch_bytes = '4 MiB'", LargeBatches),
+        (table, "sink.postgres.key = ['subject']", Ordinary),
+        (table, ledger, Ordinary),
+        (table, "delivery.batch_size = 2000", Ordinary),
+        (table, "delivery.write_timeout = '5s'", Ordinary),
+        (table, "size_policy.max_batch_messages = 3000", Ordinary),
+        (table, "consumer.priority_group = 'pair'", Ordinary),
+        (hook, "", EarlyPulls),
+        (hook, "sink.http.method = 'PUT'", Ordinary),
+        (hook, "delivery.strict = true", Ordinary),
+        (hook, "delivery.max_in_flight_batches = 1", Ordinary),
+        (hook, "delivery.ack_confirmation.enabled = true", Ordinary),
+    ] {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("jetsink.toml");
+        let source =
+            "nats.servers = ['127.0.0.1:1']\nconsumer.stream = 'SRC'\nconsumer.durable = 'w'";
+        std::fs::write(&path, format!("{source}\n{sink}\n{more}")).unwrap();
+        let loaded = load(&path, &Environment::default()).unwrap();
+        assert_eq!(
+            loaded.settings.delivery.backlog_strategy, expected,
+            "{more}"
+        );
+    }
+}
+
+/// Runs statements one after another. After each, a new sink must take large batches or not.
+async fn assert_large_batches(database: &Database, steps: &[(&str, bool)]) {
+    for (statement, expected) in steps {
+        database.sql(statement).await;
+        let sink = database.open(ORDERS, "SRC").await;
+        assert_eq!(sink.takes_large_batches(), *expected, "{statement}");
+    }
+}
+
+async fn wait_for_deliveries(rig: &Rig, count: u64) {
+    eventually("the daemon has pulled the messages", async || {
+        let info = rig.client.consumer_info("SRC", "w").await;
+        ensure(
+            info["delivered"]["stream_seq"].as_u64() >= Some(count),
+            info.to_string(),
+        )
+    })
+    .await;
+}
+
+/// Lets a backlog collect in a daemon with a new durable, and returns the rows of its largest
+/// insert. The column `inserted_at` tells the inserts apart.
+async fn largest_insert(database: &Database, port: u16) -> u64 {
+    database.sql("TRUNCATE orders").await;
+    let rig = RigPlan::unlimited_deliveries().start().await;
+    rig.client
+        .api("CONSUMER.DELETE.SRC.w", &serde_json::Value::Null)
+        .await;
+    let proxy = Proxy::start(port).await;
+    let sink = database
+        .settings(ORDERS)
+        .text()
+        .replace(&port.to_string(), &proxy.port().to_string());
+    let mut settings = rig.settings();
+    settings
+        .unset("delivery")
+        .unset("sink")
+        .set("consumer.mode", "create_if_missing")
+        .merge(&Settings::parse(&sink));
+    let mut daemon = Daemon::start(&settings, &[]);
+    daemon.ready().await;
+    proxy.slow_down(Duration::from_secs(1));
+    rig.client.publish_many("src.a", small(7000)).await;
+    wait_for_deliveries(&rig, 7000).await;
+    proxy.slow_down(Duration::ZERO);
+    rig.drained().await;
+    assert_eq!(database.sql("SELECT count(*) FROM orders").await, ["7000"]);
+    let sizes = "SELECT count(*) FROM orders GROUP BY inserted_at ORDER BY 1 DESC";
+    database.sql(sizes).await[0].parse().unwrap()
+}
+
+#[tokio::test]
+async fn postgres_takes_large_batches_only_for_a_plain_table() {
+    let server = Postgres::start().await;
+    let port = server.port();
+    let database = Database::Postgres(server);
+    assert_large_batches(&database, &[
+        ("CREATE TABLE subjects (name text PRIMARY KEY)", true),
+        ("CREATE INDEX search ON orders USING gin (payload)", false),
+        ("DROP INDEX search; CREATE INDEX ON orders (subject)", true),
+        ("ALTER TABLE orders ADD CONSTRAINT rule CHECK (subject <> '')", false),
+        ("ALTER TABLE orders DROP CONSTRAINT rule, ADD CONSTRAINT known FOREIGN KEY (subject) REFERENCES subjects", false),
+        ("ALTER TABLE orders DROP CONSTRAINT known", true),
+        ("ALTER ROLE ALL SET statement_timeout = '30s'", false),
+        ("ALTER ROLE ALL SET statement_timeout = '2min'", true),
+        ("ALTER TABLE orders ADD inserted_at timestamptz DEFAULT now()", true),
+    ]).await;
+    assert!(Box::pin(largest_insert(&database, port)).await > 2000);
+    database
+        .sql(
+            "CREATE FUNCTION pass() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NEW; END';
+             CREATE TRIGGER pass BEFORE INSERT ON orders FOR EACH ROW EXECUTE FUNCTION pass()",
+        )
+        .await;
+    assert!(Box::pin(largest_insert(&database, port)).await <= 2000);
+}
+
+#[tokio::test]
+async fn mysql_takes_large_batches_only_for_a_table_that_is_known_to_be_plain() {
+    let server = Mysql::start().await;
+    let port = server.port();
+    let database = Database::Mysql(server);
+    assert_large_batches(
+        &database,
+        &[
+            ("SELECT 1", true),
+            (
+                "CREATE TRIGGER pass BEFORE INSERT ON orders FOR EACH ROW SET @seen = 1",
+                false,
+            ),
+            ("REVOKE TRIGGER ON shop.* FROM sink", false),
+            (
+                "DROP TRIGGER pass; GRANT TRIGGER ON shop.orders TO sink",
+                true,
+            ),
+            (
+                "ALTER TABLE orders ADD CONSTRAINT rule CHECK (subject <> '')",
+                false,
+            ),
+            ("ALTER TABLE orders DROP CONSTRAINT rule", true),
+            (
+                "ALTER TABLE orders ADD notes json, ADD inserted_at datetime(6) DEFAULT now(6)",
+                true,
+            ),
+        ],
+    )
+    .await;
+    assert!(Box::pin(largest_insert(&database, port)).await > 2000);
+}
+
+#[tokio::test]
+async fn postgres_gets_lz4_only_for_a_new_table_and_only_if_it_accepts_that() {
+    let database = Database::Postgres(Postgres::start().await);
+    let uses_lz4 = async || {
+        database.open(ORDERS, "SRC").await;
+        let sql = "SELECT attcompression = 'l' FROM pg_attribute WHERE attrelid = 'orders'::regclass AND attname = 'payload'";
+        database.sql(sql).await
+    };
+    assert_eq!(uses_lz4().await, ["t"]);
+    database
+        .sql("ALTER TABLE orders ALTER payload SET COMPRESSION default")
+        .await;
+    assert_eq!(uses_lz4().await, ["f"]);
+    database.sql("DROP TABLE orders;
+             CREATE FUNCTION refuse() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN RAISE feature_not_supported; END';
+             CREATE EVENT TRIGGER refuse ON ddl_command_start WHEN TAG IN ('ALTER TABLE') EXECUTE FUNCTION refuse()").await;
+    assert_eq!(uses_lz4().await, ["f"]);
+}
+
+#[tokio::test]
+async fn a_slow_http_endpoint_leaves_the_backlog_at_the_server() {
+    let rig = RigPlan::unlimited_deliveries()
+        .durable("max_ack_pending", 10_000)
+        .start()
+        .await;
+    rig.client.publish_many("src.a", small(2000)).await;
+    let proxy = Proxy::start(rig.server.port()).await;
+    proxy.slow_down(Duration::from_millis(15));
+    let endpoint = Endpoint::start();
+    endpoint.slow_down(Duration::from_millis(100));
+    let mut settings = rig.settings();
+    settings
+        .unset("delivery")
+        .unset("sink")
+        .set("nats.servers", vec![proxy.url()])
+        .set("sink.type", "http")
+        .set("sink.http.url", endpoint.url());
+    let _daemon = Daemon::start(&settings, &[]);
+    eventually("the endpoint has every message", async || {
+        let info = rig.client.consumer_info("SRC", "w").await;
+        let delivered = info["delivered"]["stream_seq"].as_u64().unwrap();
+        let sent = u64::try_from(endpoint.accepted().len()).unwrap();
+        assert!(
+            delivered <= sent + 400,
+            "{delivered} delivered, {sent} sent"
+        );
+        ensure(sent == 2000, sent.to_string())
+    })
+    .await;
+    rig.drained().await;
+}
