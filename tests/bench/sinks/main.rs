@@ -19,6 +19,7 @@
     reason = "answers of the server are read by field name"
 )]
 
+mod distance;
 mod elasticsearch;
 mod exec;
 mod export;
@@ -119,6 +120,9 @@ fn main() {
         }
         if is_wanted("mysql") {
             mysql::compare(&options).await;
+        }
+        if is_wanted("distance") {
+            Box::pin(distance::compare(&options)).await;
         }
         if is_wanted("ledger") {
             Box::pin(ledger::compare(&options)).await;
