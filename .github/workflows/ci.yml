@@ -1,5 +1,5 @@
 # Runs .ci/run, which holds every check, and the README's commands on macOS. Each night it also runs
-# the stage `nightly`.
+# the stage `nightly`, and checks the dependencies for security advisories.
 name: CI
 
 on:
@@ -63,6 +63,9 @@ jobs:
       - run: .ci/run
       - run: tests/run.sh --built nightly
         if: github.event_name == 'schedule'
+      # A new advisory can appear at any time, so it must not fail an unrelated change.
+      - run: cargo deny check advisories
+        if: ${{ !cancelled() && github.event_name == 'schedule' }}
 
   macos:
     runs-on: macos-15
