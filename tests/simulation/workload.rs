@@ -288,7 +288,7 @@ fn vary_delivery(seed: u64, setup: &mut Setup) {
         delivery.order = Order::Any;
         delivery.temporary_failure_action = TemporaryFailureAction::HoldBatch;
         setup.guarantee = Guarantee::AtLeastOnce;
-    } else if delivery.order == Order::Any && !setup.durable.ack_all && rng.below(2) == 0 {
+    } else if delivery.order == Order::Any && rng.below(2) == 0 {
         delivery.backlog_strategy = BacklogStrategy::EarlyPulls;
     }
 }

@@ -3,11 +3,15 @@
 
 use std::time::Duration;
 
-use tokio::time::Instant;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep_until};
 
 use crate::servers::{Mysql, Postgres};
 use crate::shared::{payload, per_second, publish};
-use crate::support::{Endpoint, Jetsink, Proxy, RigPlan, ServerKind};
+use crate::support::{Endpoint, Jetsink, RigPlan, ServerKind};
 use crate::{Options, Rates};
 
 const ONE_WAY_DELAY: Duration = Duration::from_millis(15);
@@ -28,8 +32,7 @@ pub(crate) async fn compare(options: &Options) {
         ("postgres", postgres.url(), postgres.port()),
         ("mariadb", mariadb.url(), mariadb.port()),
     ] {
-        let proxy = distant(port).await;
-        let distant_url = url.replace(&port.to_string(), &proxy.port().to_string());
+        let distant_url = url.replace(&port.to_string(), &distant(port).await.to_string());
         let into_table = async |url: &str, table: String| {
             backfill(options, &nats, &table, &format!("{url} --table {table}")).await
         };
@@ -45,7 +48,7 @@ pub(crate) async fn compare(options: &Options) {
         rates.print_beside(&format!("distant {name}"), "loopback");
     }
 
-    let proxy = distant(rig.server.port()).await;
+    let distant_nats = format!("nats://127.0.0.1:{}", distant(rig.server.port()).await);
     let to_endpoint = async |server: &str, durable: String| {
         let endpoint = Endpoint::start();
         backfill(options, server, &durable, &endpoint.url()).await
@@ -57,15 +60,51 @@ pub(crate) async fn compare(options: &Options) {
             .push(to_endpoint(&nats, format!("near_http_{round}")).await);
         rates
             .sink
-            .push(to_endpoint(&proxy.url(), format!("far_http_{round}")).await);
+            .push(to_endpoint(&distant_nats, format!("far_http_{round}")).await);
     }
     rates.print_beside("http, distant NATS", "loopback");
 }
 
-async fn distant(port: u16) -> Proxy {
-    let proxy = Proxy::start(port).await;
-    proxy.slow_down(ONE_WAY_DELAY);
-    proxy
+/// Returns a port that forwards to `target` with the delay. Unlike the tests' `Proxy`, this link
+/// keeps reading while earlier bytes are on their way, so the delay does not limit its bandwidth.
+async fn distant(target: u16) -> u16 {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let port = listener.local_addr().unwrap().port();
+    tokio::spawn(async move {
+        while let Ok((client, _)) = listener.accept().await {
+            let server = TcpStream::connect(("127.0.0.1", target)).await.unwrap();
+            client.set_nodelay(true).unwrap();
+            server.set_nodelay(true).unwrap();
+            let (from_client, to_client) = client.into_split();
+            let (from_server, to_server) = server.into_split();
+            tokio::spawn(forward_late(from_client, to_server));
+            tokio::spawn(forward_late(from_server, to_client));
+        }
+    });
+    port
+}
+
+async fn forward_late(mut from: OwnedReadHalf, mut to: OwnedWriteHalf) {
+    let (sender, mut in_transit) = mpsc::channel(4096);
+    tokio::spawn(async move {
+        let mut buffer = vec![0; 256 << 10];
+        while let Ok(count @ 1..) = from.read(&mut buffer).await {
+            let arrival = Instant::now() + ONE_WAY_DELAY;
+            if sender
+                .send((arrival, buffer[..count].to_vec()))
+                .await
+                .is_err()
+            {
+                return;
+            }
+        }
+    });
+    while let Some((arrival, bytes)) = in_transit.recv().await {
+        sleep_until(arrival).await;
+        if to.write_all(&bytes).await.is_err() {
+            return;
+        }
+    }
 }
 
 /// Copies the stream through a new durable, and returns the messages per second.
