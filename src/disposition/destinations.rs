@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use super::evidence::{Evidence, FirstTries, FirstTryStats};
 use super::fault::Destination;
-use super::next_step::{EVIDENCE_STEP, Rules};
+use super::next_step::{EVIDENCE_STEP, RetryRules};
 
 /// After this many counted failures in a row, the messages of a destination wait for its trials.
 const FAILURES_TO_SUSPEND: u32 = 3;
@@ -47,8 +47,8 @@ pub(crate) enum Symptom {
 
 /// The destinations whose last try has failed.
 #[derive(Debug)]
-pub(crate) struct Destinations {
-    entries: BTreeMap<Destination, Entry>,
+pub(crate) struct DestinationTracker {
+    entries: BTreeMap<Destination, DestinationFailures>,
     /// The destinations that are failing or past the limit. Each write takes a copy.
     failing: Arc<BTreeSet<Destination>>,
     /// The earliest time from which a wait is measured.
@@ -56,7 +56,7 @@ pub(crate) struct Destinations {
 }
 
 #[derive(Debug)]
-struct Entry {
+struct DestinationFailures {
     /// The first failure since the destination last stored a message.
     since: Instant,
     /// The first of the unclear failures since the last "down" or "slow down".
@@ -78,7 +78,7 @@ struct Entry {
     next_trial: Instant,
 }
 
-impl Destinations {
+impl DestinationTracker {
     pub(crate) fn new(now: Instant) -> Self {
         Self {
             entries: BTreeMap::new(),
@@ -141,7 +141,7 @@ impl Destinations {
         destination: Destination,
         symptom: Symptom,
         first_tries: &mut FirstTryStats,
-        rules: &Rules,
+        rules: &RetryRules,
         now: Instant,
     ) -> DestinationState {
         if destination == Destination::default() {
@@ -151,7 +151,7 @@ impl Destinations {
         let entry = self
             .entries
             .entry(destination)
-            .or_insert_with(|| Entry::new(now));
+            .or_insert_with(|| DestinationFailures::new(now));
         let is_counted = entry.note_failure(symptom, first_tries, now);
         if entry.evidence.counted() < FAILURES_TO_SUSPEND {
             return DestinationState::Unsuspected;
@@ -179,13 +179,14 @@ impl Destinations {
     }
 
     /// Forgets the destination if its failures are long past, and others if the table is full.
-    fn make_room(&mut self, destination: Destination, rules: &Rules, now: Instant) {
+    fn make_room(&mut self, destination: Destination, rules: &RetryRules, now: Instant) {
         // While a message waits, trials keep the entry current.
         let lifetime = rules.limits.unclear.unwrap_or_default();
         let lifetime = lifetime
             .max(MIN_ENTRY_LIFETIME)
             .max(rules.max_delay.saturating_mul(2));
-        let is_stale = |entry: &Entry| now.duration_since(entry.last_failure) > lifetime;
+        let is_stale =
+            |entry: &DestinationFailures| now.duration_since(entry.last_failure) > lifetime;
         if self.entries.get(&destination).is_some_and(is_stale) {
             self.forget(destination);
         }
@@ -204,14 +205,14 @@ impl Destinations {
     }
 
     /// When the wait for a failing destination ends. `None`: it has no limit.
-    pub(crate) fn deadline(&self, destination: Destination, rules: &Rules) -> Option<Instant> {
+    pub(crate) fn deadline(&self, destination: Destination, rules: &RetryRules) -> Option<Instant> {
         self.entries
             .get(&destination)?
             .deadline(rules, self.clock_start)
     }
 
     /// Whether the evidence against the destination is conclusive, and its wait has a deadline.
-    pub(crate) fn is_at_fault(&self, destination: Destination, rules: &Rules) -> bool {
+    pub(crate) fn is_at_fault(&self, destination: Destination, rules: &RetryRules) -> bool {
         self.entries.get(&destination).is_some_and(|entry| {
             entry.evidence.is_conclusive() && entry.deadline(rules, self.clock_start).is_some()
         })
@@ -233,7 +234,7 @@ impl Destinations {
     pub(crate) fn any_awaits_witness(
         &self,
         first_tries: &FirstTryStats,
-        rules: &Rules,
+        rules: &RetryRules,
         now: Instant,
     ) -> bool {
         self.entries.values().any(|entry| {
@@ -290,7 +291,7 @@ impl Destinations {
         &mut self,
         destination: Destination,
         first_tries: &FirstTryStats,
-        rules: &Rules,
+        rules: &RetryRules,
         now: Instant,
         delay_of: impl Fn(u32) -> Duration,
     ) -> Result<(), Instant> {
@@ -314,7 +315,7 @@ impl Destinations {
     }
 }
 
-impl Entry {
+impl DestinationFailures {
     fn new(now: Instant) -> Self {
         Self {
             since: now,
@@ -362,12 +363,12 @@ impl Entry {
         first_tries.assess(&mut self.evidence, whole_sink)
     }
 
-    fn wants_evidence(&self, rules: &Rules, clock_start: Instant, now: Instant) -> bool {
+    fn wants_evidence(&self, rules: &RetryRules, clock_start: Instant, now: Instant) -> bool {
         self.deadline(rules, clock_start)
             .is_some_and(|deadline| deadline <= now || !self.evidence.is_conclusive())
     }
 
-    fn deadline(&self, rules: &Rules, clock_start: Instant) -> Option<Instant> {
+    fn deadline(&self, rules: &RetryRules, clock_start: Instant) -> Option<Instant> {
         let end = |since: Option<Instant>, limit: Option<Duration>| {
             Some(since?.max(clock_start) + limit?)
         };
@@ -386,9 +387,9 @@ mod tests {
 
     /// A sink at which one tenant fails once a second.
     struct Sink {
-        destinations: Destinations,
+        destinations: DestinationTracker,
         first_tries: FirstTryStats,
-        rules: Rules,
+        rules: RetryRules,
         now: Instant,
     }
 
@@ -401,9 +402,9 @@ mod tests {
             let now = Instant::now();
             let setting = limit.map(GiveUpAfter::Limit);
             Self {
-                destinations: Destinations::new(now),
+                destinations: DestinationTracker::new(now),
                 first_tries: FirstTryStats::default(),
-                rules: Rules {
+                rules: RetryRules {
                     max_attempts: 5,
                     max_delay: 30 * SECOND,
                     strict: false,

@@ -35,15 +35,15 @@ pub(crate) struct FirstTries {
 /// First tries so far. The messages of one write can fail for one common cause, so a write has the
 /// weight 1 however large it is.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-struct Tally {
+struct FirstTryTally {
     stored: f64,
     failed: f64,
 }
 
 /// A destination at which a message has failed.
 #[derive(Clone, Copy, Debug, Default)]
-struct Watched {
-    tally: Tally,
+struct WatchedDestination {
+    tally: FirstTryTally,
     /// The number of messages that are known to have gone to this destination.
     messages: usize,
 }
@@ -51,8 +51,8 @@ struct Watched {
 /// The results of a sink's first tries, with which a failing message is compared.
 #[derive(Debug, Default)]
 pub(crate) struct FirstTryStats {
-    whole_sink: Tally,
-    watched: BTreeMap<Destination, Watched>,
+    whole_sink: FirstTryTally,
+    watched: BTreeMap<Destination, WatchedDestination>,
     /// The destinations of the most recently stored messages.
     recent: VecDeque<Destination>,
 }
@@ -62,7 +62,7 @@ pub(crate) struct FirstTryStats {
 pub(crate) struct Evidence {
     /// The tallies of its destination and of the whole sink at its last counted failure, or at its
     /// first one.
-    baseline: Option<(Tally, Tally)>,
+    baseline: Option<(FirstTryTally, FirstTryTally)>,
     counted: u32,
     /// The fewest successes between two counted failures. Each of these intervals gets this weight,
     /// so that a good period does not outweigh a bad one that follows.
@@ -88,7 +88,7 @@ impl FirstTries {
     }
 }
 
-impl Tally {
+impl FirstTryTally {
     fn add(&mut self, stored: u32, failed: u32) {
         let tries = f64::from(stored + failed).max(1.0);
         self.stored += f64::from(stored) / tries;
@@ -154,7 +154,11 @@ impl FirstTryStats {
 
     /// The first tries that bear on the message since its baseline. `None` if it has none, or if
     /// its destination was forgotten.
-    fn since_baseline(&self, evidence: &Evidence, destination: Destination) -> Option<Tally> {
+    fn since_baseline(
+        &self,
+        evidence: &Evidence,
+        destination: Destination,
+    ) -> Option<FirstTryTally> {
         let (at_destination, in_whole_sink) = evidence.baseline?;
         let mut range = (in_whole_sink, self.whole_sink);
         if destination != Destination::default() {
@@ -164,7 +168,7 @@ impl FirstTryStats {
             }
         }
         let (before, now) = range;
-        let interval = Tally {
+        let interval = FirstTryTally {
             stored: now.stored - before.stored,
             failed: now.failed - before.failed,
         };
@@ -179,21 +183,24 @@ impl FirstTryStats {
     }
 
     /// Starts to keep a tally for the destination if it has none, and returns the tally.
-    fn watch(&mut self, destination: Destination, is_new_message: bool) -> Tally {
+    fn watch(&mut self, destination: Destination, is_new_message: bool) -> FirstTryTally {
         if destination == Destination::default() {
             return self.whole_sink;
         }
         if self.watched.len() >= MAX_WATCHED && !self.watched.contains_key(&destination) {
             self.watched.clear();
         }
-        let watched = self.watched.entry(destination).or_insert_with(|| Watched {
-            tally: Tally::default(),
-            messages: self
-                .recent
-                .iter()
-                .filter(|recent| **recent == destination)
-                .count(),
-        });
+        let watched = self
+            .watched
+            .entry(destination)
+            .or_insert_with(|| WatchedDestination {
+                tally: FirstTryTally::default(),
+                messages: self
+                    .recent
+                    .iter()
+                    .filter(|recent| **recent == destination)
+                    .count(),
+            });
         watched.messages += usize::from(is_new_message);
         watched.tally
     }

@@ -47,7 +47,7 @@ pub(crate) struct RetryHistory {
 /// The latest failure of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LastFailure {
-    pub(crate) cause: Cause,
+    pub(crate) cause: RetryCause,
     pub(crate) at: Instant,
     /// When the record began to wait.
     pub(crate) waiting_since: Instant,
@@ -57,7 +57,7 @@ pub(crate) struct LastFailure {
 
 /// The kinds of faults after which a record waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Cause {
+pub(crate) enum RetryCause {
     Unclear,
     Throttled,
     SinkDown,
@@ -108,7 +108,7 @@ impl Default for RetryHistory {
     }
 }
 
-impl Cause {
+impl RetryCause {
     pub(crate) const fn of(fault: &Fault) -> Self {
         if fault.is_throttling() {
             Self::Throttled
@@ -123,7 +123,7 @@ impl Cause {
 }
 
 impl RetryHistory {
-    pub(crate) fn cause(&self) -> Option<Cause> {
+    pub(crate) fn cause(&self) -> Option<RetryCause> {
         self.last.map(|last| last.cause)
     }
 
@@ -151,7 +151,7 @@ impl RetryHistory {
     /// Whether the record keeps being throttled while others pass, as at a locked row. That says
     /// nothing about the rate.
     pub(crate) fn is_throttled_alone(&self) -> bool {
-        self.cause() == Some(Cause::Throttled) && self.failures_among_successes >= 2
+        self.cause() == Some(RetryCause::Throttled) && self.failures_among_successes >= 2
     }
 
     /// `successes`: the successful writes of the sink so far.
@@ -171,7 +171,7 @@ impl RetryHistory {
     /// Adds a failure. `is_alone`: no other record had a part in it, and the sink can be reached.
     pub(crate) fn note_failure(
         &mut self,
-        cause: Cause,
+        cause: RetryCause,
         is_alone: bool,
         successes: u64,
         now: Instant,
@@ -188,13 +188,13 @@ impl RetryHistory {
             successes,
         });
         self.failures_alone = self.failures_alone.saturating_add(is_alone.into());
-        self.may_be_bad |= is_alone && matches!(cause, Cause::Unclear | Cause::SinkDown);
+        self.may_be_bad |= is_alone && matches!(cause, RetryCause::Unclear | RetryCause::SinkDown);
     }
 
     /// Notes that the record was not sent. It waits from now on, but it has not failed.
     pub(crate) fn note_held_back(&mut self, successes: u64, now: Instant) {
         self.last.get_or_insert(LastFailure {
-            cause: Cause::Throttled,
+            cause: RetryCause::Throttled,
             at: now,
             waiting_since: now,
             successes,

@@ -28,13 +28,13 @@ pub(crate) enum ParentWait {
 #[derive(Debug, Default)]
 pub(crate) struct MissingParents {
     /// The rows since the last stored message.
-    streak: Option<Streak>,
+    streak: Option<MissingParentStreak>,
     /// The streaks that were long enough, joined.
-    run: Option<Streak>,
+    run: Option<MissingParentStreak>,
 }
 
 #[derive(Clone, Debug)]
-struct Streak {
+struct MissingParentStreak {
     rows: usize,
     sequences: RangeInclusive<u64>,
     deadline: Instant,
@@ -71,7 +71,7 @@ impl MissingParents {
             streak
                 .take_if(|streak| now.duration_since(streak.last_row.max(streak.deadline)) > limit);
         }
-        let streak = self.streak.get_or_insert_with(|| Streak {
+        let streak = self.streak.get_or_insert_with(|| MissingParentStreak {
             rows: 0,
             sequences: sequence..=sequence,
             deadline: now + limit,
@@ -111,7 +111,7 @@ impl MissingParents {
     }
 }
 
-impl Streak {
+impl MissingParentStreak {
     fn add(&mut self, sequence: u64, now: Instant) {
         self.rows += 1;
         self.sequences =

@@ -14,16 +14,16 @@ mod missing_parents;
 mod next_step;
 mod retry_limit;
 
-pub(crate) use destinations::{DestinationState, Destinations, Symptom};
+pub(crate) use destinations::{DestinationState, DestinationTracker, Symptom};
 pub(crate) use evidence::{FirstTries, FirstTryStats};
 pub use fault::{Destination, Fault, Quote, Refusal};
 pub(crate) use give_up::{DEFAULT_LIMIT, Exemption, MAX_IN_A_ROW, WaitLimits};
 pub use give_up::{GiveUpAfter, PartialOutages};
-pub(crate) use history::{Awaits, Cause, RetryClass, RetryHistory};
+pub(crate) use history::{Awaits, RetryCause, RetryClass, RetryHistory};
 pub use left_behind::{Death, LeftBehind};
 pub(crate) use missing_parents::{MissingParents, ParentWait};
 pub(crate) use next_step::{
-    FailureScope, Observation, Rules, Step, next_step, step_after_hold_back,
+    FailureScope, Observation, RetryDecision, RetryRules, next_step, step_after_hold_back,
 };
 pub(crate) use retry_limit::RetryLimit;
 

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::destinations::DestinationState;
 use super::fault::{Fault, Refusal};
 use super::give_up::WaitLimits;
-use super::history::{Awaits, Cause, RetryHistory};
+use super::history::{Awaits, RetryCause, RetryHistory};
 
 /// The longest wait that a destination can ask for.
 const MAX_WAIT: Duration = Duration::from_secs(600);
@@ -22,7 +22,7 @@ pub(super) const EVIDENCE_STEP: u32 = 2;
 
 /// The settings that the decision follows.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Rules {
+pub(crate) struct RetryRules {
     pub(crate) max_attempts: u32,
     /// `delivery.retry.max`.
     pub(crate) max_delay: Duration,
@@ -59,7 +59,7 @@ pub(crate) enum FailureScope {
 
 /// What happens to the record.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Step {
+pub(crate) enum RetryDecision {
     /// A dead letter, since the sink refuses the record.
     Refuse(Refusal),
     /// A dead letter, since the record keeps failing while others are stored, or has reached
@@ -79,16 +79,16 @@ pub(crate) fn next_step(
     mut history: RetryHistory,
     fault: &Fault,
     observation: &Observation,
-    rules: &Rules,
+    rules: &RetryRules,
     mut delay_of: impl FnMut(u32) -> Duration,
-) -> Step {
+) -> RetryDecision {
     if let Fault::Refused(refusal) | Fault::RefusedSomewhere(refusal) = fault {
-        return Step::Refuse(refusal.clone());
+        return RetryDecision::Refuse(refusal.clone());
     }
-    let cause = Cause::of(fault);
+    let cause = RetryCause::of(fault);
     history.awaits = Awaits::Witness;
-    if cause == Cause::SinkDown && !observation.is_reachable {
-        return Step::Hold(history);
+    if cause == RetryCause::SinkDown && !observation.is_reachable {
+        return RetryDecision::Hold(history);
     }
     history.is_at_fault = is_at_fault(&history, cause, rules);
     let grace = grace_end(&history, fault, rules);
@@ -98,22 +98,26 @@ pub(crate) fn next_step(
         .map(|deadline| deadline.max(grace.unwrap_or(deadline)));
     if observation.is_counted && deadline.is_some_and(|deadline| deadline <= observation.now) {
         return match cause {
-            Cause::Unclear => Step::Exhausted(history),
-            Cause::Throttled | Cause::SinkDown | Cause::PartitionDown => Step::DestinationFailed,
+            RetryCause::Unclear => RetryDecision::Exhausted(history),
+            RetryCause::Throttled | RetryCause::SinkDown | RetryCause::PartitionDown => {
+                RetryDecision::DestinationFailed
+            }
         };
     }
     // A witness at the record's own destination shows that the destination is not the cause.
     match observation.destination {
-        DestinationState::PastLimit if !observation.is_counted => return Step::DestinationFailed,
+        DestinationState::PastLimit if !observation.is_counted => {
+            return RetryDecision::DestinationFailed;
+        }
         DestinationState::Failing if !observation.is_counted => {
             history.awaits = Awaits::Destination;
             let due = observation.now;
-            return Step::Retry { history, due };
+            return RetryDecision::Retry { history, due };
         }
         DestinationState::Unsuspected | DestinationState::Failing | DestinationState::PastLimit => {
         }
     }
-    let is_split = split(&mut history, cause, observation.scope);
+    let is_split = limit_next_batch(&mut history, cause, observation.scope);
     let step = backoff_step(&mut history, cause, is_split, observation, rules);
     let mut due = observation.now + step.map(&mut delay_of).unwrap_or_default();
     if history.is_at_fault {
@@ -130,7 +134,7 @@ pub(crate) fn next_step(
     }
     let pause = fault.retry_after().unwrap_or_default().min(MAX_WAIT);
     due = due.max(observation.now + pause);
-    Step::Retry { history, due }
+    RetryDecision::Retry { history, due }
 }
 
 /// Decides about a record that was not sent, and could be at `due`. `None`: it gets a dead letter,
@@ -153,28 +157,28 @@ impl RetryHistory {
     pub(crate) fn deadline(&self, limits: &WaitLimits, clock_start: Instant) -> Option<Instant> {
         let last = self.last?;
         let limit = match last.cause {
-            Cause::Unclear => limits.at_fault,
-            Cause::Throttled | Cause::SinkDown | Cause::PartitionDown => limits.busy,
+            RetryCause::Unclear => limits.at_fault,
+            RetryCause::Throttled | RetryCause::SinkDown | RetryCause::PartitionDown => limits.busy,
         };
         Some(last.waiting_since.max(clock_start) + limit?)
     }
 }
 
 /// Whether chance cannot explain the record's failures of this kind.
-fn is_at_fault(history: &RetryHistory, cause: Cause, rules: &Rules) -> bool {
+fn is_at_fault(history: &RetryHistory, cause: RetryCause, rules: &RetryRules) -> bool {
     match cause {
-        Cause::Unclear if history.parent_deadline().is_some() => false,
-        Cause::Unclear => {
+        RetryCause::Unclear if history.parent_deadline().is_some() => false,
+        RetryCause::Unclear => {
             history.evidence.counted() >= rules.max_attempts && history.evidence.is_conclusive()
         }
-        Cause::Throttled | Cause::SinkDown | Cause::PartitionDown => {
+        RetryCause::Throttled | RetryCause::SinkDown | RetryCause::PartitionDown => {
             history.busy_evidence.is_conclusive()
         }
     }
 }
 
 /// Until when a record waits for a missing parent row, which may be on its way.
-fn grace_end(history: &RetryHistory, fault: &Fault, rules: &Rules) -> Option<Instant> {
+fn grace_end(history: &RetryHistory, fault: &Fault, rules: &RetryRules) -> Option<Instant> {
     let last = history.last?;
     fault
         .is_missing_reference()
@@ -182,15 +186,19 @@ fn grace_end(history: &RetryHistory, fault: &Fault, rules: &Rules) -> Option<Ins
 }
 
 /// Limits the next batch of a record that can be the cause. Returns whether its batch is halved.
-pub(super) fn split(history: &mut RetryHistory, cause: Cause, scope: FailureScope) -> bool {
+pub(super) fn limit_next_batch(
+    history: &mut RetryHistory,
+    cause: RetryCause,
+    scope: FailureScope,
+) -> bool {
     let may_be_cause = match cause {
-        Cause::Unclear | Cause::SinkDown => true,
+        RetryCause::Unclear | RetryCause::SinkDown => true,
         // Smaller batches mean more requests, which a busy destination needs least.
-        Cause::Throttled => history.is_throttled_alone(),
-        Cause::PartitionDown => false,
+        RetryCause::Throttled => history.is_throttled_alone(),
+        RetryCause::PartitionDown => false,
     };
     history.is_split_by_destination =
-        cause == Cause::Throttled && matches!(scope, FailureScope::Shared(_));
+        cause == RetryCause::Throttled && matches!(scope, FailureScope::Shared(_));
     match scope {
         FailureScope::OnlyRecord if may_be_cause => history.max_batch_size = 1,
         FailureScope::Shared(records) if may_be_cause => {
@@ -205,18 +213,18 @@ pub(super) fn split(history: &mut RetryHistory, cause: Cause, scope: FailureScop
 /// The step of `delivery.retry` before the next try. `None`: no delay.
 fn backoff_step(
     history: &mut RetryHistory,
-    cause: Cause,
+    cause: RetryCause,
     is_split: bool,
     observation: &Observation,
-    rules: &Rules,
+    rules: &RetryRules,
 ) -> Option<u32> {
     if is_split {
         // If the sink works, the search for the cause need not wait.
         return (!observation.others_pass).then_some(1);
     }
     let counted = match cause {
-        Cause::Unclear => history.evidence.counted(),
-        Cause::Throttled | Cause::SinkDown | Cause::PartitionDown => {
+        RetryCause::Unclear => history.evidence.counted(),
+        RetryCause::Throttled | RetryCause::SinkDown | RetryCause::PartitionDown => {
             history.busy_evidence.counted()
         }
     };
@@ -226,7 +234,7 @@ fn backoff_step(
     }
     // While nothing succeeds the trials have the backoff, so that all records are due when an
     // outage ends. A strict lane and a partition have no trials.
-    let has_no_trials = rules.strict || cause == Cause::PartitionDown;
+    let has_no_trials = rules.strict || cause == RetryCause::PartitionDown;
     if observation.others_pass || has_no_trials || history.backoff_step == 0 {
         history.backoff_step = history.backoff_step.saturating_add(1);
     }

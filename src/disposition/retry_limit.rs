@@ -6,8 +6,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::fault::Fault;
-use super::history::{Awaits, Cause, RetryHistory};
-use super::next_step::{FailureScope, Step, split};
+use super::history::{Awaits, RetryCause, RetryHistory};
+use super::next_step::{FailureScope, RetryDecision, limit_next_batch};
 
 /// How often a record can fail alone with an unclear error.
 #[derive(Clone, Copy, Debug)]
@@ -31,17 +31,17 @@ impl RetryLimit {
         scope: FailureScope,
         now: Instant,
         delay_of: impl FnOnce(u32) -> Duration,
-    ) -> Step {
+    ) -> RetryDecision {
         history.awaits = Awaits::Delay;
-        let is_split = split(&mut history, Cause::Unclear, scope);
+        let is_split = limit_next_batch(&mut history, RetryCause::Unclear, scope);
         let is_counted = self.is_counting && !is_split;
         history.limited_attempts = history.limited_attempts.saturating_add(is_counted.into());
         history.backoff_step = history.limited_attempts.max(1);
         if is_counted && history.limited_attempts >= self.attempts {
-            return Step::Exhausted(history);
+            return RetryDecision::Exhausted(history);
         }
         let due = now + delay_of(history.backoff_step);
-        Step::Retry { history, due }
+        RetryDecision::Retry { history, due }
     }
 }
 
@@ -59,11 +59,14 @@ mod tests {
         let delay_of = |step| Duration::from_secs(1) * step;
         let mut history = RetryHistory::default();
         let fail = |_| match limit.next_step(history, scope, now, delay_of) {
-            Step::Retry { history: next, due } => {
+            RetryDecision::Retry { history: next, due } => {
                 history = next;
                 Some((due - now).as_secs())
             }
-            Step::Refuse(_) | Step::Exhausted(_) | Step::DestinationFailed | Step::Hold(_) => None,
+            RetryDecision::Refuse(_)
+            | RetryDecision::Exhausted(_)
+            | RetryDecision::DestinationFailed
+            | RetryDecision::Hold(_) => None,
         };
         (0..5).map_while(fail).collect()
     }

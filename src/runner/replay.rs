@@ -20,7 +20,7 @@ use super::settings::DeliverySettings;
 use super::work::PendingRetry;
 use crate::base::activity::Activity;
 use crate::delivery::{Admitted, Committed, Order, Recalled, Received, Rejected, Sink};
-use crate::disposition::{Cause, Destination};
+use crate::disposition::{Destination, RetryCause};
 use crate::message::envelope::{Envelope, Identity};
 use crate::telemetry::Metrics;
 
@@ -191,7 +191,7 @@ impl Replay {
     ) -> Result<(), WriteError> {
         let mut pauses = (1..=THROTTLED_RETRIES).map(Duration::from_secs);
         while let Some((retry, detail)) = self.round(vec![record], flushed).await.pop() {
-            let is_throttled = retry.history.cause() == Some(Cause::Throttled);
+            let is_throttled = retry.history.cause() == Some(RetryCause::Throttled);
             let Some(pause) = pauses.next().filter(|_| is_throttled) else {
                 let sink = self.sink.name();
                 return Err(WriteError { sink, detail });

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::disposition::{Cause, RetryHistory};
+use crate::disposition::{RetryCause, RetryHistory};
 use crate::message::envelope::Identity;
 
 /// How long a message waits before readiness and the log name it. Most failures pass sooner.
@@ -22,7 +22,7 @@ const NOTABLE_THROTTLES: u32 = 3;
 pub(super) struct Wait {
     since: Instant,
     error: Arc<str>,
-    cause: Option<Cause>,
+    cause: Option<RetryCause>,
     failures: u32,
     /// The message has failed without another message having a part in that.
     has_failed_alone: bool,
@@ -80,16 +80,16 @@ impl Wait {
     /// Whether an operator should know about the message.
     fn is_notable(&self, is_paused: bool, now: Instant) -> bool {
         let keeps_failing = match self.cause {
-            Some(Cause::Unclear | Cause::SinkDown | Cause::Throttled)
+            Some(RetryCause::Unclear | RetryCause::SinkDown | RetryCause::Throttled)
                 if self.is_for_destination =>
             {
                 true
             }
-            Some(Cause::Unclear | Cause::SinkDown) => self.failures >= NOTABLE_FAILURES,
+            Some(RetryCause::Unclear | RetryCause::SinkDown) => self.failures >= NOTABLE_FAILURES,
             // At a rate limit a few messages are always throttled.
-            Some(Cause::Throttled) => self.failures >= NOTABLE_THROTTLES || is_paused,
+            Some(RetryCause::Throttled) => self.failures >= NOTABLE_THROTTLES || is_paused,
             // Readiness names the partition instead.
-            Some(Cause::PartitionDown) | None => false,
+            Some(RetryCause::PartitionDown) | None => false,
         };
         keeps_failing && now.duration_since(self.since) >= REPORT_AFTER
     }
@@ -178,7 +178,7 @@ impl Waiting {
             has_partition_down: self
                 .0
                 .values()
-                .any(|wait| wait.cause == Some(Cause::PartitionDown)),
+                .any(|wait| wait.cause == Some(RetryCause::PartitionDown)),
             unlogged,
         }
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::rate_test::{Change, LOW_RATE, RateTest};
+use super::rate_test::{LOW_RATE, LimitChange, RateTest};
 use crate::disposition::RetryClass;
 
 /// Requests per second below which jetsink does not go by itself. Slower destinations send
@@ -67,7 +67,7 @@ pub(crate) struct Feedback {
 
 /// Whether a call can begin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Admission {
+pub(super) enum CallAdmission {
     /// The call can begin with this many requests.
     Now { requests: usize, epoch: u64 },
     /// Not before this time.
@@ -78,7 +78,7 @@ pub(super) enum Admission {
 
 /// The limits of a sink, or of one of its destinations.
 #[derive(Debug)]
-pub(super) struct Limits {
+pub(super) struct RequestLimits {
     /// The configured maximum of requests per second (`delivery.rate_limit`).
     ceiling: Option<f64>,
     /// The limits learned from responses. `None` while the destination does not throttle.
@@ -89,7 +89,7 @@ pub(super) struct Limits {
     /// The number of decreases so far. Requests that were sent before a decrease must not cause
     /// another one.
     epoch: u64,
-    sent: Meter,
+    sent: RequestRateMeter,
     /// The share of recent requests that were throttled.
     throttled_share: f64,
     /// The share of recent retries that were throttled again.
@@ -116,7 +116,7 @@ struct AdaptedLimits {
     peak: f64,
 }
 
-impl Limits {
+impl RequestLimits {
     pub(super) fn new(ceiling: Option<f64>, now: Instant) -> Self {
         Self {
             ceiling,
@@ -125,7 +125,7 @@ impl Limits {
             next_request: now,
             paused_until: now,
             epoch: 0,
-            sent: Meter {
+            sent: RequestRateMeter {
                 began: now,
                 current: 0.0,
                 previous: 0.0,
@@ -168,14 +168,19 @@ impl Limits {
 
     /// Begins a call of at most `wanted` requests, if the limits allow it. `concurrency` is the
     /// limit of the sink itself.
-    pub(super) fn admit(&mut self, wanted: usize, concurrency: usize, now: Instant) -> Admission {
+    pub(super) fn admit(
+        &mut self,
+        wanted: usize,
+        concurrency: usize,
+        now: Instant,
+    ) -> CallAdmission {
         self.forget_unused_limits(now);
         let earliest = self.next_request.max(self.paused_until);
         if earliest > now {
-            return Admission::At(earliest);
+            return CallAdmission::At(earliest);
         }
         if self.in_flight >= concurrency.min(self.concurrency()).max(1) {
-            return Admission::WhenFree;
+            return CallAdmission::WhenFree;
         }
         let mut requests = wanted;
         if let Some(rate) = self.rate() {
@@ -184,7 +189,7 @@ impl Limits {
             self.next_request = slot + Duration::from_secs_f64(to_float(requests) / rate);
         }
         let epoch = self.begin(requests, now);
-        Admission::Now { requests, epoch }
+        CallAdmission::Now { requests, epoch }
     }
 
     /// Counts a call that begins. Returns the epoch for [`adapt`](Self::adapt).
@@ -218,7 +223,7 @@ impl Limits {
         let is_caused_by_messages = retry_class == RetryClass::Persistent
             || (are_messages_stuck && (retry_class == RetryClass::Repeated || feedback.is_batch));
         if !is_caused_by_messages || (feedback.throttled == 0 && are_messages_stuck) {
-            self.throttled_share = average(self.throttled_share, feedback, RESPONSE_WINDOW);
+            self.throttled_share = updated_share(self.throttled_share, feedback, RESPONSE_WINDOW);
         }
         if are_messages_stuck && !self.is_heavily_throttled() {
             self.adapted = None;
@@ -244,19 +249,20 @@ impl Limits {
 
     /// Notes the responses to messages that have failed before, while others were stored.
     pub(super) fn note_retry(&mut self, feedback: Feedback, now: Instant) {
-        self.throttled_retry_share = average(self.throttled_retry_share, feedback, RETRY_WINDOW);
+        self.throttled_retry_share =
+            updated_share(self.throttled_retry_share, feedback, RETRY_WINDOW);
         self.last_retry = now;
     }
 
     fn follow_rate_test(&mut self, feedback: Feedback, retry_class: RetryClass, now: Instant) {
         let rate = self.adapted.map(|adapted| adapted.rate);
         match self.rate_test.note(feedback, retry_class, rate, now) {
-            Some(Change::LiftLimit) => {
+            Some(LimitChange::LiftLimit) => {
                 self.throttled_retry_share = 1.0;
                 self.last_retry = now;
                 self.throttled_share = 0.0;
             }
-            Some(Change::RestoreLimit(rate)) => {
+            Some(LimitChange::RestoreLimit(rate)) => {
                 self.throttled_share = 1.0;
                 self.limit_to(rate, 1.0, rate, false, now);
             }
@@ -356,14 +362,14 @@ impl AdaptedLimits {
 
 /// Counts events in the last second.
 #[derive(Debug)]
-struct Meter {
+struct RequestRateMeter {
     /// When the current second began.
     began: Instant,
     current: f64,
     previous: f64,
 }
 
-impl Meter {
+impl RequestRateMeter {
     fn add(&mut self, events: f64, now: Instant) {
         self.advance(now);
         self.current += events;
@@ -393,7 +399,7 @@ impl Meter {
 }
 
 /// Moves the average share of throttled requests, which spans about `length` responses.
-fn average(share: f64, feedback: Feedback, length: f64) -> f64 {
+fn updated_share(share: f64, feedback: Feedback, length: f64) -> f64 {
     let responses = to_float(feedback.accepted + feedback.throttled);
     if responses == 0.0 {
         return share;

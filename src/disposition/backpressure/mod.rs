@@ -13,7 +13,7 @@ use std::time::Duration;
 
 pub(crate) use limits::Feedback;
 pub(crate) use pacer::{Pacer, Permit};
-pub(crate) use shares::{DeferReason, Route};
+pub(crate) use shares::{CallRoute, DeferReason};
 
 use super::{Destination, RetryClass};
 

@@ -1,7 +1,7 @@
 //! Makes requests wait until the limits allow them.
 //!
 //! A *slot* is one of the sink's concurrent calls. Each destination, and the retries together, get
-//! only a *share* of the slots and of the rate. [`Shares`] computes these limits, and this file
+//! only a *share* of the slots and of the rate. [`CapacityShares`] computes these limits, and this file
 //! does the waiting.
 
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::limits::{Feedback, to_count};
-use super::shares::{DeferReason, Route, Shares, Slot, Ticket};
+use super::shares::{CallRoute, CallTicket, CapacityShares, DeferReason, SlotDecision};
 
 /// How long a call waits for a slot of its share before it is held back.
 const SLOT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -22,7 +22,7 @@ const SLOT_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The rate and concurrency limiter that all writes of one sink share.
 #[derive(Debug)]
 pub(crate) struct Pacer {
-    shares: Mutex<Shares>,
+    shares: Mutex<CapacityShares>,
     /// The queue of waiting calls. This mutex is fair, so calls begin in their order of arrival.
     queue: tokio::sync::Mutex<()>,
     /// Wakes the first in the queue.
@@ -36,7 +36,7 @@ pub(crate) struct Pacer {
 #[derive(Debug)]
 pub(crate) struct Permit {
     pacer: Arc<Pacer>,
-    ticket: Ticket,
+    ticket: CallTicket,
 }
 
 impl Pacer {
@@ -44,7 +44,7 @@ impl Pacer {
     pub(crate) fn new(ceiling: Option<f64>) -> Self {
         let now = Instant::now();
         Self {
-            shares: Mutex::new(Shares::new(ceiling, now)),
+            shares: Mutex::new(CapacityShares::new(ceiling, now)),
             queue: tokio::sync::Mutex::default(),
             call_ended: Notify::new(),
             share_freed: Notify::new(),
@@ -59,7 +59,7 @@ impl Pacer {
     /// The call would have to wait long for its share, and its batch with it.
     pub(crate) async fn acquire(
         self: &Arc<Self>,
-        route: Route,
+        route: CallRoute,
         wanted: usize,
         concurrency: usize,
     ) -> Result<Permit, DeferReason> {
@@ -88,19 +88,19 @@ impl Pacer {
     /// so it lets the others in the queue pass.
     async fn pass_queue(
         &self,
-        route: Route,
+        route: CallRoute,
         wanted: usize,
         concurrency: usize,
-    ) -> Result<Option<Ticket>, DeferReason> {
+    ) -> Result<Option<CallTicket>, DeferReason> {
         let _queue_guard = self.queue.lock().await;
         loop {
             let admission = {
                 let now = Instant::now();
                 let mut shares = self.shares.lock();
                 match shares.slot(route, concurrency, now) {
-                    Slot::Allowed => shares.begin(route, wanted, concurrency, now),
-                    Slot::WhenFree => return Ok(None),
-                    Slot::Denied(defer_reason) => return Err(defer_reason),
+                    SlotDecision::Allowed => shares.begin(route, wanted, concurrency, now),
+                    SlotDecision::WhenFree => return Ok(None),
+                    SlotDecision::Denied(defer_reason) => return Err(defer_reason),
                 }
             };
             match admission {

@@ -45,7 +45,7 @@ pub(super) enum RateTest {
 
 /// What the limits must do.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Change {
+pub(super) enum LimitChange {
     LiftLimit,
     /// Return to this rate, which applied before the test.
     RestoreLimit(f64),
@@ -68,7 +68,7 @@ impl RateTest {
         retry_class: RetryClass,
         rate: Option<f64>,
         now: Instant,
-    ) -> Option<Change> {
+    ) -> Option<LimitChange> {
         let low_rate = rate.filter(|rate| *rate < LOW_RATE);
         match self {
             Self::Watching {
@@ -92,7 +92,7 @@ impl RateTest {
                         accepted: 0,
                         earlier_rate,
                     };
-                    return Some(Change::LiftLimit);
+                    return Some(LimitChange::LiftLimit);
                 }
             }
             Self::Watching { .. } => *self = Self::NEW,
@@ -109,7 +109,7 @@ impl RateTest {
                 } else if *until <= now {
                     let until = now + TRUST_DURATION;
                     *self = Self::LimitConfirmed { until };
-                    return Some(Change::RestoreLimit(earlier_rate));
+                    return Some(LimitChange::RestoreLimit(earlier_rate));
                 }
             }
             Self::LimitConfirmed { until } if *until <= now => *self = Self::NEW,

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::limits::{Admission, Feedback, Limits};
+use super::limits::{CallAdmission, Feedback, RequestLimits};
 use crate::disposition::{Destination, RetryClass};
 
 /// Retries get one in this many slots, and persistent failures the same share of a limited rate.
@@ -42,7 +42,7 @@ const MAX_DESTINATIONS: usize = 4096;
 
 /// Where a call goes, and what its messages have done before.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Route {
+pub(crate) struct CallRoute {
     /// The destination of the call, or the default if only the limits of the whole sink apply.
     pub(crate) destination: Destination,
     pub(crate) retry_class: RetryClass,
@@ -66,7 +66,7 @@ pub(crate) enum DeferReason {
 
 /// Whether a call may take a slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Slot {
+pub(super) enum SlotDecision {
     Allowed,
     /// Not before another call has ended.
     WhenFree,
@@ -76,9 +76,9 @@ pub(super) enum Slot {
 /// A call in flight. Its epochs count the decreases of the limits before it began, so that its
 /// response is not held against limits that were lowered since.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Ticket {
+pub(super) struct CallTicket {
     pub(super) requests: usize,
-    route: Route,
+    route: CallRoute,
     began: Instant,
     sink_epoch: u64,
     destination_epoch: u64,
@@ -86,21 +86,21 @@ pub(super) struct Ticket {
 
 /// The limits of a sink, and the shares of its destinations and retries in them.
 #[derive(Debug)]
-pub(super) struct Shares {
-    pub(super) sink: Limits,
-    destinations: BTreeMap<Destination, DestinationEntry>,
+pub(super) struct CapacityShares {
+    pub(super) sink: RequestLimits,
+    destinations: BTreeMap<Destination, DestinationLimits>,
     retries_in_flight: usize,
     /// The start times for messages that keep failing while others are stored.
-    persistent: Schedule,
+    persistent: StartSchedule,
     /// When destinations last began to throttle.
     throttling_starts: VecDeque<Instant>,
 }
 
 /// The limits and the recent responses of one destination.
 #[derive(Debug)]
-struct DestinationEntry {
-    limits: Limits,
-    schedule: Schedule,
+struct DestinationLimits {
+    limits: RequestLimits,
+    schedule: StartSchedule,
     last_request: Instant,
     last_throttled: Option<Instant>,
     /// The last response, or the first request after it.
@@ -112,7 +112,7 @@ struct DestinationEntry {
 
 /// Hands out the start times of requests at a rate.
 #[derive(Debug)]
-struct Schedule {
+struct StartSchedule {
     next_start: Instant,
     /// When the request that was last held back will come again.
     last_return: Instant,
@@ -129,20 +129,24 @@ impl DeferReason {
     }
 }
 
-impl Shares {
+impl CapacityShares {
     /// `ceiling`: the most requests per second.
     pub(super) fn new(ceiling: Option<f64>, now: Instant) -> Self {
         Self {
-            sink: Limits::new(ceiling, now),
+            sink: RequestLimits::new(ceiling, now),
             destinations: BTreeMap::new(),
             retries_in_flight: 0,
-            persistent: Schedule::new(now),
+            persistent: StartSchedule::new(now),
             throttling_starts: VecDeque::new(),
         }
     }
 
     /// Reserves a start time within the call's shares of the rate.
-    pub(super) fn reserve(&mut self, route: Route, now: Instant) -> Result<Instant, DeferReason> {
+    pub(super) fn reserve(
+        &mut self,
+        route: CallRoute,
+        now: Instant,
+    ) -> Result<Instant, DeferReason> {
         let Some(latest) = route.latest_start else {
             return Ok(now);
         };
@@ -164,25 +168,27 @@ impl Shares {
     }
 
     /// Whether the call's shares allow it another of the sink's `concurrency` slots.
-    pub(super) fn slot(&self, route: Route, concurrency: usize, now: Instant) -> Slot {
+    pub(super) fn slot(&self, route: CallRoute, concurrency: usize, now: Instant) -> SlotDecision {
         if route.latest_start.is_none() {
-            return Slot::Allowed;
+            return SlotDecision::Allowed;
         }
         let entry = self.destinations.get(&route.destination);
         if let Some(Err(pause)) = entry.map(|entry| entry.check_pause(now)) {
-            return Slot::Denied(pause);
+            return SlotDecision::Denied(pause);
         }
         if !route.shares_slots {
-            return Slot::Allowed;
+            return SlotDecision::Allowed;
         }
         let free = concurrency.saturating_sub(self.sink.in_flight());
-        let slot = entry.map_or(Slot::Allowed, |entry| entry.slot(concurrency, free, now));
+        let slot = entry.map_or(SlotDecision::Allowed, |entry| {
+            entry.slot(concurrency, free, now)
+        });
         let for_retries = (concurrency / usize::from(RETRY_SHARE)).max(1);
-        if slot == Slot::Allowed
+        if slot == SlotDecision::Allowed
             && route.retry_class != RetryClass::New
             && self.retries_in_flight >= for_retries
         {
-            return Slot::WhenFree;
+            return SlotDecision::WhenFree;
         }
         slot
     }
@@ -191,15 +197,15 @@ impl Shares {
     /// Otherwise returns the time of its start, or `None` if another call must end first.
     pub(super) fn begin(
         &mut self,
-        route: Route,
+        route: CallRoute,
         wanted: usize,
         concurrency: usize,
         now: Instant,
-    ) -> Result<Ticket, Option<Instant>> {
+    ) -> Result<CallTicket, Option<Instant>> {
         let (requests, sink_epoch) = match self.sink.admit(wanted, concurrency, now) {
-            Admission::Now { requests, epoch } => (requests, epoch),
-            Admission::At(time) => return Err(Some(time)),
-            Admission::WhenFree => return Err(None),
+            CallAdmission::Now { requests, epoch } => (requests, epoch),
+            CallAdmission::At(time) => return Err(Some(time)),
+            CallAdmission::WhenFree => return Err(None),
         };
         self.retries_in_flight += usize::from(route.retry_class != RetryClass::New);
         let mut destination_epoch = 0;
@@ -207,10 +213,10 @@ impl Shares {
             self.make_room(now);
             let entry = self.destinations.entry(route.destination);
             destination_epoch = entry
-                .or_insert_with(|| DestinationEntry::new(now))
+                .or_insert_with(|| DestinationLimits::new(now))
                 .begin(now);
         }
-        Ok(Ticket {
+        Ok(CallTicket {
             requests,
             route,
             began: now,
@@ -220,7 +226,7 @@ impl Shares {
     }
 
     /// Adapts the limits to the responses of a call.
-    pub(super) fn adapt(&mut self, ticket: &Ticket, mut feedback: Feedback, now: Instant) {
+    pub(super) fn adapt(&mut self, ticket: &CallTicket, mut feedback: Feedback, now: Instant) {
         let mut retry_class = ticket.route.retry_class;
         if let Some(entry) = self.destinations.get_mut(&ticket.route.destination) {
             let begins_throttling = feedback.throttled > 0 && !entry.is_throttling(now);
@@ -240,7 +246,7 @@ impl Shares {
     }
 
     /// A call has ended, with or without a response.
-    pub(super) fn release(&mut self, ticket: &Ticket) {
+    pub(super) fn release(&mut self, ticket: &CallTicket) {
         self.sink.release();
         self.retries_in_flight -= usize::from(ticket.route.retry_class != RetryClass::New);
         if let Some(entry) = self.destinations.get_mut(&ticket.route.destination) {
@@ -271,7 +277,7 @@ impl Shares {
         if self.destinations.len() < capacity {
             return;
         }
-        let is_in_flight = |entry: &DestinationEntry| entry.limits.in_flight() > 0;
+        let is_in_flight = |entry: &DestinationLimits| entry.limits.in_flight() > 0;
         self.destinations
             .retain(|_, entry| is_in_flight(entry) || entry.is_throttling(now));
         if self.destinations.len() > capacity / 2 {
@@ -280,11 +286,11 @@ impl Shares {
     }
 }
 
-impl DestinationEntry {
+impl DestinationLimits {
     fn new(now: Instant) -> Self {
         Self {
-            limits: Limits::new(None, now),
-            schedule: Schedule::new(now),
+            limits: RequestLimits::new(None, now),
+            schedule: StartSchedule::new(now),
             last_request: now,
             last_throttled: None,
             silent_since: now,
@@ -308,12 +314,12 @@ impl DestinationEntry {
     }
 
     /// `free`: how many of the sink's slots are free.
-    fn slot(&self, concurrency: usize, free: usize, now: Instant) -> Slot {
+    fn slot(&self, concurrency: usize, free: usize, now: Instant) -> SlotDecision {
         let in_flight = self.limits.in_flight();
         let min_slots = (concurrency / UNRESPONSIVE_SHARE).max(1);
         let adapted = self.limits.concurrency();
         if in_flight < min_slots.min(adapted) {
-            return Slot::Allowed;
+            return SlotDecision::Allowed;
         }
         let has_share = in_flight < free.saturating_mul(SLOTS_PER_FREE_SLOT).min(adapted);
         let stall = STALL_TIMEOUT.max(self.latency.saturating_mul(LATENCIES_TO_STALL));
@@ -321,17 +327,17 @@ impl DestinationEntry {
         if is_silent && (self.without_response >= min_slots || !has_share) {
             let is_trial_due = now.duration_since(self.last_request) >= TRIAL_INTERVAL;
             return if is_trial_due && free > min_slots {
-                Slot::Allowed
+                SlotDecision::Allowed
             } else {
-                Slot::Denied(DeferReason::Unresponsive(
+                SlotDecision::Denied(DeferReason::Unresponsive(
                     in_flight.max(self.without_response),
                 ))
             };
         }
         if has_share {
-            Slot::Allowed
+            SlotDecision::Allowed
         } else {
-            Slot::WhenFree
+            SlotDecision::WhenFree
         }
     }
 
@@ -344,7 +350,7 @@ impl DestinationEntry {
         self.limits.begin(1, now)
     }
 
-    fn adapt(&mut self, ticket: &Ticket, feedback: Feedback, now: Instant) {
+    fn adapt(&mut self, ticket: &CallTicket, feedback: Feedback, now: Instant) {
         self.silent_since = now;
         self.without_response = 0;
         self.latency = now.duration_since(ticket.began);
@@ -359,7 +365,7 @@ impl DestinationEntry {
     }
 }
 
-impl Schedule {
+impl StartSchedule {
     const fn new(now: Instant) -> Self {
         Self {
             next_start: now,
@@ -405,8 +411,8 @@ mod tests {
         is_batch: false,
     };
 
-    fn route(name: &str, retry_class: RetryClass, now: Instant) -> Route {
-        Route {
+    fn route(name: &str, retry_class: RetryClass, now: Instant) -> CallRoute {
+        CallRoute {
             destination: Destination::named(name),
             retry_class,
             shares_slots: true,
@@ -415,16 +421,16 @@ mod tests {
     }
 
     /// Begins as many calls as the route's share allows.
-    fn fill(shares: &mut Shares, route: Route, now: Instant) -> Vec<Ticket> {
+    fn fill(shares: &mut CapacityShares, route: CallRoute, now: Instant) -> Vec<CallTicket> {
         let begin = || {
-            (shares.slot(route, CONCURRENCY, now) == Slot::Allowed)
+            (shares.slot(route, CONCURRENCY, now) == SlotDecision::Allowed)
                 .then(|| shares.begin(route, 1, CONCURRENCY, now).ok())
                 .flatten()
         };
         std::iter::from_fn(begin).collect()
     }
 
-    fn respond(shares: &mut Shares, name: &str, feedback: Feedback, now: Instant) {
+    fn respond(shares: &mut CapacityShares, name: &str, feedback: Feedback, now: Instant) {
         let route = route(name, RetryClass::New, now);
         let ticket = shares.begin(route, 1, CONCURRENCY, now).unwrap();
         shares.adapt(&ticket, feedback, now);
@@ -434,17 +440,20 @@ mod tests {
     #[test]
     fn a_destination_that_hangs_leaves_slots_to_the_others_and_then_gets_few() {
         let start = Instant::now();
-        let mut shares = Shares::new(None, start);
+        let mut shares = CapacityShares::new(None, start);
         let hanging = route("a", RetryClass::New, start);
         let tickets = fill(&mut shares, hanging, start);
         assert_eq!(tickets.len(), 48);
         let later = start + STALL_TIMEOUT;
         assert_eq!(
             shares.slot(hanging, CONCURRENCY, later),
-            Slot::Denied(DeferReason::Unresponsive(48))
+            SlotDecision::Denied(DeferReason::Unresponsive(48))
         );
         let healthy = route("b", RetryClass::New, start);
-        assert_eq!(shares.slot(healthy, CONCURRENCY, later), Slot::Allowed);
+        assert_eq!(
+            shares.slot(healthy, CONCURRENCY, later),
+            SlotDecision::Allowed
+        );
 
         // The requests run into their timeout.
         tickets.iter().for_each(|ticket| shares.release(ticket));
@@ -455,13 +464,16 @@ mod tests {
     #[test]
     fn retries_get_a_quarter_of_the_slots_and_of_a_limited_rate() {
         let now = Instant::now();
-        let retry = Route {
+        let retry = CallRoute {
             destination: Destination::default(),
             latest_start: Some(now + Duration::from_millis(999)),
             ..route("", RetryClass::Persistent, now)
         };
-        assert_eq!(fill(&mut Shares::new(None, now), retry, now).len(), 16);
-        let mut limited = Shares::new(Some(100.0), now);
+        assert_eq!(
+            fill(&mut CapacityShares::new(None, now), retry, now).len(),
+            16
+        );
+        let mut limited = CapacityShares::new(Some(100.0), now);
         let starts = std::iter::from_fn(|| limited.reserve(retry, now).ok());
         assert_eq!(starts.count(), 25);
     }
@@ -469,7 +481,7 @@ mod tests {
     #[test]
     fn one_destination_pauses_only_itself() {
         let now = Instant::now();
-        let mut shares = Shares::new(None, now);
+        let mut shares = CapacityShares::new(None, now);
         for _ in 0..100 {
             respond(&mut shares, "a", PAUSE, now);
         }
@@ -490,7 +502,7 @@ mod tests {
     #[test]
     fn widespread_throttling_slows_the_whole_sink() {
         let mut now = Instant::now();
-        let mut shares = Shares::new(None, now);
+        let mut shares = CapacityShares::new(None, now);
         for number in 0..100 {
             respond(&mut shares, &number.to_string(), ACCEPTED, now);
         }
@@ -507,7 +519,7 @@ mod tests {
     #[test]
     fn the_table_is_bounded() {
         let now = Instant::now();
-        let mut shares = Shares::new(None, now);
+        let mut shares = CapacityShares::new(None, now);
         for number in 0..3 * MAX_DESTINATIONS {
             respond(&mut shares, &number.to_string(), ACCEPTED, now);
         }

@@ -11,7 +11,7 @@ struct Row {
     history: RetryHistory,
     fault: Fault,
     observation: Observation,
-    rules: Rules,
+    rules: RetryRules,
 }
 
 /// The decision, with each step of the backoff as a delay of that many seconds.
@@ -34,7 +34,7 @@ const fn retry(seconds: u64, batch: usize) -> Then {
 fn failure(fault: Fault) -> Row {
     let began = Instant::now();
     let mut history = RetryHistory::default();
-    history.note_failure(Cause::of(&fault), true, 0, began);
+    history.note_failure(RetryCause::of(&fault), true, 0, began);
     Row {
         history,
         fault,
@@ -47,7 +47,7 @@ fn failure(fault: Fault) -> Row {
             is_counted: false,
             destination: DestinationState::Unsuspected,
         },
-        rules: Rules {
+        rules: RetryRules {
             max_attempts: 5,
             max_delay: 40 * SECOND,
             strict: false,
@@ -106,7 +106,7 @@ impl Row {
         self.with(|row| row.observation.destination = destination)
     }
 
-    fn step(&self) -> Step {
+    fn step(&self) -> RetryDecision {
         let delay_of = |step| step * SECOND;
         next_step(
             self.history,
@@ -119,14 +119,14 @@ impl Row {
 
     fn then(&self) -> Then {
         match self.step() {
-            Step::Refuse(_) => Then::Refuse,
-            Step::Exhausted(_) => Then::Exhausted,
-            Step::DestinationFailed => Then::DestinationFailed,
-            Step::Hold(_) => Then::Hold,
-            Step::Retry { history, .. } if history.awaits == Awaits::Destination => {
+            RetryDecision::Refuse(_) => Then::Refuse,
+            RetryDecision::Exhausted(_) => Then::Exhausted,
+            RetryDecision::DestinationFailed => Then::DestinationFailed,
+            RetryDecision::Hold(_) => Then::Hold,
+            RetryDecision::Retry { history, .. } if history.awaits == Awaits::Destination => {
                 Then::AwaitDestination
             }
-            Step::Retry { history, due } => retry(
+            RetryDecision::Retry { history, due } => retry(
                 (due - self.observation.now).as_secs(),
                 history.max_batch_size,
             ),
@@ -175,7 +175,7 @@ fn a_batch_is_halved_if_one_of_its_records_can_be_the_cause() {
 
 #[test]
 fn a_throttled_batch_is_split_by_destination_at_once() {
-    let is_split = |row: Row| matches!(row.step(), Step::Retry { history, .. } if history.is_split_by_destination);
+    let is_split = |row: Row| matches!(row.step(), RetryDecision::Retry { history, .. } if history.is_split_by_destination);
     assert!(is_split(throttled().among(FailureScope::Shared(9))));
     assert!(!is_split(throttled()));
 }

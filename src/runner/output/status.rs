@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 use super::Output;
-use crate::disposition::Cause;
+use crate::disposition::RetryCause;
 use crate::runner::retry::{HoldReason, describe_parent_wait};
 
 /// Advice for readiness. Messages with unclear errors can fill the memory, and then no good message
@@ -186,7 +186,7 @@ impl Output {
                 return Some(text);
             }
             let mut causes = self.queues.failed().map(|retry| retry.history.cause());
-            if causes.any(|cause| cause == Some(Cause::Unclear)) {
+            if causes.any(|cause| cause == Some(RetryCause::Unclear)) {
                 return Some(format!("{error}; {UNCLEAR_ERRORS_ADVICE}").into());
             }
             Some(error)

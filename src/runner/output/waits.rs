@@ -10,7 +10,7 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 use super::{Finished, Output, Phase, RoundLimits};
-use crate::disposition::Cause;
+use crate::disposition::RetryCause;
 use crate::runner::retry::{
     Exhaustion, LimitReached, PauseEnd, WaitingRecords, WitnessDemand, first_deadline,
     lacks_witness,
@@ -55,7 +55,7 @@ impl Output {
             (given_up, at_fault)
         });
         let (exhausted, others): (Vec<_>, Vec<_>) = at_fault.into_iter().partition(|retry| {
-            retry.history.is_at_fault && retry.history.cause() == Some(Cause::Unclear)
+            retry.history.is_at_fault && retry.history.cause() == Some(RetryCause::Unclear)
         });
         for retry in given_up.into_iter().chain(others) {
             self.rounds
@@ -211,7 +211,7 @@ impl Output {
     /// Whether a record has an unclear failure, about which further witnesses can decide.
     fn has_undecided_record(&self) -> bool {
         let mut retries = self.queues.retries.iter();
-        retries.any(|retry| retry.history.cause() == Some(Cause::Unclear))
+        retries.any(|retry| retry.history.cause() == Some(RetryCause::Unclear))
     }
 
     /// Whether the waiting records can only be decided if another message comes.

@@ -15,7 +15,7 @@ pub(super) use self::key_order::KeyOrder;
 use self::lanes::Lanes;
 pub(super) use self::lanes::{End, FirstTry, MIN_BATCH_INTERVAL, ReadyBatch};
 use crate::delivery::{Received, SinkLimits};
-use crate::disposition::{Awaits, Cause, Destination};
+use crate::disposition::{Awaits, Destination, RetryCause};
 use crate::runner::delivery_count::suspect_from;
 use crate::runner::settings::DeliverySettings;
 use crate::runner::work::{PendingRetry, Work};
@@ -218,7 +218,7 @@ impl Queues {
         let mut causes = self
             .pending_retries()
             .filter_map(|retry| retry.history.cause());
-        causes.any(|cause| cause != Cause::PartitionDown)
+        causes.any(|cause| cause != RetryCause::PartitionDown)
     }
 
     pub(super) fn is_empty(&self) -> bool {

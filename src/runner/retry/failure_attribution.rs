@@ -21,8 +21,9 @@ use crate::base::log_throttle::LogThrottle;
 use crate::delivery::{Admitted, Committed, Origin};
 use crate::disposition::backpressure::DeferReason;
 use crate::disposition::{
-    Awaits, Cause, Destination, DestinationState, Exemption, FailureScope, Fault, FirstTries,
-    RetryHistory, RetryLimit, Rules, Step, Symptom, WaitLimits, next_step, step_after_hold_back,
+    Awaits, Destination, DestinationState, Exemption, FailureScope, Fault, FirstTries, RetryCause,
+    RetryDecision, RetryHistory, RetryLimit, RetryRules, Symptom, WaitLimits, next_step,
+    step_after_hold_back,
 };
 use crate::message::envelope::Identity;
 use crate::runner::context::Context;
@@ -73,7 +74,7 @@ pub(in crate::runner) struct Assessment {
 /// What the failures of one write have in common.
 struct WriteContext {
     now: Instant,
-    rules: Rules,
+    rules: RetryRules,
     /// The sink has stored something in this write, or its probe has not failed.
     is_reachable: bool,
     /// Whether all destinations throttle, so that none of them is at fault.
@@ -153,7 +154,7 @@ impl FailureAttribution {
     }
 
     /// The settings of the decision, with the limits that the bound stream allows.
-    pub(in crate::runner) fn rules(&self) -> Rules {
+    pub(in crate::runner) fn rules(&self) -> RetryRules {
         let settings = &self.context.settings;
         let preserves_messages = self.settler.dead_letters_preserve_messages();
         let exemption = if settings.strict {
@@ -169,7 +170,7 @@ impl FailureAttribution {
         if limits.waits_for_routes && !preserves_messages {
             limits.missing_parent = None;
         }
-        Rules {
+        RetryRules {
             max_attempts: settings.max_attempts,
             max_delay: settings.retry.max,
             strict: settings.strict,
@@ -215,7 +216,7 @@ impl FailureAttribution {
         if committed.is_empty() && !sink_wide.is_empty() {
             let says_down = sink_wide
                 .iter()
-                .any(|(_, fault)| Cause::of(fault) == Cause::SinkDown);
+                .any(|(_, fault)| RetryCause::of(fault) == RetryCause::SinkDown);
             is_reachable = !says_down || self.writer.probe().await.is_ok();
             if is_reachable {
                 self.note_outage(write, &sink_wide);
@@ -313,7 +314,7 @@ impl FailureAttribution {
     fn sink_wide_failures<'a>(&self, failed: &'a Failed) -> Vec<&'a (Admitted, Fault)> {
         let write_stats = self.write_stats.lock();
         let is_sink_wide = |(record, fault): &&(Admitted, Fault)| {
-            Cause::of(fault) != Cause::PartitionDown
+            RetryCause::of(fault) != RetryCause::PartitionDown
                 && !write_stats.destinations.is_failing(record.destination())
         };
         failed.iter().filter(is_sink_wide).collect()
@@ -346,7 +347,7 @@ impl FailureAttribution {
         let weights = failed
             .iter()
             .filter(|(record, _)| !has_failed_before(record))
-            .map(|(_, fault)| write_stats.weight_of(Cause::of(fault), now));
+            .map(|(_, fault)| write_stats.weight_of(RetryCause::of(fault), now));
         let weight = weights.max().unwrap_or(0);
         write_stats.add_failed_write(weight, now);
         if let Some((_, fault)) = failed.first() {
@@ -388,8 +389,8 @@ impl FailureAttribution {
         let stream_sequence = record.identity().sequence;
         let count = failed.len();
         let error = fault.detail();
-        match Cause::of(fault) {
-            Cause::Throttled => {
+        match RetryCause::of(fault) {
+            RetryCause::Throttled => {
                 let requests_per_second = self.writer.pacer().rate().map(f64::round);
                 warn!(
                     stream_sequence,
@@ -399,12 +400,12 @@ impl FailureAttribution {
                     "the destination is busy: jetsink slows down and tries again"
                 );
             }
-            Cause::Unclear => warn!(
+            RetryCause::Unclear => warn!(
                 stream_sequence,
                 count, error, "a write failed: jetsink tries again"
             ),
             // These failures are logged elsewhere.
-            Cause::SinkDown | Cause::PartitionDown => {}
+            RetryCause::SinkDown | RetryCause::PartitionDown => {}
         }
     }
 
@@ -417,12 +418,12 @@ impl FailureAttribution {
         record: &Admitted,
         fault: &Fault,
         write_context: &mut WriteContext,
-    ) -> Step {
+    ) -> RetryDecision {
         let now = write_context.now;
         let is_alone = write.is_individual(record);
         let successes = self.write_stats.lock().successes;
         let mut history = write.history(record.identity());
-        history.note_failure(Cause::Unclear, is_alone, successes, now);
+        history.note_failure(RetryCause::Unclear, is_alone, successes, now);
         let is_attempt = is_alone && limit.is_counting;
         self.context
             .metrics
@@ -443,16 +444,16 @@ impl FailureAttribution {
         record: &Admitted,
         fault: &Fault,
         write_context: &mut WriteContext,
-    ) -> Step {
+    ) -> RetryDecision {
         let metrics = &self.context.metrics;
         let identity = record.identity();
-        let cause = Cause::of(fault);
+        let cause = RetryCause::of(fault);
         let scope = write.scope_of(record, write_context.shared_failures);
         let failure = Failure {
             cause,
             destination: record.destination(),
             scope,
-            is_reachable: write_context.is_reachable || cause != Cause::SinkDown,
+            is_reachable: write_context.is_reachable || cause != RetryCause::SinkDown,
             all_throttle: write_context.all_throttle,
         };
         let mut history = write.history(identity);
@@ -470,11 +471,11 @@ impl FailureAttribution {
                 .note_error(failure.destination, &error);
             observation
         };
-        let is_attempt = observation.is_counted && cause == Cause::Unclear;
+        let is_attempt = observation.is_counted && cause == RetryCause::Unclear;
         metrics.attempts_counted.add(usize::from(is_attempt));
         metrics
             .throttled
-            .add(usize::from(cause == Cause::Throttled));
+            .add(usize::from(cause == RetryCause::Throttled));
 
         if let Fault::PlaceDown { place, detail } = fault {
             self.context
@@ -493,7 +494,7 @@ impl FailureAttribution {
             && history.failures == 1
             && self.has_queued_past_limit(record, cause, &write_context.rules)
         {
-            return Step::DestinationFailed;
+            return RetryDecision::DestinationFailed;
         }
         let rules = write_context.rules;
         let delay_of = |step| write_context.delay(step, &self.context);
@@ -502,8 +503,13 @@ impl FailureAttribution {
 
     /// Whether jetsink has given up on the record's destination while the record was queued behind
     /// older ones. Such a record gets a single try, so that the limit does not begin again for each.
-    fn has_queued_past_limit(&self, record: &Admitted, cause: Cause, rules: &Rules) -> bool {
-        let has_limit = cause == Cause::Unclear || rules.limits.busy.is_some();
+    fn has_queued_past_limit(
+        &self,
+        record: &Admitted,
+        cause: RetryCause,
+        rules: &RetryRules,
+    ) -> bool {
+        let has_limit = cause == RetryCause::Unclear || rules.limits.busy.is_some();
         let key_order = self
             .key_order
             .as_ref()
@@ -520,7 +526,7 @@ impl FailureAttribution {
     async fn carry_out(
         &self,
         record: Admitted,
-        step: Step,
+        step: RetryDecision,
         fault: &Fault,
         assessment: &mut Assessment,
     ) {
@@ -531,8 +537,8 @@ impl FailureAttribution {
             "the record is not committed"
         );
         match step {
-            Step::Refuse(refusal) => refusals::reject(&self.parking, record, refusal),
-            Step::Exhausted(history) => {
+            RetryDecision::Refuse(refusal) => refusals::reject(&self.parking, record, refusal),
+            RetryDecision::Exhausted(history) => {
                 match self
                     .verdicts
                     .exhaust(record, &history, fault.detail())
@@ -547,8 +553,8 @@ impl FailureAttribution {
                     }),
                 }
             }
-            Step::DestinationFailed => self.destination_failed(record),
-            Step::Hold(history) => {
+            RetryDecision::DestinationFailed => self.destination_failed(record),
+            RetryDecision::Hold(history) => {
                 assessment
                     .hold
                     .get_or_insert_with(|| fault.detail().to_owned());
@@ -558,10 +564,10 @@ impl FailureAttribution {
                     due: Instant::now(),
                 });
             }
-            Step::Retry { history, due } => {
+            RetryDecision::Retry { history, due } => {
                 let stays = self.context.settings.temporary_failure_action
                     == TemporaryFailureAction::HoldBatch
-                    || Cause::of(fault) == Cause::SinkDown
+                    || RetryCause::of(fault) == RetryCause::SinkDown
                     || history.awaits == Awaits::Destination
                     || !self.settler.may_nak(&identity);
                 let list = if stays {
@@ -671,7 +677,10 @@ fn follower_history(
     write_context: &WriteContext,
 ) -> RetryHistory {
     let mut history = write.history(record.identity());
-    let may_be_cause = matches!(Cause::of(fault), Cause::Unclear | Cause::SinkDown);
+    let may_be_cause = matches!(
+        RetryCause::of(fault),
+        RetryCause::Unclear | RetryCause::SinkDown
+    );
     if may_be_cause && write_context.is_reachable && !write.is_individual(record) {
         history.max_batch_size = history
             .max_batch_size

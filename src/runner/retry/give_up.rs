@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::scheduler::MAX_WRITES_PER_ROUND;
 use super::write_stats::{LimitReached, WriteStats};
-use crate::disposition::{Awaits, Cause, ParentWait, RetryHistory, Rules};
+use crate::disposition::{Awaits, ParentWait, RetryCause, RetryHistory, RetryRules};
 use crate::runner::delays::Delays;
 use crate::runner::queues::Queues;
 use crate::runner::work::{PendingRetry, Work};
@@ -37,7 +37,7 @@ pub(in crate::runner) enum WitnessDemand {
 pub(in crate::runner) struct WaitingRecords<'a> {
     pub(in crate::runner) queues: &'a mut Queues,
     pub(in crate::runner) write_stats: &'a mut WriteStats,
-    pub(in crate::runner) rules: Rules,
+    pub(in crate::runner) rules: RetryRules,
     pub(in crate::runner) now: Instant,
 }
 
@@ -153,7 +153,7 @@ impl WaitingRecords<'_> {
         let write_stats = &*self.write_stats;
         let is_evictable = |retry: &PendingRetry| {
             let history = &retry.history;
-            if history.is_at_fault && history.cause() == Some(Cause::Unclear) {
+            if history.is_at_fault && history.cause() == Some(RetryCause::Unclear) {
                 return true;
             }
             let destination = retry.record.destination();
@@ -198,7 +198,7 @@ impl WaitingRecords<'_> {
     /// Takes the records that are at fault for unclear errors, if no other record waits.
     pub(in crate::runner) fn take_if_all_are_at_fault(&mut self) -> Vec<PendingRetry> {
         let is_at_fault = |retry: &PendingRetry| {
-            retry.history.is_at_fault && retry.history.cause() == Some(Cause::Unclear)
+            retry.history.is_at_fault && retry.history.cause() == Some(RetryCause::Unclear)
         };
         if self.queues.failed().all(is_at_fault) {
             self.queues.take_failed_if(is_at_fault)
@@ -212,7 +212,7 @@ impl WaitingRecords<'_> {
 pub(in crate::runner) fn first_deadline(
     queues: &Queues,
     write_stats: &WriteStats,
-    rules: &Rules,
+    rules: &RetryRules,
 ) -> Option<Instant> {
     let destinations = &write_stats.destinations;
     let destination_deadlines = queues
@@ -222,7 +222,9 @@ pub(in crate::runner) fn first_deadline(
     let message_deadlines = queues
         .retries
         .iter()
-        .filter(|retry| retry.history.failures > 0 && retry.history.cause() != Some(Cause::Unclear))
+        .filter(|retry| {
+            retry.history.failures > 0 && retry.history.cause() != Some(RetryCause::Unclear)
+        })
         .filter_map(|retry| {
             retry
                 .history

@@ -17,7 +17,7 @@ use tracing::{info, warn};
 
 use super::circuit::Circuit;
 use super::write_stats::{OUTAGE_THRESHOLD, SinkHealth, WriteStats};
-use crate::disposition::{Awaits, Cause, RetryHistory};
+use crate::disposition::{Awaits, RetryCause, RetryHistory};
 use crate::runner::context::Context;
 use crate::runner::queues::End;
 use crate::runner::queues::Queues;
@@ -424,14 +424,14 @@ fn has_reason_to_retry(history: &RetryHistory, health: SinkHealth) -> bool {
         // Until its wait ends, a refused record takes part only in trials.
         return false;
     }
-    history.cause() == Some(Cause::PartitionDown)
+    history.cause() == Some(RetryCause::PartitionDown)
         || history.awaits == Awaits::Delay
         || history.has_seen_success(health.successes)
         || (history.failures == 1 && !health.is_trials_only)
 }
 
 fn waits_for_partition(retry: &PendingRetry) -> bool {
-    retry.history.cause() == Some(Cause::PartitionDown)
+    retry.history.cause() == Some(RetryCause::PartitionDown)
 }
 
 #[cfg(test)]
@@ -449,7 +449,7 @@ mod tests {
         ] {
             let mut history = RetryHistory::default();
             for _ in 0..failures {
-                history.note_failure(Cause::Unclear, true, 0, Instant::now());
+                history.note_failure(RetryCause::Unclear, true, 0, Instant::now());
             }
             let health = SinkHealth {
                 successes,

@@ -17,8 +17,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::disposition::{
-    Cause, Destination, DestinationState, Destinations, FailureScope, FirstTries, FirstTryStats,
-    Observation, RetryHistory, Rules, Symptom,
+    Destination, DestinationState, DestinationTracker, FailureScope, FirstTries, FirstTryStats,
+    Observation, RetryCause, RetryHistory, RetryRules, Symptom,
 };
 
 /// After this many failed writes of new messages in a row, jetsink suspects the sink.
@@ -45,7 +45,7 @@ pub(in crate::runner) struct WriteStats {
     /// The first tries with any result: the baseline for busy failures and for destinations.
     pub(in crate::runner) availability_stats: FirstTryStats,
     /// The destinations whose last try has failed.
-    pub(in crate::runner) destinations: Destinations,
+    pub(in crate::runner) destinations: DestinationTracker,
     pub(in crate::runner) limit_reached: LimitReached,
     /// Set when a redelivered message fails individually the first time that this process writes
     /// it. Cleared when a redelivered message is stored.
@@ -81,7 +81,7 @@ pub(in crate::runner) enum LimitReached {
 /// One failure of one record, as its write shows it.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::runner) struct Failure {
-    pub(in crate::runner) cause: Cause,
+    pub(in crate::runner) cause: RetryCause,
     pub(in crate::runner) destination: Destination,
     /// `Shared` if several records failed together, without a separate result for each.
     pub(in crate::runner) scope: FailureScope,
@@ -100,7 +100,7 @@ impl WriteStats {
             last_error: None,
             unclear_stats: FirstTryStats::default(),
             availability_stats: FirstTryStats::default(),
-            destinations: Destinations::new(now),
+            destinations: DestinationTracker::new(now),
             limit_reached: LimitReached::No,
             redeliveries_fail: false,
             outage_began: None,
@@ -147,14 +147,14 @@ impl WriteStats {
     }
 
     /// How much a new message's failure in a write that stored nothing says against the whole sink.
-    pub(in crate::runner) fn weight_of(&self, cause: Cause, now: Instant) -> u32 {
+    pub(in crate::runner) fn weight_of(&self, cause: RetryCause, now: Instant) -> u32 {
         let is_partly_down = self
             .partly_down_at
             .is_some_and(|time| now.duration_since(time) < PARTLY_DOWN_LIFETIME);
         match cause {
-            Cause::PartitionDown => 0,
-            Cause::SinkDown if !is_partly_down => OUTAGE_THRESHOLD,
-            Cause::SinkDown | Cause::Unclear | Cause::Throttled => 1,
+            RetryCause::PartitionDown => 0,
+            RetryCause::SinkDown if !is_partly_down => OUTAGE_THRESHOLD,
+            RetryCause::SinkDown | RetryCause::Unclear | RetryCause::Throttled => 1,
         }
     }
 
@@ -183,7 +183,7 @@ impl WriteStats {
         &mut self,
         history: &mut RetryHistory,
         failure: Failure,
-        rules: &Rules,
+        rules: &RetryRules,
         now: Instant,
     ) -> Observation {
         let Failure {
@@ -192,9 +192,9 @@ impl WriteStats {
         let others_pass = history.has_seen_success(self.successes);
         let is_shared = matches!(failure.scope, FailureScope::Shared(_));
         // A partition that is down fails each of its records, whatever else is in the batch.
-        let is_alone = failure.is_reachable && (!is_shared || cause == Cause::PartitionDown);
+        let is_alone = failure.is_reachable && (!is_shared || cause == RetryCause::PartitionDown);
         history.note_failure(cause, is_alone, self.successes, now);
-        if is_alone && others_pass && cause == Cause::SinkDown {
+        if is_alone && others_pass && cause == RetryCause::SinkDown {
             self.partly_down_at = Some(now);
         }
         let mut is_counted = false;
@@ -202,12 +202,12 @@ impl WriteStats {
         // In strict order no message overtakes the failed record, so there is no witness.
         if is_alone && !rules.strict {
             is_counted = self.count_against_record(history, failure, rules);
-            let symptom = if cause == Cause::Unclear {
+            let symptom = if cause == RetryCause::Unclear {
                 Symptom::Unclear
             } else {
                 Symptom::Busy
             };
-            let affects_all = failure.all_throttle && cause == Cause::Throttled;
+            let affects_all = failure.all_throttle && cause == RetryCause::Throttled;
             destination_state = self.note_symptom(destination, symptom, affects_all, rules, now);
         }
         Observation {
@@ -227,9 +227,9 @@ impl WriteStats {
         &mut self,
         history: &mut RetryHistory,
         failure: Failure,
-        rules: &Rules,
+        rules: &RetryRules,
     ) -> bool {
-        if failure.cause == Cause::Unclear {
+        if failure.cause == RetryCause::Unclear {
             self.unclear_stats
                 .assess(&mut history.evidence, failure.destination)
         } else {
@@ -247,7 +247,7 @@ impl WriteStats {
         destination: Destination,
         symptom: Symptom,
         affects_all: bool,
-        rules: &Rules,
+        rules: &RetryRules,
         now: Instant,
     ) -> DestinationState {
         if affects_all {

@@ -31,7 +31,7 @@ fn run(
     mut respond: impl FnMut(f64, usize) -> Feedback,
 ) -> Run {
     let start = Instant::now();
-    let mut limits = Limits::new(ceiling, start);
+    let mut limits = RequestLimits::new(ceiling, start);
     let mut in_flight: VecDeque<(u64, Feedback, u64)> = VecDeque::new();
     let (mut accepted, mut throttled) = (0, 0);
     for millisecond in 0..60_000 {
@@ -47,7 +47,7 @@ fn run(
             limits.adapt(feedback, RetryClass::New, epoch, now);
             limits.release();
         }
-        while let Admission::Now { epoch, .. } = limits.admit(1, 64, now) {
+        while let CallAdmission::Now { epoch, .. } = limits.admit(1, 64, now) {
             let busy = in_flight
                 .iter()
                 .filter(|(_, feedback, _)| feedback.accepted > 0)
@@ -180,9 +180,12 @@ fn the_ceiling_holds() {
 #[test]
 fn after_a_pause_requests_resume_below_the_refused_rate() {
     let start = Instant::now();
-    let mut limits = Limits::new(None, start);
+    let mut limits = RequestLimits::new(None, start);
     for _ in 0..100 {
-        assert!(matches!(limits.admit(1, 100, start), Admission::Now { .. }));
+        assert!(matches!(
+            limits.admit(1, 100, start),
+            CallAdmission::Now { .. }
+        ));
     }
     limits.adapt(
         Feedback {
@@ -195,7 +198,7 @@ fn after_a_pause_requests_resume_below_the_refused_rate() {
     );
     assert_eq!(
         limits.admit(1, 100, start + SECOND),
-        Admission::At(start + 3 * SECOND)
+        CallAdmission::At(start + 3 * SECOND)
     );
     assert!(limits.rate().is_some_and(|rate| rate < 100.0));
 }
@@ -207,7 +210,7 @@ fn messages_that_are_throttled_at_every_try_neither_lower_the_rate_nor_pause_the
         retry_after: Some(60 * SECOND),
         ..THROTTLED
     };
-    let mut limits = Limits::new(None, now);
+    let mut limits = RequestLimits::new(None, now);
     limits.adapt(THROTTLED, RetryClass::New, 0, now);
     assert!(limits.rate().is_some());
     for _ in 0..5 {

@@ -23,7 +23,7 @@ use super::request::Request;
 use super::summary::Summary;
 use super::{Grouping, Writer};
 use crate::delivery::{Origin, WriteBatch, WriteReport};
-use crate::disposition::backpressure::{DeferReason, Pacing, Permit, Route};
+use crate::disposition::backpressure::{CallRoute, DeferReason, Pacing, Permit};
 use crate::disposition::{Destination, Fault, RetryClass};
 
 /// After this many failed calls in a row the write ends: the destination is probably down.
@@ -183,7 +183,7 @@ impl<'a, W: Writer> Sending<'a, W> {
     /// messages at these batch indexes as not sent.
     async fn acquire_permit(
         &self,
-        route: Route,
+        route: CallRoute,
         request_count: usize,
         indexes: &[usize],
     ) -> Option<Permit> {
@@ -203,7 +203,7 @@ impl<'a, W: Writer> Sending<'a, W> {
     }
 
     /// Which limits apply to a call for the records with these indexes.
-    fn route(&self, indexes: &[usize]) -> Route {
+    fn route(&self, indexes: &[usize]) -> CallRoute {
         let isolation = &self.pacing.isolation;
         let grouping = self.writer.grouping();
         let destination = indexes
@@ -215,7 +215,7 @@ impl<'a, W: Writer> Sending<'a, W> {
             .map_while(|index| isolation.retry_classes.get(*index));
         let latest_start =
             || (self.started_at + RATE_LIMIT_TIMEOUT).max(Instant::now() + MIN_PERMIT_TIMEOUT);
-        Route {
+        CallRoute {
             destination: destination.unwrap_or_default(),
             retry_class: retry_classes.min().copied().unwrap_or(RetryClass::New),
             shares_slots: grouping == Grouping::Message,
