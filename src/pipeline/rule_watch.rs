@@ -19,8 +19,8 @@ use crate::jetstream::api::{ConsumerInfo, StreamInfo};
 use crate::stages::Gate;
 use crate::stages::transform::TransformSettings;
 use crate::stages::watch::{
-    Flaw, FlawKind, Horizon, Mismatch, Reach, Role, flaws_of_paths, flaws_of_subjects,
-    subject_rules,
+    Flaw, FlawKind, Horizon, MatchKind, ReachableSubjects, RuleMismatch, flaws_of_paths,
+    flaws_of_subjects, subject_rules,
 };
 use crate::telemetry::{Health, LogFormat, Metrics};
 
@@ -46,8 +46,8 @@ pub(crate) fn reach(
     settings: &Settings,
     stream: Option<&StreamInfo>,
     durable: Option<&ConsumerInfo>,
-) -> Reach {
-    Reach::new(
+) -> ReachableSubjects {
+    ReachableSubjects::new(
         stream.map(|stream| &stream.config),
         &filters_in_effect(settings, durable),
         settings.consumer.partitions.count.is_some(),
@@ -55,7 +55,7 @@ pub(crate) fn reach(
 }
 
 /// The mistakes in the rules that configuration, schemas and `reach` prove. It reads files.
-pub(crate) fn review_rules(settings: &Settings, reach: &Reach) -> Vec<Finding> {
+pub(crate) fn review_rules(settings: &Settings, reach: &ReachableSubjects) -> Vec<Finding> {
     let rules = subject_rules(&settings.gate);
     let mut flaws = flaws_of_subjects(&rules, reach, &settings.rule_context);
     flaws.extend(flaws_of_paths(
@@ -69,7 +69,7 @@ pub(crate) fn review_rules(settings: &Settings, reach: &Reach) -> Vec<Finding> {
 
 /// Names the subjects that no masking rule covers. They may have nothing to hide, so the finding is
 /// not a warning.
-fn unmasked_subjects(transform: &TransformSettings, reach: &Reach) -> Option<Finding> {
+fn unmasked_subjects(transform: &TransformSettings, reach: &ReachableSubjects) -> Option<Finding> {
     let uncovered = reach.outside(&transform.unconditional_subjects().collect::<Vec<_>>());
     (transform.hides_values() && !uncovered.is_empty()).then(|| {
         let text = format!(
@@ -138,7 +138,7 @@ impl RuleWatch {
             let mut mismatches = self.gate.mismatches(Horizon::Open);
             if is_backfill {
                 // The one message that a filter looks for can be the last of the range.
-                mismatches.retain(|mismatch| mismatch.role != Role::Keep);
+                mismatches.retain(|mismatch| mismatch.role != MatchKind::Keep);
             }
             self.report(&mismatches);
             self.report_missing_columns();
@@ -170,9 +170,9 @@ impl RuleWatch {
         let Some(backfill) = backfill else {
             // A mask that hides nothing has exposed data, however few the messages were.
             let mut mismatches = self.gate.mismatches(Horizon::Final);
-            mismatches.retain(|mismatch| mismatch.role == Role::Hide);
+            mismatches.retain(|mismatch| mismatch.role == MatchKind::Hide);
             let others = self.gate.mismatches(Horizon::Open).into_iter();
-            mismatches.extend(others.filter(|mismatch| mismatch.role != Role::Hide));
+            mismatches.extend(others.filter(|mismatch| mismatch.role != MatchKind::Hide));
             return self.report(&mismatches);
         };
         let mut to_log = Vec::new();
@@ -186,12 +186,12 @@ impl RuleWatch {
         self.report(&to_log);
     }
 
-    fn report(&self, mismatches: &[Mismatch]) {
+    fn report(&self, mismatches: &[RuleMismatch]) {
         for warning in [Warning::EverythingSkipped, Warning::RuleUnmatched] {
             let is_about_keep = warning == Warning::EverythingSkipped;
             let relevant = mismatches
                 .iter()
-                .filter(|mismatch| (mismatch.role == Role::Keep) == is_about_keep);
+                .filter(|mismatch| (mismatch.role == MatchKind::Keep) == is_about_keep);
             self.health.retain_causes(warning, |key| {
                 relevant.clone().any(|mismatch| mismatch.id == key)
             });

@@ -24,10 +24,10 @@ pub use watch::RuleContext;
 
 use self::authenticity::{AuthenticityCheck, KeyRingError};
 use self::encryption::{Encryption, EncryptionError};
-use self::metadata::{MetadataReader, Reading};
+use self::metadata::{MetadataReader, ParsedMetadata};
 use self::policy::{Permitted, PolicyCheck, PolicyError};
 use self::transform::{Transform, TransformError};
-use self::watch::{Horizon, Mismatch, Reach, SinkWatch, SubjectWatch};
+use self::watch::{Horizon, ReachableSubjects, RuleMismatch, SinkWatch, SubjectWatch};
 use crate::delivery::{self, Effect, Judgement, Rejection, Verdict};
 use crate::message::envelope::{Envelope, SharedMetadata};
 use crate::message::record::{Content, JsonBody, Record};
@@ -43,7 +43,7 @@ pub struct Gate {
     sink_watch: SinkWatch,
     declared_paths: watch::DeclaredPaths,
     /// The subjects that the stream and the durable could deliver at the last bind.
-    reach: Mutex<Reach>,
+    reach: Mutex<ReachableSubjects>,
 }
 
 /// The checks as one configuration describes them.
@@ -110,12 +110,12 @@ impl Gate {
     }
 
     /// Notes which subjects the bound stream and durable can deliver.
-    pub(crate) fn note_reach(&self, reach: Reach) {
+    pub(crate) fn note_reach(&self, reach: ReachableSubjects) {
         *self.reach.lock() = reach;
     }
 
     /// How often each rule and path has matched. A reload resets the counts of the rules.
-    pub(crate) fn readings(&self) -> Vec<watch::Reading> {
+    pub(crate) fn readings(&self) -> Vec<watch::MatchReport> {
         let stages = self.stages();
         let of_rules = stages
             .subject_watch
@@ -124,7 +124,7 @@ impl Gate {
         let of_sink = self
             .sink_watch
             .readings()
-            .filter(|reading| !self.declared_paths.awaits(reading));
+            .filter(|reading| !self.declared_paths.is_declared_but_unseen(reading));
         of_rules.chain(of_sink).collect()
     }
 
@@ -141,7 +141,7 @@ impl Gate {
     }
 
     /// The rules and paths that cannot match, have never matched, or have stopped matching.
-    pub(crate) fn mismatches(&self, horizon: Horizon) -> Vec<Mismatch> {
+    pub(crate) fn mismatches(&self, horizon: Horizon) -> Vec<RuleMismatch> {
         let stages = self.stages();
         let rules = stages.subject_watch.rules();
         let flaws = watch::flaws_of_subjects(rules, &self.reach.lock(), &self.context);
@@ -255,7 +255,7 @@ impl Stages {
         &self,
         envelope: &Envelope,
         body: &JsonBody<'_>,
-        reading: &Reading,
+        reading: &ParsedMetadata,
     ) -> Result<Permitted, Box<Rejection>> {
         let authentic = self.authenticity.check(envelope, reading)?;
         let bounded = size::check(authentic, body, &self.size, self.metadata.headers())?;

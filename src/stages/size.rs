@@ -25,11 +25,11 @@ const ENTRY_BYTES: usize = 64;
 
 /// A message that passed the second check. Only [`check`] makes one.
 #[derive(Debug)]
-pub(super) struct Bounded<'a> {
+pub(super) struct SizeChecked<'a> {
     authentic: Authentic<'a>,
 }
 
-impl<'a> Bounded<'a> {
+impl<'a> SizeChecked<'a> {
     pub(super) const fn authentic(&self) -> &Authentic<'a> {
         &self.authentic
     }
@@ -40,7 +40,7 @@ pub(super) fn check<'a>(
     body: &JsonBody<'_>,
     limits: &SizeLimits,
     names: &MetadataHeaders,
-) -> Result<Bounded<'a>, Box<Rejection>> {
+) -> Result<SizeChecked<'a>, Box<Rejection>> {
     use ReasonCode as Code;
     let (envelope, reading) = (authentic.envelope(), authentic.reading());
     let headers = &envelope.headers;
@@ -135,7 +135,7 @@ pub(super) fn check<'a>(
         return Err(rejection.clone());
     }
     check_record(envelope, body, &reading.metadata, limits)?;
-    Ok(Bounded { authentic })
+    Ok(SizeChecked { authentic })
 }
 
 fn check_record(

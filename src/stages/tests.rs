@@ -59,8 +59,8 @@ fn an_empty_body_is_data() {
 
 #[test]
 fn new_checks_replace_all_old_ones_or_none() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("schema.json");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("schema.json");
     let mut rule =
         policy::PolicyRule::new(crate::base::subject::SubjectPattern::parse(">").unwrap());
     rule.json_schema = Some(path.clone());

@@ -14,7 +14,7 @@ use crate::message::record::Record;
 use crate::nats::{HeadersOnly, StreamMessage};
 use crate::operations::preview::{Keys, Outcome, Previewer, SinkCheck, Stages};
 use crate::stages::GateError;
-use crate::stages::watch::Role;
+use crate::stages::watch::MatchKind;
 
 /// The filters, and the stages of the configuration if there is one.
 pub(super) struct MessageStages {
@@ -73,7 +73,7 @@ impl MessageStages {
     pub(super) fn unmatched_masks(&self) -> Vec<String> {
         let readings = self.previewer.iter().flat_map(Previewer::readings);
         readings
-            .filter(|reading| reading.role == Role::Hide)
+            .filter(|reading| reading.role == MatchKind::Hide)
             .filter(|reading| reading.counts.examined > 0 && reading.counts.matched == 0)
             .map(|reading| reading.without_match("the messages"))
             .collect()

@@ -16,7 +16,7 @@ use crate::stages::authenticity::Authenticity;
 use crate::stages::encryption::EncryptionSettings;
 use crate::stages::explain::for_subject;
 use crate::stages::policy::Policy;
-use crate::stages::watch::Reading;
+use crate::stages::watch::MatchReport;
 use crate::stages::{Gate, GateError, GateSettings};
 
 /// The stages that a preview runs.
@@ -182,7 +182,7 @@ impl Previewer {
     }
 
     /// How often each path has matched in the previews so far.
-    pub(crate) fn readings(&self) -> Vec<Reading> {
+    pub(crate) fn readings(&self) -> Vec<MatchReport> {
         self.gate.readings()
     }
 

@@ -29,7 +29,7 @@ use crate::message::record::Record;
 use crate::nats::Connection;
 use crate::sinks::{RowCheck, TableOutline};
 use crate::stages::GateError;
-use crate::stages::watch::{Reading, Role, SubjectRule, subject_rules};
+use crate::stages::watch::{MatchKind, MatchReport, SubjectRule, subject_rules};
 
 /// Fewer than the stages examine one by one, so that the counts are exact.
 const SAMPLE_MESSAGES: u64 = 500;
@@ -204,7 +204,8 @@ impl Trial {
             }
         }
         let mut readings = self.previewer.readings();
-        readings.retain(|reading| reading.role != Role::Subject && reading.counts.examined > 0);
+        readings
+            .retain(|reading| reading.role != MatchKind::Subject && reading.counts.examined > 0);
         for reading in &readings {
             if reading.counts.matched == 0 {
                 mismatches.push(self.without_match(reading));
@@ -244,23 +245,23 @@ impl Trial {
             .collect()
     }
 
-    fn without_match(&self, reading: &Reading) -> String {
+    fn without_match(&self, reading: &MatchReport) -> String {
         let text = reading.without_match(&counted(reading.counts.examined, "sampled message"));
         let nearest = self.fields.nearest(&reading.target);
-        match nearest.filter(|_| !matches!(reading.role, Role::Keep | Role::Condition)) {
+        match nearest.filter(|_| !matches!(reading.role, MatchKind::Keep | MatchKind::Condition)) {
             Some(field) => format!("{text}; a similar field is {field}"),
             None => text,
         }
     }
 
     /// Says so if a stored field differs from a hidden one only in the case of letters.
-    fn left_in_other_case(&self, reading: &Reading, all: &[Reading]) -> Option<String> {
-        if reading.role != Role::Hide || reading.counts.matched == 0 {
+    fn left_in_other_case(&self, reading: &MatchReport, all: &[MatchReport]) -> Option<String> {
+        if reading.role != MatchKind::Hide || reading.counts.matched == 0 {
             return None;
         }
         let is_hidden = |field: &String| {
             all.iter()
-                .any(|other| other.role == Role::Hide && other.target == *field)
+                .any(|other| other.role == MatchKind::Hide && other.target == *field)
         };
         let mut fields = self.stored_fields.in_other_case(&reading.target);
         let field = fields.find(|field| !is_hidden(field))?;
@@ -271,8 +272,8 @@ impl Trial {
     }
 }
 
-fn with_matches(reading: &Reading) -> Option<String> {
-    let Reading {
+fn with_matches(reading: &MatchReport) -> Option<String> {
+    let MatchReport {
         key,
         target,
         counts,
@@ -285,10 +286,12 @@ fn with_matches(reading: &Reading) -> Option<String> {
     );
     match reading.role {
         // The line of the rule has these counts.
-        Role::Subject | Role::Keep => None,
-        Role::Condition => Some(format!("{key}: {target} is true for {messages}")),
-        Role::Read | Role::ReadInBranch => Some(format!("{key}: {target} is in {messages}")),
-        Role::Hide => {
+        MatchKind::Subject | MatchKind::Keep => None,
+        MatchKind::Condition => Some(format!("{key}: {target} is true for {messages}")),
+        MatchKind::Read | MatchKind::ReadInBranch => {
+            Some(format!("{key}: {target} is in {messages}"))
+        }
+        MatchKind::Hide => {
             let values = counted(counts.values, "value");
             Some(format!("{key}: {target} hides {values} in {messages}"))
         }

@@ -93,12 +93,12 @@ pub enum KeyFault {
 #[derive(Debug)]
 pub(super) struct KeyRing {
     /// The keys of each rule, by the index of the rule. An exemption has no keys.
-    rules: Vec<Vec<Key>>,
+    rules: Vec<Vec<VerificationKey>>,
 }
 
 /// A key that verifies.
 #[derive(Debug)]
-pub(super) struct Key {
+pub(super) struct VerificationKey {
     id: String,
     not_before: Option<Timestamp>,
     not_after: Option<Timestamp>,
@@ -117,7 +117,7 @@ impl KeyRing {
     pub(super) fn read(settings: &AuthenticitySettings) -> Result<Self, KeyRingError> {
         let mut rules = Vec::with_capacity(settings.rules.len());
         for (position, rule) in settings.rules.iter().enumerate() {
-            let mut keys: Vec<Key> = Vec::new();
+            let mut keys: Vec<VerificationKey> = Vec::new();
             for (signature, key) in rule
                 .signature
                 .iter()
@@ -127,7 +127,7 @@ impl KeyRing {
                 let read = if is_duplicate {
                     Err(KeyFault::IdTwice)
                 } else {
-                    Key::read(signature.algorithm, key)
+                    VerificationKey::read(signature.algorithm, key)
                 };
                 keys.push(read.map_err(|source| KeyRingError {
                     rule: position,
@@ -142,7 +142,12 @@ impl KeyRing {
     }
 
     /// The key of a rule with this id, if it is valid for a message that the stream stored at this time.
-    pub(super) fn get(&self, rule: usize, id: &str, stored_at: Timestamp) -> Option<&Key> {
+    pub(super) fn get(
+        &self,
+        rule: usize,
+        id: &str,
+        stored_at: Timestamp,
+    ) -> Option<&VerificationKey> {
         let keys = self.rules.get(rule)?;
         keys.iter()
             .find(|key| key.id == id)
@@ -159,7 +164,7 @@ impl KeyRing {
     }
 }
 
-impl Key {
+impl VerificationKey {
     fn read(algorithm: Algorithm, settings: &KeySettings) -> Result<Self, KeyFault> {
         let secret = settings.source.read_verbatim()?;
         let verifier = Verifier::new(algorithm, &secret).map_err(|source| KeyFault::NoKey {

@@ -19,14 +19,14 @@ pub use settings::{
 pub use signer::{Signature, SigningKey};
 pub(super) use verify::AuthenticityCheck;
 
-use super::metadata::Reading;
+use super::metadata::ParsedMetadata;
 use crate::message::envelope::Envelope;
 
 /// A message that passed the first check. Only [`AuthenticityCheck::check`] makes one.
 #[derive(Debug)]
 pub(super) struct Authentic<'a> {
     envelope: &'a Envelope,
-    reading: &'a Reading,
+    reading: &'a ParsedMetadata,
 }
 
 impl<'a> Authentic<'a> {
@@ -34,7 +34,7 @@ impl<'a> Authentic<'a> {
         self.envelope
     }
 
-    pub(super) const fn reading(&self) -> &'a Reading {
+    pub(super) const fn reading(&self) -> &'a ParsedMetadata {
         self.reading
     }
 }

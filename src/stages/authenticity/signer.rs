@@ -18,9 +18,9 @@ use crate::base::secret::Secret;
 const NEW_KEY_BYTES: usize = 32;
 
 /// A key that signs. `Debug` does not show it.
-pub struct SigningKey(Kind);
+pub struct SigningKey(SigningKeyMaterial);
 
-enum Kind {
+enum SigningKeyMaterial {
     HmacSha256(Zeroizing<Vec<u8>>),
     Ed25519(Box<ed25519_dalek::SigningKey>),
 }
@@ -47,7 +47,7 @@ impl SigningKey {
         match algorithm {
             Algorithm::HmacSha256 => {
                 keys::check_hmac_length(bytes.len())?;
-                Ok(Self(Kind::HmacSha256(bytes)))
+                Ok(Self(SigningKeyMaterial::HmacSha256(bytes)))
             }
             Algorithm::Ed25519 => {
                 let seed = Zeroizing::new(keys::ed25519_bytes(&bytes)?);
@@ -64,13 +64,15 @@ impl SigningKey {
         let mut bytes = Zeroizing::new([0_u8; NEW_KEY_BYTES]);
         getrandom::fill(&mut *bytes).map_err(|_| KeyError::NoRandomness)?;
         Ok(match algorithm {
-            Algorithm::HmacSha256 => Self(Kind::HmacSha256(Zeroizing::new(bytes.to_vec()))),
+            Algorithm::HmacSha256 => Self(SigningKeyMaterial::HmacSha256(Zeroizing::new(
+                bytes.to_vec(),
+            ))),
             Algorithm::Ed25519 => Self::from_seed(&bytes),
         })
     }
 
     fn from_seed(seed: &[u8; NEW_KEY_BYTES]) -> Self {
-        Self(Kind::Ed25519(Box::new(
+        Self(SigningKeyMaterial::Ed25519(Box::new(
             ed25519_dalek::SigningKey::from_bytes(seed),
         )))
     }
@@ -79,8 +81,8 @@ impl SigningKey {
     #[must_use]
     pub const fn algorithm(&self) -> Algorithm {
         match self.0 {
-            Kind::HmacSha256(_) => Algorithm::HmacSha256,
-            Kind::Ed25519(_) => Algorithm::Ed25519,
+            SigningKeyMaterial::HmacSha256(_) => Algorithm::HmacSha256,
+            SigningKeyMaterial::Ed25519(_) => Algorithm::Ed25519,
         }
     }
 
@@ -88,8 +90,8 @@ impl SigningKey {
     #[must_use]
     pub fn secret_text(&self) -> Secret {
         Secret::new(match &self.0 {
-            Kind::HmacSha256(key) => STANDARD.encode(key.as_slice()),
-            Kind::Ed25519(key) => STANDARD.encode(key.as_bytes()),
+            SigningKeyMaterial::HmacSha256(key) => STANDARD.encode(key.as_slice()),
+            SigningKeyMaterial::Ed25519(key) => STANDARD.encode(key.as_bytes()),
         })
     }
 
@@ -98,8 +100,10 @@ impl SigningKey {
     #[must_use]
     pub fn public_text(&self) -> Option<String> {
         match &self.0 {
-            Kind::HmacSha256(_) => None,
-            Kind::Ed25519(key) => Some(STANDARD.encode(key.verifying_key().as_bytes())),
+            SigningKeyMaterial::HmacSha256(_) => None,
+            SigningKeyMaterial::Ed25519(key) => {
+                Some(STANDARD.encode(key.verifying_key().as_bytes()))
+            }
         }
     }
 
@@ -114,10 +118,10 @@ impl SigningKey {
         let bytes = signed_bytes(self.algorithm(), key_id, fields, input);
         let text = match &self.0 {
             // Its length was checked, and a MAC accepts any length.
-            Kind::HmacSha256(key) => Hmac::<Sha256>::new_from_slice(key)
+            SigningKeyMaterial::HmacSha256(key) => Hmac::<Sha256>::new_from_slice(key)
                 .map(|mac| STANDARD.encode(mac.chain_update(&bytes).finalize().into_bytes()))
                 .unwrap_or_default(),
-            Kind::Ed25519(key) => STANDARD.encode(key.sign(&bytes).to_bytes()),
+            SigningKeyMaterial::Ed25519(key) => STANDARD.encode(key.sign(&bytes).to_bytes()),
         };
         Signature {
             algorithm: self.algorithm(),

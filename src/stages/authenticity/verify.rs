@@ -13,7 +13,7 @@ use crate::base::position::Position;
 use crate::base::reason::{ErrorType, ReasonCode, Stage};
 use crate::delivery::Rejection;
 use crate::message::envelope::{Body, Envelope, Headers, MESSAGE_ID_HEADERS, ORIGINAL_ID_HEADER};
-use crate::stages::metadata::{MetadataSettings, Reading};
+use crate::stages::metadata::{MetadataSettings, ParsedMetadata};
 
 /// Replaces a header value that is not text. It equals no algorithm and no key id, and is not base64.
 const NOT_TEXT: &str = "\u{fffd}";
@@ -23,12 +23,12 @@ const NOT_TEXT: &str = "\u{fffd}";
 pub(in crate::stages) struct AuthenticityCheck {
     settings: AuthenticitySettings,
     /// What each rule asks for; `None` for an exemption.
-    required: Vec<Option<Requirements>>,
+    required: Vec<Option<SignatureRequirements>>,
     keys: KeyRing,
 }
 
 #[derive(Debug)]
-struct Requirements {
+struct SignatureRequirements {
     algorithm: Algorithm,
     /// In the order of the signed bytes.
     fields: Vec<SignedField>,
@@ -57,7 +57,7 @@ impl AuthenticityCheck {
         let required = settings.rules.iter().map(|rule| {
             rule.signature
                 .as_ref()
-                .map(|signature| Requirements::new(signature, &settings.headers, metadata))
+                .map(|signature| SignatureRequirements::new(signature, &settings.headers, metadata))
         });
         Ok(Self {
             required: required.collect(),
@@ -87,14 +87,14 @@ impl AuthenticityCheck {
     pub(in crate::stages) fn check<'a>(
         &self,
         envelope: &'a Envelope,
-        reading: &'a Reading,
+        reading: &'a ParsedMetadata,
     ) -> Result<Authentic<'a>, Box<Rejection>> {
         self.verify(envelope, reading)?;
         Ok(Authentic { envelope, reading })
     }
 
     /// The first rule that matches decides.
-    fn verify(&self, envelope: &Envelope, reading: &Reading) -> Result<(), Box<Rejection>> {
+    fn verify(&self, envelope: &Envelope, reading: &ParsedMetadata) -> Result<(), Box<Rejection>> {
         let mut rules = self.settings.rules.iter().zip(&self.required).enumerate();
         let first = rules.find(|(_, (rule, _))| rule.subject.matches(&envelope.subject));
         let Some((position, (_, required))) = first else {
@@ -116,7 +116,7 @@ impl AuthenticityCheck {
                 &names.algorithm,
             ));
         };
-        if !is_named(required.algorithm, algorithm) {
+        if !names_algorithm(required.algorithm, algorithm) {
             let detail = format!(
                 "the rule asks for {}; the message names another",
                 required.algorithm.as_str()
@@ -165,7 +165,7 @@ impl AuthenticityCheck {
     }
 }
 
-impl Requirements {
+impl SignatureRequirements {
     fn new(rule: &SignatureRule, names: &AuthenticityHeaders, metadata: &MetadataSettings) -> Self {
         let fields = ordered(&rule.signed_fields);
         let mut headers = vec![
@@ -175,7 +175,7 @@ impl Requirements {
         ];
         let signed = fields
             .iter()
-            .flat_map(|field| headers_behind(*field, metadata));
+            .flat_map(|field| source_headers(*field, metadata));
         headers.extend(signed.map(str::to_owned));
         Self {
             algorithm: rule.algorithm,
@@ -201,7 +201,7 @@ impl Requirements {
     }
 
     /// If a signed field cannot be read, reports why. That explains more than an invalid signature.
-    fn check_signed_values(&self, reading: &Reading) -> Result<(), Box<Rejection>> {
+    fn check_signed_values(&self, reading: &ParsedMetadata) -> Result<(), Box<Rejection>> {
         let Some(malformed) = &reading.malformed else {
             return Ok(());
         };
@@ -235,7 +235,7 @@ impl Requirements {
 }
 
 /// The headers from which jetsink reads a field.
-fn headers_behind(field: SignedField, metadata: &MetadataSettings) -> Vec<&str> {
+fn source_headers(field: SignedField, metadata: &MetadataSettings) -> Vec<&str> {
     let names = &metadata.headers;
     match field {
         SignedField::Subject => Vec::new(),
@@ -268,7 +268,7 @@ fn text<'a>(headers: &'a Headers, name: &str) -> Option<&'a str> {
 }
 
 /// Whether a text names the algorithm. Upper and lower case, `_` and `-` are the same.
-fn is_named(algorithm: Algorithm, text: &str) -> bool {
+fn names_algorithm(algorithm: Algorithm, text: &str) -> bool {
     let letters = text.bytes().map(|letter| {
         if letter == b'_' {
             b'-'

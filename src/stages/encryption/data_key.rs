@@ -17,7 +17,7 @@ const COST_OF_A_MESSAGE: u64 = 1 << 12;
 
 /// The recipients of a rule, and the data key in use.
 #[derive(Debug)]
-pub(super) struct DataKeys {
+pub(super) struct RotatingDataKey {
     recipients: Vec<(String, PublicKey)>,
     current: Mutex<Option<Arc<DataKey>>>,
 }
@@ -31,7 +31,7 @@ pub(super) struct DataKey {
     spent: AtomicU64,
 }
 
-impl DataKeys {
+impl RotatingDataKey {
     pub(super) const fn new(recipients: Vec<(String, PublicKey)>) -> Self {
         Self {
             recipients,
@@ -88,7 +88,7 @@ mod tests {
 
     #[test]
     fn a_data_key_ends_with_its_budget_or_when_it_is_forgotten() {
-        let keys = DataKeys::new(vec![("a".into(), PublicKey::dummy().unwrap())]);
+        let keys = RotatingDataKey::new(vec![("a".into(), PublicKey::dummy().unwrap())]);
         let half = usize::try_from(BUDGET / 2).unwrap();
         let (first, first_nonce) = keys.reserve(half).unwrap();
         let (same, second_nonce) = keys.reserve(half).unwrap();

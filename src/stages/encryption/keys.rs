@@ -22,17 +22,17 @@ const KEY_BYTES: usize = 32;
 const INFO: &str = "jetsink.sealed.v1:";
 
 /// A kind of PEM file. In DER, the key follows a fixed prefix (RFC 8410).
-struct Pem {
+struct PemFormat {
     label: &'static str,
     prefix: &'static [u8],
 }
 
-const PUBLIC: Pem = Pem {
+const PUBLIC: PemFormat = PemFormat {
     label: "PUBLIC KEY",
     prefix: b"\x30\x2a\x30\x05\x06\x03\x2b\x65\x6e\x03\x21\x00",
 };
 
-const PRIVATE: Pem = Pem {
+const PRIVATE: PemFormat = PemFormat {
     label: "PRIVATE KEY",
     prefix: b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x6e\x04\x22\x04\x20",
 };
@@ -76,7 +76,7 @@ impl From<CipherFailure> for EncryptionKeyError {
     }
 }
 
-impl Pem {
+impl PemFormat {
     fn decode(&self, text: &str) -> Option<Zeroizing<Vec<u8>>> {
         let (_, rest) = text.split_once(&format!("-----BEGIN {}-----", self.label))?;
         let (encoded, after) = rest.split_once(&format!("-----END {}-----", self.label))?;

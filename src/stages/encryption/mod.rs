@@ -18,10 +18,10 @@ pub(crate) use self::open::{DecryptError, Decryptor, MessageName, is_envelope};
 pub use self::settings::EncryptionSettings;
 pub(crate) use self::settings::EncryptionTable;
 
-use self::data_key::DataKeys;
+use self::data_key::RotatingDataKey;
 use self::keys::{PublicKey, SharedKey};
 use self::nats_sinks::SharedKeySealer;
-use self::settings::Method;
+use self::settings::EncryptionMethod;
 use crate::base::reason::{ErrorType, ReasonCode, Stage};
 use crate::base::subject::SubjectPattern;
 use crate::delivery::{Effect, Rejection};
@@ -63,12 +63,12 @@ impl From<aws_lc_rs::error::Unspecified> for CipherFailure {
 /// The rules, with their keys.
 #[derive(Debug)]
 pub(super) struct Encryption {
-    rules: Vec<Rule>,
+    rules: Vec<SealingRule>,
     signature_headers: Vec<String>,
 }
 
 #[derive(Debug)]
-struct Rule {
+struct SealingRule {
     subject: SubjectPattern,
     /// `None`: the rule exempts its subjects.
     sealer: Option<Sealer>,
@@ -76,7 +76,7 @@ struct Rule {
 
 #[derive(Debug)]
 enum Sealer {
-    Jetsink(DataKeys),
+    Jetsink(RotatingDataKey),
     NatsSinks(SharedKeySealer),
 }
 
@@ -88,7 +88,7 @@ impl Encryption {
             let sealer = rule
                 .method
                 .map(|method| Sealer::open(index, method, settings.has_dummy_keys));
-            rules.push(Rule {
+            rules.push(SealingRule {
                 subject: rule.subject,
                 sealer: sealer.transpose()?,
             });
@@ -203,14 +203,18 @@ impl Encryption {
 }
 
 impl Sealer {
-    fn open(rule: usize, method: Method, has_dummy_keys: bool) -> Result<Self, EncryptionError> {
+    fn open(
+        rule: usize,
+        method: EncryptionMethod,
+        has_dummy_keys: bool,
+    ) -> Result<Self, EncryptionError> {
         let unusable = |key_id: &str, source| EncryptionError::Key {
             rule,
             key_id: key_id.to_owned(),
             source,
         };
         match method {
-            Method::Jetsink(recipients) => {
+            EncryptionMethod::Jetsink(recipients) => {
                 let mut keys = Vec::with_capacity(recipients.len());
                 for recipient in recipients {
                     let key = if has_dummy_keys {
@@ -221,9 +225,9 @@ impl Sealer {
                     let key = key.map_err(|error| unusable(&recipient.key_id, error))?;
                     keys.push((recipient.key_id, key));
                 }
-                Ok(Self::Jetsink(DataKeys::new(keys)))
+                Ok(Self::Jetsink(RotatingDataKey::new(keys)))
             }
-            Method::NatsSinks(shared) => {
+            EncryptionMethod::NatsSinks(shared) => {
                 let key = if has_dummy_keys {
                     SharedKey::generate().map_err(EncryptionKeyError::from)
                 } else {

@@ -12,7 +12,7 @@ use super::open::DecryptError;
 use super::sealed::{TAG_BYTES, append_base64, base64_bytes, decoded};
 use crate::base::json;
 use crate::base::text::sha256_hex;
-use crate::stages::policy::encrypted::{Encryption, FIELD, SCHEMA};
+use crate::stages::policy::encrypted::{FIELD, NatsSinksEnvelope, SCHEMA};
 
 const SUFFIX: &[u8] = br#""}}"#;
 const AFTER_NONCE: &[u8] = br#"","ciphertext":""#;
@@ -63,7 +63,7 @@ type Decrypt = fn(&SharedKey, &[u8], Vec<u8>) -> Option<Vec<u8>>;
 
 /// Opens an envelope with the first of the keys that fits. `None` if none does.
 pub(super) fn open<'a>(
-    envelope: &Encryption,
+    envelope: &NatsSinksEnvelope,
     mut keys: impl Iterator<Item = &'a SharedKey>,
 ) -> Result<Option<Vec<u8>>, DecryptError> {
     let (nonce, data) = (decoded(&envelope.nonce)?, decoded(&envelope.ciphertext)?);
@@ -86,7 +86,7 @@ pub(super) fn open<'a>(
 }
 
 /// The libraries take the sizes of nonce and tag as types.
-fn cipher(envelope: &Encryption) -> Option<Decrypt> {
+fn cipher(envelope: &NatsSinksEnvelope) -> Option<Decrypt> {
     let nonce_bytes = envelope.nonce_size_bytes;
     match (envelope.algorithm.as_str(), envelope.tag_length) {
         ("aes-256-gcm", 16) => gcm(nonce_bytes),

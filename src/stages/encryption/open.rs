@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 
 use super::keys::PrivateKey;
 use super::nats_sinks;
-use super::sealed::{self, Sealed, decoded};
+use super::sealed::{self, SealedEnvelope, decoded};
 use crate::base::clock::Timestamp;
 use crate::base::json;
 use crate::stages::policy::encrypted;
@@ -105,7 +105,7 @@ impl Decryptor {
     }
 
     fn open_sealed(&self, fields: &str, names: &[MessageName]) -> Result<Vec<u8>, DecryptError> {
-        let sealed = Sealed::parse(fields)?;
+        let sealed = SealedEnvelope::parse(fields)?;
         let body = sealed.open(&*self.data_key(&sealed)?)?;
         if names.iter().any(|name| name.agrees_with(&sealed.of)) {
             Ok(body)
@@ -114,7 +114,7 @@ impl Decryptor {
         }
     }
 
-    fn data_key(&self, sealed: &Sealed) -> Result<Arc<LessSafeKey>, DecryptError> {
+    fn data_key(&self, sealed: &SealedEnvelope) -> Result<Arc<LessSafeKey>, DecryptError> {
         let entries: Vec<_> = sealed.keys.clone().into_iter().collect();
         let mut cache = self.data_keys.lock();
         if let Some(key) = entries.iter().find_map(|entry| cache.get(entry)) {
@@ -139,7 +139,8 @@ impl Decryptor {
     }
 
     fn open_nats_sinks(&self, fields: &str) -> Result<Vec<u8>, DecryptError> {
-        let envelope = encrypted::Encryption::parse(fields).map_err(DecryptError::Malformed)?;
+        let envelope =
+            encrypted::NatsSinksEnvelope::parse(fields).map_err(DecryptError::Malformed)?;
         let keys = self.keys_for(&envelope.key_id).filter_map(|key| match key {
             PrivateKey::Shared(key) => Some(key),
             PrivateKey::X25519(_) => None,

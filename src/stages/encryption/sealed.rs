@@ -10,7 +10,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
 
 use super::CipherFailure;
-use super::data_key::DataKeys;
+use super::data_key::RotatingDataKey;
 use super::open::DecryptError;
 use crate::base::json;
 use crate::message::envelope::Envelope;
@@ -35,7 +35,7 @@ pub(super) fn prefix(wrapped_keys: &[(&str, Vec<u8>)]) -> Vec<u8> {
 
 /// The envelope of `body`, bound to the identity of `message`.
 pub(super) fn seal(
-    keys: &DataKeys,
+    keys: &RotatingDataKey,
     message: &Envelope,
     body: &[u8],
 ) -> Result<Vec<u8>, CipherFailure> {
@@ -89,7 +89,7 @@ pub(super) fn append_base64(bytes: &[u8], out: &mut Vec<u8>) -> Result<(), Ciphe
 /// The fields of an envelope. Nothing of them is verified before [`open`](Self::open) succeeds.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Sealed {
+pub(super) struct SealedEnvelope {
     v: u64,
     /// The wrapped data key in base64, by the id of each recipient.
     pub(super) keys: BTreeMap<String, String>,
@@ -98,7 +98,7 @@ pub(super) struct Sealed {
     data: String,
 }
 
-impl Sealed {
+impl SealedEnvelope {
     /// Reads the object in [`FIELD`].
     pub(super) fn parse(fields: &str) -> Result<Self, DecryptError> {
         match serde_json::from_str::<Self>(fields) {

@@ -90,21 +90,21 @@ struct RecipientTable {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct EncryptionSettings {
-    pub(super) rules: Vec<RuleSettings>,
+    pub(super) rules: Vec<EncryptionRuleSettings>,
     /// The headers that an encrypted message loses.
     pub(super) signature_headers: Vec<String>,
     pub(super) has_dummy_keys: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct RuleSettings {
+pub(super) struct EncryptionRuleSettings {
     pub(super) subject: SubjectPattern,
     /// `None`: the rule exempts its subjects.
-    pub(super) method: Option<Method>,
+    pub(super) method: Option<EncryptionMethod>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Method {
+pub(super) enum EncryptionMethod {
     Jetsink(Vec<NamedKey>),
     NatsSinks(NamedKey),
 }
@@ -132,7 +132,7 @@ impl EncryptionTable {
             checks,
         );
         let rules = self.rules.iter().enumerate();
-        let rules = rules.map(|(index, rule)| RuleSettings {
+        let rules = rules.map(|(index, rule)| EncryptionRuleSettings {
             subject: rule.subject.clone(),
             method: rule.method(&format!("rules[{index}]"), checks),
         });
@@ -146,12 +146,12 @@ impl EncryptionTable {
 
 impl RuleTable {
     /// `None` for an exemption, and after a mistake.
-    fn method(&self, rule: &str, checks: &mut Checks<'_>) -> Option<Method> {
+    fn method(&self, rule: &str, checks: &mut Checks<'_>) -> Option<EncryptionMethod> {
         if !self.enabled {
             return None;
         }
         match self.format {
-            EnvelopeFormat::Jetsink => self.recipients(rule, checks).map(Method::Jetsink),
+            EnvelopeFormat::Jetsink => self.recipients(rule, checks).map(EncryptionMethod::Jetsink),
             EnvelopeFormat::NatsSinks => {
                 checks.require(
                     self.recipients.is_empty(),
@@ -165,7 +165,7 @@ impl RuleTable {
                     let remedy = "jetsink keygen --algorithm aes-256-gcm makes a key";
                     checks.missing(&format!("{rule}.key_file"), remedy);
                 }
-                Some(Method::NatsSinks(NamedKey {
+                Some(EncryptionMethod::NatsSinks(NamedKey {
                     key_id: key_id?,
                     source: source?,
                 }))
@@ -254,7 +254,7 @@ impl EncryptionSettings {
     /// The ids of the keys, each once, in the order of the rules.
     pub(crate) fn key_ids(&self) -> Vec<&str> {
         let mut ids = Vec::new();
-        for id in self.rules.iter().flat_map(RuleSettings::key_ids) {
+        for id in self.rules.iter().flat_map(EncryptionRuleSettings::key_ids) {
             if !ids.contains(&id) {
                 ids.push(id);
             }
@@ -292,11 +292,11 @@ impl EncryptionSettings {
     }
 }
 
-impl RuleSettings {
+impl EncryptionRuleSettings {
     fn key_ids(&self) -> impl Iterator<Item = &str> {
         let keys: &[NamedKey] = match &self.method {
-            Some(Method::Jetsink(recipients)) => recipients,
-            Some(Method::NatsSinks(key)) => std::slice::from_ref(key),
+            Some(EncryptionMethod::Jetsink(recipients)) => recipients,
+            Some(EncryptionMethod::NatsSinks(key)) => std::slice::from_ref(key),
             None => &[],
         };
         keys.iter().map(|key| key.key_id.as_str())

@@ -17,7 +17,7 @@ pub use settings::{
     MetadataSettings, MetadataValues, SecurityLabelRule, SecurityLabelSettings, SecurityLabelTable,
 };
 
-use self::security_labels::Profile;
+use self::security_labels::SecurityLabelFields;
 use crate::base::reason::{ErrorType, ReasonCode, Stage};
 use crate::delivery::Rejection;
 use crate::message::envelope::{Envelope, Headers, Metadata, SharedMetadata};
@@ -26,7 +26,7 @@ const SECURITY_LABELS: &str = "security labels";
 
 /// What was read from one message.
 #[derive(Debug)]
-pub(super) struct Reading {
+pub(super) struct ParsedMetadata {
     /// The metadata, without malformed fields.
     pub(super) metadata: SharedMetadata,
     /// The rejection for a malformed header. The checks raise it at the right moment (`mission_metadata_invalid`, …).
@@ -55,16 +55,16 @@ impl MetadataReader {
         &self.settings.headers
     }
 
-    pub(super) fn read(&self, envelope: &Envelope) -> Reading {
+    pub(super) fn read(&self, envelope: &Envelope) -> ParsedMetadata {
         if self.needs_headers && envelope.headers.is_empty() {
-            return Reading {
+            return ParsedMetadata {
                 metadata: SharedMetadata::NONE,
                 malformed: None,
                 has_labels_header: false,
             };
         }
         let names = &self.settings.headers;
-        let mut fields = Fields {
+        let mut fields = MetadataFieldReader {
             settings: &self.settings,
             envelope,
             fault: None,
@@ -96,7 +96,7 @@ impl MetadataReader {
             let security_labels = security_labels(envelope, settings, &metadata);
             metadata.security_labels = fields.value_or_note_fault(security_labels);
         }
-        Reading {
+        ParsedMetadata {
             metadata: SharedMetadata::new(metadata),
             malformed: fields.fault.as_ref().map(rejection),
             has_labels_header: envelope
@@ -109,14 +109,14 @@ impl MetadataReader {
 }
 
 /// Reads the fields of one message.
-struct Fields<'a> {
+struct MetadataFieldReader<'a> {
     settings: &'a MetadataSettings,
     envelope: &'a Envelope,
     /// The first fault of the message.
     fault: Option<MetadataError>,
 }
 
-impl Fields<'_> {
+impl MetadataFieldReader<'_> {
     /// What the message says in its header; else what the first rule for the subject says that sets the field; else the
     /// default.
     fn read<T: Clone + Default>(
@@ -170,7 +170,7 @@ fn security_labels(
     let allowed = &settings.allowed;
     let profile =
         if let Some(value) = only_value(&envelope.headers, &settings.header, SECURITY_LABELS) {
-            Profile::read(value?, settings.max_bytes, allowed)?
+            SecurityLabelFields::read(value?, settings.max_bytes, allowed)?
         } else {
             let rule = settings
                 .rules
@@ -181,7 +181,7 @@ fn security_labels(
                 .as_deref()
                 .unwrap_or_default();
             // The configuration has checked the limit. This text is in its normal form, which can be longer.
-            Profile::read(text.as_bytes(), usize::MAX, allowed)?
+            SecurityLabelFields::read(text.as_bytes(), usize::MAX, allowed)?
         };
     profile
         .map(|profile| profile.complete(metadata, allowed))

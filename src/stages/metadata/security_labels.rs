@@ -28,14 +28,14 @@ const TEXT_FIELDS: [&str; 6] = [
 const LIST_FIELDS: [&str; 3] = ["labels", "releasability", "handling_caveats"];
 
 /// Security labels from a header, a rule or the default.
-pub(super) struct Profile {
+pub(super) struct SecurityLabelFields {
     /// The fields that are set. A field of [`TEXT_FIELDS`] has one text, or no text if it was set to nothing.
     fields: BTreeMap<&'static str, Vec<String>>,
     /// In canonical spelling.
     extensions: Option<String>,
 }
 
-impl Profile {
+impl SecurityLabelFields {
     /// Reads security labels. A blank value means that there are none.
     ///
     /// # Errors

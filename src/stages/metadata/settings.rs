@@ -5,7 +5,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use super::labels;
 use super::mission;
-use super::security_labels::Profile;
+use super::security_labels::SecurityLabelFields;
 use crate::base::json::JsonError;
 use crate::base::subject::SubjectPattern;
 use crate::base::value::{ByteSize, Checks, HeaderName, JsonObject, TextOrNothing};
@@ -368,7 +368,7 @@ impl SecurityLabelSettings {
     /// # Errors
     /// The text does not match the profile, or has a value that is not allowed.
     pub fn profile_of(&self, text: &str) -> Result<Option<String>, MetadataError> {
-        let profile = Profile::read(text.as_bytes(), self.max_bytes, &self.allowed)?;
+        let profile = SecurityLabelFields::read(text.as_bytes(), self.max_bytes, &self.allowed)?;
         Ok(profile.map(|profile| profile.text()))
     }
 }

@@ -13,11 +13,11 @@ fn pattern(text: &str) -> SubjectPattern {
     SubjectPattern::parse(text).unwrap()
 }
 
-fn read(settings: MetadataSettings, message: EnvelopeBuilder) -> Reading {
+fn read(settings: MetadataSettings, message: EnvelopeBuilder) -> ParsedMetadata {
     MetadataReader::new(settings).read(&message.build())
 }
 
-fn reason(reading: &Reading) -> Option<ReasonCode> {
+fn reason(reading: &ParsedMetadata) -> Option<ReasonCode> {
     let rejection = reading.malformed.as_deref()?;
     assert_eq!(
         (rejection.stage, rejection.error_type),

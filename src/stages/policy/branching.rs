@@ -30,7 +30,7 @@ enum Container {
 
 /// How a keyword applies its schemas to a value.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Applies {
+enum KeywordScope {
     /// Each to the value itself.
     Itself,
     /// `then` and `else`: one of the two to the value itself.
@@ -41,7 +41,7 @@ enum Applies {
     ChildrenAgain,
 }
 
-impl Applies {
+impl KeywordScope {
     /// `None`: the keyword applies no schema to a value of this type.
     fn of(keyword: &str, container: Container) -> Option<Self> {
         match (keyword, container) {
@@ -79,8 +79,8 @@ const MULTI_SCHEMA_KEYWORDS: [&str; 6] = [
 ];
 
 /// The first place in the schema to which two of its own branches lead back, as a JSON pointer.
-pub(super) fn doubling(schema: &Value) -> Option<String> {
-    let mut graph = Graph::default();
+pub(super) fn find_doubling(schema: &Value) -> Option<String> {
+    let mut graph = SchemaGraph::default();
     graph.add(schema, "", uri::from_str(DEFAULT_BASE).ok().as_ref());
     graph.follow_references();
     let components = graph.components();
@@ -93,7 +93,7 @@ pub(super) fn doubling(schema: &Value) -> Option<String> {
         .map(|node| graph.nodes[node].pointer.clone())
 }
 
-struct Node<'a> {
+struct SchemaNode<'a> {
     value: &'a Value,
     pointer: String,
     /// The URI that relative references start from: that of the nearest `$id`.
@@ -103,14 +103,14 @@ struct Node<'a> {
 }
 
 #[derive(Default)]
-struct Graph<'a> {
-    nodes: Vec<Node<'a>>,
+struct SchemaGraph<'a> {
+    nodes: Vec<SchemaNode<'a>>,
     by_pointer: HashMap<String, usize>,
     /// The first node with each base URI: the schema that declares it.
     by_base: HashMap<String, usize>,
 }
 
-impl<'a> Graph<'a> {
+impl<'a> SchemaGraph<'a> {
     fn add(&mut self, value: &'a Value, pointer: &str, outer_base: Option<&Uri<String>>) -> usize {
         let current = self.nodes.len();
         let id = value
@@ -124,7 +124,7 @@ impl<'a> Graph<'a> {
             self.by_base.entry(base.to_string()).or_insert(current);
         }
         self.by_pointer.insert(pointer.to_owned(), current);
-        self.nodes.push(Node {
+        self.nodes.push(SchemaNode {
             value,
             pointer: pointer.to_owned(),
             base: base.clone(),
@@ -195,7 +195,7 @@ impl<'a> Graph<'a> {
             ("$id", &*id),
             ("id", &*id),
         ];
-        let is_named = |node: &Node<'_>| {
+        let is_named = |node: &SchemaNode<'_>| {
             names
                 .iter()
                 .any(|(keyword, name)| node.value[*keyword] == *name)
@@ -272,11 +272,14 @@ impl<'a> Graph<'a> {
     ) -> usize {
         let (mut branches, mut has_children, mut has_consequence) = (0, false, false);
         for (keyword, inner) in &self.nodes[current].edges {
-            let Some(applies) = Applies::of(keyword, container) else {
+            let Some(applies) = KeywordScope::of(keyword, container) else {
                 continue;
             };
             // A value in this one can have any type.
-            let goes_deeper = matches!(applies, Applies::Children | Applies::ChildrenAgain);
+            let goes_deeper = matches!(
+                applies,
+                KeywordScope::Children | KeywordScope::ChildrenAgain
+            );
             let is_back = |schema: usize| {
                 components[schema] == components[current] && (goes_deeper || leads_back[schema])
             };
@@ -290,9 +293,9 @@ impl<'a> Graph<'a> {
                 usize::from(is_back(*inner))
             };
             match applies {
-                Applies::Itself | Applies::ChildrenAgain => branches += count,
-                Applies::Children => has_children |= count > 0,
-                Applies::Consequence => has_consequence |= count > 0,
+                KeywordScope::Itself | KeywordScope::ChildrenAgain => branches += count,
+                KeywordScope::Children => has_children |= count > 0,
+                KeywordScope::Consequence => has_consequence |= count > 0,
             }
         }
         branches + usize::from(has_children) + usize::from(has_consequence)
@@ -353,7 +356,7 @@ mod tests {
         };
         let expression = json!({ "$defs": { "node": { "oneOf": [kind("and"), kind("or"), { "type": "integer" }] } },
                                  "$ref": "#/$defs/node" });
-        assert_eq!(doubling(&expression).as_deref(), Some("/$defs/node"));
+        assert_eq!(find_doubling(&expression).as_deref(), Some("/$defs/node"));
         for schema in [
             json!({ "anyOf": [{ "items": { "$ref": "#" } }, { "prefixItems": [{ "$ref": "#" }] }] }),
             json!({ "properties": { "a": { "$ref": "#" } }, "patternProperties": { "^a": { "$ref": "#" } } }),
@@ -366,7 +369,7 @@ mod tests {
             json!({ "$id": "tree", "allOf": [{ "not": { "items": { "$ref": "tree" } } }, { "items": { "$recursiveRef": "#" } }] }),
             json!({ "$defs": { "n": { "$anchor": "n", "if": { "items": { "$ref": "#n" } }, "then": { "items": { "$ref": "#n" } } } } }),
         ] {
-            assert!(doubling(&schema).is_some(), "{schema}");
+            assert!(find_doubling(&schema).is_some(), "{schema}");
         }
     }
 
@@ -385,7 +388,7 @@ mod tests {
             json!({ "if": { "type": "array" }, "then": { "items": { "$ref": "#" } }, "else": { "properties": { "a": { "$ref": "#" } } } }),
             json!({ "const": { "anyOf": [{ "$ref": "#" }, { "$ref": "#" }] } }),
         ] {
-            assert_eq!(doubling(&schema), None, "{schema}");
+            assert_eq!(find_doubling(&schema), None, "{schema}");
         }
     }
 }

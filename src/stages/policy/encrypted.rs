@@ -18,7 +18,7 @@ pub(in crate::stages) const SCHEMA: &str = "nats_sinks.encrypted_payload.v1";
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(in crate::stages) struct Encryption {
+pub(in crate::stages) struct NatsSinksEnvelope {
     schema: String,
     version: u64,
     pub(in crate::stages) algorithm: String,
@@ -39,7 +39,7 @@ pub(super) fn check(body: &JsonBody<'_>) -> Result<(), &'static str> {
         .check()
 }
 
-fn read(body: &JsonBody<'_>) -> Option<Encryption> {
+fn read(body: &JsonBody<'_>) -> Option<NatsSinksEnvelope> {
     // In strict JSON no key occurs twice, so the map loses nothing.
     let mut envelope: BTreeMap<String, Map<String, Value>> =
         serde_json::from_str(body.text()?).ok()?;
@@ -47,7 +47,7 @@ fn read(body: &JsonBody<'_>) -> Option<Encryption> {
     serde_json::from_value(Value::Object(fields)).ok()
 }
 
-impl Encryption {
+impl NatsSinksEnvelope {
     /// Reads and checks the object in [`FIELD`].
     pub(in crate::stages) fn parse(fields: &str) -> Result<Self, &'static str> {
         let envelope: Self = serde_json::from_str(fields)

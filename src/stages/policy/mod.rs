@@ -14,8 +14,8 @@ pub use error::PolicyError;
 pub use schema::SchemaError;
 pub use settings::{Policy, PolicyRule, PolicySettings, PolicyTable};
 
-use self::rules::Rules;
-use super::size::Bounded;
+use self::rules::CompiledPolicy;
+use super::size::SizeChecked;
 use crate::delivery::Rejection;
 use crate::message::record::JsonBody;
 
@@ -23,7 +23,7 @@ use crate::message::record::JsonBody;
 #[derive(Debug)]
 pub(super) struct PolicyCheck {
     only_warns: bool,
-    rules: Rules,
+    rules: CompiledPolicy,
 }
 
 /// The proof that a message passed every check. Only [`PolicyCheck::check`] makes one.
@@ -46,23 +46,23 @@ impl PolicyCheck {
         };
         Ok(Self {
             only_warns: settings.only_warns,
-            rules: Rules::open(&settings)?,
+            rules: CompiledPolicy::open(&settings)?,
         })
     }
 
     /// Whether every message passes.
     pub(super) fn is_off(&self) -> bool {
-        self.rules.are_off()
+        self.rules.is_off()
     }
 
     /// Whether a check can take seconds.
     pub(super) fn is_heavy(&self) -> bool {
-        self.rules.are_heavy()
+        self.rules.is_heavy()
     }
 
     pub(super) fn check(
         &self,
-        bounded: &Bounded<'_>,
+        bounded: &SizeChecked<'_>,
         body: &JsonBody<'_>,
     ) -> Result<Permitted, Box<Rejection>> {
         let authentic = bounded.authentic();

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use super::encrypted;
 use super::error::PolicyError;
-use super::schema::Schema;
+use super::schema::CompiledJsonSchema;
 use super::settings::{PolicyRule, PolicySettings};
 use crate::base::position::Position;
 use crate::base::reason::{ErrorType, ReasonCode, Stage};
@@ -19,17 +19,18 @@ use crate::message::envelope::{Body, Envelope, Metadata, Qos};
 use crate::message::record::JsonBody;
 
 #[derive(Debug)]
-pub(super) struct Rules {
+pub(super) struct CompiledPolicy {
     allow_unmatched: bool,
-    rules: Vec<Rule>,
+    rules: Vec<CompiledPolicyRule>,
 }
 
-impl Rules {
+impl CompiledPolicy {
     /// Checks the rules, and reads the schemas that they name, each file once.
     pub(super) fn open(settings: &PolicySettings) -> Result<Self, PolicyError> {
         let mut schemas = HashMap::new();
         let rules = settings.rules.iter().enumerate();
-        let rules = rules.map(|(number, rule)| Rule::open(number, rule, &mut schemas));
+        let rules =
+            rules.map(|(number, rule)| CompiledPolicyRule::open(number, rule, &mut schemas));
         Ok(Self {
             allow_unmatched: settings.allow_unmatched,
             rules: rules.collect::<Result<_, _>>()?,
@@ -37,12 +38,12 @@ impl Rules {
     }
 
     /// Whether every message passes.
-    pub(super) const fn are_off(&self) -> bool {
+    pub(super) const fn is_off(&self) -> bool {
         self.rules.is_empty() && self.allow_unmatched
     }
 
     /// Whether a check can take seconds: a publisher can write a message for which a schema takes that long.
-    pub(super) fn are_heavy(&self) -> bool {
+    pub(super) fn is_heavy(&self) -> bool {
         self.rules.iter().any(|rule| rule.schema.is_some())
     }
 
@@ -78,17 +79,17 @@ impl Rules {
 }
 
 #[derive(Debug)]
-struct Rule {
+struct CompiledPolicyRule {
     settings: PolicyRule,
     mqtt_qos: Option<Qos>,
-    schema: Option<Arc<Schema>>,
+    schema: Option<Arc<CompiledJsonSchema>>,
 }
 
-impl Rule {
+impl CompiledPolicyRule {
     fn open(
         number: usize,
         rule: &PolicyRule,
-        schemas: &mut HashMap<PathBuf, Arc<Schema>>,
+        schemas: &mut HashMap<PathBuf, Arc<CompiledJsonSchema>>,
     ) -> Result<Self, PolicyError> {
         let can_be_carried =
             |label: &String| !label.is_empty() && label.trim() == label && !label.contains(';');
@@ -108,7 +109,7 @@ impl Rule {
         if let Some(path) = &rule.json_schema
             && !schemas.contains_key(path)
         {
-            let schema = Schema::open(path).map_err(|source| PolicyError::Schema {
+            let schema = CompiledJsonSchema::open(path).map_err(|source| PolicyError::Schema {
                 rule: number,
                 path: path.clone(),
                 source,

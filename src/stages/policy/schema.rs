@@ -14,7 +14,7 @@ use jsonschema::paths::Location;
 use jsonschema::{PatternOptions, ValidationError, Validator};
 use serde_json::Value;
 
-use super::branching::doubling;
+use super::branching::find_doubling;
 use crate::base::input::{Input, InputError, SMALL_FILE, expand_home};
 use crate::base::json;
 use crate::base::position::Position;
@@ -68,14 +68,14 @@ pub enum SchemaError {
 }
 
 /// A compiled schema.
-pub(super) struct Schema {
+pub(super) struct CompiledJsonSchema {
     validator: Validator,
     /// All keys in the schema. The operator wrote them, so errors can name them.
     names: BTreeSet<String>,
 }
 
 /// Shows nothing: the schema can be long.
-impl fmt::Debug for Schema {
+impl fmt::Debug for CompiledJsonSchema {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.debug_struct("Schema").finish_non_exhaustive()
     }
@@ -99,7 +99,7 @@ impl SchemaViolation {
     }
 }
 
-impl Schema {
+impl CompiledJsonSchema {
     /// Reads and compiles the schema in a file.
     pub(super) fn open(path: &Path) -> Result<Self, SchemaError> {
         Self::compile(read_file(path)?.as_bytes())
@@ -114,7 +114,7 @@ impl Schema {
             .should_validate_formats(true)
             .build(&schema)
             .map_err(|error| unusable(&error))?;
-        if let Some(place) = doubling(&schema) {
+        if let Some(place) = find_doubling(&schema) {
             return Err(SchemaError::Doubling(if place.is_empty() {
                 "the root".into()
             } else {
@@ -260,11 +260,11 @@ fn collect_names(schema: Value, names: &mut BTreeSet<String>) {
 mod tests {
     use super::*;
 
-    fn schema(text: &str) -> Schema {
-        Schema::compile(text.as_bytes()).unwrap()
+    fn schema(text: &str) -> CompiledJsonSchema {
+        CompiledJsonSchema::compile(text.as_bytes()).unwrap()
     }
 
-    fn judged(schema: &Schema, body: &str) -> Result<(), String> {
+    fn judged(schema: &CompiledJsonSchema, body: &str) -> Result<(), String> {
         schema
             .check(&serde_json::from_str(body).unwrap())
             .map_err(|misfit| misfit.to_string())
@@ -398,7 +398,7 @@ mod tests {
             for keyword in ["$ref", "$dynamicRef"] {
                 let text = format!(r#"{{"properties":{{"a":{{"{keyword}":"{reference}"}}}}}}"#);
                 std::fs::write(&main, text).unwrap();
-                let refused = Schema::open(&main);
+                let refused = CompiledJsonSchema::open(&main);
                 assert!(
                     matches!(refused, Err(SchemaError::Reference(_))),
                     "{keyword} {reference} {refused:?}"
@@ -407,7 +407,7 @@ mod tests {
         }
         std::fs::write(&main, r#"{"$schema":"https://example.com/meta"}"#).unwrap();
         assert!(matches!(
-            Schema::open(&main),
+            CompiledJsonSchema::open(&main),
             Err(SchemaError::Reference(_))
         ));
     }
@@ -432,7 +432,7 @@ mod tests {
                 "/patternProperties/(a)\\1",
             ),
         ] {
-            match Schema::compile(text.as_bytes()) {
+            match CompiledJsonSchema::compile(text.as_bytes()) {
                 Err(SchemaError::Invalid { at, .. }) => assert_eq!(at, place, "{text}"),
                 other => panic!("{text}: {other:?}"),
             }
@@ -447,13 +447,13 @@ mod tests {
         ] {
             assert!(
                 matches!(
-                    Schema::compile(text.as_bytes()),
+                    CompiledJsonSchema::compile(text.as_bytes()),
                     Err(SchemaError::NotStrict(_))
                 ),
                 "{text}"
             );
         }
-        let error = Schema::compile(b"{\n\"required\": [\"a\",]\n}").unwrap_err();
+        let error = CompiledJsonSchema::compile(b"{\n\"required\": [\"a\",]\n}").unwrap_err();
         assert_eq!(
             error.to_string(),
             "the file is not strict JSON: trailing comma at line 2 column 18"
@@ -464,16 +464,19 @@ mod tests {
     fn invalid_schema_file_is_refused_at_start() {
         let here = tempfile::tempdir().unwrap();
         assert!(matches!(
-            Schema::open(&here.path().join("missing")),
+            CompiledJsonSchema::open(&here.path().join("missing")),
             Err(SchemaError::Unreadable(_))
         ));
         assert!(matches!(
-            Schema::open(here.path()),
+            CompiledJsonSchema::open(here.path()),
             Err(SchemaError::NoFile)
         ));
         let large = here.path().join("large.json");
         std::fs::write(&large, " ".repeat((1 << 20) + 1)).unwrap();
-        assert!(matches!(Schema::open(&large), Err(SchemaError::TooLarge)));
+        assert!(matches!(
+            CompiledJsonSchema::open(&large),
+            Err(SchemaError::TooLarge)
+        ));
     }
 
     /// A worker thread has a stack of 2 MiB. Ten nested schemas for every level of the deepest body fit into it, also in a

@@ -30,11 +30,11 @@ fn settings(rules: Vec<PolicyRule>) -> PolicySettings {
     }
 }
 
-fn rules(rules: Vec<PolicyRule>) -> Rules {
-    Rules::open(&settings(rules)).unwrap()
+fn rules(rules: Vec<PolicyRule>) -> CompiledPolicy {
+    CompiledPolicy::open(&settings(rules)).unwrap()
 }
 
-fn only(ask: impl FnOnce(&mut PolicyRule)) -> Rules {
+fn only(ask: impl FnOnce(&mut PolicyRule)) -> CompiledPolicy {
     rules(vec![rule(">", ask)])
 }
 
@@ -56,18 +56,22 @@ fn from_mqtt(header: &'static str) -> Envelope {
     builders::envelope(1).header("Nmqtt-Pub", header).build()
 }
 
-fn check(rules: &Rules, envelope: &Envelope, metadata: &Metadata) -> Result<(), Box<Rejection>> {
+fn check(
+    rules: &CompiledPolicy,
+    envelope: &Envelope,
+    metadata: &Metadata,
+) -> Result<(), Box<Rejection>> {
     rules.check(envelope, &JsonBody::new(&envelope.payload), metadata)
 }
 
 #[track_caller]
-fn assert_passes(rules: &Rules, envelope: &Envelope, metadata: &Metadata) {
+fn assert_passes(rules: &CompiledPolicy, envelope: &Envelope, metadata: &Metadata) {
     assert_eq!(check(rules, envelope, metadata), Ok(()));
 }
 
 #[track_caller]
 fn assert_violates(
-    rules: &Rules,
+    rules: &CompiledPolicy,
     envelope: &Envelope,
     metadata: &Metadata,
     reason: ReasonCode,
@@ -85,8 +89,8 @@ fn assert_violates(
     assert_eq!(*found, expected);
 }
 
-fn schema_file(folder: &tempfile::TempDir, text: &str) -> PathBuf {
-    let path = folder.path().join("schema.json");
+fn schema_file(directory: &tempfile::TempDir, text: &str) -> PathBuf {
+    let path = directory.path().join("schema.json");
     std::fs::write(&path, text).unwrap();
     path
 }
@@ -427,12 +431,12 @@ fn the_quality_of_service_of_mqtt() {
 
 #[test]
 fn a_payload_of_json() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = schema_file(&folder, r#"{"properties":{"id":{"type":"integer"}}}"#);
+    let directory = tempfile::tempdir().unwrap();
+    let path = schema_file(&directory, r#"{"properties":{"id":{"type":"integer"}}}"#);
     let strict = only(|own| own.require_json = true);
     let schema = only(|own| own.json_schema = Some(path));
     assert!(
-        schema.are_heavy() && !strict.are_heavy(),
+        schema.is_heavy() && !strict.is_heavy(),
         "the check of a schema can take seconds"
     );
     let none = Metadata::default();
@@ -526,14 +530,14 @@ fn every_rule_that_matches_applies_in_its_order() {
         allow_unmatched: true,
         ..settings(Vec::new())
     };
-    assert_passes(&Rules::open(&lenient).unwrap(), &body("{}"), &none);
+    assert_passes(&CompiledPolicy::open(&lenient).unwrap(), &body("{}"), &none);
 }
 
 /// One rule requires everything. The test repairs one fault of the message after the other.
 #[test]
 fn within_a_rule_the_order_is_that_of_the_format() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = schema_file(&folder, "false");
+    let directory = tempfile::tempdir().unwrap();
+    let path = schema_file(&directory, "false");
     let limit = encrypted("", None).len();
     let everything = only(|own| {
         own.require_priority = true;
@@ -635,8 +639,8 @@ fn a_policy_that_only_warns_lets_pass_and_tells_the_first_violation() {
 
 #[test]
 fn a_policy_that_cannot_be_used_says_where_and_what_to_do() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = schema_file(&folder, r#"{"$ref":"other.json"}"#);
+    let directory = tempfile::tempdir().unwrap();
+    let path = schema_file(&directory, r#"{"$ref":"other.json"}"#);
     let opened = |ask: &dyn Fn(&mut PolicyRule)| {
         let rules = vec![rule(">", |_| {}), rule("a.*", ask)];
         let policy = Policy::Required(settings(rules));
@@ -678,8 +682,8 @@ fn a_policy_that_cannot_be_used_says_where_and_what_to_do() {
 
 #[test]
 fn two_rules_share_one_schema_file() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = schema_file(&folder, r#"{"type":"object"}"#);
+    let directory = tempfile::tempdir().unwrap();
+    let path = schema_file(&directory, r#"{"type":"object"}"#);
     let ask = |own: &mut PolicyRule| own.json_schema = Some(path.clone());
     let both = rules(vec![rule("src.a", ask), rule("src.b", ask)]);
     let detail = "the payload does not fit the schema at the root: type";
@@ -696,9 +700,9 @@ fn two_rules_share_one_schema_file() {
 }
 
 /// The rules that look at a body, each alone so that none hides another.
-fn body_rules(folder: &tempfile::TempDir) -> Vec<Rules> {
+fn body_rules(directory: &tempfile::TempDir) -> Vec<CompiledPolicy> {
     let path = schema_file(
-        folder,
+        directory,
         r#"{"type":"object","properties":{"a":{"type":"integer"}},"additionalProperties":{"maxLength":1}}"#,
     );
     vec![
@@ -710,7 +714,7 @@ fn body_rules(folder: &tempfile::TempDir) -> Vec<Rules> {
     ]
 }
 
-fn assert_tells_nothing(rules: &[Rules], payload: &[u8], text: &str) {
+fn assert_tells_nothing(rules: &[CompiledPolicy], payload: &[u8], text: &str) {
     let envelope = body(payload.to_vec());
     let metadata = Metadata {
         mission_metadata: Some(text.into()),
@@ -736,8 +740,8 @@ proptest! {
         cut in any::<prop::sample::Index>(),
         garbage in any::<Vec<u8>>(),
     ) {
-        let folder = tempfile::tempdir().unwrap();
-        let rules = body_rules(&folder);
+        let directory = tempfile::tempdir().unwrap();
+        let rules = body_rules(&directory);
         assert_tells_nothing(&rules, &payload, &text);
         // Bodies that are nearly right, with garbage in one place.
         for near in [encrypted("key_id", Some("\"CANARY\"")), r#"{"a":"CANARY","CANARY":["CANARY"],"b":"CANARY"}"#.into()] {

@@ -1,8 +1,8 @@
 //! The fields of Protobuf schemas that reach the sink, for `jetsink columns`.
 
-use super::edit::Step;
-use super::settings::{Method, RuleSettings, TransformSettings};
-use super::target::Target;
+use super::edit::EditStep;
+use super::settings::{RedactionMethod, RuleSettings, TransformSettings};
+use super::target::EditTarget;
 use crate::base::subject::SubjectPattern;
 use crate::base::value::DataType;
 use crate::message::proposal::declared::Declared;
@@ -17,7 +17,7 @@ impl TransformSettings {
         path: &[PathStep],
         depth: usize,
     ) -> Vec<Declared> {
-        let steps: Vec<_> = path.iter().cloned().map(Step::from).collect();
+        let steps: Vec<_> = path.iter().cloned().map(EditStep::from).collect();
         let rules = self.rules.iter().zip(self.outlines()).filter(|(rule, _)| {
             !rule.skips_all()
                 && (filters.is_empty()
@@ -33,11 +33,11 @@ impl TransformSettings {
 
 /// The value at `path` after the rule. `None` if the rule drops the value, or computes a new one,
 /// whose type only the sample shows.
-fn after_steps(rule: &RuleSettings, path: &[Step], declared: Declared) -> Option<Declared> {
-    let target = Target::Body(path.to_vec());
+fn after_steps(rule: &RuleSettings, path: &[EditStep], declared: Declared) -> Option<Declared> {
+    let target = EditTarget::Body(path.to_vec());
     let is_assigned = rule.set.iter().any(|assignment| {
-        let names = assignment.names.iter().cloned().map(Step::Field);
-        Target::Body(names.collect()).covers(&target)
+        let names = assignment.names.iter().cloned().map(EditStep::Field);
+        EditTarget::Body(names.collect()).covers(&target)
     });
     let hidden = rule
         .redactions
@@ -52,11 +52,13 @@ fn after_steps(rule: &RuleSettings, path: &[Step], declared: Declared) -> Option
         return None;
     }
     match (hidden.map(|redaction| redaction.method), declared) {
-        (Some(Method::Remove), _) => None,
-        (Some(Method::Hash | Method::Mask), _) => Some(Declared::Value(DataType::Text)),
+        (Some(RedactionMethod::Remove), _) => None,
+        (Some(RedactionMethod::Hash | RedactionMethod::Mask), _) => {
+            Some(Declared::Value(DataType::Text))
+        }
         (None, Declared::Object(fields)) => {
             let fields = fields.into_iter().filter_map(|(name, field)| {
-                let path = [path, &[Step::Field(name.clone())]].concat();
+                let path = [path, &[EditStep::Field(name.clone())]].concat();
                 Some((name, after_steps(rule, &path, field)?))
             });
             Some(Declared::Object(fields.collect()))

@@ -4,11 +4,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::changes::keeps_delete;
 use super::rule::expression_rejection;
-use super::trace::Trace;
+use super::trace::StepTrace;
 use crate::delivery::Rejection;
 use crate::message::expression::{Expression, Failure};
 use crate::message::record::Record;
-use crate::stages::watch::{PathProbes, Probe, Reading, Role, Sampler};
+use crate::stages::watch::{MatchCounter, MatchKind, MatchReport, PathCounters, Sampler};
 
 pub(crate) const WHERE_KEY: &str = "transform.where";
 
@@ -17,19 +17,23 @@ pub(crate) const WHERE_KEY: &str = "transform.where";
 pub(super) struct WhereFilter {
     condition: Expression,
     sampler: Sampler,
-    path_probes: PathProbes,
-    result_probe: Probe,
+    path_counters: PathCounters,
+    result_counter: MatchCounter,
     messages_lacking_field: AtomicU64,
 }
 
 impl WhereFilter {
     pub(super) fn new(condition: Expression) -> Self {
-        let mut path_probes = PathProbes::default();
-        path_probes.add(WHERE_KEY, &condition.outline());
+        let mut path_counters = PathCounters::default();
+        path_counters.add(WHERE_KEY, &condition.outline());
         Self {
             sampler: Sampler::default(),
-            path_probes,
-            result_probe: Probe::new(Role::Keep, WHERE_KEY.into(), condition.to_string()),
+            path_counters,
+            result_counter: MatchCounter::new(
+                MatchKind::Keep,
+                WHERE_KEY.into(),
+                condition.to_string(),
+            ),
             messages_lacking_field: AtomicU64::new(0),
             condition,
         }
@@ -41,7 +45,7 @@ impl WhereFilter {
         &self,
         record: &Record,
         is_delete: bool,
-        trace: &mut Trace,
+        trace: &mut StepTrace,
     ) -> Result<bool, Box<Rejection>> {
         if is_delete {
             let passes = self.passes_delete(record);
@@ -51,11 +55,11 @@ impl WhereFilter {
         }
         let weight = self.sampler.weight(record.stream_sequence);
         if let Some(weight) = weight {
-            self.path_probes.examine(record, None, weight);
+            self.path_counters.examine(record, None, weight);
         }
         match self.condition.holds(record) {
             Ok(holds) => {
-                self.result_probe.note(usize::from(holds), weight);
+                self.result_counter.note(usize::from(holds), weight);
                 trace.note("where", &self.condition, holds);
                 Ok(holds)
             }
@@ -87,9 +91,9 @@ impl WhereFilter {
         self.messages_lacking_field.swap(0, Ordering::Relaxed)
     }
 
-    pub(super) fn readings(&self) -> impl Iterator<Item = Reading> {
-        self.path_probes
+    pub(super) fn readings(&self) -> impl Iterator<Item = MatchReport> {
+        self.path_counters
             .readings()
-            .chain([self.result_probe.reading()])
+            .chain([self.result_counter.reading()])
     }
 }

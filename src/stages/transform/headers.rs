@@ -46,7 +46,7 @@ pub(super) enum UnfitValue {
 
 /// What a rule has done to the body.
 #[derive(Clone, Copy)]
-pub(super) struct NewBody {
+pub(super) struct BodyChange {
     pub(super) is_decoded: bool,
     /// A format of `decode`, or `payload`, has made JSON of what may have been something else.
     pub(super) became_json: bool,
@@ -107,7 +107,7 @@ pub(super) fn value_of(json: &str) -> Result<Option<Bytes>, UnfitValue> {
 }
 
 /// Removes or corrects the headers that describe the old body.
-pub(super) fn describe(headers: &mut Cow<'_, Headers>, body: NewBody) {
+pub(super) fn correct_content_headers(headers: &mut Cow<'_, Headers>, body: BodyChange) {
     if headers.is_empty() {
         return;
     }

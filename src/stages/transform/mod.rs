@@ -4,6 +4,7 @@
 //! The texts of its rejections have keys and paths of the configuration, and nothing of a message.
 
 mod changes;
+mod counters;
 mod declared;
 mod decode;
 mod edit;
@@ -12,7 +13,6 @@ mod filter_hash;
 mod hash;
 mod headers;
 mod outline;
-mod probes;
 mod rule;
 mod selection;
 mod settings;
@@ -34,10 +34,10 @@ pub(crate) use self::trace::{StepReport, TransformReport};
 
 use self::filter::WhereFilter;
 use self::hash::HashKey;
-use self::rule::{Rule, Shared};
-use self::trace::Trace;
+use self::rule::{TransformContext, TransformRule};
+use self::trace::StepTrace;
 use super::policy::Permitted;
-use super::watch::Reading;
+use super::watch::MatchReport;
 use crate::delivery::{Effect, Rejection};
 use crate::message::envelope::{Envelope, SharedMetadata};
 use crate::message::record::Record;
@@ -71,8 +71,8 @@ pub enum TransformError {
 /// The rules, with the files that they name.
 #[derive(Debug)]
 pub(super) struct Transform {
-    rules: Vec<Rule>,
-    shared: Shared,
+    rules: Vec<TransformRule>,
+    context: TransformContext,
     /// Whether a rule can skip messages that the stream must then keep (no `allow_skip_loss`).
     pub(super) needs_kept_source: bool,
     /// Whether a rule can take far longer than a few scans of the body.
@@ -88,14 +88,15 @@ impl Transform {
         let needs_kept_source = settings.needs_kept_source();
         let hash_key = settings.needed_key().map(HashKey::read).transpose()?;
         let rules = settings.rules.into_iter().enumerate();
-        let rules = rules.map(|(index, rule)| Rule::open(index, rule));
+        let rules = rules.map(|(index, rule)| TransformRule::open(index, rule));
         let rules = rules.collect::<Result<Vec<_>, _>>()?;
         let filter = settings.filter.map(WhereFilter::new);
         Ok(Self {
-            is_heavy: rules.iter().any(Rule::is_heavy) || filter.iter().any(WhereFilter::is_heavy),
+            is_heavy: rules.iter().any(TransformRule::is_heavy)
+                || filter.iter().any(WhereFilter::is_heavy),
             needs_kept_source,
             rules,
-            shared: Shared {
+            context: TransformContext {
                 hash_key,
                 filter,
                 max_payload_bytes,
@@ -105,7 +106,7 @@ impl Transform {
     }
 
     pub(super) const fn is_off(&self) -> bool {
-        self.rules.is_empty() && self.shared.filter.is_none()
+        self.rules.is_empty() && self.context.filter.is_none()
     }
 
     /// Applies the rule for the subject. `metadata` is what the checks have read.
@@ -117,11 +118,11 @@ impl Transform {
     ) -> Result<Effect, Box<Rejection>> {
         for rule in self.candidates(record) {
             let record = with_metadata(record, metadata);
-            if let Some(outcome) = rule.apply(record, &self.shared, &mut Trace::off()) {
+            if let Some(outcome) = rule.apply(record, &self.context, &mut StepTrace::off()) {
                 return outcome;
             }
         }
-        self.apply_without_rule(record, metadata, &mut Trace::off())
+        self.apply_without_rule(record, metadata, &mut StepTrace::off())
     }
 
     /// Applies `where` to a message that matches no rule.
@@ -129,9 +130,9 @@ impl Transform {
         &self,
         record: &Record,
         metadata: &SharedMetadata,
-        trace: &mut Trace,
+        trace: &mut StepTrace,
     ) -> Result<Effect, Box<Rejection>> {
-        if let Some(filter) = &self.shared.filter
+        if let Some(filter) = &self.context.filter
             && !filter.passes(&with_metadata(record, metadata), record.is_delete(), trace)?
         {
             return Ok(Effect::Skipped);
@@ -141,9 +142,9 @@ impl Transform {
 
     /// As [`apply`](Self::apply), with the result of each step, whatever the checks say.
     pub(super) fn explain(&self, record: &Record) -> TransformReport {
-        let mut trace = Trace::on();
+        let mut trace = StepTrace::on();
         for rule in self.candidates(record) {
-            if let Some(outcome) = rule.apply(Cow::Borrowed(record), &self.shared, &mut trace) {
+            if let Some(outcome) = rule.apply(Cow::Borrowed(record), &self.context, &mut trace) {
                 return TransformReport {
                     rule: Some(rule.key.clone()),
                     subject: Some(rule.subject().to_string()),
@@ -162,21 +163,21 @@ impl Transform {
 
     /// Whether a rule can hide values in the body of this message.
     pub(super) fn hides_in_body(&self, envelope: &Envelope) -> bool {
-        self.candidates(envelope).any(Rule::redacts_body)
+        self.candidates(envelope).any(TransformRule::redacts_body)
     }
 
-    pub(super) fn readings(&self) -> impl Iterator<Item = Reading> {
-        let of_filter = self.shared.filter.iter().flat_map(WhereFilter::readings);
-        of_filter.chain(self.rules.iter().flat_map(|rule| rule.probes.readings()))
+    pub(super) fn readings(&self) -> impl Iterator<Item = MatchReport> {
+        let of_filter = self.context.filter.iter().flat_map(WhereFilter::readings);
+        of_filter.chain(self.rules.iter().flat_map(|rule| rule.counters.readings()))
     }
 
     pub(super) fn take_lacking_field_count(&self) -> u64 {
-        let filter = self.shared.filter.as_ref();
+        let filter = self.context.filter.as_ref();
         filter.map_or(0, WhereFilter::take_lacking_field_count)
     }
 
     /// The rules for the subject, up to the first one without a condition.
-    fn candidates(&self, envelope: &Envelope) -> impl Iterator<Item = &Rule> {
+    fn candidates(&self, envelope: &Envelope) -> impl Iterator<Item = &TransformRule> {
         let mut is_reachable = true;
         let matching = self
             .rules

@@ -1,9 +1,9 @@
 //! What the steps of the rules read, with the schema of the body at each step where it is known.
 
-use super::decode::{Decoder, MessageType, NotInSchema};
-use super::edit::Step;
+use super::decode::{MessageType, NotInSchema, PayloadDecoder};
+use super::edit::EditStep;
 use super::settings::{RuleSettings, TransformSettings};
-use super::target::Target;
+use super::target::EditTarget;
 use crate::message::expression::Outline;
 use crate::message::proposal::declared::Declared;
 use crate::message::record::{PathStep, ValueType};
@@ -72,8 +72,8 @@ fn outline(key: &str, rule: &RuleSettings) -> RuleOutline {
     let decoder = rule
         .decode
         .as_ref()
-        .and_then(|decode| Decoder::open(decode).ok());
-    let message = decoder.and_then(Decoder::into_message_type);
+        .and_then(|decode| PayloadDecoder::open(decode).ok());
+    let message = decoder.and_then(PayloadDecoder::into_message_type);
     let mut schema = message.map(|message| BodySchema {
         message,
         root: Vec::new(),
@@ -116,7 +116,7 @@ fn outline(key: &str, rule: &RuleSettings) -> RuleOutline {
         schema.is_redacted = rule.redacts_body();
     }
     let hidden_outside_schema = rule.redactions.iter().filter_map(|redaction| {
-        let Target::Body(steps) = &redaction.target else {
+        let EditTarget::Body(steps) = &redaction.target else {
             return None;
         };
         let missing = schema.as_ref()?.type_at(&exact_steps(steps)).err()?;
@@ -131,11 +131,11 @@ fn outline(key: &str, rule: &RuleSettings) -> RuleOutline {
 }
 
 /// The steps before the first search. In a schema, every item is like the first.
-fn exact_steps(steps: &[Step]) -> Vec<PathStep> {
+fn exact_steps(steps: &[EditStep]) -> Vec<PathStep> {
     let exact = steps.iter().map_while(|step| match step {
-        Step::Field(name) => Some(PathStep::Field(name.clone())),
-        Step::Item(_) | Step::EveryItem => Some(PathStep::Item(0)),
-        Step::Search(_) => None,
+        EditStep::Field(name) => Some(PathStep::Field(name.clone())),
+        EditStep::Item(_) | EditStep::EveryItem => Some(PathStep::Item(0)),
+        EditStep::Search(_) => None,
     });
     exact.collect()
 }

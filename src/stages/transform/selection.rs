@@ -1,30 +1,30 @@
 //! The step `only` of a rule: the fields that a body keeps.
 
-use super::edit::{self, EditError, Step};
-use super::settings::Assignment;
-use super::target::Target;
+use super::edit::{self, EditError, EditStep};
+use super::settings::FieldAssignment;
+use super::target::EditTarget;
 use crate::base::value::{Checks, InvalidValue};
 use crate::message::expression::Outline;
 use crate::message::record::FieldPath;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Selection {
+pub(super) struct KeptFields {
     /// As they are written.
     pub(super) paths: Vec<String>,
     /// Those of the paths, and of the fields that `set` writes.
-    steps: Vec<Vec<Step>>,
+    steps: Vec<Vec<EditStep>>,
 }
 
-impl Selection {
+impl KeptFields {
     /// Checks the paths of the rule at this key. `None` if it has none.
     pub(super) fn read(
         rule: &str,
         paths: &[String],
-        set: &[Assignment],
+        set: &[FieldAssignment],
         checks: &mut Checks<'_>,
     ) -> Option<Self> {
-        let fields = |names: &[String]| names.iter().cloned().map(Step::Field).collect();
-        let mut steps: Vec<Vec<Step>> = set.iter().map(|field| fields(&field.names)).collect();
+        let fields = |names: &[String]| names.iter().cloned().map(EditStep::Field).collect();
+        let mut steps: Vec<Vec<EditStep>> = set.iter().map(|field| fields(&field.names)).collect();
         for (index, path) in paths.iter().enumerate() {
             match steps_of(path) {
                 Ok(path) => steps.push(path),
@@ -45,12 +45,12 @@ impl Selection {
     }
 
     /// Whether the body can still have a value of the target.
-    pub(super) fn can_keep(&self, target: &Target) -> bool {
-        let Target::Body(steps) = target else {
+    pub(super) fn can_keep(&self, target: &EditTarget) -> bool {
+        let EditTarget::Body(steps) = target else {
             return true;
         };
-        let mut kept = self.steps.iter().cloned().map(Target::Body);
-        steps.iter().any(Step::is_at_any_depth) || kept.any(|kept| kept.overlaps(target))
+        let mut kept = self.steps.iter().cloned().map(EditTarget::Body);
+        steps.iter().any(EditStep::is_at_any_depth) || kept.any(|kept| kept.overlaps(target))
     }
 
     /// For the search for misspelt paths, in which the first item stands for all.
@@ -63,15 +63,15 @@ impl Selection {
     }
 }
 
-fn steps_of(path: &str) -> Result<Vec<Step>, InvalidValue> {
+fn steps_of(path: &str) -> Result<Vec<EditStep>, InvalidValue> {
     let example = "write it like payload.id, payload.customer.name or payload.items[*].sku";
-    let Ok(Target::Body(steps)) = Target::parse(path) else {
+    let Ok(EditTarget::Body(steps)) = EditTarget::parse(path) else {
         return Err(InvalidValue::new(
             "is not the path of a value in the payload",
             example,
         ));
     };
-    let is_unfit = |step: &Step| matches!(step, Step::Item(_)) || step.is_at_any_depth();
+    let is_unfit = |step: &EditStep| matches!(step, EditStep::Item(_)) || step.is_at_any_depth();
     if steps.iter().any(is_unfit) {
         return Err(InvalidValue::new(
             "has a numbered item or a key at any depth, which are not supported here",

@@ -7,11 +7,11 @@ use serde::Deserialize;
 
 use super::changes::Otherwise;
 use super::decode::{DecodeSettings, Encoding, ProtobufSettings};
-use super::edit::Step;
+use super::edit::EditStep;
 use super::filter::WHERE_KEY;
 use super::headers::HeaderAssignment;
-use super::selection::Selection;
-use super::target::{Target, field_names};
+use super::selection::KeptFields;
+use super::target::{EditTarget, field_names};
 use crate::base::secret::SecretSource;
 use crate::base::subject::SubjectPattern;
 use crate::base::value::secret::secret_setting;
@@ -151,8 +151,8 @@ pub(super) struct RuleSettings {
     pub(super) otherwise: Option<Otherwise>,
     pub(super) payload: Option<Expression>,
     /// In the order of the file.
-    pub(super) set: Vec<Assignment>,
-    pub(super) only: Option<Selection>,
+    pub(super) set: Vec<FieldAssignment>,
+    pub(super) only: Option<KeptFields>,
     pub(super) set_headers: Vec<HeaderAssignment>,
     /// No two of them overlap, so their order does not matter.
     pub(super) redactions: Vec<Redaction>,
@@ -160,7 +160,7 @@ pub(super) struct RuleSettings {
 
 /// One entry of `set`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Assignment {
+pub(super) struct FieldAssignment {
     pub(super) key: String,
     /// The field names that lead from the top of the payload to the assigned field.
     pub(super) names: Vec<String>,
@@ -172,20 +172,20 @@ pub(super) struct Assignment {
 /// One path of `hash`, `mask` or `remove`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Redaction {
-    pub(super) method: Method,
+    pub(super) method: RedactionMethod,
     /// As it is written.
     pub(super) path: String,
-    pub(super) target: Target,
+    pub(super) target: EditTarget,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Method {
+pub(super) enum RedactionMethod {
     Hash,
     Mask,
     Remove,
 }
 
-impl Method {
+impl RedactionMethod {
     pub(super) const fn key(self) -> &'static str {
         match self {
             Self::Hash => "hash",
@@ -270,14 +270,14 @@ impl RuleTable {
             keep: self.keep.clone(),
             otherwise: self.otherwise,
             payload: self.payload.clone(),
-            only: Selection::read(rule, &self.only, &set, checks),
+            only: KeptFields::read(rule, &self.only, &set, checks),
             set,
             set_headers: HeaderAssignment::read_all(rule, &self.set_headers, checks),
             redactions: self.redactions(rule, checks),
         }
     }
 
-    fn assignments(&self, rule: &str, checks: &mut Checks<'_>) -> Vec<Assignment> {
+    fn assignments(&self, rule: &str, checks: &mut Checks<'_>) -> Vec<FieldAssignment> {
         let path_of = |key: &str| format!("{rule}.set.{key}");
         let mut entries: Vec<_> = self.set.iter().collect();
         entries.sort_by_cached_key(|(key, _)| {
@@ -293,7 +293,7 @@ impl RuleTable {
                      template in the sink to send messages elsewhere"
                 ));
             }
-            match Assignment::new(key, value, &assignments) {
+            match FieldAssignment::new(key, value, &assignments) {
                 Ok(assignment) => assignments.push(assignment),
                 Err(InvalidValue { what, remedy }) => checks.refuse(&path_of(key), what, remedy),
             }
@@ -304,9 +304,9 @@ impl RuleTable {
     fn redactions(&self, rule: &str, checks: &mut Checks<'_>) -> Vec<Redaction> {
         let mut redactions = Vec::new();
         for (method, paths) in [
-            (Method::Hash, &self.hash),
-            (Method::Mask, &self.mask),
-            (Method::Remove, &self.remove),
+            (RedactionMethod::Hash, &self.hash),
+            (RedactionMethod::Mask, &self.mask),
+            (RedactionMethod::Remove, &self.remove),
         ] {
             for (index, path) in paths.iter().enumerate() {
                 match Redaction::new(method, path, &redactions) {
@@ -321,7 +321,7 @@ impl RuleTable {
     }
 }
 
-impl Assignment {
+impl FieldAssignment {
     fn new(key: &str, value: &Expression, earlier: &[Self]) -> Result<Self, InvalidValue> {
         // In a bare name, `?` is part of the name.
         let optional_path = key
@@ -359,14 +359,14 @@ impl Assignment {
 }
 
 impl Redaction {
-    fn new(method: Method, path: &str, earlier: &[Self]) -> Result<Self, InvalidValue> {
-        let target = Target::parse(path)?;
+    fn new(method: RedactionMethod, path: &str, earlier: &[Self]) -> Result<Self, InvalidValue> {
+        let target = EditTarget::parse(path)?;
         if let Some(other) = earlier.iter().find(|other| other.target.overlaps(&target)) {
             let what = format!("overlaps {} in {}", other.path, other.method.key());
             return Err(InvalidValue::new(what, "name each value once"));
         }
-        if let (Method::Remove, Target::Body(steps)) = (method, &target)
-            && let Some(Step::Item(_)) = steps.last()
+        if let (RedactionMethod::Remove, EditTarget::Body(steps)) = (method, &target)
+            && let Some(EditStep::Item(_)) = steps.last()
         {
             return Err(InvalidValue::new(
                 "would move the later items, so that other paths name other values",
@@ -393,7 +393,7 @@ impl RuleSettings {
     /// Whether `hash`, `mask` or `remove` names a value of the payload.
     pub(super) fn redacts_body(&self) -> bool {
         let mut redactions = self.redactions.iter();
-        redactions.any(|redaction| matches!(redaction.target, Target::Body(_)))
+        redactions.any(|redaction| matches!(redaction.target, EditTarget::Body(_)))
     }
 
     /// Whether `keep` is written as `false`.
@@ -404,7 +404,7 @@ impl RuleSettings {
     }
 
     /// Whether the assignment copies a field of the payload that `remove` then removes.
-    pub(super) fn renames(&self, assignment: &Assignment) -> bool {
+    pub(super) fn renames(&self, assignment: &FieldAssignment) -> bool {
         let Some(steps) = assignment
             .value
             .as_path()
@@ -412,9 +412,11 @@ impl RuleSettings {
         else {
             return false;
         };
-        let source = Target::Body(steps.iter().cloned().map(Step::from).collect());
+        let source = EditTarget::Body(steps.iter().cloned().map(EditStep::from).collect());
         let mut redactions = self.redactions.iter();
-        redactions.any(|redaction| redaction.method == Method::Remove && redaction.target == source)
+        redactions.any(|redaction| {
+            redaction.method == RedactionMethod::Remove && redaction.target == source
+        })
     }
 
     /// The paths that `wider` hides, and that this rule stores.
@@ -422,7 +424,7 @@ impl RuleSettings {
         let is_exposed = |hidden: &&Redaction| {
             // After another `payload`, the same value has another path.
             let is_comparable =
-                self.payload == wider.payload || matches!(hidden.target, Target::Header(_));
+                self.payload == wider.payload || matches!(hidden.target, EditTarget::Header(_));
             is_comparable
                 && (self.only.as_ref()).is_none_or(|only| only.can_keep(&hidden.target))
                 && !self
@@ -553,8 +555,8 @@ impl TransformSettings {
     pub(crate) fn redacted_headers(&self) -> impl Iterator<Item = &str> {
         self.redactions()
             .filter_map(|redaction| match &redaction.target {
-                Target::Header(name) => Some(name.as_str()),
-                Target::Body(_) => None,
+                EditTarget::Header(name) => Some(name.as_str()),
+                EditTarget::Body(_) => None,
             })
     }
 
@@ -584,7 +586,7 @@ impl TransformSettings {
 
     fn hashes(&self) -> bool {
         self.redactions()
-            .any(|redaction| redaction.method == Method::Hash)
+            .any(|redaction| redaction.method == RedactionMethod::Hash)
     }
 
     fn redactions(&self) -> impl Iterator<Item = &Redaction> {

@@ -1,6 +1,6 @@
 //! What a rule changes: the paths of `hash`, `mask` and `remove`, and the fields of `set`.
 
-use super::edit::{Search, Step};
+use super::edit::{EditStep, KeySearch};
 use crate::base::value::InvalidValue;
 use crate::message::record::{PathStep, parse_step};
 
@@ -9,17 +9,17 @@ const RESERVED_HEADERS: [&str; 4] = ["nats-", "nmqtt-", "jetsink-", "message-id"
 
 /// The values that `hash`, `mask` or `remove` changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Target {
+pub(super) enum EditTarget {
     /// Values within the body. There is at least one step.
-    Body(Vec<Step>),
+    Body(Vec<EditStep>),
     /// All values of the headers with this name, in any case.
     Header(String),
 }
 
-impl Target {
+impl EditTarget {
     pub(super) fn parse(text: &str) -> Result<Self, InvalidValue> {
         if let Some(steps) = steps_after("payload", text) {
-            if steps.iter().rev().skip(1).any(Step::is_at_any_depth) {
+            if steps.iter().rev().skip(1).any(EditStep::is_at_any_depth) {
                 return Err(InvalidValue::new(
                     "continues after ..name, which must be the last step",
                     "end the path with that key, like payload..email",
@@ -28,7 +28,7 @@ impl Target {
             return Ok(Self::Body(steps));
         }
         let steps = steps_after("headers", text).unwrap_or_default();
-        let [Step::Field(name)] = steps.as_slice() else {
+        let [EditStep::Field(name)] = steps.as_slice() else {
             return Err(InvalidValue::new(
                 "is not the path of a value in the payload, or of a header",
                 "write it like payload.customer.email, payload.cards[*].number or headers[\"Authorization\"]",
@@ -51,7 +51,8 @@ impl Target {
 
     /// Whether both can name the same value, or one a value within the other's.
     pub(super) fn overlaps(&self, other: &Self) -> bool {
-        let can_meet = |one: &Step, other: &Step| one.includes(other) || other.includes(one);
+        let can_meet =
+            |one: &EditStep, other: &EditStep| one.includes(other) || other.includes(one);
         match (self, other) {
             (Self::Body(one), Self::Body(other)) => {
                 one.iter()
@@ -66,7 +67,7 @@ impl Target {
 
     /// Whether this names every value of the other, or a value around it.
     pub(super) fn covers(&self, other: &Self) -> bool {
-        let covers = |one: &Step, other: &Step| {
+        let covers = |one: &EditStep, other: &EditStep| {
             one.includes(other) && (one.is_at_any_depth() || !other.is_at_any_depth())
         };
         match (self, other) {
@@ -83,7 +84,11 @@ pub(super) fn is_reserved_header(name: &str) -> bool {
 }
 
 /// Whether `outer` names the value at `inner` or one around it, where `fits` compares two steps.
-fn leads_to(outer: &[Step], inner: &[Step], fits: impl Fn(&Step, &Step) -> bool) -> bool {
+fn leads_to(
+    outer: &[EditStep],
+    inner: &[EditStep],
+    fits: impl Fn(&EditStep, &EditStep) -> bool,
+) -> bool {
     let mut inner = inner.iter();
     outer.iter().all(|step| {
         if step.is_at_any_depth() {
@@ -100,8 +105,8 @@ pub(super) fn field_names(key: &str) -> Result<Vec<String>, InvalidValue> {
         return Ok(vec![key.to_owned()]);
     }
     let name = |step| match step {
-        Step::Field(name) => Some(name),
-        Step::Item(_) | Step::EveryItem | Step::Search(_) => None,
+        EditStep::Field(name) => Some(name),
+        EditStep::Item(_) | EditStep::EveryItem | EditStep::Search(_) => None,
     };
     steps_after("payload", key)
         .and_then(|steps| steps.into_iter().map(name).collect())
@@ -114,14 +119,14 @@ pub(super) fn field_names(key: &str) -> Result<Vec<String>, InvalidValue> {
 }
 
 /// The steps of a path that begins with `root` and has at least one.
-fn steps_after(root: &str, text: &str) -> Option<Vec<Step>> {
+fn steps_after(root: &str, text: &str) -> Option<Vec<EditStep>> {
     let mut rest = text.strip_prefix(root)?;
     let mut steps = Vec::new();
     while !rest.is_empty() {
         let (step, after) = if let Some(after) = rest.strip_prefix("[*]") {
-            (Step::EveryItem, after)
+            (EditStep::EveryItem, after)
         } else if rest.starts_with("..") || rest.starts_with(".~") {
-            search(rest)?
+            parse_search(rest)?
         } else {
             let (step, after) = parse_step(rest).ok()??;
             (step.into(), after)
@@ -134,7 +139,7 @@ fn steps_after(root: &str, text: &str) -> Option<Vec<Step>> {
 
 /// The step `..name`, `.~name` or `..~name` with which the text begins, and the rest. The name can
 /// also stand in brackets.
-fn search(text: &str) -> Option<(Step, &str)> {
+fn parse_search(text: &str) -> Option<(EditStep, &str)> {
     let deep = text.strip_prefix("..");
     let rest = deep.or_else(|| text.strip_prefix('.'))?;
     let folded = rest.strip_prefix('~');
@@ -144,13 +149,13 @@ fn search(text: &str) -> Option<(Step, &str)> {
     let (PathStep::Field(name), after) = parse_step(&plain).ok()?? else {
         return None;
     };
-    let search = Search {
+    let search = KeySearch {
         name,
         at_any_depth: deep.is_some(),
         in_any_case: folded.is_some(),
     };
     Some((
-        Step::Search(search),
+        EditStep::Search(search),
         rest.get(rest.len().checked_sub(after.len())?..)?,
     ))
 }

@@ -151,8 +151,8 @@ fn the_checks_come_first_and_expressions_see_their_metadata() {
 
 #[test]
 fn a_hash_is_the_hmac_of_the_text() {
-    let folder = tempfile::tempdir().unwrap();
-    let key = folder.path().join("key");
+    let directory = tempfile::tempdir().unwrap();
+    let key = directory.path().join("key");
     let rules = format!(
         "transform.hash_key_file = {key:?}\n\
          transform.rules = [{{ hash = ['payload[*]', 'headers[\"user\"]'] }}]"
@@ -321,8 +321,8 @@ fn a_narrow_rule_that_drops_the_masks_of_a_wider_one_gets_a_warning() {
 
 #[test]
 fn white_space_around_the_hash_key_gets_a_warning() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("key");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("key");
     let rules =
         format!("transform = {{ hash_key_file = {path:?}, rules = [{{ hash = ['payload.a'] }}] }}");
     let transform = load(&rules).unwrap().settings.gate.transform;

@@ -28,9 +28,9 @@ pub(crate) struct StepReport {
 }
 
 /// Collects the steps, or formats nothing.
-pub(super) struct Trace(Option<Vec<StepReport>>);
+pub(super) struct StepTrace(Option<Vec<StepReport>>);
 
-impl Trace {
+impl StepTrace {
     pub(super) const fn on() -> Self {
         Self(Some(Vec::new()))
     }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use super::probe::Reading;
+use super::counter::MatchReport;
 use super::settings::RuleContext;
 use crate::message::proposal::declared::Declared;
 use crate::message::record::{PathStep, child_path};
@@ -46,7 +46,7 @@ impl DeclaredPaths {
     }
 
     /// Whether the reading is that of a declared field which no message has had yet.
-    pub(crate) fn awaits(&self, reading: &Reading) -> bool {
+    pub(crate) fn is_declared_but_unseen(&self, reading: &MatchReport) -> bool {
         reading.counts.matched == 0 && self.0.contains(&reading.target)
     }
 }

@@ -1,7 +1,7 @@
 //! Mistakes in paths and comparisons that the configuration or a Protobuf schema proves.
 
 use super::settings::RuleContext;
-use super::subjects::Reach;
+use super::subjects::ReachableSubjects;
 use crate::base::text;
 use crate::message::expression::{Comparison, Literal, Outline};
 use crate::message::record::{FieldPath, ValueType};
@@ -33,7 +33,7 @@ pub(crate) enum FlawKind {
 pub(crate) fn flaws_of_paths(
     transform: &TransformSettings,
     context: &RuleContext,
-    reach: &Reach,
+    reach: &ReachableSubjects,
 ) -> Vec<Flaw> {
     let mut flaws = Vec::new();
     if let Some(outline) = transform.filter_outline() {

@@ -8,10 +8,10 @@
 //! a mistake. Each `probe` counts the matches of one rule or path, which only suggests one. No text
 //! of these has a key or a value of a message. `unmapped` names the fields that no column reads.
 
+mod counter;
 mod declared;
 mod flaws;
 mod paths;
-mod probe;
 mod settings;
 mod subjects;
 mod unmapped;
@@ -19,27 +19,31 @@ mod unmapped;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use self::counter::{Horizon, MatchKind, MatchReport};
+pub(super) use self::counter::{MatchCounter, SampleWeight, Sampler};
 pub(super) use self::declared::DeclaredPaths;
 pub(crate) use self::flaws::{Flaw, FlawKind, flaws_of_paths};
-pub(super) use self::paths::{PathProbes, SinkWatch};
-pub(crate) use self::probe::{Horizon, Reading, Role};
-pub(super) use self::probe::{Probe, Sampler, Weight};
+pub(super) use self::paths::{PathCounters, SinkWatch};
 pub use self::settings::RuleContext;
 pub(super) use self::subjects::SubjectWatch;
-pub(crate) use self::subjects::{Reach, SubjectRule, flaws_of_subjects, subject_rules};
+pub(crate) use self::subjects::{ReachableSubjects, SubjectRule, flaws_of_subjects, subject_rules};
 
 /// A rule or path that the operator should look at.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Mismatch {
-    pub(crate) role: Role,
+pub(crate) struct RuleMismatch {
+    pub(crate) role: MatchKind,
     /// Stays the same while the figures in the text change.
     pub(crate) id: String,
     pub(crate) text: String,
 }
 
 /// The mismatches that the counts show, and the rules that the stream's subjects rule out.
-pub(super) fn mismatches(readings: &[Reading], flaws: &[Flaw], horizon: Horizon) -> Vec<Mismatch> {
-    let mismatch = |reading: &Reading| {
+pub(super) fn mismatches(
+    readings: &[MatchReport],
+    flaws: &[Flaw],
+    horizon: Horizon,
+) -> Vec<RuleMismatch> {
+    let mismatch = |reading: &MatchReport| {
         // A stream can still have messages of subjects that it no longer captures.
         let flaw = flaws.iter().find(|flaw| flaw.key == reading.key);
         let text = match flaw.filter(|_| reading.counts.matched == 0) {
@@ -47,7 +51,7 @@ pub(super) fn mismatches(readings: &[Reading], flaws: &[Flaw], horizon: Horizon)
             Some(flaw) => flaw.seen.clone(),
             None => reading.warning(horizon)?,
         };
-        Some(Mismatch {
+        Some(RuleMismatch {
             role: reading.role,
             id: format!("{} {}", reading.key, reading.target),
             text,

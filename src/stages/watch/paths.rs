@@ -1,9 +1,9 @@
 //! Watches the field paths that expressions, columns and templates read.
-//! Each path has a `Probe`, which counts the sampled messages that have a value there.
+//! Each path has a `MatchCounter`, which counts the sampled messages that have a value there.
 
 use std::borrow::Cow;
 
-use super::probe::{Probe, Reading, Role, Sampler, Weight};
+use super::counter::{MatchCounter, MatchKind, MatchReport, SampleWeight, Sampler};
 use super::settings::{RuleContext, key_within_sink};
 use super::unmapped::UnmappedFields;
 use crate::base::json::{self, Members};
@@ -14,32 +14,37 @@ use crate::message::record::{JsonBody, Record};
 
 /// Paths that all see a message at the same step.
 #[derive(Debug, Default)]
-pub(crate) struct PathProbes(Vec<(Operand, Probe)>);
+pub(crate) struct PathCounters(Vec<(Operand, MatchCounter)>);
 
-impl PathProbes {
+impl PathCounters {
     /// Watches the paths of the setting with this key.
     pub(crate) fn add(&mut self, key: &str, outline: &Outline) {
         let reads = outline.reads.iter();
         for read in reads.filter(|read| read.operand.can_be_missing()) {
             let role = if read.is_in_branch {
-                Role::ReadInBranch
+                MatchKind::ReadInBranch
             } else {
-                Role::Read
+                MatchKind::Read
             };
-            let probe = Probe::new(role, key.to_owned(), read.operand.to_string());
-            self.0.push((read.operand.clone(), probe));
+            let counter = MatchCounter::new(role, key.to_owned(), read.operand.to_string());
+            self.0.push((read.operand.clone(), counter));
         }
     }
 
     /// Tries each path on the message. `rows` gives the items.
-    pub(crate) fn examine(&self, record: &Record, rows: Option<&RowExpression>, weight: Weight) {
+    pub(crate) fn examine(
+        &self,
+        record: &Record,
+        rows: Option<&RowExpression>,
+        weight: SampleWeight,
+    ) {
         if record.body == Body::Lost {
             return;
         }
         let is_delete = record.is_delete() || record.ends_key();
         let body = record.json_body().skipping_byte_order_mark();
         let array = rows.and_then(|rows| row_array(rows, record, &body));
-        for (operand, probe) in &self.0 {
+        for (operand, counter) in &self.0 {
             let values = match (operand, &array) {
                 (Operand::Message(path), _) => usize::from(path.find(record, &body).is_some()),
                 (Operand::Item(path), Some(array)) => {
@@ -50,14 +55,14 @@ impl PathProbes {
                 (Operand::Item(_), None) => continue,
             };
             // A delete is expected to have no values, except for what marks it as a delete.
-            if !is_delete || (values > 0 && key_within_sink(probe.key()) == Some("delete_when")) {
-                probe.note(values, Some(weight));
+            if !is_delete || (values > 0 && key_within_sink(counter.key()) == Some("delete_when")) {
+                counter.note(values, Some(weight));
             }
         }
     }
 
-    pub(crate) fn readings(&self) -> impl Iterator<Item = Reading> {
-        self.0.iter().map(|(_, probe)| probe.reading())
+    pub(crate) fn readings(&self) -> impl Iterator<Item = MatchReport> {
+        self.0.iter().map(|(_, counter)| counter.reading())
     }
 }
 
@@ -84,14 +89,14 @@ fn row_array<'a>(
 #[derive(Debug, Default)]
 pub(crate) struct SinkWatch {
     sampler: Sampler,
-    paths: PathProbes,
+    paths: PathCounters,
     rows: Option<RowExpression>,
     unmapped: UnmappedFields,
 }
 
 impl SinkWatch {
     pub(crate) fn new(context: &RuleContext) -> Self {
-        let mut paths = PathProbes::default();
+        let mut paths = PathCounters::default();
         for (key, outline) in &context.sink_values {
             paths.add(key, outline);
         }
@@ -139,7 +144,7 @@ impl SinkWatch {
         }
     }
 
-    pub(crate) fn readings(&self) -> impl Iterator<Item = Reading> {
+    pub(crate) fn readings(&self) -> impl Iterator<Item = MatchReport> {
         self.paths.readings()
     }
 

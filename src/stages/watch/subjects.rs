@@ -1,7 +1,7 @@
 //! The subjects of the rules of all stages: whether messages can have them, and whether any do.
 
+use super::counter::{MatchCounter, MatchKind, MatchReport, Sampler};
 use super::flaws::{Flaw, FlawKind};
-use super::probe::{Probe, Reading, Role, Sampler};
 use super::settings::RuleContext;
 use crate::base::subject::SubjectPattern;
 use crate::base::text;
@@ -74,13 +74,13 @@ pub(crate) fn subject_rules(settings: &GateSettings) -> Vec<SubjectRule> {
 
 /// The subjects that can reach the stages. An empty list excludes none.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Reach {
+pub(crate) struct ReachableSubjects {
     /// The subjects that the stream captures.
     captured: Vec<SubjectPattern>,
     filters: Vec<SubjectPattern>,
 }
 
-impl Reach {
+impl ReachableSubjects {
     /// `filters` lack the token of the partition, as the subjects in the stages do.
     pub(crate) fn new(
         stream: Option<&StreamConfig>,
@@ -138,7 +138,7 @@ impl Reach {
 /// The rules that no message can reach.
 pub(crate) fn flaws_of_subjects<'a>(
     rules: impl IntoIterator<Item = &'a SubjectRule>,
-    reach: &Reach,
+    reach: &ReachableSubjects,
     context: &RuleContext,
 ) -> Vec<Flaw> {
     let flaw = |rule: &SubjectRule| {
@@ -189,41 +189,42 @@ fn is_typo_away(one: &SubjectPattern, other: &SubjectPattern) -> bool {
 #[derive(Debug)]
 pub(crate) struct SubjectWatch {
     sampler: Sampler,
-    probes: Vec<(SubjectRule, Probe)>,
+    counters: Vec<(SubjectRule, MatchCounter)>,
 }
 
 impl SubjectWatch {
     pub(crate) fn new(settings: &GateSettings) -> Self {
         let mut rules = subject_rules(settings);
         rules.retain(|rule| rule.subject != SubjectPattern::everything());
-        let probes = rules.into_iter().map(|rule| {
-            let probe = Probe::new(Role::Subject, rule.key(), rule.subject.to_string());
-            (rule, probe)
+        let counters = rules.into_iter().map(|rule| {
+            let counter =
+                MatchCounter::new(MatchKind::Subject, rule.key(), rule.subject.to_string());
+            (rule, counter)
         });
         Self {
             sampler: Sampler::default(),
-            probes: probes.collect(),
+            counters: counters.collect(),
         }
     }
 
     pub(crate) fn observe(&self, envelope: &Envelope) {
-        if self.probes.is_empty() {
+        if self.counters.is_empty() {
             return;
         }
         let weight = self.sampler.weight(envelope.stream_sequence);
-        for (rule, probe) in &self.probes {
+        for (rule, counter) in &self.counters {
             // The first message of a rare subject ends the warning, also if it is not examined.
-            if weight.is_some() || !probe.has_ever_matched() {
-                probe.note(usize::from(rule.subject.matches(&envelope.subject)), weight);
+            if weight.is_some() || !counter.has_ever_matched() {
+                counter.note(usize::from(rule.subject.matches(&envelope.subject)), weight);
             }
         }
     }
 
     pub(crate) fn rules(&self) -> impl Iterator<Item = &SubjectRule> {
-        self.probes.iter().map(|(rule, _)| rule)
+        self.counters.iter().map(|(rule, _)| rule)
     }
 
-    pub(crate) fn readings(&self) -> impl Iterator<Item = Reading> {
-        self.probes.iter().map(|(_, probe)| probe.reading())
+    pub(crate) fn readings(&self) -> impl Iterator<Item = MatchReport> {
+        self.counters.iter().map(|(_, counter)| counter.reading())
     }
 }

@@ -126,7 +126,7 @@ fn a_rare_value_is_no_mismatch_and_one_kept_message_ends_the_warning() {
     let is_skipping_all = || {
         gate.mismatches(Horizon::Open)
             .iter()
-            .any(|found| found.role == Role::Keep)
+            .any(|found| found.role == MatchKind::Keep)
     };
     feed(&gate, 1..=1500, "{}");
     assert!(is_skipping_all());
@@ -153,7 +153,7 @@ fn a_subject_outside_the_stream_is_reported_before_any_message() {
     let gate = gate(&format!(
         "{STDOUT}transform.rules = [{{ subject = 'src.>' }}]"
     ));
-    gate.note_reach(Reach::new(Some(&stream("other.>")), &[], false));
+    gate.note_reach(ReachableSubjects::new(Some(&stream("other.>")), &[], false));
     assert_eq!(
         texts(&gate, Horizon::Open),
         [
@@ -170,16 +170,16 @@ fn only_what_stream_and_filters_prove_is_a_flaw() {
         "{STDOUT}transform.rules = [{{ subject = 'scr.>' }}, {{ subject = 'patients.>' }}, {{ subject = 'src.b' }}]"
     ));
     let rules = subject_rules(&settings.gate);
-    let kinds = |reach: &Reach, context: &RuleContext| -> Vec<_> {
+    let kinds = |reach: &ReachableSubjects, context: &RuleContext| -> Vec<_> {
         let flaws = flaws_of_subjects(&rules, reach, context).into_iter();
         flaws.map(|flaw| flaw.kind).collect()
     };
-    let own = Reach::new(Some(&stream("src.>")), &[], false);
+    let own = ReachableSubjects::new(Some(&stream("src.>")), &[], false);
     assert_eq!(
         kinds(&own, &settings.rule_context),
         [FlawKind::Unreachable; 2]
     );
-    let filtered = Reach::new(None, &["src.a".to_owned()], false);
+    let filtered = ReachableSubjects::new(None, &["src.a".to_owned()], false);
     assert_eq!(
         kinds(&filtered, &settings.rule_context),
         [FlawKind::Unreachable; 3]
@@ -188,7 +188,7 @@ fn only_what_stream_and_filters_prove_is_a_flaw() {
         sources: vec![Default::default()],
         ..stream("src.>")
     };
-    let unknown = Reach::new(Some(&with_sources), &[], false);
+    let unknown = ReachableSubjects::new(Some(&with_sources), &[], false);
     assert_eq!(kinds(&unknown, &settings.rule_context), []);
     settings.rule_context.add_inherited("transform".to_owned());
     assert_eq!(
@@ -199,8 +199,8 @@ fn only_what_stream_and_filters_prove_is_a_flaw() {
 
 #[test]
 fn a_schema_and_the_types_of_fields_prove_mistakes() {
-    let folder = tempfile::tempdir().unwrap();
-    let schema = folder.path().join("order.proto");
+    let directory = tempfile::tempdir().unwrap();
+    let schema = directory.path().join("order.proto");
     let text = "syntax = 'proto3'; message Order { enum S { DRAFT = 0; PAID = 1; } S status = 1; \
                 int64 total = 2; repeated Order parts = 3; map<string, string> tags = 4; Order parent = 5; }";
     std::fs::write(&schema, text).unwrap();
@@ -212,7 +212,7 @@ fn a_schema_and_the_types_of_fields_prove_mistakes() {
         let flaws = flaws_of_paths(
             &settings.gate.transform,
             &settings.rule_context,
-            &Reach::default(),
+            &ReachableSubjects::default(),
         );
         flaws
             .iter()

@@ -36,7 +36,7 @@ struct MappedFields {
 
 /// A field that no column reads.
 #[derive(Debug)]
-struct Unmapped {
+struct UnmappedField {
     path: String,
     /// The keys of the path: `buyer` and `name` for `payload.buyer.name`.
     keys: Vec<String>,
@@ -52,7 +52,7 @@ pub(super) struct UnmappedFields {
     item: MappedFields,
     columns: BTreeSet<String>,
     /// In the order in which they first came.
-    found: Mutex<Vec<Unmapped>>,
+    found: Mutex<Vec<UnmappedField>>,
 }
 
 impl MappedFields {
@@ -104,7 +104,7 @@ impl UnmappedFields {
 
     /// Searches a payload, and the first items of the array that `rows` gives.
     pub(super) fn examine(&self, payload: &str, rows: Option<&str>, stored_at: Timestamp) {
-        let mut search = Search {
+        let mut search = UnmappedFieldSearch {
             found: &mut self.found.lock(),
             stored_at,
         };
@@ -137,7 +137,7 @@ impl UnmappedFields {
     /// A line of `columns` for each field, the newest field last.
     pub(super) fn lines(&self) -> Vec<String> {
         let mut taken = self.columns.clone();
-        let line = |field: &Unmapped| {
+        let line = |field: &UnmappedField| {
             let mut name = snake_case(&field.keys.join("_"));
             let options = field
                 .declared
@@ -160,12 +160,12 @@ impl UnmappedFields {
 }
 
 /// The search of one message.
-struct Search<'a> {
-    found: &'a mut Vec<Unmapped>,
+struct UnmappedFieldSearch<'a> {
+    found: &'a mut Vec<UnmappedField>,
     stored_at: Timestamp,
 }
 
-impl Search<'_> {
+impl UnmappedFieldSearch<'_> {
     fn object(&mut self, object: &str, mapped: &MappedFields, path: &str, keys: &[String]) {
         if !mapped.can_miss_fields() {
             return;
@@ -194,7 +194,7 @@ impl Search<'_> {
         } else if self.found.len() < MAX_FIELDS {
             let mut shape = Shape::default();
             shape.add(value, self.stored_at);
-            self.found.push(Unmapped {
+            self.found.push(UnmappedField {
                 path,
                 keys,
                 shape,

@@ -127,8 +127,8 @@ fn errors_name_the_place_and_never_the_content() {
             |source| format!("{error}: {}", chain(source)),
         )
     }
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("the-key");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("the-key");
     let error =
         chain(&opened(Algorithm::HmacSha256, SecretSource::File(path.clone())).unwrap_err());
     let start = "message_authenticity.rules[0] (orders.>): the key k1 cannot be used: ";

@@ -266,7 +266,7 @@ fn a_signed_field_that_cannot_be_read_is_rejected_for_its_own_fault() {
     let message = Message::new("a", b"").signed_by(&key, "k1", &fields);
     let judge = |message: &Message, reason| {
         let envelope = message.envelope();
-        let reading = Reading {
+        let reading = ParsedMetadata {
             malformed: Some(fault(reason)),
             ..reading_of(&envelope)
         };
@@ -284,7 +284,7 @@ fn a_signed_field_that_cannot_be_read_is_rejected_for_its_own_fault() {
     assert_eq!(rejection.reason, ReasonCode::SignatureHeaderMissing);
 }
 
-fn reading_of(envelope: &Envelope) -> Reading {
+fn reading_of(envelope: &Envelope) -> ParsedMetadata {
     MetadataReader::new(MetadataSettings::default()).read(envelope)
 }
 

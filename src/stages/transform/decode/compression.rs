@@ -4,19 +4,19 @@ use std::io::{self, Read};
 
 use flate2::bufread::MultiGzDecoder;
 
-use super::error::{Cause, Failure};
+use super::error::{DecodeCause, DecodeFailure};
 
 /// A zstd frame states how much memory its decoder must allocate. Up to 8 MiB is accepted whatever
 /// the limit is: streaming encoders ask for that much even for a small body, up to level 19.
 const USUAL_WINDOW_LOG: u32 = 23;
 
-pub(super) fn gzip(input: &[u8], limit: usize) -> Result<Vec<u8>, Failure> {
+pub(super) fn gzip(input: &[u8], limit: usize) -> Result<Vec<u8>, DecodeFailure> {
     let mut rest = input;
     let body = read_up_to(MultiGzDecoder::new(&mut rest), limit);
     body.map_err(|cause| cause.at(input.len() - rest.len()))
 }
 
-pub(super) fn zstd(input: &[u8], limit: usize) -> Result<Vec<u8>, Failure> {
+pub(super) fn zstd(input: &[u8], limit: usize) -> Result<Vec<u8>, DecodeFailure> {
     let mut rest = input;
     let body = zstd_decoder(&mut rest, limit)
         .map_err(|error| cause_of(&error))
@@ -31,7 +31,7 @@ fn zstd_decoder(input: impl io::BufRead, limit: usize) -> io::Result<impl Read> 
     Ok(decoder)
 }
 
-fn read_up_to(decoder: impl Read, limit: usize) -> Result<Vec<u8>, Cause> {
+fn read_up_to(decoder: impl Read, limit: usize) -> Result<Vec<u8>, DecodeCause> {
     let mut body = Vec::new();
     let mut bounded = decoder.take(limit as u64);
     bounded
@@ -40,11 +40,11 @@ fn read_up_to(decoder: impl Read, limit: usize) -> Result<Vec<u8>, Cause> {
     // If the body has exactly the size of the limit, this read also verifies the checksum.
     match bounded.into_inner().read(&mut [0]) {
         Ok(0) => Ok(body),
-        Ok(_) => Err(Cause::TooLarge),
+        Ok(_) => Err(DecodeCause::TooLarge),
         Err(error) => Err(cause_of(&error)),
     }
 }
 
-fn cause_of(error: &io::Error) -> Cause {
-    Cause::Decompression(error.to_string().to_lowercase())
+fn cause_of(error: &io::Error) -> DecodeCause {
+    DecodeCause::Decompression(error.to_string().to_lowercase())
 }

@@ -21,13 +21,13 @@ pub(crate) enum DecodeError {
     #[error("{encoding}: {failure}")]
     Invalid {
         encoding: Encoding,
-        failure: Failure,
+        failure: DecodeFailure,
     },
     /// The usual mistake: `decode` does not name what the producer sends.
     #[error("{encoding}: {failure}; the payload looks like {actual}")]
     OtherEncoding {
         encoding: Encoding,
-        failure: Failure,
+        failure: DecodeFailure,
         actual: &'static str,
     },
     #[error("debezium: {0}")]
@@ -45,8 +45,13 @@ impl DecodeError {
         }
     }
 
-    pub(super) fn new(encoding: Encoding, input: &[u8], limit: usize, failure: Failure) -> Self {
-        if failure.cause == Cause::TooLarge {
+    pub(super) fn new(
+        encoding: Encoding,
+        input: &[u8],
+        limit: usize,
+        failure: DecodeFailure,
+    ) -> Self {
+        if failure.cause == DecodeCause::TooLarge {
             return Self::TooLarge { encoding, limit };
         }
         let actual = match input {
@@ -67,15 +72,15 @@ impl DecodeError {
 
 /// A cause and its position in the input of a step.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Failure {
-    pub(super) cause: Cause,
+pub(crate) struct DecodeFailure {
+    pub(super) cause: DecodeCause,
     /// The number of bytes before the item.
     pub(super) offset: usize,
     /// The full name of a Protobuf field, from the schema.
     pub(super) field: Option<String>,
 }
 
-impl fmt::Display for Failure {
+impl fmt::Display for DecodeFailure {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "{} at offset {}", self.cause, self.offset)?;
         match &self.field {
@@ -86,7 +91,7 @@ impl fmt::Display for Failure {
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Cause {
+pub(super) enum DecodeCause {
     #[error("too much output")]
     TooLarge,
     #[error("more than {MAX_DEPTH} levels of nesting")]
@@ -130,9 +135,9 @@ pub(super) enum Cause {
     UnknownAnyType,
 }
 
-impl Cause {
-    pub(super) const fn at(self, offset: usize) -> Failure {
-        Failure {
+impl DecodeCause {
+    pub(super) const fn at(self, offset: usize) -> DecodeFailure {
+        DecodeFailure {
             cause: self,
             offset,
             field: None,

@@ -4,21 +4,21 @@ use std::ops::Range;
 
 use serde::Serialize;
 
-use super::error::{Cause, Failure};
-use super::writer::Writer;
+use super::error::{DecodeCause, DecodeFailure};
+use super::writer::BoundedJsonWriter;
 
 /// The keys of the maps that are open, innermost last.
 #[derive(Default)]
-pub(super) struct Keys(Vec<Key>);
+pub(super) struct OpenMapKeys(Vec<WrittenMapKey>);
 
-struct Key {
+struct WrittenMapKey {
     /// Where the key is in the output. So the integer 1 and the string "1" are the same key.
     written: Range<usize>,
     /// Where it is in the input.
     offset: usize,
 }
 
-impl Keys {
+impl OpenMapKeys {
     /// Begins a map. The result is for [`Self::close_if_unique`].
     pub(super) const fn open(&self) -> usize {
         self.0.len()
@@ -26,14 +26,14 @@ impl Keys {
 
     pub(super) fn write(
         &mut self,
-        json: &mut Writer,
+        json: &mut BoundedJsonWriter,
         key: impl Serialize,
         offset: usize,
-    ) -> Result<(), Cause> {
+    ) -> Result<(), DecodeCause> {
         json.item()?;
         let start = json.written().len();
         json.value(key)?;
-        self.0.push(Key {
+        self.0.push(WrittenMapKey {
             written: start..json.written().len(),
             offset,
         });
@@ -41,13 +41,17 @@ impl Keys {
     }
 
     /// Ends a map, and checks its keys.
-    pub(super) fn close_if_unique(&mut self, json: &Writer, first: usize) -> Result<(), Failure> {
-        let text = |key: &Key| json.written().get(key.written.clone());
+    pub(super) fn close_if_unique(
+        &mut self,
+        json: &BoundedJsonWriter,
+        first: usize,
+    ) -> Result<(), DecodeFailure> {
+        let text = |key: &WrittenMapKey| json.written().get(key.written.clone());
         let keys = self.0.get_mut(first..).unwrap_or_default();
         keys.sort_unstable_by_key(|key| (text(key), key.offset));
         for (earlier, later) in keys.iter().zip(keys.iter().skip(1)) {
             if text(earlier) == text(later) {
-                return Err(Cause::DuplicateKey.at(later.offset));
+                return Err(DecodeCause::DuplicateKey.at(later.offset));
             }
         }
         self.0.truncate(first);

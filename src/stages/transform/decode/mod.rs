@@ -22,17 +22,17 @@ use std::borrow::Cow;
 use std::fmt;
 
 use self::debezium::EventError;
-pub(crate) use self::debezium::{DebeziumKind, Event};
+pub(crate) use self::debezium::{DebeziumEvent, DebeziumKind};
 pub(crate) use self::error::DecodeError;
-use self::error::Failure;
+use self::error::DecodeFailure;
 pub(crate) use self::protobuf::{MessageType, NotInSchema, SchemaError, UnknownFields};
 pub(crate) use self::settings::{DecodeSettings, Encoding, ProtobufSettings};
 use crate::base::text::counted;
 
 /// The steps of one rule's `decode`.
 #[derive(Debug)]
-pub(crate) struct Decoder {
-    steps: Vec<Step>,
+pub(crate) struct PayloadDecoder {
+    steps: Vec<DecodeStep>,
     /// The most bytes that a step may produce.
     limit: usize,
     /// The steps give an event of Debezium.
@@ -40,7 +40,7 @@ pub(crate) struct Decoder {
 }
 
 #[derive(Debug)]
-enum Step {
+enum DecodeStep {
     Gzip,
     Zstd,
     Msgpack,
@@ -78,17 +78,17 @@ impl fmt::Display for DisplayDecoded<'_> {
     }
 }
 
-impl Decoder {
+impl PayloadDecoder {
     /// Reads the Protobuf schema, if a step needs one.
     pub(crate) fn open(settings: &DecodeSettings) -> Result<Self, SchemaError> {
         let mut steps = Vec::new();
         for encoding in &settings.encodings {
             steps.push(match encoding {
-                Encoding::Gzip => Step::Gzip,
-                Encoding::Zstd => Step::Zstd,
-                Encoding::Msgpack => Step::Msgpack,
-                Encoding::Cbor => Step::Cbor,
-                Encoding::Protobuf => Step::Protobuf(MessageType::load(&settings.protobuf)?),
+                Encoding::Gzip => DecodeStep::Gzip,
+                Encoding::Zstd => DecodeStep::Zstd,
+                Encoding::Msgpack => DecodeStep::Msgpack,
+                Encoding::Cbor => DecodeStep::Cbor,
+                Encoding::Protobuf => DecodeStep::Protobuf(MessageType::load(&settings.protobuf)?),
                 Encoding::Debezium => continue,
             });
         }
@@ -101,7 +101,7 @@ impl Decoder {
 
     /// The Protobuf type of the bodies, if they have one.
     pub(crate) fn into_message_type(mut self) -> Option<MessageType> {
-        let Step::Protobuf(message) = self.steps.pop()? else {
+        let DecodeStep::Protobuf(message) = self.steps.pop()? else {
             return None;
         };
         Some(message)
@@ -109,7 +109,7 @@ impl Decoder {
 
     /// The event in this body, if the format is Debezium's. It takes the place of
     /// [`decode`](Self::decode), since an event says more than a body.
-    pub(crate) fn event(&self, body: &[u8]) -> Result<Option<Event>, DecodeError> {
+    pub(crate) fn event(&self, body: &[u8]) -> Result<Option<DebeziumEvent>, DecodeError> {
         if !self.has_events {
             return Ok(None);
         }
@@ -150,7 +150,7 @@ impl Decoder {
 }
 
 /// The encodings, in their order.
-impl fmt::Display for Decoder {
+impl fmt::Display for PayloadDecoder {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut separator = "";
         for step in &self.steps {
@@ -164,8 +164,8 @@ impl fmt::Display for Decoder {
     }
 }
 
-impl Step {
-    fn decode(&self, input: &[u8], limit: usize) -> Result<Decoded, Failure> {
+impl DecodeStep {
+    fn decode(&self, input: &[u8], limit: usize) -> Result<Decoded, DecodeFailure> {
         let body = match self {
             Self::Gzip => compression::gzip(input, limit)?,
             Self::Zstd => compression::zstd(input, limit)?,

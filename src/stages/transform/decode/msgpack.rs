@@ -2,76 +2,76 @@
 
 use rmp::{Marker, decode};
 
-use super::error::{Cause, Failure};
-use super::keys::Keys;
-use super::reader::Reader;
+use super::error::{DecodeCause, DecodeFailure};
+use super::keys::OpenMapKeys;
+use super::reader::ByteCursor;
 use super::time;
-use super::writer::Writer;
+use super::writer::BoundedJsonWriter;
 
 /// The only extension type that the specification defines.
 const TIMESTAMP: i8 = -1;
 
-pub(super) fn to_json(input: &[u8], limit: usize) -> Result<Vec<u8>, Failure> {
-    let mut converter = Converter {
-        input: Reader::new(input),
-        json: Writer::new(limit),
-        keys: Keys::default(),
+pub(super) fn to_json(input: &[u8], limit: usize) -> Result<Vec<u8>, DecodeFailure> {
+    let mut converter = MsgpackConverter {
+        input: ByteCursor::new(input),
+        json: BoundedJsonWriter::new(limit),
+        keys: OpenMapKeys::default(),
     };
-    converter.value()?;
+    converter.convert_value()?;
     if !converter.input.is_empty() {
-        return Err(Cause::TrailingBytes.at(converter.input.offset()));
+        return Err(DecodeCause::TrailingBytes.at(converter.input.offset()));
     }
     Ok(converter.json.finish())
 }
 
 /// A value, or the head of one that contains others.
-enum Item<'body> {
+enum MsgpackItem<'body> {
     Nil,
     Boolean(bool),
     Integer(i128),
     Float(f64),
     Text(&'body str),
     Binary(&'body [u8]),
-    Extension(i8, Reader<'body>),
+    Extension(i8, ByteCursor<'body>),
     Array(u32),
     Map(u32),
 }
 
-struct Converter<'body> {
-    input: Reader<'body>,
-    json: Writer,
-    keys: Keys,
+struct MsgpackConverter<'body> {
+    input: ByteCursor<'body>,
+    json: BoundedJsonWriter,
+    keys: OpenMapKeys,
 }
 
-impl Converter<'_> {
-    fn value(&mut self) -> Result<(), Failure> {
+impl MsgpackConverter<'_> {
+    fn convert_value(&mut self) -> Result<(), DecodeFailure> {
         let offset = self.input.offset();
-        let here = |cause: Cause| cause.at(offset);
+        let here = |cause: DecodeCause| cause.at(offset);
         let written = match read_item(&mut self.input).map_err(here)? {
-            Item::Nil => self.json.raw("null"),
-            Item::Boolean(value) => self.json.value(value),
-            Item::Integer(number) => self.json.value(number),
-            Item::Float(number) => self.json.float_or_name(number),
-            Item::Text(text) => self.json.value(text),
-            Item::Binary(bytes) => self.json.base64(bytes),
-            Item::Extension(TIMESTAMP, data) => {
+            MsgpackItem::Nil => self.json.raw("null"),
+            MsgpackItem::Boolean(value) => self.json.value(value),
+            MsgpackItem::Integer(number) => self.json.value(number),
+            MsgpackItem::Float(number) => self.json.float_or_name(number),
+            MsgpackItem::Text(text) => self.json.value(text),
+            MsgpackItem::Binary(bytes) => self.json.base64(bytes),
+            MsgpackItem::Extension(TIMESTAMP, data) => {
                 timestamp(data).and_then(|time| self.json.value(time))
             }
-            Item::Extension(other, _) => Err(Cause::Extension(other)),
-            Item::Array(length) => {
+            MsgpackItem::Extension(other, _) => Err(DecodeCause::Extension(other)),
+            MsgpackItem::Array(length) => {
                 self.json.open("[").map_err(here)?;
                 for _ in 0..length {
                     self.json.item().map_err(here)?;
-                    self.value()?;
+                    self.convert_value()?;
                 }
                 self.json.close("]")
             }
-            Item::Map(length) => {
+            MsgpackItem::Map(length) => {
                 self.json.open("{").map_err(here)?;
                 let first_key = self.keys.open();
                 for _ in 0..length {
-                    self.key()?;
-                    self.value()?;
+                    self.convert_key()?;
+                    self.convert_value()?;
                 }
                 self.keys.close_if_unique(&self.json, first_key)?;
                 self.json.close("}")
@@ -80,29 +80,31 @@ impl Converter<'_> {
         written.map_err(here)
     }
 
-    fn key(&mut self) -> Result<(), Failure> {
+    fn convert_key(&mut self) -> Result<(), DecodeFailure> {
         let offset = self.input.offset();
         let written = match read_item(&mut self.input) {
-            Ok(Item::Text(text)) => self.keys.write(&mut self.json, text, offset),
-            Ok(Item::Integer(number)) => {
+            Ok(MsgpackItem::Text(text)) => self.keys.write(&mut self.json, text, offset),
+            Ok(MsgpackItem::Integer(number)) => {
                 self.keys
                     .write(&mut self.json, format_args!("{number}"), offset)
             }
-            Ok(_) => Err(Cause::KeyType),
+            Ok(_) => Err(DecodeCause::KeyType),
             Err(cause) => Err(cause),
         };
         written.map_err(|cause| cause.at(offset))
     }
 }
 
-fn read_item<'body>(input: &mut Reader<'body>) -> Result<Item<'body>, Cause> {
+fn read_item<'body>(input: &mut ByteCursor<'body>) -> Result<MsgpackItem<'body>, DecodeCause> {
     Ok(match Marker::from_u8(input.peek()?) {
-        Marker::Reserved => return Err(Cause::Malformed),
+        Marker::Reserved => return Err(DecodeCause::Malformed),
         Marker::Null => {
             or_truncated(decode::read_nil(input))?;
-            Item::Nil
+            MsgpackItem::Nil
         }
-        Marker::True | Marker::False => Item::Boolean(or_truncated(decode::read_bool(input))?),
+        Marker::True | Marker::False => {
+            MsgpackItem::Boolean(or_truncated(decode::read_bool(input))?)
+        }
         Marker::FixPos(_)
         | Marker::FixNeg(_)
         | Marker::U8
@@ -112,17 +114,17 @@ fn read_item<'body>(input: &mut Reader<'body>) -> Result<Item<'body>, Cause> {
         | Marker::I8
         | Marker::I16
         | Marker::I32
-        | Marker::I64 => Item::Integer(or_truncated(decode::read_int(input))?),
+        | Marker::I64 => MsgpackItem::Integer(or_truncated(decode::read_int(input))?),
         // Some encoders write a double as a float if that loses nothing, so all digits count.
-        Marker::F32 => Item::Float(or_truncated(decode::read_f32(input))?.into()),
-        Marker::F64 => Item::Float(or_truncated(decode::read_f64(input))?),
+        Marker::F32 => MsgpackItem::Float(or_truncated(decode::read_f32(input))?.into()),
+        Marker::F64 => MsgpackItem::Float(or_truncated(decode::read_f64(input))?),
         Marker::FixStr(_) | Marker::Str8 | Marker::Str16 | Marker::Str32 => {
             let length = or_truncated(decode::read_str_len(input))?;
-            Item::Text(input.split(length)?.text()?)
+            MsgpackItem::Text(input.split(length)?.text()?)
         }
         Marker::Bin8 | Marker::Bin16 | Marker::Bin32 => {
             let length = or_truncated(decode::read_bin_len(input))?;
-            Item::Binary(input.split(length)?.rest())
+            MsgpackItem::Binary(input.split(length)?.rest())
         }
         Marker::FixExt1
         | Marker::FixExt2
@@ -133,23 +135,23 @@ fn read_item<'body>(input: &mut Reader<'body>) -> Result<Item<'body>, Cause> {
         | Marker::Ext16
         | Marker::Ext32 => {
             let head = or_truncated(decode::read_ext_meta(input))?;
-            Item::Extension(head.typeid, input.split(head.size)?)
+            MsgpackItem::Extension(head.typeid, input.split(head.size)?)
         }
         Marker::FixArray(_) | Marker::Array16 | Marker::Array32 => {
-            Item::Array(or_truncated(decode::read_array_len(input))?)
+            MsgpackItem::Array(or_truncated(decode::read_array_len(input))?)
         }
         Marker::FixMap(_) | Marker::Map16 | Marker::Map32 => {
-            Item::Map(or_truncated(decode::read_map_len(input))?)
+            MsgpackItem::Map(or_truncated(decode::read_map_len(input))?)
         }
     })
 }
 
 /// The marker was checked, so a read can fail only at the end of the input.
-fn or_truncated<T, E>(read: Result<T, E>) -> Result<T, Cause> {
-    read.map_err(|_| Cause::Truncated)
+fn or_truncated<T, E>(read: Result<T, E>) -> Result<T, DecodeCause> {
+    read.map_err(|_| DecodeCause::Truncated)
 }
 
-fn timestamp(mut data: Reader<'_>) -> Result<String, Cause> {
+fn timestamp(mut data: ByteCursor<'_>) -> Result<String, DecodeCause> {
     match data.rest().len() {
         4 => time::rfc3339(u32::from_be_bytes(data.array()?).into(), 0),
         8 => {
@@ -162,6 +164,6 @@ fn timestamp(mut data: Reader<'_>) -> Result<String, Cause> {
             let nanos = u32::from_be_bytes(data.array()?);
             time::rfc3339(i64::from_be_bytes(data.array()?), nanos)
         }
-        _ => Err(Cause::InvalidTime),
+        _ => Err(DecodeCause::InvalidTime),
     }
 }

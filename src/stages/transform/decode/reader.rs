@@ -2,16 +2,16 @@
 
 use std::io;
 
-use super::error::Cause;
+use super::error::DecodeCause;
 
 #[derive(Clone, Copy, Default)]
-pub(super) struct Reader<'body> {
+pub(super) struct ByteCursor<'body> {
     rest: &'body [u8],
     /// The offset of `rest` in the body.
     offset: usize,
 }
 
-impl<'body> Reader<'body> {
+impl<'body> ByteCursor<'body> {
     pub(super) const fn new(body: &'body [u8]) -> Self {
         Self {
             rest: body,
@@ -31,18 +31,21 @@ impl<'body> Reader<'body> {
         self.rest.is_empty()
     }
 
-    pub(super) fn text(&self) -> Result<&'body str, Cause> {
-        str::from_utf8(self.rest).map_err(|_| Cause::NotUtf8)
+    pub(super) fn text(&self) -> Result<&'body str, DecodeCause> {
+        str::from_utf8(self.rest).map_err(|_| DecodeCause::NotUtf8)
     }
 
-    pub(super) fn peek(&self) -> Result<u8, Cause> {
-        self.rest.first().copied().ok_or(Cause::Truncated)
+    pub(super) fn peek(&self) -> Result<u8, DecodeCause> {
+        self.rest.first().copied().ok_or(DecodeCause::Truncated)
     }
 
     /// Splits off the next bytes. Nothing is allocated for a length that the input only claims.
-    pub(super) fn split(&mut self, length: impl TryInto<usize>) -> Result<Self, Cause> {
-        let length = length.try_into().map_err(|_| Cause::Truncated)?;
-        let (head, rest) = self.rest.split_at_checked(length).ok_or(Cause::Truncated)?;
+    pub(super) fn split(&mut self, length: impl TryInto<usize>) -> Result<Self, DecodeCause> {
+        let length = length.try_into().map_err(|_| DecodeCause::Truncated)?;
+        let (head, rest) = self
+            .rest
+            .split_at_checked(length)
+            .ok_or(DecodeCause::Truncated)?;
         let head = Self {
             rest: head,
             offset: self.offset,
@@ -52,8 +55,11 @@ impl<'body> Reader<'body> {
         Ok(head)
     }
 
-    pub(super) fn array<const N: usize>(&mut self) -> Result<[u8; N], Cause> {
-        let (head, rest) = self.rest.split_first_chunk().ok_or(Cause::Truncated)?;
+    pub(super) fn array<const N: usize>(&mut self) -> Result<[u8; N], DecodeCause> {
+        let (head, rest) = self
+            .rest
+            .split_first_chunk()
+            .ok_or(DecodeCause::Truncated)?;
         self.rest = rest;
         self.offset += N;
         Ok(*head)
@@ -61,7 +67,7 @@ impl<'body> Reader<'body> {
 }
 
 /// For the library that reads MessagePack.
-impl io::Read for Reader<'_> {
+impl io::Read for ByteCursor<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let length = self.rest.read(buffer)?;
         self.offset += length;

@@ -3,7 +3,7 @@
 use jiff::SignedDuration;
 use jiff::civil::{DateTime, datetime};
 
-use super::error::Cause;
+use super::error::DecodeCause;
 
 pub(super) const NANOS_PER_SECOND: u32 = 1_000_000_000;
 
@@ -14,24 +14,24 @@ const EPOCH: DateTime = datetime(1970, 1, 1, 0, 0, 0, 0);
 const MAX_DURATION_SECONDS: u64 = 315_576_000_000;
 
 /// RFC 3339 in UTC. The nanoseconds count forwards, also before 1970.
-pub(super) fn rfc3339(seconds: i64, nanos: impl TryInto<u32>) -> Result<String, Cause> {
-    let nanos = nanos.try_into().map_err(|_| Cause::InvalidTime)?;
+pub(super) fn rfc3339(seconds: i64, nanos: impl TryInto<u32>) -> Result<String, DecodeCause> {
+    let nanos = nanos.try_into().map_err(|_| DecodeCause::InvalidTime)?;
     match EPOCH.checked_add(SignedDuration::from_secs(seconds)) {
         Ok(time) if time.year() >= 1 && nanos < NANOS_PER_SECOND => {
             Ok(format!("{time}{}Z", fraction(nanos)))
         }
-        Ok(_) | Err(_) => Err(Cause::InvalidTime),
+        Ok(_) | Err(_) => Err(DecodeCause::InvalidTime),
     }
 }
 
 /// Seconds with the suffix `s`. The two parts must not have different signs.
-pub(super) fn duration(seconds: i64, nanos: i64) -> Result<String, Cause> {
+pub(super) fn duration(seconds: i64, nanos: i64) -> Result<String, DecodeCause> {
     let sign = if seconds < 0 || nanos < 0 { "-" } else { "" };
     let has_two_signs = seconds.signum() * nanos.signum() < 0;
     let seconds = seconds.unsigned_abs();
-    let nanos = u32::try_from(nanos.unsigned_abs()).map_err(|_| Cause::InvalidDuration)?;
+    let nanos = u32::try_from(nanos.unsigned_abs()).map_err(|_| DecodeCause::InvalidDuration)?;
     if has_two_signs || seconds > MAX_DURATION_SECONDS || nanos >= NANOS_PER_SECOND {
-        return Err(Cause::InvalidDuration);
+        return Err(DecodeCause::InvalidDuration);
     }
     Ok(format!("{sign}{seconds}{}s", fraction(nanos)))
 }

@@ -6,19 +6,19 @@ use base64::display::Base64Display;
 use base64::prelude::BASE64_STANDARD;
 use serde::Serialize;
 
-use super::error::Cause;
+use super::error::DecodeCause;
 use crate::base::json::MAX_DEPTH;
 
 /// Saves the first reallocations of a usual body.
 const INITIAL_CAPACITY: usize = 1024;
 
-pub(super) struct Writer {
+pub(super) struct BoundedJsonWriter {
     json: Vec<u8>,
     limit: usize,
     depth: usize,
 }
 
-impl Writer {
+impl BoundedJsonWriter {
     pub(super) fn new(limit: usize) -> Self {
         Self {
             json: Vec::with_capacity(INITIAL_CAPACITY),
@@ -36,25 +36,25 @@ impl Writer {
     }
 
     /// Writes text that is JSON already.
-    pub(super) fn raw(&mut self, json: &str) -> Result<(), Cause> {
+    pub(super) fn raw(&mut self, json: &str) -> Result<(), DecodeCause> {
         self.append(json.as_bytes())
     }
 
     /// Writes a string, an integer or a boolean.
-    pub(super) fn value(&mut self, value: impl Serialize) -> Result<(), Cause> {
-        serde_json::to_writer(self, &value).map_err(|_| Cause::TooLarge)
+    pub(super) fn value(&mut self, value: impl Serialize) -> Result<(), DecodeCause> {
+        serde_json::to_writer(self, &value).map_err(|_| DecodeCause::TooLarge)
     }
 
-    pub(super) fn float(&mut self, number: f64) -> Result<(), Cause> {
+    pub(super) fn float(&mut self, number: f64) -> Result<(), DecodeCause> {
         // serde_json would write `null`.
         if !number.is_finite() {
-            return Err(Cause::NotFinite);
+            return Err(DecodeCause::NotFinite);
         }
         self.value(number)
     }
 
     /// Writes NaN and infinity as strings, so that one such field does not cost the whole body.
-    pub(super) fn float_or_name(&mut self, number: f64) -> Result<(), Cause> {
+    pub(super) fn float_or_name(&mut self, number: f64) -> Result<(), DecodeCause> {
         if number.is_finite() {
             self.value(number)
         } else {
@@ -62,27 +62,27 @@ impl Writer {
         }
     }
 
-    pub(super) fn base64(&mut self, bytes: &[u8]) -> Result<(), Cause> {
+    pub(super) fn base64(&mut self, bytes: &[u8]) -> Result<(), DecodeCause> {
         let text = Base64Display::new(bytes, &BASE64_STANDARD);
         self.value(format_args!("{text}"))
     }
 
     /// Begins an object or an array.
-    pub(super) fn open(&mut self, bracket: &str) -> Result<(), Cause> {
+    pub(super) fn open(&mut self, bracket: &str) -> Result<(), DecodeCause> {
         self.depth += 1;
         if self.depth > MAX_DEPTH {
-            return Err(Cause::TooDeep);
+            return Err(DecodeCause::TooDeep);
         }
         self.raw(bracket)
     }
 
-    pub(super) fn close(&mut self, bracket: &str) -> Result<(), Cause> {
+    pub(super) fn close(&mut self, bracket: &str) -> Result<(), DecodeCause> {
         self.depth -= 1;
         self.raw(bracket)
     }
 
     /// Begins an item of an array: writes a comma unless it is the first.
-    pub(super) fn item(&mut self) -> Result<(), Cause> {
+    pub(super) fn item(&mut self) -> Result<(), DecodeCause> {
         match self.json.last() {
             Some(b'[' | b'{') => Ok(()),
             _ => self.raw(","),
@@ -90,15 +90,15 @@ impl Writer {
     }
 
     /// Begins a member of an object. The key must serialize as a string.
-    pub(super) fn key(&mut self, key: impl Serialize) -> Result<(), Cause> {
+    pub(super) fn key(&mut self, key: impl Serialize) -> Result<(), DecodeCause> {
         self.item()?;
         self.value(key)?;
         self.raw(":")
     }
 
-    fn append(&mut self, bytes: &[u8]) -> Result<(), Cause> {
+    fn append(&mut self, bytes: &[u8]) -> Result<(), DecodeCause> {
         if bytes.len() > self.limit - self.json.len() {
-            return Err(Cause::TooLarge);
+            return Err(DecodeCause::TooLarge);
         }
         self.json.extend_from_slice(bytes);
         Ok(())
@@ -116,7 +116,7 @@ pub(super) fn name_of_non_finite(number: f64) -> &'static str {
     }
 }
 
-impl io::Write for Writer {
+impl io::Write for BoundedJsonWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.append(bytes)
             .map_err(|_| io::ErrorKind::FileTooLarge)?;

@@ -17,24 +17,24 @@ use crate::message::record::PathStep;
 
 /// One step of a path into a document.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Step {
+pub(super) enum EditStep {
     Field(String),
     Item(usize),
     /// `[*]`
     EveryItem,
-    Search(Search),
+    Search(KeySearch),
 }
 
 /// A step that can name several fields: `..name`, `.~name` or `..~name`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Search {
+pub(super) struct KeySearch {
     pub(super) name: String,
     /// Only the last step of a path can have this.
     pub(super) at_any_depth: bool,
     pub(super) in_any_case: bool,
 }
 
-impl Search {
+impl KeySearch {
     fn finds(&self, name: &str) -> bool {
         if !self.in_any_case {
             return name == self.name;
@@ -44,7 +44,7 @@ impl Search {
     }
 }
 
-impl From<PathStep> for Step {
+impl From<PathStep> for EditStep {
     fn from(step: PathStep) -> Self {
         match step {
             PathStep::Field(name) => Self::Field(name),
@@ -78,7 +78,7 @@ pub(super) struct Edited {
 /// Replaces each value at the path by the JSON that `replacement` gives for it. `null` stays.
 pub(super) fn replace<Text: AsRef<str>>(
     json: &str,
-    path: &[Step],
+    path: &[EditStep],
     max_bytes: usize,
     replacement: impl Fn(&str) -> Text,
 ) -> Result<Edited, EditError> {
@@ -95,7 +95,7 @@ pub(super) fn replace<Text: AsRef<str>>(
 }
 
 /// Removes each member at the path.
-pub(super) fn remove(json: &str, path: &[Step]) -> Result<Edited, EditError> {
+pub(super) fn remove(json: &str, path: &[EditStep]) -> Result<Edited, EditError> {
     let mut splicer = Splicer::new(json, usize::MAX);
     let mut matches = 0;
     if let Some((last, parents)) = path.split_last() {
@@ -103,7 +103,7 @@ pub(super) fn remove(json: &str, path: &[Step]) -> Result<Edited, EditError> {
             if !last.leads_into(parent)? {
                 return Ok(());
             }
-            if matches!(last, Step::Search(_)) {
+            if matches!(last, EditStep::Search(_)) {
                 matches += remove_found(parent, start, last, &mut splicer)?;
                 return Ok(());
             }
@@ -133,7 +133,7 @@ pub(super) fn set(
 
 /// Whether the field to which the names lead exists, and is not `null`.
 pub(super) fn has_value(json: &str, names: &[String]) -> Result<bool, EditError> {
-    let path: Vec<_> = names.iter().cloned().map(Step::Field).collect();
+    let path: Vec<_> = names.iter().cloned().map(EditStep::Field).collect();
     let mut has_value = false;
     visit(json, 0, &path, &mut |value, _| {
         has_value |= value != "null";
@@ -146,7 +146,7 @@ pub(super) fn has_value(json: &str, names: &[String]) -> Result<bool, EditError>
 fn visit(
     json: &str,
     start: usize,
-    path: &[Step],
+    path: &[EditStep],
     found: &mut dyn FnMut(&str, usize) -> Result<(), EditError>,
 ) -> Result<(), EditError> {
     let Some((step, rest)) = path.split_first() else {
@@ -158,7 +158,7 @@ fn visit(
     for (index, member) in Members::of(json).enumerate() {
         if step.selects(index, &member) {
             visit(member.value, start + member.value_start(), rest, found)?;
-            if matches!(step, Step::Field(_) | Step::Item(_)) {
+            if matches!(step, EditStep::Field(_) | EditStep::Item(_)) {
                 break;
             }
         } else if step.descends_into(&member) {
@@ -172,7 +172,7 @@ fn visit(
 fn remove_found(
     container: &str,
     start: usize,
-    search: &Step,
+    search: &EditStep,
     splicer: &mut Splicer<'_>,
 ) -> Result<usize, EditError> {
     let mut removed = 0;
@@ -202,8 +202,8 @@ fn remove_found(
 }
 
 /// The text of the members that the step names, with one comma if others stay; and their number.
-fn removed_span(parent: &str, step: &Step) -> Option<(Range<usize>, usize)> {
-    if *step == Step::EveryItem {
+fn removed_span(parent: &str, step: &EditStep) -> Option<(Range<usize>, usize)> {
+    if *step == EditStep::EveryItem {
         let items = Members::of(parent).count();
         return (items > 0).then(|| (1..parent.len() - 1, items));
     }
@@ -271,11 +271,11 @@ fn mismatch(json: &str, needed: &'static str) -> EditError {
     EditError::Mismatch { found, needed }
 }
 
-impl Step {
+impl EditStep {
     pub(super) const fn is_at_any_depth(&self) -> bool {
         matches!(
             self,
-            Self::Search(Search {
+            Self::Search(KeySearch {
                 at_any_depth: true,
                 ..
             })

@@ -1,20 +1,20 @@
 //! Keeps the values at some paths, and drops all others.
 
-use super::{EditError, Step};
+use super::{EditError, EditStep};
 use crate::base::json::Members;
 
 /// The document with only the values at these paths, and the objects and arrays around them. No
 /// path has a search at any depth.
 pub(in crate::stages::transform) fn only(
     json: &str,
-    paths: &[&[Step]],
+    paths: &[&[EditStep]],
 ) -> Result<String, EditError> {
     let mut kept = String::new();
     copy(json, paths, &mut kept)?;
     Ok(kept)
 }
 
-fn copy(json: &str, paths: &[&[Step]], out: &mut String) -> Result<(), EditError> {
+fn copy(json: &str, paths: &[&[EditStep]], out: &mut String) -> Result<(), EditError> {
     let steps: Option<Vec<_>> = paths.iter().map(|path| path.split_first()).collect();
     // A path that ends here keeps the whole value.
     let Some(steps) = steps else {

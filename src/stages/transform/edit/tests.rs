@@ -6,18 +6,18 @@ use super::*;
 
 const NAMES: [&str; 4] = ["a", "b", "ä\"", "}],\\"];
 
-fn field(name: &str) -> Step {
-    Step::Field(name.to_owned())
+fn field(name: &str) -> EditStep {
+    EditStep::Field(name.to_owned())
 }
 
-fn mask(json: &str, path: &[Step]) -> Result<Edited, EditError> {
+fn mask(json: &str, path: &[EditStep]) -> Result<Edited, EditError> {
     replace(json, path, usize::MAX, |_| "\"***\"".to_owned())
 }
 
 #[test]
 fn unnamed_fields_keep_their_order_and_spelling() {
     let json = r#"{ "z": 1.10, "\u0061": [ {"n": 1e3}, {"n": null} ], "m": "\u00e4" }"#;
-    let masked = mask(json, &[field("a"), Step::EveryItem, field("n")]).unwrap();
+    let masked = mask(json, &[field("a"), EditStep::EveryItem, field("n")]).unwrap();
     assert_eq!(masked.json.unwrap(), json.replace("1e3", "\"***\""));
     assert_eq!(masked.matches, 2);
     assert_eq!(
@@ -53,7 +53,7 @@ fn a_value_that_could_hide_the_field_is_a_mismatch() {
 fn the_limit_applies_while_writing() {
     let json = format!("[{}0]", "0,".repeat(100_000));
     let calls = std::cell::Cell::new(0);
-    let edited = replace(&json, &[Step::EveryItem], 1000, |_| {
+    let edited = replace(&json, &[EditStep::EveryItem], 1000, |_| {
         calls.set(calls.get() + 1);
         "1".repeat(99)
     });
@@ -64,15 +64,17 @@ fn the_limit_applies_while_writing() {
 }
 
 /// The model: the values at a path of a parsed document. `None` is a mismatch.
-fn select<'a>(value: &'a mut Value, path: &[Step]) -> Option<Vec<&'a mut Value>> {
+fn select<'a>(value: &'a mut Value, path: &[EditStep]) -> Option<Vec<&'a mut Value>> {
     let Some((step, rest)) = path.split_first() else {
         return Some(vec![value]);
     };
     let is_blank = [json!(null), json!(""), json!([]), json!({})].contains(value);
     let members: Vec<_> = match (value, step) {
-        (Value::Object(fields), Step::Field(name)) => fields.get_mut(name).into_iter().collect(),
-        (Value::Array(items), Step::Item(index)) => items.get_mut(*index).into_iter().collect(),
-        (Value::Array(items), Step::EveryItem) => items.iter_mut().collect(),
+        (Value::Object(fields), EditStep::Field(name)) => {
+            fields.get_mut(name).into_iter().collect()
+        }
+        (Value::Array(items), EditStep::Item(index)) => items.get_mut(*index).into_iter().collect(),
+        (Value::Array(items), EditStep::EveryItem) => items.iter_mut().collect(),
         (value, _) if is_blank || value.is_boolean() => Vec::new(),
         _ => return None,
     };
@@ -80,7 +82,7 @@ fn select<'a>(value: &'a mut Value, path: &[Step]) -> Option<Vec<&'a mut Value>>
     Some(found?.into_iter().flatten().collect())
 }
 
-fn model_mask(mut document: Value, path: &[Step]) -> Option<(Value, usize)> {
+fn model_mask(mut document: Value, path: &[EditStep]) -> Option<(Value, usize)> {
     let found = select(&mut document, path)?;
     let matches = found.len();
     for value in found.into_iter().filter(|value| !value.is_null()) {
@@ -89,16 +91,16 @@ fn model_mask(mut document: Value, path: &[Step]) -> Option<(Value, usize)> {
     Some((document, matches))
 }
 
-fn model_remove(mut document: Value, path: &[Step]) -> Option<(Value, usize)> {
+fn model_remove(mut document: Value, path: &[EditStep]) -> Option<(Value, usize)> {
     let matches = select(&mut document, path)?.len();
     let (last, parents) = path.split_last()?;
     for parent in select(&mut document, parents)? {
         match (parent, last) {
-            (Value::Object(fields), Step::Field(name)) => drop(fields.remove(name)),
-            (Value::Array(items), Step::Item(index)) if *index < items.len() => {
+            (Value::Object(fields), EditStep::Field(name)) => drop(fields.remove(name)),
+            (Value::Array(items), EditStep::Item(index)) if *index < items.len() => {
                 items.remove(*index);
             }
-            (Value::Array(items), Step::EveryItem) => items.clear(),
+            (Value::Array(items), EditStep::EveryItem) => items.clear(),
             _ => {}
         }
     }
@@ -147,11 +149,11 @@ fn written() -> impl Strategy<Value = (Value, String)> {
     })
 }
 
-fn path() -> impl Strategy<Value = Vec<Step>> {
+fn path() -> impl Strategy<Value = Vec<EditStep>> {
     let step = prop_oneof![
-        3 => name().prop_map(Step::Field),
-        1 => (0..3_usize).prop_map(Step::Item),
-        1 => Just(Step::EveryItem),
+        3 => name().prop_map(EditStep::Field),
+        1 => (0..3_usize).prop_map(EditStep::Item),
+        1 => Just(EditStep::EveryItem),
     ];
     proptest::collection::vec(step, 1..4)
 }

@@ -4,18 +4,18 @@ use std::borrow::Cow;
 
 use tracing::warn;
 
-use super::{Draft, RuleRun};
+use super::{MessageDraft, RuleRun};
 use crate::base::reason::ReasonCode;
 use crate::delivery::Rejection;
 use crate::stages::transform::changes;
-use crate::stages::transform::decode::{DecodeError, Decoder, Event};
+use crate::stages::transform::decode::{DebeziumEvent, DecodeError, PayloadDecoder};
 use crate::stages::transform::edit::EditError;
 
 impl RuleRun<'_> {
     /// Returns how many Protobuf fields the new body lacks. `None` for a tombstone of Debezium.
     pub(super) fn decode(
         &mut self,
-        draft: &mut Draft<'_>,
+        draft: &mut MessageDraft<'_>,
     ) -> Result<Option<usize>, Box<Rejection>> {
         let Some(decoder) = &self.rule.decoder else {
             return Ok(Some(0));
@@ -33,7 +33,7 @@ impl RuleRun<'_> {
         }
         let decoded = decoder.decode(&draft.record.payload);
         let decoded = decoded.map_err(|error| self.decode_rejection(&error))?;
-        if decoded.body.len() > self.shared.max_payload_bytes {
+        if decoded.body.len() > self.context.max_payload_bytes {
             return Err(self.edit_rejection("decode", EditError::TooLarge));
         }
         self.trace.note("decode", decoder, decoded.display());
@@ -53,11 +53,11 @@ impl RuleRun<'_> {
     /// Makes the row of a Debezium event the body. Returns whether the event has one.
     fn take_row(
         &mut self,
-        decoder: &Decoder,
-        event: Event,
-        draft: &mut Draft<'_>,
+        decoder: &PayloadDecoder,
+        event: DebeziumEvent,
+        draft: &mut MessageDraft<'_>,
     ) -> Result<bool, Box<Rejection>> {
-        let Event::Row {
+        let DebeziumEvent::Row {
             json,
             operation,
             change,
@@ -67,7 +67,7 @@ impl RuleRun<'_> {
                 .note("decode", decoder, "a tombstone, which is skipped");
             return Ok(false);
         };
-        if json.len() > self.shared.max_payload_bytes {
+        if json.len() > self.context.max_payload_bytes {
             return Err(self.edit_rejection("decode", EditError::TooLarge));
         }
         let row = str::from_utf8(&json).unwrap_or_default();

@@ -16,23 +16,23 @@ pub(super) use self::rejection::expression_rejection;
 use self::reshaping::expects_deletes;
 use super::TransformError;
 use super::changes::{self, Otherwise};
-use super::decode::Decoder;
+use super::counters::RuleCounters;
+use super::decode::PayloadDecoder;
 use super::edit::{self, EditError};
 use super::filter::WhereFilter;
 use super::hash::HashKey;
-use super::probes::RuleProbes;
-use super::settings::{Assignment, RuleSettings};
-use super::trace::Trace;
+use super::settings::{FieldAssignment, RuleSettings};
+use super::trace::StepTrace;
 use crate::base::subject::SubjectPattern;
 use crate::delivery::{Effect, Rejection};
 use crate::message::envelope::Envelope;
 use crate::message::expression::{Expression, Failure};
 use crate::message::record::{Change, Content, PathStep, Record, Spelling, follow};
-use crate::stages::watch::{PathProbes, Weight};
+use crate::stages::watch::{PathCounters, SampleWeight};
 
 /// What all rules of a transform use.
 #[derive(Debug)]
-pub(super) struct Shared {
+pub(super) struct TransformContext {
     /// Without it `hash` masks. The daemon has it if a rule needs it.
     pub(super) hash_key: Option<HashKey>,
     pub(super) filter: Option<WhereFilter>,
@@ -41,26 +41,30 @@ pub(super) struct Shared {
 }
 
 #[derive(Debug)]
-pub(super) struct Rule {
+pub(super) struct TransformRule {
     /// Such as `transform.rules[0]`.
     pub(super) key: String,
     settings: RuleSettings,
-    decoder: Option<Decoder>,
+    decoder: Option<PayloadDecoder>,
     unknown_fields_warning: Once,
     /// Count how often the rule's paths and condition match, to warn of those that never do.
-    pub(super) probes: RuleProbes,
+    pub(super) counters: RuleCounters,
 }
 
-impl Rule {
+impl TransformRule {
     pub(super) fn open(index: usize, settings: RuleSettings) -> Result<Self, TransformError> {
-        let decoder = settings.decode.as_ref().map(Decoder::open).transpose();
+        let decoder = settings
+            .decode
+            .as_ref()
+            .map(PayloadDecoder::open)
+            .transpose();
         let decoder = decoder.map_err(|error| TransformError::Protobuf {
             rule: index,
             cause: error.into(),
         })?;
         let key = format!("transform.rules[{index}]");
         Ok(Self {
-            probes: RuleProbes::new(&key, &settings),
+            counters: RuleCounters::new(&key, &settings),
             key,
             settings,
             decoder,
@@ -89,21 +93,21 @@ impl Rule {
     pub(super) fn apply(
         &self,
         record: Cow<'_, Record>,
-        shared: &Shared,
-        trace: &mut Trace,
+        context: &TransformContext,
+        trace: &mut StepTrace,
     ) -> Option<Result<Effect, Box<Rejection>>> {
         let run = RuleRun {
             rule: self,
-            shared,
+            context,
             trace,
-            weight: self.probes.sampler.weight(record.stream_sequence),
+            weight: self.counters.sampler.weight(record.stream_sequence),
             has_added_nesting: false,
             change: None,
         };
         if let Some(condition) = &self.settings.when {
             let holds = condition.holds(&record);
-            if let (Some(probe), Ok(is_true)) = (&self.probes.when, &holds) {
-                probe.note(usize::from(*is_true), run.weight);
+            if let (Some(counter), Ok(is_true)) = (&self.counters.when, &holds) {
+                counter.note(usize::from(*is_true), run.weight);
             }
             match holds {
                 Ok(true) => run.trace.note("when", condition, true),
@@ -119,14 +123,14 @@ impl Rule {
         mut run: RuleRun<'_>,
         record: Cow<'_, Record>,
     ) -> Result<Effect, Box<Rejection>> {
-        let mut draft = Draft {
+        let mut draft = MessageDraft {
             record,
             has_new_body: false,
         };
         let Some(unknown_fields) = run.decode(&mut draft)? else {
             return Ok(Effect::Skipped);
         };
-        if let Some(filter) = &run.shared.filter {
+        if let Some(filter) = &run.context.filter {
             let is_delete = run.has_made_delete() || draft.record.is_delete();
             if !filter.passes(&draft.record, is_delete, run.trace)? {
                 return Ok(Effect::Skipped);
@@ -170,12 +174,12 @@ impl Rule {
 }
 
 /// The message as the expressions of the next step see it.
-struct Draft<'a> {
+struct MessageDraft<'a> {
     record: Cow<'a, Record>,
     has_new_body: bool,
 }
 
-impl Draft<'_> {
+impl MessageDraft<'_> {
     fn replace_body(&mut self, payload: Bytes) {
         self.record = Cow::Owned(Record::new(Envelope {
             payload,
@@ -187,11 +191,11 @@ impl Draft<'_> {
 
 /// One rule at work on one message.
 struct RuleRun<'a> {
-    rule: &'a Rule,
-    shared: &'a Shared,
-    trace: &'a mut Trace,
+    rule: &'a TransformRule,
+    context: &'a TransformContext,
+    trace: &'a mut StepTrace,
     /// `None` if the probes do not examine this message.
-    weight: Option<Weight>,
+    weight: Option<SampleWeight>,
     /// Edits keep JSON strict, unless `set` nests it too deeply.
     has_added_nesting: bool,
     change: Option<Box<Change>>,
@@ -225,32 +229,32 @@ impl RuleRun<'_> {
             self.trace.note("keep", condition, is_kept);
             return Ok(is_kept);
         }
-        self.count_matches(&self.rule.probes.keep_paths, record);
+        self.count_matches(&self.rule.counters.keep_paths, record);
         let is_kept = match condition.holds(record) {
             // A table may have the row that this message deletes.
             Err(_) if record.is_delete() && condition.reads_body() => true,
             result => result.map_err(|failure| self.step_rejection("keep", &failure, record))?,
         };
         // A delete that passes would hide a condition that is false for every value.
-        if let Some(probe) = self
+        if let Some(counter) = self
             .rule
-            .probes
+            .counters
             .keep
             .as_ref()
             .filter(|_| !record.is_delete())
         {
-            probe.note(usize::from(is_kept), self.weight);
+            counter.note(usize::from(is_kept), self.weight);
         }
         self.trace.note("keep", condition, is_kept);
         Ok(is_kept)
     }
 
-    fn payload(&mut self, draft: &mut Draft<'_>) -> Result<(), Box<Rejection>> {
+    fn payload(&mut self, draft: &mut MessageDraft<'_>) -> Result<(), Box<Rejection>> {
         let Some(expression) = &self.rule.settings.payload else {
             return Ok(());
         };
         let record = &*draft.record;
-        self.count_matches(&self.rule.probes.payload_paths, record);
+        self.count_matches(&self.rule.counters.payload_paths, record);
         let json = expression.json(record);
         let is_delete = record.is_delete();
         if is_delete && !(matches!(json, Ok(Some(_))) && expects_deletes(expression)) {
@@ -267,7 +271,7 @@ impl RuleRun<'_> {
         let json = json
             .and_then(|json| json.ok_or_else(|| Failure::Missing(expression.to_string())))
             .map_err(|failure| self.step_rejection("payload", &failure, record))?;
-        if json.len() > self.shared.max_payload_bytes {
+        if json.len() > self.context.max_payload_bytes {
             return Err(self.edit_rejection("payload", EditError::TooLarge));
         }
         self.trace.note("payload", expression, &json);
@@ -289,7 +293,7 @@ impl RuleRun<'_> {
         if !self.rule.settings.set.is_empty() && record.is_delete() {
             return Ok(None);
         }
-        self.count_matches(&self.rule.probes.set_paths, record);
+        self.count_matches(&self.rule.counters.set_paths, record);
         let mut edited: Option<String> = None;
         for assignment in &self.rule.settings.set {
             let step = format_args!("set.{}", assignment.key);
@@ -318,7 +322,12 @@ impl RuleRun<'_> {
             let json = self.current_json(step, record, edited.as_deref())?;
             let text = value.as_deref().unwrap_or("null");
             self.has_added_nesting |= assignment.names.len() > 1 || text.starts_with(['{', '[']);
-            let json = edit::set(json, &assignment.names, text, self.shared.max_payload_bytes);
+            let json = edit::set(
+                json,
+                &assignment.names,
+                text,
+                self.context.max_payload_bytes,
+            );
             edited = Some(json.map_err(|error| self.edit_rejection(step, error))?);
             self.trace.note(
                 "set",
@@ -333,7 +342,7 @@ impl RuleRun<'_> {
     fn has_value_to_replace(
         &self,
         step: impl Display + Copy,
-        assignment: &Assignment,
+        assignment: &FieldAssignment,
         record: &Record,
     ) -> Result<bool, Box<Rejection>> {
         let json = self.current_json(step, record, None)?;
@@ -341,7 +350,7 @@ impl RuleRun<'_> {
     }
 
     /// Whether the rule renames a field to this one, and the producer sends the new name itself.
-    fn is_renamed_already(&self, assignment: &Assignment, record: &Record) -> bool {
+    fn is_renamed_already(&self, assignment: &FieldAssignment, record: &Record) -> bool {
         if !self.rule.settings.renames(assignment) {
             return false;
         }
@@ -356,7 +365,7 @@ impl RuleRun<'_> {
             .is_some_and(|json| follow(json, &steps).is_some())
     }
 
-    fn count_matches(&self, paths: &PathProbes, record: &Record) {
+    fn count_matches(&self, paths: &PathCounters, record: &Record) {
         if let Some(weight) = self.weight.filter(|_| !self.has_made_delete()) {
             paths.examine(record, None, weight);
         }

@@ -5,16 +5,16 @@ use std::fmt::Display;
 
 use bytes::Bytes;
 
-use super::{Rule, RuleRun};
+use super::{RuleRun, TransformRule};
 use crate::base::position::Position;
 use crate::base::text::counted;
 use crate::delivery::Rejection;
 use crate::message::envelope::Headers;
 use crate::message::record::Record;
-use crate::stages::transform::edit::{self, EditError, Edited, Step};
+use crate::stages::transform::edit::{self, EditError, EditStep, Edited};
 use crate::stages::transform::headers::{self, KV_OPERATION};
-use crate::stages::transform::settings::Method;
-use crate::stages::transform::target::Target;
+use crate::stages::transform::settings::RedactionMethod;
+use crate::stages::transform::target::EditTarget;
 
 const MASK: &str = "***";
 const MASK_AS_JSON: &str = "\"***\"";
@@ -26,7 +26,7 @@ impl RuleRun<'_> {
         mut edited: Option<String>,
     ) -> Result<Option<String>, Box<Rejection>> {
         for (index, redaction) in self.rule.settings.redactions.iter().enumerate() {
-            let Target::Body(path) = &redaction.target else {
+            let EditTarget::Body(path) = &redaction.target else {
                 continue;
             };
             // An empty body, such as a delete in a key-value bucket, has nothing to hide.
@@ -48,14 +48,19 @@ impl RuleRun<'_> {
         Ok(edited)
     }
 
-    fn redact(&self, json: &str, path: &[Step], method: Method) -> Result<Edited, EditError> {
-        let max_bytes = self.shared.max_payload_bytes;
-        match (method, &self.shared.hash_key) {
-            (Method::Remove, _) => edit::remove(json, path),
-            (Method::Hash, Some(key)) => {
+    fn redact(
+        &self,
+        json: &str,
+        path: &[EditStep],
+        method: RedactionMethod,
+    ) -> Result<Edited, EditError> {
+        let max_bytes = self.context.max_payload_bytes;
+        match (method, &self.context.hash_key) {
+            (RedactionMethod::Remove, _) => edit::remove(json, path),
+            (RedactionMethod::Hash, Some(key)) => {
                 edit::replace(json, path, max_bytes, |value| key.of_json(value))
             }
-            (Method::Mask, _) | (Method::Hash, None) => {
+            (RedactionMethod::Mask, _) | (RedactionMethod::Hash, None) => {
                 edit::replace(json, path, max_bytes, |_| MASK_AS_JSON)
             }
         }
@@ -70,22 +75,22 @@ impl RuleRun<'_> {
         is_delete: bool,
     ) -> Option<Headers> {
         for (index, redaction) in self.rule.settings.redactions.iter().enumerate() {
-            let Target::Header(name) = &redaction.target else {
+            let EditTarget::Header(name) = &redaction.target else {
                 continue;
             };
             let marks_delete = is_delete && name.eq_ignore_ascii_case(KV_OPERATION);
             let matches = headers::replace(&mut headers, name, |value| {
-                match (redaction.method, &self.shared.hash_key) {
+                match (redaction.method, &self.context.hash_key) {
                     _ if marks_delete => Some(Bytes::copy_from_slice(value)),
-                    (Method::Remove, _) => None,
-                    (Method::Hash, Some(key)) => Some(key.of_bytes(value).into()),
-                    (Method::Mask, _) | (Method::Hash, None) => Some(MASK.into()),
+                    (RedactionMethod::Remove, _) => None,
+                    (RedactionMethod::Hash, Some(key)) => Some(key.of_bytes(value).into()),
+                    (RedactionMethod::Mask, _) | (RedactionMethod::Hash, None) => Some(MASK.into()),
                 }
             });
             self.note_matches(index, matches);
         }
         if has_new_body {
-            for name in &self.shared.signature_headers {
+            for name in &self.context.signature_headers {
                 headers::replace(&mut headers, name, |_| None);
             }
         }
@@ -97,11 +102,11 @@ impl RuleRun<'_> {
 
     /// Notes how many values the redaction with this index has named.
     fn note_matches(&mut self, index: usize, matches: usize) {
-        let Rule {
-            settings, probes, ..
+        let TransformRule {
+            settings, counters, ..
         } = self.rule;
-        if let Some(probe) = probes.redactions.get(index) {
-            probe.note(matches, self.weight);
+        if let Some(counter) = counters.redactions.get(index) {
+            counter.note(matches, self.weight);
         }
         if let Some(redaction) = settings.redactions.get(index) {
             self.trace

@@ -32,7 +32,7 @@ impl RuleRun<'_> {
         match error {
             EditError::Mismatch { .. } => self.rejection(step, ReasonCode::PathMismatch, error),
             EditError::TooLarge => {
-                let limit = self.shared.max_payload_bytes;
+                let limit = self.context.max_payload_bytes;
                 let why =
                     format!("the new payload exceeds size_policy.max_payload_bytes ({limit})");
                 self.rejection(step, ReasonCode::PayloadTooLarge, why)

@@ -12,7 +12,7 @@ use crate::message::envelope::Headers;
 use crate::message::expression::{Expression, Literal};
 use crate::message::record::Record;
 use crate::stages::transform::decode::DecodeSettings;
-use crate::stages::transform::headers::{self, KV_OPERATION, NewBody};
+use crate::stages::transform::headers::{self, BodyChange, KV_OPERATION};
 
 impl RuleRun<'_> {
     /// Takes and returns the edited payload; `None` means that the payload of `record` is current.
@@ -28,7 +28,7 @@ impl RuleRun<'_> {
         let json = self.current_json("only", record, edited.as_deref())?;
         let kept = only.apply(json);
         let kept = kept.map_err(|error| self.edit_rejection("only", error))?;
-        let paths = Listed(&only.paths);
+        let paths = CommaSeparated(&only.paths);
         self.trace.note("only", paths, &kept);
         Ok(if kept == json { edited } else { Some(kept) })
     }
@@ -43,12 +43,12 @@ impl RuleRun<'_> {
         let mut headers = Cow::Borrowed(&record.headers);
         if has_new_body {
             let decode = settings.decode.as_ref();
-            let body = NewBody {
+            let body = BodyChange {
                 is_decoded: decode.is_some(),
                 became_json: settings.payload.is_some()
                     || decode.is_some_and(DecodeSettings::gives_json),
             };
-            headers::describe(&mut headers, body);
+            headers::correct_content_headers(&mut headers, body);
         }
         for header in &settings.set_headers {
             let step = format_args!("set_headers.{}", header.name);
@@ -88,9 +88,9 @@ pub(super) fn expects_deletes(expression: &Expression) -> bool {
 }
 
 /// Paths, with commas between them.
-struct Listed<'a>(&'a [String]);
+struct CommaSeparated<'a>(&'a [String]);
 
-impl Display for Listed<'_> {
+impl Display for CommaSeparated<'_> {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         formatter.write_str(&self.0.join(", "))
     }

@@ -4,8 +4,8 @@ use std::borrow::Cow;
 
 use ciborium_ll::{Decoder, Error, Header, simple};
 
-use crate::stages::transform::decode::error::Cause;
-use crate::stages::transform::decode::reader::Reader;
+use crate::stages::transform::decode::error::DecodeCause;
+use crate::stages::transform::decode::reader::ByteCursor;
 
 /// Ends an item of indefinite length.
 const BREAK: u8 = 0xff;
@@ -14,7 +14,7 @@ const BREAK: u8 = 0xff;
 const TRANSPARENT_TAGS: [u64; 3] = [32, 258, 55799];
 
 /// A value, or the head of one that contains others. A length of `None` is indefinite.
-pub(super) enum Item<'body> {
+pub(super) enum CborItem<'body> {
     Null,
     Boolean(bool),
     Integer(i128),
@@ -26,34 +26,34 @@ pub(super) enum Item<'body> {
     Map(Option<usize>),
 }
 
-pub(super) fn read<'body>(input: &mut Reader<'body>) -> Result<Item<'body>, Cause> {
+pub(super) fn read<'body>(input: &mut ByteCursor<'body>) -> Result<CborItem<'body>, DecodeCause> {
     loop {
         return Ok(match header(input)? {
             Header::Tag(tag) if TRANSPARENT_TAGS.contains(&tag) => continue,
-            Header::Tag(tag) => Item::Tag(tag),
-            Header::Simple(simple::NULL) => Item::Null,
-            Header::Simple(simple::FALSE) => Item::Boolean(false),
-            Header::Simple(simple::TRUE) => Item::Boolean(true),
-            Header::Simple(_) => return Err(Cause::SimpleValue),
-            Header::Positive(number) => Item::Integer(number.into()),
-            Header::Negative(number) => Item::Integer(-1 - i128::from(number)),
-            Header::Float(number) => Item::Float(number),
-            Header::Text(Some(length)) => Item::Text(input.split(length)?.text()?.into()),
-            Header::Text(None) => Item::Text(chunked_text(input)?.into()),
-            Header::Bytes(Some(length)) => Item::Bytes(input.split(length)?.rest().into()),
-            Header::Bytes(None) => Item::Bytes(chunked_bytes(input)?.into()),
-            Header::Array(length) => Item::Array(length),
-            Header::Map(length) => Item::Map(length),
-            Header::Break => return Err(Cause::Malformed),
+            Header::Tag(tag) => CborItem::Tag(tag),
+            Header::Simple(simple::NULL) => CborItem::Null,
+            Header::Simple(simple::FALSE) => CborItem::Boolean(false),
+            Header::Simple(simple::TRUE) => CborItem::Boolean(true),
+            Header::Simple(_) => return Err(DecodeCause::SimpleValue),
+            Header::Positive(number) => CborItem::Integer(number.into()),
+            Header::Negative(number) => CborItem::Integer(-1 - i128::from(number)),
+            Header::Float(number) => CborItem::Float(number),
+            Header::Text(Some(length)) => CborItem::Text(input.split(length)?.text()?.into()),
+            Header::Text(None) => CborItem::Text(chunked_text(input)?.into()),
+            Header::Bytes(Some(length)) => CborItem::Bytes(input.split(length)?.rest().into()),
+            Header::Bytes(None) => CborItem::Bytes(chunked_bytes(input)?.into()),
+            Header::Array(length) => CborItem::Array(length),
+            Header::Map(length) => CborItem::Map(length),
+            Header::Break => return Err(DecodeCause::Malformed),
         });
     }
 }
 
 /// Whether an array or a map has another entry. Counts it, or consumes the break.
 pub(super) fn has_next(
-    input: &mut Reader<'_>,
+    input: &mut ByteCursor<'_>,
     remaining: &mut Option<usize>,
-) -> Result<bool, Cause> {
+) -> Result<bool, DecodeCause> {
     match remaining {
         Some(0) => Ok(false),
         Some(count) => {
@@ -65,32 +65,32 @@ pub(super) fn has_next(
     }
 }
 
-fn header(input: &mut Reader<'_>) -> Result<Header, Cause> {
+fn header(input: &mut ByteCursor<'_>) -> Result<Header, DecodeCause> {
     let mut decoder = Decoder::from(input.rest());
     let header = decoder.pull().map_err(|error| match error {
-        Error::Io(_) => Cause::Truncated,
-        Error::Syntax(_) => Cause::Malformed,
+        Error::Io(_) => DecodeCause::Truncated,
+        Error::Syntax(_) => DecodeCause::Malformed,
     })?;
     input.split(decoder.offset())?;
     Ok(header)
 }
 
-fn chunked_text(input: &mut Reader<'_>) -> Result<String, Cause> {
+fn chunked_text(input: &mut ByteCursor<'_>) -> Result<String, DecodeCause> {
     let mut text = String::new();
     while has_next(input, &mut None)? {
         let Header::Text(Some(length)) = header(input)? else {
-            return Err(Cause::Malformed);
+            return Err(DecodeCause::Malformed);
         };
         text.push_str(input.split(length)?.text()?);
     }
     Ok(text)
 }
 
-fn chunked_bytes(input: &mut Reader<'_>) -> Result<Vec<u8>, Cause> {
+fn chunked_bytes(input: &mut ByteCursor<'_>) -> Result<Vec<u8>, DecodeCause> {
     let mut bytes = Vec::new();
     while has_next(input, &mut None)? {
         let Header::Bytes(Some(length)) = header(input)? else {
-            return Err(Cause::Malformed);
+            return Err(DecodeCause::Malformed);
         };
         bytes.extend_from_slice(input.split(length)?.rest());
     }

@@ -3,57 +3,57 @@
 mod item;
 mod tags;
 
-use self::item::Item;
-use super::error::{Cause, Failure};
-use super::keys::Keys;
-use super::reader::Reader;
-use super::writer::Writer;
+use self::item::CborItem;
+use super::error::{DecodeCause, DecodeFailure};
+use super::keys::OpenMapKeys;
+use super::reader::ByteCursor;
+use super::writer::BoundedJsonWriter;
 
-pub(super) fn to_json(input: &[u8], limit: usize) -> Result<Vec<u8>, Failure> {
-    let mut converter = Converter {
-        input: Reader::new(input),
-        json: Writer::new(limit),
-        keys: Keys::default(),
+pub(super) fn to_json(input: &[u8], limit: usize) -> Result<Vec<u8>, DecodeFailure> {
+    let mut converter = CborConverter {
+        input: ByteCursor::new(input),
+        json: BoundedJsonWriter::new(limit),
+        keys: OpenMapKeys::default(),
     };
-    converter.value()?;
+    converter.convert_value()?;
     if !converter.input.is_empty() {
-        return Err(Cause::TrailingBytes.at(converter.input.offset()));
+        return Err(DecodeCause::TrailingBytes.at(converter.input.offset()));
     }
     Ok(converter.json.finish())
 }
 
-struct Converter<'body> {
-    input: Reader<'body>,
-    json: Writer,
-    keys: Keys,
+struct CborConverter<'body> {
+    input: ByteCursor<'body>,
+    json: BoundedJsonWriter,
+    keys: OpenMapKeys,
 }
 
-impl Converter<'_> {
-    fn value(&mut self) -> Result<(), Failure> {
+impl CborConverter<'_> {
+    fn convert_value(&mut self) -> Result<(), DecodeFailure> {
         let offset = self.input.offset();
-        let here = |cause: Cause| cause.at(offset);
+        let here = |cause: DecodeCause| cause.at(offset);
         let written = match item::read(&mut self.input).map_err(here)? {
-            Item::Null => self.json.raw("null"),
-            Item::Boolean(value) => self.json.value(value),
-            Item::Integer(number) => self.json.value(number),
-            Item::Float(number) => self.json.float_or_name(number),
-            Item::Text(text) => self.json.value(text),
-            Item::Bytes(bytes) => self.json.base64(&bytes),
-            Item::Tag(tag) => tags::convert(tag, &mut self.input, &mut self.json),
-            Item::Array(mut remaining) => {
+            CborItem::Null => self.json.raw("null"),
+            CborItem::Boolean(value) => self.json.value(value),
+            CborItem::Integer(number) => self.json.value(number),
+            CborItem::Float(number) => self.json.float_or_name(number),
+            CborItem::Text(text) => self.json.value(text),
+            CborItem::Bytes(bytes) => self.json.base64(&bytes),
+            CborItem::Tag(tag) => tags::convert(tag, &mut self.input, &mut self.json),
+            CborItem::Array(mut remaining) => {
                 self.json.open("[").map_err(here)?;
                 while item::has_next(&mut self.input, &mut remaining).map_err(here)? {
                     self.json.item().map_err(here)?;
-                    self.value()?;
+                    self.convert_value()?;
                 }
                 self.json.close("]")
             }
-            Item::Map(mut remaining) => {
+            CborItem::Map(mut remaining) => {
                 self.json.open("{").map_err(here)?;
                 let first_key = self.keys.open();
                 while item::has_next(&mut self.input, &mut remaining).map_err(here)? {
-                    self.key()?;
-                    self.value()?;
+                    self.convert_key()?;
+                    self.convert_value()?;
                 }
                 self.keys.close_if_unique(&self.json, first_key)?;
                 self.json.close("}")
@@ -62,15 +62,15 @@ impl Converter<'_> {
         written.map_err(here)
     }
 
-    fn key(&mut self) -> Result<(), Failure> {
+    fn convert_key(&mut self) -> Result<(), DecodeFailure> {
         let offset = self.input.offset();
         let written = match item::read(&mut self.input) {
-            Ok(Item::Text(text)) => self.keys.write(&mut self.json, text, offset),
-            Ok(Item::Integer(number)) => {
+            Ok(CborItem::Text(text)) => self.keys.write(&mut self.json, text, offset),
+            Ok(CborItem::Integer(number)) => {
                 self.keys
                     .write(&mut self.json, format_args!("{number}"), offset)
             }
-            Ok(_) => Err(Cause::KeyType),
+            Ok(_) => Err(DecodeCause::KeyType),
             Err(cause) => Err(cause),
         };
         written.map_err(|cause| cause.at(offset))

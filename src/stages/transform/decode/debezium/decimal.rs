@@ -3,7 +3,7 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 
-use super::Unfit;
+use super::ColumnValueError;
 
 /// Enough for the 1,000 digits that PostgreSQL lets a column declare. The work grows with the
 /// square of the length.
@@ -15,13 +15,15 @@ const MAX_WHOLE_DIGITS: usize = 308;
 const GROUP: u64 = 1_000_000_000;
 
 /// The decimal with all its digits.
-pub(super) fn to_json(base64: &str, scale: i32) -> Result<String, Unfit> {
-    let mut bytes = BASE64_STANDARD.decode(base64).map_err(|_| Unfit::Type)?;
+pub(super) fn to_json(base64: &str, scale: i32) -> Result<String, ColumnValueError> {
+    let mut bytes = BASE64_STANDARD
+        .decode(base64)
+        .map_err(|_| ColumnValueError::Type)?;
     let places = usize::try_from(scale.unsigned_abs()).unwrap_or(usize::MAX);
     if bytes.len() > MAX_BYTES || places > MAX_SCALE {
-        return Err(Unfit::LongDecimal);
+        return Err(ColumnValueError::LongDecimal);
     }
-    let is_negative = *bytes.first().ok_or(Unfit::Type)? >= 0x80;
+    let is_negative = *bytes.first().ok_or(ColumnValueError::Type)? >= 0x80;
     if is_negative {
         negate(&mut bytes);
     }

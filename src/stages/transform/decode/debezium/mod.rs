@@ -12,14 +12,14 @@ use std::borrow::Cow;
 use std::fmt;
 
 pub(crate) use self::kind::DebeziumKind;
-use self::schema::Schema;
-use super::error::Cause;
-use super::writer::Writer;
+use self::schema::ConnectSchema;
+use super::error::DecodeCause;
+use super::writer::BoundedJsonWriter;
 use crate::base::json::{self, Members};
 use crate::message::record::{Change, Spelling, unavailable};
 
 /// A message on a subject of Debezium.
-pub(crate) enum Event {
+pub(crate) enum DebeziumEvent {
     /// It repeats the delete before it, for the log compaction of Kafka.
     Tombstone,
     Row {
@@ -55,15 +55,18 @@ pub(crate) enum EventError {
     NoSchema,
     #[error("field {0} {explanation}", explanation = unavailable::EXPLANATION)]
     Unavailable(FieldName),
-    #[error("field {field}: {unfit}")]
-    Value { field: FieldName, unfit: Unfit },
+    #[error("field {field}: {cause}")]
+    Value {
+        field: FieldName,
+        cause: ColumnValueError,
+    },
     #[error("the row is too large")]
     TooLarge,
 }
 
 /// Why a value cannot be converted.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Unfit {
+pub(crate) enum ColumnValueError {
     #[error("the value does not have the type that the schema of the event gives it")]
     Type,
     #[error("the time is outside the years 1 to 9999")]
@@ -76,8 +79,8 @@ pub(crate) enum Unfit {
     TooLarge,
 }
 
-impl From<Cause> for EventError {
-    fn from(_: Cause) -> Self {
+impl From<DecodeCause> for EventError {
+    fn from(_: DecodeCause) -> Self {
         Self::TooLarge
     }
 }
@@ -103,9 +106,9 @@ impl fmt::Display for FieldName {
 }
 
 /// Reads an event, with or without its schema. `limit` is the most bytes of the row.
-pub(super) fn read(body: &[u8], limit: usize) -> Result<Event, EventError> {
+pub(super) fn read(body: &[u8], limit: usize) -> Result<DebeziumEvent, EventError> {
     if body.is_empty() {
-        return Ok(Event::Tombstone);
+        return Ok(DebeziumEvent::Tombstone);
     }
     let text = json::strict(body).ok_or_else(|| EventError::NotJson(json::why_not_strict(body)))?;
     let (schema, event) = match members(text, ["schema", "payload"]) {
@@ -113,7 +116,7 @@ pub(super) fn read(body: &[u8], limit: usize) -> Result<Event, EventError> {
         [_, _] => (None, text),
     };
     if event == "null" {
-        return Ok(Event::Tombstone);
+        return Ok(DebeziumEvent::Tombstone);
     }
     let [operation, before, after] = members(event, ["op", "before", "after"]);
     let operation = match operation.and_then(json::string).as_deref() {
@@ -132,9 +135,9 @@ pub(super) fn read(body: &[u8], limit: usize) -> Result<Event, EventError> {
     };
     let row = row.filter(|row| row.starts_with('{'));
     let row = row.ok_or(EventError::NoRow(side))?;
-    let schema = schema.map(|json| Schema::of_row(json, side).ok_or(EventError::NoSchema));
+    let schema = schema.map(|json| ConnectSchema::of_row(json, side).ok_or(EventError::NoSchema));
     let schema = schema.transpose()?;
-    Ok(Event::Row {
+    Ok(DebeziumEvent::Row {
         json: write_row(row, schema.as_ref(), is_delete, limit)?,
         operation,
         change: Change {
@@ -162,11 +165,11 @@ fn members<'a, const N: usize>(object: &'a str, names: [&str; N]) -> [Option<&'a
 
 fn write_row(
     row: &str,
-    schema: Option<&Schema>,
+    schema: Option<&ConnectSchema>,
     is_delete: bool,
     limit: usize,
 ) -> Result<Vec<u8>, EventError> {
-    let mut out = Writer::new(limit);
+    let mut out = BoundedJsonWriter::new(limit);
     out.open("{")?;
     for (position, member) in Members::of(row).enumerate() {
         let name = member.name().unwrap_or_default();
@@ -179,10 +182,10 @@ fn write_row(
             // A delete needs only its key, and the sink refuses it if that is null.
             Ok(None) | Err(_) if is_delete => out.raw("null")?,
             Ok(None) => return Err(EventError::Unavailable(FieldName::new(&name))),
-            Err(Unfit::TooLarge) => return Err(EventError::TooLarge),
-            Err(unfit) => {
+            Err(ColumnValueError::TooLarge) => return Err(EventError::TooLarge),
+            Err(cause) => {
                 let field = FieldName::new(&name);
-                return Err(EventError::Value { field, unfit });
+                return Err(EventError::Value { field, cause });
             }
         }
     }
@@ -193,9 +196,9 @@ fn write_row(
 /// The JSON of one column. `None`: Debezium has sent its placeholder.
 fn convert<'a>(
     json: &'a str,
-    schema: Option<&Schema>,
+    schema: Option<&ConnectSchema>,
     limit: usize,
-) -> Result<Option<Cow<'a, str>>, Unfit> {
+) -> Result<Option<Cow<'a, str>>, ColumnValueError> {
     if unavailable::is_within(json) {
         return Ok(None);
     }

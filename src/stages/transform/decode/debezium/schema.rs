@@ -14,7 +14,7 @@ const MILLISECOND: i128 = 1_000_000;
 /// The schema of a row, or of a value in it.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-pub(super) struct Schema {
+pub(super) struct ConnectSchema {
     /// The name of the field that has this schema.
     field: String,
     #[serde(rename = "type")]
@@ -28,7 +28,7 @@ pub(super) struct Schema {
 
 /// What a value means. Units are in nanoseconds.
 #[derive(Debug)]
-pub(super) enum Meaning<'a> {
+pub(super) enum ConnectLogicalType<'a> {
     /// It needs no conversion.
     AsWritten,
     /// The base64 of an integer, which lacks the decimal point. `None`: the schema has no scale.
@@ -45,10 +45,10 @@ pub(super) enum Meaning<'a> {
     Duration(i128),
     /// A date or a time of day as text, with a `Z` that the source does not have.
     WithZone,
-    Array(&'a Schema),
+    Array(&'a ConnectSchema),
 }
 
-impl Schema {
+impl ConnectSchema {
     /// The schema of `before` or `after`, from that of the whole event.
     pub(super) fn of_row(event: &str, side: &str) -> Option<Self> {
         let [fields] = super::members(event, ["fields"]);
@@ -74,52 +74,54 @@ impl Schema {
         types.collect()
     }
 
-    pub(super) fn meaning(&self) -> Meaning<'_> {
+    pub(super) fn logical_type(&self) -> ConnectLogicalType<'_> {
         if let Some(items) = &self.items {
-            return Meaning::Array(items);
+            return ConnectLogicalType::Array(items);
         }
         match self.name.as_deref().unwrap_or_default() {
             "org.apache.kafka.connect.data.Decimal" => {
                 let scale = self.parameters.get("scale");
-                Meaning::Decimal(scale.and_then(|scale| scale.parse().ok()))
+                ConnectLogicalType::Decimal(scale.and_then(|scale| scale.parse().ok()))
             }
-            "io.debezium.data.VariableScaleDecimal" => Meaning::VariableDecimal,
-            "io.debezium.data.Json" => Meaning::Json,
-            "io.debezium.time.Date" | "org.apache.kafka.connect.data.Date" => Meaning::Date,
+            "io.debezium.data.VariableScaleDecimal" => ConnectLogicalType::VariableDecimal,
+            "io.debezium.data.Json" => ConnectLogicalType::Json,
+            "io.debezium.time.Date" | "org.apache.kafka.connect.data.Date" => {
+                ConnectLogicalType::Date
+            }
             "io.debezium.time.Timestamp" | "org.apache.kafka.connect.data.Timestamp" => {
-                Meaning::Timestamp(MILLISECOND)
+                ConnectLogicalType::Timestamp(MILLISECOND)
             }
-            "io.debezium.time.MicroTimestamp" => Meaning::Timestamp(MICROSECOND),
-            "io.debezium.time.NanoTimestamp" => Meaning::Timestamp(NANOSECOND),
+            "io.debezium.time.MicroTimestamp" => ConnectLogicalType::Timestamp(MICROSECOND),
+            "io.debezium.time.NanoTimestamp" => ConnectLogicalType::Timestamp(NANOSECOND),
             "io.debezium.time.Time" | "org.apache.kafka.connect.data.Time" => {
-                Meaning::Duration(MILLISECOND)
+                ConnectLogicalType::Duration(MILLISECOND)
             }
             "io.debezium.time.MicroTime" | "io.debezium.time.MicroDuration" => {
-                Meaning::Duration(MICROSECOND)
+                ConnectLogicalType::Duration(MICROSECOND)
             }
             "io.debezium.time.NanoTime" | "io.debezium.time.NanoDuration" => {
-                Meaning::Duration(NANOSECOND)
+                ConnectLogicalType::Duration(NANOSECOND)
             }
-            "io.debezium.time.IsoDate" | "io.debezium.time.IsoTime" => Meaning::WithZone,
-            _ => Meaning::AsWritten,
+            "io.debezium.time.IsoDate" | "io.debezium.time.IsoTime" => ConnectLogicalType::WithZone,
+            _ => ConnectLogicalType::AsWritten,
         }
     }
 
     fn data_type(&self) -> DataType {
-        match self.meaning() {
-            Meaning::Decimal(scale) => {
+        match self.logical_type() {
+            ConnectLogicalType::Decimal(scale) => {
                 let precision = self.parameters.get("connect.decimal.precision");
                 let size = precision.zip(scale);
                 let name = size.map(|(precision, scale)| format!("decimal({precision},{scale})"));
                 let sized = name.and_then(|name| name.parse().ok());
                 sized.unwrap_or(DataType::Decimal(None))
             }
-            Meaning::VariableDecimal => DataType::Decimal(None),
-            Meaning::Json => DataType::Json,
-            Meaning::Date => DataType::Date,
-            Meaning::Timestamp(_) => DataType::Timestamp,
-            Meaning::Duration(_) => DataType::Text,
-            Meaning::Array(items) => {
+            ConnectLogicalType::VariableDecimal => DataType::Decimal(None),
+            ConnectLogicalType::Json => DataType::Json,
+            ConnectLogicalType::Date => DataType::Date,
+            ConnectLogicalType::Timestamp(_) => DataType::Timestamp,
+            ConnectLogicalType::Duration(_) => DataType::Text,
+            ConnectLogicalType::Array(items) => {
                 let element = items.data_type();
                 if matches!(element, DataType::Json | DataType::Array(_)) {
                     DataType::Json
@@ -127,7 +129,7 @@ impl Schema {
                     DataType::Array(Box::new(element))
                 }
             }
-            Meaning::AsWritten | Meaning::WithZone => self.type_as_written(),
+            ConnectLogicalType::AsWritten | ConnectLogicalType::WithZone => self.type_as_written(),
         }
     }
 

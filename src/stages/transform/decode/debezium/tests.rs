@@ -19,8 +19,8 @@ fn event(operation: &str, mut schema: Value, value: Value) -> Value {
 /// The row, `tombstone`, or the error.
 fn outcome(body: &str) -> String {
     match read(body.as_bytes(), LIMIT) {
-        Ok(Event::Row { json, .. }) => String::from_utf8(json).unwrap(),
-        Ok(Event::Tombstone) => "tombstone".to_owned(),
+        Ok(DebeziumEvent::Row { json, .. }) => String::from_utf8(json).unwrap(),
+        Ok(DebeziumEvent::Tombstone) => "tombstone".to_owned(),
         Err(error) => error.to_string(),
     }
 }
@@ -69,7 +69,7 @@ fn values_are_converted_by_the_schema_which_also_gives_their_types() {
     for (schema, value, expected, data_type) in cases {
         let body = event("c", schema, value).to_string();
         assert_eq!(outcome(&body), format!("{{\"v\":{expected}}}"));
-        let Ok(Event::Row { change, .. }) = read(body.as_bytes(), LIMIT) else {
+        let Ok(DebeziumEvent::Row { change, .. }) = read(body.as_bytes(), LIMIT) else {
             panic!("{body}")
         };
         assert_eq!(change.field_type("v").unwrap().to_string(), data_type);

@@ -2,8 +2,8 @@
 
 use std::borrow::Cow;
 
-use super::schema::{Meaning, Schema};
-use super::{Unfit, decimal, members};
+use super::schema::{ConnectLogicalType, ConnectSchema};
+use super::{ColumnValueError, decimal, members};
 use crate::base::json::{self, Members};
 use crate::stages::transform::decode::time::{NANOS_PER_SECOND, fraction, rfc3339};
 
@@ -20,46 +20,53 @@ const NEGATIVE_INFINITE_DATE: i64 = -2_147_472_691;
 /// `limit` is the most bytes of an array.
 pub(super) fn convert<'a>(
     json: &'a str,
-    schema: &Schema,
+    schema: &ConnectSchema,
     limit: usize,
-) -> Result<Cow<'a, str>, Unfit> {
+) -> Result<Cow<'a, str>, ColumnValueError> {
     if json == "null" {
         return Ok(json.into());
     }
-    let string = || json::string(json).ok_or(Unfit::Type);
-    let integer = || json.parse::<i64>().map_err(|_| Unfit::Type);
-    let converted = match schema.meaning() {
-        Meaning::AsWritten => return Ok(json.into()),
+    let string = || json::string(json).ok_or(ColumnValueError::Type);
+    let integer = || json.parse::<i64>().map_err(|_| ColumnValueError::Type);
+    let converted = match schema.logical_type() {
+        ConnectLogicalType::AsWritten => return Ok(json.into()),
         // The converter's `decimal.format=NUMERIC`.
-        Meaning::Decimal(_) if json.parse::<f64>().is_ok() => return Ok(json.into()),
-        Meaning::Decimal(scale) => decimal::to_json(&string()?, scale.ok_or(Unfit::Type)?)?,
-        Meaning::VariableDecimal => variable_decimal(json)?,
-        Meaning::Json => {
+        ConnectLogicalType::Decimal(_) if json.parse::<f64>().is_ok() => return Ok(json.into()),
+        ConnectLogicalType::Decimal(scale) => {
+            decimal::to_json(&string()?, scale.ok_or(ColumnValueError::Type)?)?
+        }
+        ConnectLogicalType::VariableDecimal => variable_decimal(json)?,
+        ConnectLogicalType::Json => {
             let text = string()?;
-            let not_json = || Unfit::NotJson(json::why_not_strict(text.as_bytes()));
+            let not_json = || ColumnValueError::NotJson(json::why_not_strict(text.as_bytes()));
             json::strict(text.as_bytes())
                 .ok_or_else(not_json)?
                 .to_owned()
         }
-        Meaning::Date => json::quoted(&date(integer()?)?),
-        Meaning::Timestamp(unit_nanos) => json::quoted(&timestamp(integer()?, unit_nanos)?),
-        Meaning::Duration(unit_nanos) => json::quoted(&duration(integer()?, unit_nanos)),
-        Meaning::WithZone => json::quoted(string()?.trim_end_matches('Z')),
-        Meaning::Array(items) => array(json, items, limit)?,
+        ConnectLogicalType::Date => json::quoted(&date(integer()?)?),
+        ConnectLogicalType::Timestamp(unit_nanos) => {
+            json::quoted(&timestamp(integer()?, unit_nanos)?)
+        }
+        ConnectLogicalType::Duration(unit_nanos) => json::quoted(&duration(integer()?, unit_nanos)),
+        ConnectLogicalType::WithZone => json::quoted(string()?.trim_end_matches('Z')),
+        ConnectLogicalType::Array(items) => array(json, items, limit)?,
     };
     Ok(converted.into())
 }
 
-fn variable_decimal(json: &str) -> Result<String, Unfit> {
+fn variable_decimal(json: &str) -> Result<String, ColumnValueError> {
     let [scale, value] = members(json, ["scale", "value"]);
     let scale = scale.and_then(|scale| scale.parse().ok());
-    let (value, scale) = value.and_then(json::string).zip(scale).ok_or(Unfit::Type)?;
+    let (value, scale) = value
+        .and_then(json::string)
+        .zip(scale)
+        .ok_or(ColumnValueError::Type)?;
     decimal::to_json(&value, scale)
 }
 
-fn array(json: &str, items: &Schema, limit: usize) -> Result<String, Unfit> {
+fn array(json: &str, items: &ConnectSchema, limit: usize) -> Result<String, ColumnValueError> {
     if !json.starts_with('[') {
-        return Err(Unfit::Type);
+        return Err(ColumnValueError::Type);
     }
     let mut converted = String::from('[');
     for (index, item) in Members::of(json).enumerate() {
@@ -68,26 +75,26 @@ fn array(json: &str, items: &Schema, limit: usize) -> Result<String, Unfit> {
         }
         converted.push_str(&convert(item.value, items, limit)?);
         if converted.len() > limit {
-            return Err(Unfit::TooLarge);
+            return Err(ColumnValueError::TooLarge);
         }
     }
     converted.push(']');
     Ok(converted)
 }
 
-fn date(days: i64) -> Result<String, Unfit> {
+fn date(days: i64) -> Result<String, ColumnValueError> {
     match days {
         INFINITE_DATE => return Ok("infinity".to_owned()),
         NEGATIVE_INFINITE_DATE => return Ok("-infinity".to_owned()),
         _ => {}
     }
     let midnight = rfc3339(days.saturating_mul(SECONDS_PER_DAY), 0_u32);
-    let midnight = midnight.map_err(|_| Unfit::TimeOutOfRange)?;
+    let midnight = midnight.map_err(|_| ColumnValueError::TimeOutOfRange)?;
     Ok(midnight.trim_end_matches("T00:00:00Z").to_owned())
 }
 
 /// Debezium reads a timestamp without a zone as UTC, so UTC gives its digits back.
-fn timestamp(count: i64, unit_nanos: i128) -> Result<String, Unfit> {
+fn timestamp(count: i64, unit_nanos: i128) -> Result<String, ColumnValueError> {
     match count {
         INFINITY | i64::MAX => Ok("infinity".to_owned()),
         NEGATIVE_INFINITY | i64::MIN => Ok("-infinity".to_owned()),
@@ -95,7 +102,8 @@ fn timestamp(count: i64, unit_nanos: i128) -> Result<String, Unfit> {
             let nanoseconds = i128::from(count) * unit_nanos;
             let second = i128::from(NANOS_PER_SECOND);
             let seconds = i64::try_from(nanoseconds.div_euclid(second)).unwrap_or(i64::MAX);
-            rfc3339(seconds, nanoseconds.rem_euclid(second)).map_err(|_| Unfit::TimeOutOfRange)
+            rfc3339(seconds, nanoseconds.rem_euclid(second))
+                .map_err(|_| ColumnValueError::TimeOutOfRange)
         }
     }
 }

@@ -2,32 +2,35 @@
 
 use prost_reflect::{Kind, MessageDescriptor};
 
-use super::paths::Node;
+use super::paths::FieldShape;
 use super::well_known::WellKnown;
 use crate::base::value::{DataType, Digits};
 use crate::message::proposal::declared::Declared;
 
 /// Messages that are nested more than `depth` levels deep become JSON, which also ends recursion.
-pub(super) fn declared(node: &Node, depth: usize) -> Declared {
-    if let Node::Single(Kind::Message(message)) = node
+pub(super) fn declared(node: &FieldShape, depth: usize) -> Declared {
+    if let FieldShape::Single(Kind::Message(message)) = node
         && WellKnown::of(message).is_none()
         && let Some(depth) = depth.checked_sub(1)
     {
-        let fields = message
-            .fields()
-            .map(|field| (field.name().to_owned(), declared(&Node::of(&field), depth)));
+        let fields = message.fields().map(|field| {
+            (
+                field.name().to_owned(),
+                declared(&FieldShape::of(&field), depth),
+            )
+        });
         return Declared::Object(fields.collect());
     }
     Declared::Value(type_of_node(node))
 }
 
-fn type_of_node(node: &Node) -> DataType {
+fn type_of_node(node: &FieldShape) -> DataType {
     match node {
-        Node::Single(kind) => type_of(kind),
-        Node::List(kind) if type_of(kind) != DataType::Json => {
+        FieldShape::Single(kind) => type_of(kind),
+        FieldShape::List(kind) if type_of(kind) != DataType::Json => {
             DataType::Array(Box::new(type_of(kind)))
         }
-        Node::List(_) | Node::Map(_) => DataType::Json,
+        FieldShape::List(_) | FieldShape::Map(_) => DataType::Json,
     }
 }
 

@@ -1,20 +1,20 @@
 //! Writes a Protobuf message as JSON, led by its descriptor.
 //! A field can occur repeatedly and in any order, so each message is indexed before it is written.
-//! A `Span` is a range of that index: the occurrences in one message, or of one field.
+//! A `OccurrenceRange` is a range of that index: the occurrences in one message, or of one field.
 
 use std::collections::BTreeMap;
 
 use prost_reflect::{Cardinality, FieldDescriptor, Kind, MessageDescriptor};
 
 use super::UnknownFields;
-use super::index::{Index, Span};
-use super::scalar::{self, Key};
+use super::index::{OccurrenceIndex, OccurrenceRange};
+use super::scalar::{self, KeyScalar};
 use super::well_known::WellKnown;
 use super::wire::{WireValue, read_field};
 use crate::stages::transform::decode::Decoded;
-use crate::stages::transform::decode::error::{Cause, Failure};
-use crate::stages::transform::decode::reader::Reader;
-use crate::stages::transform::decode::writer::Writer;
+use crate::stages::transform::decode::error::{DecodeCause, DecodeFailure};
+use crate::stages::transform::decode::reader::ByteCursor;
+use crate::stages::transform::decode::writer::BoundedJsonWriter;
 
 /// The fields of an entry of a map.
 const KEY: u32 = 1;
@@ -23,11 +23,11 @@ const VALUE: u32 = 2;
 /// The least JSON that an entry of a map gives: `"":0,`.
 const MIN_ENTRY_BYTES: usize = 5;
 
-pub(super) struct Converter<'body> {
-    body: Reader<'body>,
+pub(super) struct ProtobufConverter<'body> {
+    body: ByteCursor<'body>,
     limit: usize,
-    pub(super) index: Index,
-    pub(super) json: Writer,
+    pub(super) index: OccurrenceIndex,
+    pub(super) json: BoundedJsonWriter,
     unknown_fields: Option<UnknownFields>,
     /// The offset of the field that was read last, for an error.
     offset: usize,
@@ -35,26 +35,29 @@ pub(super) struct Converter<'body> {
     failed_field: Option<String>,
 }
 
-impl<'body> Converter<'body> {
+impl<'body> ProtobufConverter<'body> {
     pub(super) fn new(body: &'body [u8], limit: usize) -> Self {
         Self {
-            body: Reader::new(body),
+            body: ByteCursor::new(body),
             limit,
-            index: Index::new(limit),
-            json: Writer::new(limit),
+            index: OccurrenceIndex::new(limit),
+            json: BoundedJsonWriter::new(limit),
             unknown_fields: None,
             offset: 0,
             failed_field: None,
         }
     }
 
-    pub(super) fn convert(mut self, descriptor: &MessageDescriptor) -> Result<Decoded, Failure> {
-        match self.with_fields(descriptor, self.body, Self::message) {
+    pub(super) fn convert(
+        mut self,
+        descriptor: &MessageDescriptor,
+    ) -> Result<Decoded, DecodeFailure> {
+        match self.with_fields(descriptor, self.body, Self::write_message) {
             Ok(()) => Ok(Decoded {
                 body: self.json.finish(),
                 unknown_fields: self.unknown_fields,
             }),
-            Err(cause) => Err(Failure {
+            Err(cause) => Err(DecodeFailure {
                 cause,
                 offset: self.offset,
                 field: self.failed_field,
@@ -66,9 +69,9 @@ impl<'body> Converter<'body> {
     pub(super) fn with_fields(
         &mut self,
         descriptor: &MessageDescriptor,
-        fields: Reader<'body>,
-        write: impl FnOnce(&mut Self, &MessageDescriptor, &Span) -> Result<(), Cause>,
-    ) -> Result<(), Cause> {
+        fields: ByteCursor<'body>,
+        write: impl FnOnce(&mut Self, &MessageDescriptor, &OccurrenceRange) -> Result<(), DecodeCause>,
+    ) -> Result<(), DecodeCause> {
         let first = self.index.open();
         self.scan(descriptor, fields)?;
         let message = self.index.sort(first);
@@ -77,35 +80,35 @@ impl<'body> Converter<'body> {
         Ok(())
     }
 
-    pub(super) fn message(
+    pub(super) fn write_message(
         &mut self,
         descriptor: &MessageDescriptor,
-        message: &Span,
-    ) -> Result<(), Cause> {
+        message: &OccurrenceRange,
+    ) -> Result<(), DecodeCause> {
         if let Some(well_known) = WellKnown::of(descriptor) {
             return well_known.write(self, descriptor, message);
         }
         self.json.open("{")?;
-        self.members(descriptor, message)?;
+        self.write_members(descriptor, message)?;
         self.json.close("}")
     }
 
-    pub(super) fn members(
+    pub(super) fn write_members(
         &mut self,
         descriptor: &MessageDescriptor,
-        message: &Span,
-    ) -> Result<(), Cause> {
+        message: &OccurrenceRange,
+    ) -> Result<(), DecodeCause> {
         let message_offset = self.offset;
         for field in descriptor.fields() {
             let found = self.occurrences(&field, message);
             if found.is_empty() && field.cardinality() == Cardinality::Required {
                 self.offset = message_offset;
-                return Err(self.note_failed_field(field.full_name(), Cause::MissingField));
+                return Err(self.note_failed_field(field.full_name(), DecodeCause::MissingField));
             }
             // Without presence, a missing field is how the wire spells a zero.
             if !found.is_empty() || !field.supports_presence() {
                 self.json.key(field.name())?;
-                self.field(&field.kind(), field.cardinality(), found)
+                self.write_field(&field.kind(), field.cardinality(), found)
                     .map_err(|cause| self.note_failed_field(field.full_name(), cause))?;
             }
         }
@@ -113,7 +116,7 @@ impl<'body> Converter<'body> {
             let found = self.index.field(message, extension.number());
             if !found.is_empty() {
                 self.json.key(extension.json_name())?;
-                self.field(&extension.kind(), extension.cardinality(), found)
+                self.write_field(&extension.kind(), extension.cardinality(), found)
                     .map_err(|cause| self.note_failed_field(extension.full_name(), cause))?;
             }
         }
@@ -121,7 +124,11 @@ impl<'body> Converter<'body> {
     }
 
     /// The occurrences of a field that count. A member of a `oneof` clears the others.
-    pub(super) fn occurrences(&self, field: &FieldDescriptor, message: &Span) -> Span {
+    pub(super) fn occurrences(
+        &self,
+        field: &FieldDescriptor,
+        message: &OccurrenceRange,
+    ) -> OccurrenceRange {
         let mut found = self.index.field(message, field.number());
         if !found.is_empty()
             && let Some(oneof) = field.containing_oneof()
@@ -134,31 +141,35 @@ impl<'body> Converter<'body> {
         found
     }
 
-    pub(super) fn field(
+    pub(super) fn write_field(
         &mut self,
         kind: &Kind,
         cardinality: Cardinality,
-        found: Span,
-    ) -> Result<(), Cause> {
+        found: OccurrenceRange,
+    ) -> Result<(), DecodeCause> {
         if cardinality != Cardinality::Repeated {
-            return self.single(kind, found);
+            return self.write_single(kind, found);
         }
         match kind.as_message() {
-            Some(entry) if entry.is_map_entry() => self.map(entry, found),
-            _ => self.list(kind, found),
+            Some(entry) if entry.is_map_entry() => self.write_map(entry, found),
+            _ => self.write_list(kind, found),
         }
     }
 
     /// The value of a singular field that is not a message: the last one wins.
-    pub(super) fn last(&mut self, kind: &Kind, mut found: Span) -> Result<WireValue<'body>, Cause> {
+    pub(super) fn last_value(
+        &mut self,
+        kind: &Kind,
+        mut found: OccurrenceRange,
+    ) -> Result<WireValue<'body>, DecodeCause> {
         found
             .next_back()
             .map_or_else(|| Ok(scalar::zero(kind)), |last| self.value_at(last))
     }
 
-    fn single(&mut self, kind: &Kind, found: Span) -> Result<(), Cause> {
+    fn write_single(&mut self, kind: &Kind, found: OccurrenceRange) -> Result<(), DecodeCause> {
         let Kind::Message(descriptor) = kind else {
-            let value = self.last(kind, found)?;
+            let value = self.last_value(kind, found)?;
             return scalar::write(kind, value, &mut self.json);
         };
         // The occurrences of a message are merged.
@@ -168,18 +179,18 @@ impl<'body> Converter<'body> {
             self.scan(descriptor, fields)?;
         }
         let message = self.index.sort(first);
-        self.message(descriptor, &message)?;
+        self.write_message(descriptor, &message)?;
         self.index.close(first);
         Ok(())
     }
 
-    fn list(&mut self, kind: &Kind, found: Span) -> Result<(), Cause> {
+    fn write_list(&mut self, kind: &Kind, found: OccurrenceRange) -> Result<(), DecodeCause> {
         self.json.open("[")?;
         for position in found {
             let value = self.value_at(position)?;
             if let Kind::Message(descriptor) = kind {
                 self.json.item()?;
-                self.with_fields(descriptor, value.fields()?, Self::message)?;
+                self.with_fields(descriptor, value.fields()?, Self::write_message)?;
             } else {
                 scalar::write_items(kind, value, &mut self.json)?;
             }
@@ -188,9 +199,13 @@ impl<'body> Converter<'body> {
     }
 
     /// Writes the entries in the order of their keys. Of two with the same key the last one wins.
-    fn map(&mut self, entry: &MessageDescriptor, found: Span) -> Result<(), Cause> {
+    fn write_map(
+        &mut self,
+        entry: &MessageDescriptor,
+        found: OccurrenceRange,
+    ) -> Result<(), DecodeCause> {
         let (Some(key), Some(value)) = (entry.get_field(KEY), entry.get_field(VALUE)) else {
-            return Err(Cause::WireType);
+            return Err(DecodeCause::WireType);
         };
         let key_kind = key.kind();
         let value_kind = value.kind();
@@ -199,7 +214,7 @@ impl<'body> Converter<'body> {
             let fields = self.value_at(position)?.fields()?;
             entries.insert(key_of(&key_kind, fields)?, position);
             if entries.len() * MIN_ENTRY_BYTES > self.limit {
-                return Err(Cause::TooLarge);
+                return Err(DecodeCause::TooLarge);
             }
         }
         self.json.open("{")?;
@@ -207,7 +222,7 @@ impl<'body> Converter<'body> {
             key.write_as_key(&mut self.json)?;
             let fields = self.value_at(position)?.fields()?;
             self.with_fields(entry, fields, |converter, _, message| {
-                converter.single(&value_kind, converter.index.field(message, VALUE))
+                converter.write_single(&value_kind, converter.index.field(message, VALUE))
             })?;
         }
         self.json.close("}")
@@ -217,8 +232,8 @@ impl<'body> Converter<'body> {
     fn scan(
         &mut self,
         descriptor: &MessageDescriptor,
-        mut fields: Reader<'body>,
-    ) -> Result<(), Cause> {
+        mut fields: ByteCursor<'body>,
+    ) -> Result<(), DecodeCause> {
         let message_offset = self.offset;
         while !fields.is_empty() {
             self.offset = fields.offset();
@@ -239,25 +254,28 @@ impl<'body> Converter<'body> {
         Ok(())
     }
 
-    fn value_at(&mut self, position: usize) -> Result<WireValue<'body>, Cause> {
-        self.offset = self.index.offset(position).ok_or(Cause::Truncated)?;
+    fn value_at(&mut self, position: usize) -> Result<WireValue<'body>, DecodeCause> {
+        self.offset = self.index.offset(position).ok_or(DecodeCause::Truncated)?;
         let mut input = self.body;
         input.split(self.offset)?;
         read_field(&mut input).map(|(_, value)| value)
     }
 
-    fn note_failed_field(&mut self, field: &str, cause: Cause) -> Cause {
+    fn note_failed_field(&mut self, field: &str, cause: DecodeCause) -> DecodeCause {
         self.failed_field.get_or_insert_with(|| field.to_owned());
         cause
     }
 }
 
-fn key_of<'body>(kind: &Kind, mut entry: Reader<'body>) -> Result<Key<'body>, Cause> {
+fn key_of<'body>(
+    kind: &Kind,
+    mut entry: ByteCursor<'body>,
+) -> Result<KeyScalar<'body>, DecodeCause> {
     let mut key = scalar::zero(kind);
     while !entry.is_empty() {
         if let (KEY, value) = read_field(&mut entry)? {
             key = value;
         }
     }
-    Key::read(kind, key)
+    KeyScalar::read(kind, key)
 }

@@ -5,10 +5,10 @@
 
 use std::ops::Range;
 
-use crate::stages::transform::decode::error::Cause;
+use crate::stages::transform::decode::error::DecodeCause;
 
 /// A stack: the occurrences of a nested message lie above those of its parent.
-pub(super) struct Index {
+pub(super) struct OccurrenceIndex {
     occurrences: Vec<Occurrence>,
     capacity: usize,
 }
@@ -20,9 +20,9 @@ struct Occurrence {
 }
 
 /// Positions in the index: the occurrences of one message, or of one of its fields.
-pub(super) type Span = Range<usize>;
+pub(super) type OccurrenceRange = Range<usize>;
 
-impl Index {
+impl OccurrenceIndex {
     /// An item of an array takes two bytes of JSON or more, so a body with more occurrences than
     /// half of the limit is too large.
     pub(super) const fn new(output_limit: usize) -> Self {
@@ -37,17 +37,17 @@ impl Index {
         self.occurrences.len()
     }
 
-    pub(super) fn push(&mut self, number: u32, offset: usize) -> Result<(), Cause> {
+    pub(super) fn push(&mut self, number: u32, offset: usize) -> Result<(), DecodeCause> {
         if self.occurrences.len() >= self.capacity {
-            return Err(Cause::TooLarge);
+            return Err(DecodeCause::TooLarge);
         }
-        let offset = offset.try_into().map_err(|_| Cause::TooLarge)?;
+        let offset = offset.try_into().map_err(|_| DecodeCause::TooLarge)?;
         self.occurrences.push(Occurrence { number, offset });
         Ok(())
     }
 
     /// Groups the occurrences of the innermost message by field. Those of a field keep their order.
-    pub(super) fn sort(&mut self, first: usize) -> Span {
+    pub(super) fn sort(&mut self, first: usize) -> OccurrenceRange {
         let message = self.occurrences.get_mut(first..).unwrap_or_default();
         message.sort_unstable();
         first..self.occurrences.len()
@@ -58,14 +58,14 @@ impl Index {
     }
 
     /// The occurrences of one field of a sorted message.
-    pub(super) fn field(&self, message: &Span, number: u32) -> Span {
+    pub(super) fn field(&self, message: &OccurrenceRange, number: u32) -> OccurrenceRange {
         let start = self.end_of(message, |occurrence| occurrence.number < number);
         let end = self.end_of(message, |occurrence| occurrence.number <= number);
         start..end
     }
 
     /// The occurrences of a field that come after all occurrences of another.
-    pub(super) fn after(&self, field: Span, other: Span) -> Span {
+    pub(super) fn after(&self, field: OccurrenceRange, other: OccurrenceRange) -> OccurrenceRange {
         let Some(last) = self.occurrences.get(other).and_then(<[_]>::last) else {
             return field;
         };
@@ -78,7 +78,7 @@ impl Index {
         occurrence.offset.try_into().ok()
     }
 
-    fn end_of(&self, span: &Span, is_before: impl Fn(&Occurrence) -> bool) -> usize {
+    fn end_of(&self, span: &OccurrenceRange, is_before: impl Fn(&Occurrence) -> bool) -> usize {
         let occurrences = self.occurrences.get(span.clone()).unwrap_or_default();
         span.start + occurrences.partition_point(is_before)
     }

@@ -18,10 +18,10 @@ use std::fmt;
 
 use prost_reflect::MessageDescriptor;
 
-use self::converter::Converter;
+use self::converter::ProtobufConverter;
 pub(crate) use self::paths::NotInSchema;
 pub(crate) use self::schema::SchemaError;
-use super::error::Failure;
+use super::error::DecodeFailure;
 use super::{Decoded, ProtobufSettings};
 use crate::base::text::counted;
 use crate::message::proposal::declared::Declared;
@@ -47,8 +47,8 @@ impl MessageType {
         Some(columns::declared(&node, depth))
     }
 
-    pub(super) fn to_json(&self, input: &[u8], limit: usize) -> Result<Decoded, Failure> {
-        Converter::new(input, limit).convert(&self.0)
+    pub(super) fn to_json(&self, input: &[u8], limit: usize) -> Result<Decoded, DecodeFailure> {
+        ProtobufConverter::new(input, limit).convert(&self.0)
     }
 }
 

@@ -13,7 +13,7 @@ pub(crate) struct NotInSchema {
     pub(crate) nearest: Option<String>,
 }
 
-pub(super) enum Node {
+pub(super) enum FieldShape {
     Single(Kind),
     List(Kind),
     Map(Kind),
@@ -24,8 +24,8 @@ pub(super) fn type_at(
     steps: &[PathStep],
 ) -> Result<ValueType, NotInSchema> {
     Ok(match node_at(root, steps)? {
-        Some(Node::Single(kind)) => type_of(&kind),
-        Some(Node::List(_) | Node::Map(_)) => ValueType::Container,
+        Some(FieldShape::Single(kind)) => type_of(&kind),
+        Some(FieldShape::List(_) | FieldShape::Map(_)) => ValueType::Container,
         None => ValueType::Unknown,
     })
 }
@@ -34,26 +34,27 @@ pub(super) fn type_at(
 pub(super) fn node_at(
     root: &MessageDescriptor,
     steps: &[PathStep],
-) -> Result<Option<Node>, NotInSchema> {
-    let mut node = Node::Single(Kind::Message(root.clone()));
+) -> Result<Option<FieldShape>, NotInSchema> {
+    let mut node = FieldShape::Single(Kind::Message(root.clone()));
     for step in steps {
         node = match (node, step) {
-            (Node::Single(Kind::Message(message)), _) if WellKnown::of(&message).is_some() => {
+            (FieldShape::Single(Kind::Message(message)), _)
+                if WellKnown::of(&message).is_some() =>
+            {
                 return Ok(None);
             }
-            (Node::Single(Kind::Message(message)), PathStep::Field(name)) => {
+            (FieldShape::Single(Kind::Message(message)), PathStep::Field(name)) => {
                 match message.get_field_by_name(name) {
-                    Some(field) => Node::of(&field),
+                    Some(field) => FieldShape::of(&field),
                     None if message.get_extension_by_json_name(name).is_some() => {
                         return Ok(None);
                     }
                     None => return Err(nearest_field(&message, name)),
                 }
             }
-            (Node::List(kind), PathStep::Item(_)) | (Node::Map(kind), PathStep::Field(_)) => {
-                Node::Single(kind)
-            }
-            (Node::Single(_) | Node::List(_) | Node::Map(_), _) => {
+            (FieldShape::List(kind), PathStep::Item(_))
+            | (FieldShape::Map(kind), PathStep::Field(_)) => FieldShape::Single(kind),
+            (FieldShape::Single(_) | FieldShape::List(_) | FieldShape::Map(_), _) => {
                 return Err(NotInSchema { nearest: None });
             }
         };
@@ -61,7 +62,7 @@ pub(super) fn node_at(
     Ok(Some(node))
 }
 
-impl Node {
+impl FieldShape {
     pub(super) fn of(field: &FieldDescriptor) -> Self {
         let kind = field.kind();
         match kind.as_message().filter(|_| field.is_map()) {

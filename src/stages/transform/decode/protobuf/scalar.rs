@@ -3,28 +3,28 @@
 use prost_reflect::{EnumDescriptor, Kind};
 
 use super::wire::{WireValue, read_varint};
-use crate::stages::transform::decode::error::Cause;
-use crate::stages::transform::decode::reader::Reader;
-use crate::stages::transform::decode::writer::{Writer, name_of_non_finite};
+use crate::stages::transform::decode::error::DecodeCause;
+use crate::stages::transform::decode::reader::ByteCursor;
+use crate::stages::transform::decode::writer::{BoundedJsonWriter, name_of_non_finite};
 
 /// A value of a type that the keys of a map can have.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Key<'body> {
+pub(super) enum KeyScalar<'body> {
     Boolean(bool),
     Signed(i64),
     Unsigned(u64),
     Text(&'body str),
 }
 
-impl<'body> Key<'body> {
+impl<'body> KeyScalar<'body> {
     /// A number that does not fit its type is an error. Other decoders drop the upper bits, which
     /// changes the value when the producer's schema has a wider type.
-    pub(super) fn read(kind: &Kind, value: WireValue<'body>) -> Result<Self, Cause> {
+    pub(super) fn read(kind: &Kind, value: WireValue<'body>) -> Result<Self, DecodeCause> {
         use WireValue::{Delimited, Fixed32, Fixed64, Varint};
 
         Ok(match (kind, value) {
             (Kind::Bool, Varint(bits @ (0 | 1))) => Self::Boolean(bits == 1),
-            (Kind::Bool, Varint(_)) => return Err(Cause::OutOfRange),
+            (Kind::Bool, Varint(_)) => return Err(DecodeCause::OutOfRange),
             (Kind::Int32, Varint(bits)) => {
                 Self::Signed(narrow::<i32, _>(bits.cast_signed())?.into())
             }
@@ -38,11 +38,11 @@ impl<'body> Key<'body> {
             (Kind::Fixed32, Fixed32(bytes)) => Self::Unsigned(u32::from_le_bytes(bytes).into()),
             (Kind::Fixed64, Fixed64(bytes)) => Self::Unsigned(u64::from_le_bytes(bytes)),
             (Kind::String, Delimited(bytes)) => Self::Text(bytes.text()?),
-            _ => return Err(Cause::WireType),
+            _ => return Err(DecodeCause::WireType),
         })
     }
 
-    pub(super) fn write_as_key(self, json: &mut Writer) -> Result<(), Cause> {
+    pub(super) fn write_as_key(self, json: &mut BoundedJsonWriter) -> Result<(), DecodeCause> {
         match self {
             Self::Boolean(value) => json.key(format_args!("{value}")),
             Self::Signed(number) => json.key(format_args!("{number}")),
@@ -51,7 +51,7 @@ impl<'body> Key<'body> {
         }
     }
 
-    fn write(self, json: &mut Writer) -> Result<(), Cause> {
+    fn write(self, json: &mut BoundedJsonWriter) -> Result<(), DecodeCause> {
         match self {
             Self::Boolean(value) => json.value(value),
             Self::Signed(number) => json.value(number),
@@ -61,7 +61,11 @@ impl<'body> Key<'body> {
     }
 }
 
-pub(super) fn write(kind: &Kind, value: WireValue<'_>, json: &mut Writer) -> Result<(), Cause> {
+pub(super) fn write(
+    kind: &Kind,
+    value: WireValue<'_>,
+    json: &mut BoundedJsonWriter,
+) -> Result<(), DecodeCause> {
     match (kind, value) {
         (Kind::Float, WireValue::Fixed32(bytes)) => match f32::from_le_bytes(bytes) {
             number if number.is_finite() => json.value(number),
@@ -75,7 +79,7 @@ pub(super) fn write(kind: &Kind, value: WireValue<'_>, json: &mut Writer) -> Res
         (Kind::Enum(descriptor), WireValue::Varint(bits)) => {
             write_enum(descriptor, narrow(bits.cast_signed())?, json)
         }
-        _ => Key::read(kind, value)?.write(json),
+        _ => KeyScalar::read(kind, value)?.write(json),
     }
 }
 
@@ -92,7 +96,9 @@ pub(super) fn zero(kind: &Kind) -> WireValue<'static> {
         | Kind::Enum(_) => WireValue::Varint(0),
         Kind::Float | Kind::Fixed32 | Kind::Sfixed32 => WireValue::Fixed32([0; 4]),
         Kind::Double | Kind::Fixed64 | Kind::Sfixed64 => WireValue::Fixed64([0; 8]),
-        Kind::String | Kind::Bytes | Kind::Message(_) => WireValue::Delimited(Reader::default()),
+        Kind::String | Kind::Bytes | Kind::Message(_) => {
+            WireValue::Delimited(ByteCursor::default())
+        }
     }
 }
 
@@ -100,8 +106,8 @@ pub(super) fn zero(kind: &Kind) -> WireValue<'static> {
 pub(super) fn write_items(
     kind: &Kind,
     value: WireValue<'_>,
-    json: &mut Writer,
-) -> Result<(), Cause> {
+    json: &mut BoundedJsonWriter,
+) -> Result<(), DecodeCause> {
     let mut packed = match (kind, value) {
         (Kind::String | Kind::Bytes, _) => return write_item(kind, value, json),
         (_, WireValue::Delimited(packed)) => packed,
@@ -112,19 +118,27 @@ pub(super) fn write_items(
             WireValue::Varint(_) => WireValue::Varint(read_varint(&mut packed)?),
             WireValue::Fixed32(_) => WireValue::Fixed32(packed.array()?),
             WireValue::Fixed64(_) => WireValue::Fixed64(packed.array()?),
-            WireValue::Delimited(_) | WireValue::Group(_) => return Err(Cause::WireType),
+            WireValue::Delimited(_) | WireValue::Group(_) => return Err(DecodeCause::WireType),
         };
         write_item(kind, item, json)?;
     }
     Ok(())
 }
 
-fn write_item(kind: &Kind, value: WireValue<'_>, json: &mut Writer) -> Result<(), Cause> {
+fn write_item(
+    kind: &Kind,
+    value: WireValue<'_>,
+    json: &mut BoundedJsonWriter,
+) -> Result<(), DecodeCause> {
     json.item()?;
     write(kind, value, json)
 }
 
-fn write_enum(descriptor: &EnumDescriptor, number: i32, json: &mut Writer) -> Result<(), Cause> {
+fn write_enum(
+    descriptor: &EnumDescriptor,
+    number: i32,
+    json: &mut BoundedJsonWriter,
+) -> Result<(), DecodeCause> {
     if descriptor.full_name() == "google.protobuf.NullValue" && number == 0 {
         return json.raw("null");
     }
@@ -134,8 +148,8 @@ fn write_enum(descriptor: &EnumDescriptor, number: i32, json: &mut Writer) -> Re
     }
 }
 
-fn narrow<Narrow: TryFrom<Wide>, Wide>(number: Wide) -> Result<Narrow, Cause> {
-    number.try_into().map_err(|_| Cause::OutOfRange)
+fn narrow<Narrow: TryFrom<Wide>, Wide>(number: Wide) -> Result<Narrow, DecodeCause> {
+    number.try_into().map_err(|_| DecodeCause::OutOfRange)
 }
 
 const fn zigzag(bits: u64) -> i64 {

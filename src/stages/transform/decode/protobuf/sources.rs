@@ -13,7 +13,7 @@ pub(super) fn compile(
     files: &[PathBuf],
     import_paths: &[PathBuf],
 ) -> Result<DescriptorPool, SchemaError> {
-    let mut directories = Directories(Vec::new());
+    let mut directories = ImportDirectories(Vec::new());
     for path in import_paths {
         let directory = expand_home(path)
             .canonicalize()
@@ -43,9 +43,9 @@ pub(super) fn compile(
 }
 
 /// The directories in which imports are looked up, in their order.
-struct Directories(Vec<PathBuf>);
+struct ImportDirectories(Vec<PathBuf>);
 
-impl Directories {
+impl ImportDirectories {
     /// Returns the name by which other files import this one. Under another name it would be
     /// compiled twice, and its types would clash.
     fn add(&mut self, file: &Path) -> Result<PathBuf, SchemaError> {
@@ -75,7 +75,7 @@ impl Directories {
     }
 }
 
-impl FileResolver for Directories {
+impl FileResolver for ImportDirectories {
     fn open_file(&self, name: &str) -> Result<File, Error> {
         let path = self
             .find(Path::new(name))

@@ -2,11 +2,11 @@
 
 use prost_reflect::{DescriptorPool, Kind, MessageDescriptor};
 
-use super::converter::Converter;
-use super::index::Span;
-use super::scalar::Key;
+use super::converter::ProtobufConverter;
+use super::index::OccurrenceRange;
+use super::scalar::KeyScalar;
 use super::wire::WireValue;
-use crate::stages::transform::decode::error::Cause;
+use crate::stages::transform::decode::error::DecodeCause;
 use crate::stages::transform::decode::time;
 
 #[derive(Clone, Copy)]
@@ -35,10 +35,10 @@ impl WellKnown {
 
     pub(super) fn write(
         self,
-        converter: &mut Converter<'_>,
+        converter: &mut ProtobufConverter<'_>,
         descriptor: &MessageDescriptor,
-        message: &Span,
-    ) -> Result<(), Cause> {
+        message: &OccurrenceRange,
+    ) -> Result<(), DecodeCause> {
         match self {
             Self::Timestamp => {
                 let (seconds, nanos) = seconds_and_nanos(converter, message)?;
@@ -49,32 +49,35 @@ impl WellKnown {
                 converter.json.value(time::duration(seconds, nanos)?)
             }
             Self::Wrapper => {
-                let field = descriptor.get_field(1).ok_or(Cause::WireType)?;
+                let field = descriptor.get_field(1).ok_or(DecodeCause::WireType)?;
                 let found = converter.occurrences(&field, message);
-                converter.field(&field.kind(), field.cardinality(), found)
+                converter.write_field(&field.kind(), field.cardinality(), found)
             }
-            Self::Value => value(converter, descriptor, message),
-            Self::Any => any(converter, descriptor, message),
+            Self::Value => write_value(converter, descriptor, message),
+            Self::Any => write_any(converter, descriptor, message),
         }
     }
 }
 
-fn seconds_and_nanos(converter: &mut Converter<'_>, message: &Span) -> Result<(i64, i64), Cause> {
+fn seconds_and_nanos(
+    converter: &mut ProtobufConverter<'_>,
+    message: &OccurrenceRange,
+) -> Result<(i64, i64), DecodeCause> {
     let seconds = field_by_number(converter, message, 1, &Kind::Int64)?;
     let nanos = field_by_number(converter, message, 2, &Kind::Int32)?;
     match (seconds, nanos) {
         (WireValue::Varint(seconds), WireValue::Varint(nanos)) => {
             Ok((seconds.cast_signed(), nanos.cast_signed()))
         }
-        _ => Err(Cause::WireType),
+        _ => Err(DecodeCause::WireType),
     }
 }
 
-fn value(
-    converter: &mut Converter<'_>,
+fn write_value(
+    converter: &mut ProtobufConverter<'_>,
     descriptor: &MessageDescriptor,
-    message: &Span,
-) -> Result<(), Cause> {
+    message: &OccurrenceRange,
+) -> Result<(), DecodeCause> {
     for field in descriptor.fields() {
         let found = converter.occurrences(&field, message);
         if found.is_empty() {
@@ -82,11 +85,11 @@ fn value(
         }
         let kind = field.kind();
         if kind != Kind::Double {
-            return converter.field(&kind, field.cardinality(), found);
+            return converter.write_field(&kind, field.cardinality(), found);
         }
         // Here the string "NaN" would be taken for a `string_value`.
-        let WireValue::Fixed64(bytes) = converter.last(&kind, found)? else {
-            return Err(Cause::WireType);
+        let WireValue::Fixed64(bytes) = converter.last_value(&kind, found)? else {
+            return Err(DecodeCause::WireType);
         };
         return converter.json.float(f64::from_le_bytes(bytes));
     }
@@ -94,15 +97,15 @@ fn value(
 }
 
 /// A type that the schema lacks is an error: as base64, its fields would escape a mask.
-fn any(
-    converter: &mut Converter<'_>,
+fn write_any(
+    converter: &mut ProtobufConverter<'_>,
     descriptor: &MessageDescriptor,
-    message: &Span,
-) -> Result<(), Cause> {
+    message: &OccurrenceRange,
+) -> Result<(), DecodeCause> {
     let fields = field_by_number(converter, message, 2, &Kind::Bytes)?.fields()?;
     let url = field_by_number(converter, message, 1, &Kind::String)?;
-    let Key::Text(url) = Key::read(&Kind::String, url)? else {
-        return Err(Cause::WireType);
+    let KeyScalar::Text(url) = KeyScalar::read(&Kind::String, url)? else {
+        return Err(DecodeCause::WireType);
     };
     converter.json.open("{")?;
     if !url.is_empty() || !fields.is_empty() {
@@ -112,24 +115,24 @@ fn any(
             .get_message_by_name(name)
             // This pool has the well-known types, which a schema need not import.
             .or_else(|| DescriptorPool::global().get_message_by_name(name))
-            .ok_or(Cause::UnknownAnyType)?;
+            .ok_or(DecodeCause::UnknownAnyType)?;
         converter.json.key("@type")?;
         converter.json.value(url)?;
         if WellKnown::of(&content).is_some() {
             converter.json.key("value")?;
-            converter.with_fields(&content, fields, Converter::message)?;
+            converter.with_fields(&content, fields, ProtobufConverter::write_message)?;
         } else {
-            converter.with_fields(&content, fields, Converter::members)?;
+            converter.with_fields(&content, fields, ProtobufConverter::write_members)?;
         }
     }
     converter.json.close("}")
 }
 
 fn field_by_number<'body>(
-    converter: &mut Converter<'body>,
-    message: &Span,
+    converter: &mut ProtobufConverter<'body>,
+    message: &OccurrenceRange,
     number: u32,
     kind: &Kind,
-) -> Result<WireValue<'body>, Cause> {
-    converter.last(kind, converter.index.field(message, number))
+) -> Result<WireValue<'body>, DecodeCause> {
+    converter.last_value(kind, converter.index.field(message, number))
 }

@@ -1,8 +1,8 @@
 //! The wire format of Protobuf: fields with a number and a value whose type the schema gives.
 
 use crate::base::json::MAX_DEPTH;
-use crate::stages::transform::decode::error::Cause;
-use crate::stages::transform::decode::reader::Reader;
+use crate::stages::transform::decode::error::DecodeCause;
+use crate::stages::transform::decode::reader::ByteCursor;
 
 const VARINT: u64 = 0;
 const FIXED_64: u64 = 1;
@@ -18,30 +18,30 @@ pub(super) enum WireValue<'body> {
     Varint(u64),
     Fixed64([u8; 8]),
     Fixed32([u8; 4]),
-    Delimited(Reader<'body>),
+    Delimited(ByteCursor<'body>),
     /// The fields between the start and the end of a group.
-    Group(Reader<'body>),
+    Group(ByteCursor<'body>),
 }
 
 impl<'body> WireValue<'body> {
     /// The fields of a nested message.
-    pub(super) fn fields(self) -> Result<Reader<'body>, Cause> {
+    pub(super) fn fields(self) -> Result<ByteCursor<'body>, DecodeCause> {
         match self {
             Self::Delimited(fields) | Self::Group(fields) => Ok(fields),
-            Self::Varint(_) | Self::Fixed64(_) | Self::Fixed32(_) => Err(Cause::WireType),
+            Self::Varint(_) | Self::Fixed64(_) | Self::Fixed32(_) => Err(DecodeCause::WireType),
         }
     }
 }
 
 /// Reads the number and the value of the next field.
 pub(super) fn read_field<'body>(
-    input: &mut Reader<'body>,
-) -> Result<(u32, WireValue<'body>), Cause> {
+    input: &mut ByteCursor<'body>,
+) -> Result<(u32, WireValue<'body>), DecodeCause> {
     let (number, wire_type) = read_key(input)?;
     Ok((number, read_value(input, number, wire_type, 0)?))
 }
 
-pub(super) fn read_varint(input: &mut Reader<'_>) -> Result<u64, Cause> {
+pub(super) fn read_varint(input: &mut ByteCursor<'_>) -> Result<u64, DecodeCause> {
     let mut number = 0;
     for shift in (0..64).step_by(7) {
         let [byte] = input.array()?;
@@ -54,23 +54,23 @@ pub(super) fn read_varint(input: &mut Reader<'_>) -> Result<u64, Cause> {
             return Ok(number);
         }
     }
-    Err(Cause::Malformed)
+    Err(DecodeCause::Malformed)
 }
 
-fn read_key(input: &mut Reader<'_>) -> Result<(u32, u64), Cause> {
+fn read_key(input: &mut ByteCursor<'_>) -> Result<(u32, u64), DecodeCause> {
     let key = read_varint(input)?;
     match u32::try_from(key >> 3) {
         Ok(number @ 1..=MAX_FIELD_NUMBER) => Ok((number, key & 7)),
-        Ok(_) | Err(_) => Err(Cause::Malformed),
+        Ok(_) | Err(_) => Err(DecodeCause::Malformed),
     }
 }
 
 fn read_value<'body>(
-    input: &mut Reader<'body>,
+    input: &mut ByteCursor<'body>,
     number: u32,
     wire_type: u64,
     open_groups: usize,
-) -> Result<WireValue<'body>, Cause> {
+) -> Result<WireValue<'body>, DecodeCause> {
     Ok(match wire_type {
         VARINT => WireValue::Varint(read_varint(input)?),
         FIXED_64 => WireValue::Fixed64(input.array()?),
@@ -80,17 +80,17 @@ fn read_value<'body>(
             WireValue::Delimited(input.split(length)?)
         }
         START_GROUP => WireValue::Group(read_group(input, number, open_groups + 1)?),
-        _ => return Err(Cause::Malformed),
+        _ => return Err(DecodeCause::Malformed),
     })
 }
 
 fn read_group<'body>(
-    input: &mut Reader<'body>,
+    input: &mut ByteCursor<'body>,
     group_number: u32,
     open_groups: usize,
-) -> Result<Reader<'body>, Cause> {
+) -> Result<ByteCursor<'body>, DecodeCause> {
     if open_groups > MAX_DEPTH {
-        return Err(Cause::TooDeep);
+        return Err(DecodeCause::TooDeep);
     }
     let mut start = *input;
     loop {

@@ -7,7 +7,7 @@ mod vectors;
 
 use std::path::{Path, PathBuf};
 
-use super::{DecodeSettings, Decoder, Encoding, ProtobufSettings, SchemaError};
+use super::{DecodeSettings, Encoding, PayloadDecoder, ProtobufSettings, SchemaError};
 
 const LIMIT: usize = 1 << 20;
 
@@ -30,24 +30,24 @@ fn open(
     encodings: &[Encoding],
     protobuf: &ProtobufSettings,
     limit: usize,
-) -> Result<Decoder, SchemaError> {
-    Decoder::open(&DecodeSettings {
+) -> Result<PayloadDecoder, SchemaError> {
+    PayloadDecoder::open(&DecodeSettings {
         encodings: encodings.to_vec(),
         protobuf: protobuf.clone(),
         limit,
     })
 }
 
-fn decoder(encoding: Encoding, limit: usize) -> Decoder {
+fn decoder(encoding: Encoding, limit: usize) -> PayloadDecoder {
     open(&[encoding], &ProtobufSettings::default(), limit).unwrap()
 }
 
-fn protobuf_decoder(message: &str) -> Decoder {
+fn protobuf_decoder(message: &str) -> PayloadDecoder {
     open(&[Encoding::Protobuf], &descriptor_set(message), LIMIT).unwrap()
 }
 
 /// The decoded text, or that of the error.
-fn outcome(decoder: &Decoder, body: &[u8]) -> String {
+fn outcome(decoder: &PayloadDecoder, body: &[u8]) -> String {
     match decoder.decode(body) {
         Ok(decoded) => String::from_utf8(decoded.body).unwrap(),
         Err(error) => error.to_string(),

@@ -15,17 +15,17 @@ const ID: &str = "syntax = \"proto3\";\npackage app;\nmessage Id { int32 value =
 const BODY: &[u8] = b"\x0a\x02\x08\x07";
 const JSON: &str = r#"{"id":{"value":7}}"#;
 
-struct Folder(TempDir);
+struct SchemaDirectory(TempDir);
 
-impl Folder {
+impl SchemaDirectory {
     fn with(files: &[(&str, &[u8])]) -> Self {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         for (name, content) in files {
-            let path = folder.path().join(name);
+            let path = directory.path().join(name);
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, content).unwrap();
         }
-        Self(folder)
+        Self(directory)
     }
 
     fn compile(&self, message: &str, files: &[&str], import_paths: &[&str]) -> String {
@@ -38,21 +38,21 @@ impl Folder {
         })
     }
 
-    /// The JSON of [`BODY`], or the error without the path of the folder.
+    /// The JSON of [`BODY`], or the error without the path of the directory.
     fn decode(&self, settings: &ProtobufSettings) -> String {
-        let folder = format!("{}/", self.0.path().display());
+        let directory = format!("{}/", self.0.path().display());
         match open(&[Encoding::Protobuf], settings, LIMIT) {
             Ok(decoder) => outcome(&decoder, BODY),
-            Err(error) => error.to_string().replace(&folder, ""),
+            Err(error) => error.to_string().replace(&directory, ""),
         }
     }
 }
 
 fn load_set(content: &[u8]) -> String {
-    let folder = Folder::with(&[("set", content)]);
-    folder.decode(&ProtobufSettings {
+    let directory = SchemaDirectory::with(&[("set", content)]);
+    directory.decode(&ProtobufSettings {
         message: Some("kinds.WellKnown".to_owned()),
-        descriptor_file: Some(folder.0.path().join("set")),
+        descriptor_file: Some(directory.0.path().join("set")),
         ..ProtobufSettings::default()
     })
 }
@@ -70,24 +70,24 @@ fn proto_files_are_read_as_editors_save_them() {
         },
     ];
     for save in savers {
-        let folder = Folder::with(&[
+        let directory = SchemaDirectory::with(&[
             ("event.proto", &save(EVENT)),
             ("common/id.proto", &save(ID)),
         ]);
-        assert_eq!(folder.compile("app.Event", &["event.proto"], &[]), JSON);
+        assert_eq!(directory.compile("app.Event", &["event.proto"], &[]), JSON);
     }
 }
 
 #[test]
 fn imports_are_found_in_the_import_paths() {
-    let folder = Folder::with(&[
+    let directory = SchemaDirectory::with(&[
         ("api/v1/event.proto", EVENT.as_bytes()),
         ("api/common/id.proto", ID.as_bytes()),
     ]);
     let both = ["api/common/id.proto", "api/v1/../v1/event.proto"];
-    assert_eq!(folder.compile("app.Event", &both, &["api/"]), JSON);
+    assert_eq!(directory.compile("app.Event", &both, &["api/"]), JSON);
     assert_eq!(
-        folder.compile("app.Event", &["api/v1/event.proto"], &[]),
+        directory.compile("app.Event", &["api/v1/event.proto"], &[]),
         "proto_files: event.proto:4:1: import 'common/id.proto' not found; add the directory in \
          which this path begins to import_paths"
     );
@@ -96,16 +96,17 @@ fn imports_are_found_in_the_import_paths() {
 #[test]
 fn files_of_a_config_map_are_read_through_their_links() {
     let event = EVENT.replace("common/", "");
-    let folder = Folder::with(&[("..data/a", event.as_bytes()), ("..data/b", ID.as_bytes())]);
+    let directory =
+        SchemaDirectory::with(&[("..data/a", event.as_bytes()), ("..data/b", ID.as_bytes())]);
     for (target, link) in [("..data/a", "event.proto"), ("..data/b", "id.proto")] {
-        std::os::unix::fs::symlink(target, folder.0.path().join(link)).unwrap();
+        std::os::unix::fs::symlink(target, directory.0.path().join(link)).unwrap();
     }
-    assert_eq!(folder.compile("app.Event", &["event.proto"], &[]), JSON);
+    assert_eq!(directory.compile("app.Event", &["event.proto"], &[]), JSON);
 }
 
 #[test]
 fn mistakes_in_proto_files_are_named() {
-    let folder = Folder::with(&[
+    let directory = SchemaDirectory::with(&[
         ("id.proto", ID.as_bytes()),
         ("other/id.proto", ID.as_bytes()),
         (
@@ -148,12 +149,12 @@ fn mistakes_in_proto_files_are_named() {
             "proto_files: new.proto uses editions; jetsink reads only proto2",
         ),
     ] {
-        let error = folder.compile("Id", files, &[]);
+        let error = directory.compile("Id", files, &[]);
         assert!(error.starts_with(expected), "{error}");
     }
-    let error = folder.compile("app.Id", &["other/id.proto", "id.proto"], &[]);
+    let error = directory.compile("app.Id", &["other/id.proto", "id.proto"], &[]);
     assert!(error.starts_with("proto_files: other/id.proto and id.proto have the same name"));
-    let error = folder.compile("app.Id", &["id.proto"], &["absent"]);
+    let error = directory.compile("app.Id", &["id.proto"], &["absent"]);
     assert!(error.starts_with("import_paths: cannot read absent: No such file"));
 }
 

@@ -4,7 +4,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use serde::Deserialize;
 
 use super::{LIMIT, descriptor_set, fixture, open, outcome};
-use crate::stages::transform::decode::{DecodeError, Decoder, Encoding, ProtobufSettings};
+use crate::stages::transform::decode::{DecodeError, Encoding, PayloadDecoder, ProtobufSettings};
 
 #[derive(Deserialize)]
 pub(super) struct Vector {
@@ -30,7 +30,7 @@ impl Vector {
         BASE64_STANDARD.decode(&self.body).unwrap()
     }
 
-    pub(super) fn decoder(&self, limit: usize) -> Decoder {
+    pub(super) fn decoder(&self, limit: usize) -> PayloadDecoder {
         let settings = descriptor_set(self.message.as_deref().unwrap_or_default());
         open(&self.decode, &settings, limit).unwrap()
     }

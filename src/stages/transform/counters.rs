@@ -1,35 +1,35 @@
 //! The probes (match counters) of one rule: for its `when`, its `keep`, and each of its paths.
 
 use super::settings::RuleSettings;
-use crate::stages::watch::{PathProbes, Probe, Reading, Role, Sampler};
+use crate::stages::watch::{MatchCounter, MatchKind, MatchReport, PathCounters, Sampler};
 
 #[derive(Debug)]
-pub(super) struct RuleProbes {
+pub(super) struct RuleCounters {
     pub(super) sampler: Sampler,
-    pub(super) when: Option<Probe>,
-    pub(super) keep_paths: PathProbes,
-    pub(super) keep: Option<Probe>,
-    pub(super) payload_paths: PathProbes,
+    pub(super) when: Option<MatchCounter>,
+    pub(super) keep_paths: PathCounters,
+    pub(super) keep: Option<MatchCounter>,
+    pub(super) payload_paths: PathCounters,
     /// Those of `set`, `only` and `set_headers`, which all read the same body.
-    pub(super) set_paths: PathProbes,
+    pub(super) set_paths: PathCounters,
     /// In the order of the rule's redactions.
-    pub(super) redactions: Vec<Probe>,
+    pub(super) redactions: Vec<MatchCounter>,
 }
 
-impl RuleProbes {
+impl RuleCounters {
     /// `key` is that of the rule, such as `transform.rules[0]`.
     pub(super) fn new(key: &str, rule: &RuleSettings) -> Self {
-        let mut keep_paths = PathProbes::default();
+        let mut keep_paths = PathCounters::default();
         let keep = rule.keep.as_ref().map(|keep| {
             let key = format!("{key}.keep");
             keep_paths.add(&key, &keep.outline());
-            Probe::new(Role::Keep, key, keep.to_string())
+            MatchCounter::new(MatchKind::Keep, key, keep.to_string())
         });
-        let mut payload_paths = PathProbes::default();
+        let mut payload_paths = PathCounters::default();
         if let Some(payload) = &rule.payload {
             payload_paths.add(&format!("{key}.payload"), &payload.outline());
         }
-        let mut set_paths = PathProbes::default();
+        let mut set_paths = PathCounters::default();
         for assignment in &rule.set {
             let key = format!("{key}.set.{}", assignment.key);
             set_paths.add(&key, &assignment.outline());
@@ -43,14 +43,17 @@ impl RuleProbes {
         }
         let redactions = rule.redactions.iter().map(|redaction| {
             let key = format!("{key}.{}", redaction.method.key());
-            Probe::new(Role::Hide, key, redaction.path.clone())
+            MatchCounter::new(MatchKind::Hide, key, redaction.path.clone())
         });
         Self {
             sampler: Sampler::default(),
-            when: rule
-                .when
-                .as_ref()
-                .map(|when| Probe::new(Role::Condition, format!("{key}.when"), when.to_string())),
+            when: rule.when.as_ref().map(|when| {
+                MatchCounter::new(
+                    MatchKind::Condition,
+                    format!("{key}.when"),
+                    when.to_string(),
+                )
+            }),
             keep_paths,
             // Skipping all messages of a subject is what this rule is for.
             keep: keep.filter(|_| !rule.skips_all()),
@@ -60,12 +63,12 @@ impl RuleProbes {
         }
     }
 
-    pub(super) fn readings(&self) -> impl Iterator<Item = Reading> {
-        (self.when.iter().map(Probe::reading))
+    pub(super) fn readings(&self) -> impl Iterator<Item = MatchReport> {
+        (self.when.iter().map(MatchCounter::reading))
             .chain(self.keep_paths.readings())
-            .chain(self.keep.iter().map(Probe::reading))
+            .chain(self.keep.iter().map(MatchCounter::reading))
             .chain(self.payload_paths.readings())
             .chain(self.set_paths.readings())
-            .chain(self.redactions.iter().map(Probe::reading))
+            .chain(self.redactions.iter().map(MatchCounter::reading))
     }
 }

@@ -17,7 +17,7 @@ const MIN_EXPECTED_MATCHES: u64 = 20;
 
 /// How many messages an examined one stands for.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Weight(u64);
+pub(crate) struct SampleWeight(u64);
 
 /// Chooses the messages to examine. After the first ones it writes no shared memory.
 #[derive(Debug, Default)]
@@ -27,20 +27,20 @@ pub(crate) struct Sampler {
 
 impl Sampler {
     /// `None` if the message with this stream sequence is not examined.
-    pub(crate) fn weight(&self, sequence: u64) -> Option<Weight> {
+    pub(crate) fn weight(&self, sequence: u64) -> Option<SampleWeight> {
         if self.examined.load(Ordering::Relaxed) < MIN_MESSAGES {
             self.examined.fetch_add(1, Ordering::Relaxed);
-            return Some(Weight(1));
+            return Some(SampleWeight(1));
         }
         // Fibonacci hashing: a plain remainder would see only one of two producers that alternate.
         let hash = sequence.wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        (hash <= u64::MAX / SAMPLING_INTERVAL).then_some(Weight(SAMPLING_INTERVAL))
+        (hash <= u64::MAX / SAMPLING_INTERVAL).then_some(SampleWeight(SAMPLING_INTERVAL))
     }
 }
 
 /// What a match means.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Role {
+pub(crate) enum MatchKind {
     /// The subject of a rule matches.
     Subject,
     /// A `when` is true.
@@ -58,18 +58,18 @@ pub(crate) enum Role {
 
 /// The counts of one rule or path.
 #[derive(Debug)]
-pub(crate) struct Probe {
-    role: Role,
+pub(crate) struct MatchCounter {
+    role: MatchKind,
     key: String,
     target: String,
     has_ever_matched: AtomicBool,
     /// A message that was not examined has matched since the last examined one.
     has_matched_since: AtomicBool,
-    counts: Mutex<Counts>,
+    counts: Mutex<MatchCounts>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Counts {
+pub(crate) struct MatchCounts {
     pub(crate) examined: u64,
     pub(crate) matched: u64,
     /// One message can have several.
@@ -82,13 +82,13 @@ pub(crate) struct Counts {
 
 /// The state of a probe at one moment.
 #[derive(Clone, Debug)]
-pub(crate) struct Reading {
-    pub(crate) role: Role,
+pub(crate) struct MatchReport {
+    pub(crate) role: MatchKind,
     /// The key in the configuration.
     pub(crate) key: String,
     /// The path, the subject pattern or the condition, as it is written.
     pub(crate) target: String,
-    pub(crate) counts: Counts,
+    pub(crate) counts: MatchCounts,
 }
 
 /// Whether more messages can follow.
@@ -99,13 +99,13 @@ pub(crate) enum Horizon {
     Final,
 }
 
-impl Probe {
+impl MatchCounter {
     /// The key of its setting.
     pub(super) fn key(&self) -> &str {
         &self.key
     }
 
-    pub(crate) fn new(role: Role, key: String, target: String) -> Self {
+    pub(crate) fn new(role: MatchKind, key: String, target: String) -> Self {
         Self {
             role,
             key,
@@ -122,12 +122,12 @@ impl Probe {
 
     /// Notes how many values of a message have matched. A caller that knows this anyway notes it
     /// also without a weight, so that a rare match is not overlooked.
-    pub(crate) fn note(&self, values: usize, weight: Option<Weight>) {
+    pub(crate) fn note(&self, values: usize, weight: Option<SampleWeight>) {
         if values > 0 {
             raise(&self.has_ever_matched);
             raise(&self.has_matched_since);
         }
-        let Some(Weight(weight)) = weight else {
+        let Some(SampleWeight(weight)) = weight else {
             return;
         };
         let mut counts = self.counts.lock();
@@ -141,13 +141,13 @@ impl Probe {
         }
     }
 
-    pub(crate) fn reading(&self) -> Reading {
+    pub(crate) fn reading(&self) -> MatchReport {
         let mut counts = *self.counts.lock();
         if self.has_matched_since.load(Ordering::Relaxed) {
             counts.examined += 1;
             counts.add_match();
         }
-        Reading {
+        MatchReport {
             role: self.role,
             key: self.key.clone(),
             target: self.target.clone(),
@@ -163,7 +163,7 @@ fn raise(flag: &AtomicBool) {
     }
 }
 
-impl Counts {
+impl MatchCounts {
     const fn add_match(&mut self) {
         self.matched += 1;
         self.misses = 0;
@@ -179,7 +179,7 @@ impl Counts {
     }
 }
 
-impl Reading {
+impl MatchReport {
     /// The warning, if the rule or path has never matched or has stopped matching.
     pub(super) fn warning(&self, horizon: Horizon) -> Option<String> {
         let counts = &self.counts;
@@ -187,7 +187,7 @@ impl Reading {
             Horizon::Open => MIN_MESSAGES,
             Horizon::Final => 1,
         };
-        if counts.missed_messages < needed || self.role == Role::ReadInBranch {
+        if counts.missed_messages < needed || self.role == MatchKind::ReadInBranch {
             return None;
         }
         let about = if counts.missed_messages > counts.misses {
@@ -199,7 +199,7 @@ impl Reading {
         if counts.matched == 0 {
             return Some(self.without_match(&format!("{about}{messages}")));
         }
-        if self.role == Role::Keep && horizon == Horizon::Final {
+        if self.role == MatchKind::Keep && horizon == Horizon::Final {
             // A filter that has found what it looked for is not broken.
             return None;
         }
@@ -213,13 +213,13 @@ impl Reading {
     pub(crate) fn without_match(&self, messages: &str) -> String {
         let Self { key, target, .. } = self;
         match self.role {
-            Role::Subject => format!("{key}: subject {target} matched none of {messages}"),
-            Role::Condition => format!("{key}: {target} is true for none of {messages}"),
-            Role::Keep => format!("{key} skips everything: {target} kept none of {messages}"),
-            Role::Read | Role::ReadInBranch => {
+            MatchKind::Subject => format!("{key}: subject {target} matched none of {messages}"),
+            MatchKind::Condition => format!("{key}: {target} is true for none of {messages}"),
+            MatchKind::Keep => format!("{key} skips everything: {target} kept none of {messages}"),
+            MatchKind::Read | MatchKind::ReadInBranch => {
                 format!("{key} finds no value: {target} matched none of {messages}")
             }
-            Role::Hide => format!("{key} hides nothing: {target} matched none of {messages}"),
+            MatchKind::Hide => format!("{key} hides nothing: {target} matched none of {messages}"),
         }
     }
 }
