@@ -60,7 +60,7 @@ pub struct Durable {
 
 /// The binding as the tasks of the loop use it.
 #[derive(Debug)]
-pub(super) struct Bound {
+pub(super) struct ActiveBinding {
     pub(super) publisher: Arc<dyn DeadLetterPublisher>,
     pub(super) acker: Arc<dyn Acker>,
     pub(super) watch: Arc<dyn ConsumerWatch>,
@@ -71,10 +71,10 @@ pub(super) struct Bound {
 #[derive(Debug)]
 pub(super) struct CurrentBinding {
     /// The active binding. `None` while no durable is bound.
-    current: RwLock<Option<Arc<Bound>>>,
+    current: RwLock<Option<Arc<ActiveBinding>>>,
     /// The current binding, or the last one: its connection can still work although the durable is
     /// gone.
-    latest: RwLock<Option<Arc<Bound>>>,
+    latest: RwLock<Option<Arc<ActiveBinding>>>,
     /// Signals each change. Unlike a watch channel, it wakes its waiters in a fixed order, which
     /// simulations need.
     changed: Notify,
@@ -95,11 +95,11 @@ impl CurrentBinding {
     }
 
     /// `None` while no durable is bound.
-    pub(super) fn get(&self) -> Option<Arc<Bound>> {
+    pub(super) fn get(&self) -> Option<Arc<ActiveBinding>> {
         self.current.read().clone()
     }
 
-    pub(super) fn set(&self, bound: Bound, crash_limit: u64) {
+    pub(super) fn set(&self, bound: ActiveBinding, crash_limit: u64) {
         let bound = Arc::new(bound);
         self.crash_limit.store(crash_limit, Ordering::Release);
         *self.latest.write() = Some(Arc::clone(&bound));
@@ -124,8 +124,12 @@ impl CurrentBinding {
     }
 
     /// Waits for a binding other than the one that has `ended`. `None`: none will come.
-    pub(super) async fn next(&self, ended: Option<&Arc<Bound>>) -> Option<Arc<Bound>> {
-        let is_new = |bound: &Arc<Bound>| ended.is_none_or(|ended| !Arc::ptr_eq(ended, bound));
+    pub(super) async fn next(
+        &self,
+        ended: Option<&Arc<ActiveBinding>>,
+    ) -> Option<Arc<ActiveBinding>> {
+        let is_new =
+            |bound: &Arc<ActiveBinding>| ended.is_none_or(|ended| !Arc::ptr_eq(ended, bound));
         loop {
             let changed = self.changed.notified();
             if let Some(bound) = self.get().filter(is_new) {
@@ -175,7 +179,7 @@ impl CurrentBinding {
         presences
     }
 
-    fn latest(&self) -> Option<Arc<Bound>> {
+    fn latest(&self) -> Option<Arc<ActiveBinding>> {
         self.latest.read().clone()
     }
 }

@@ -14,7 +14,7 @@ use crate::telemetry::Metrics;
 
 /// The settings and the shared state of one runner.
 #[derive(Debug)]
-pub(super) struct Context {
+pub(super) struct RunnerContext {
     pub(super) settings: DeliverySettings,
     pub(super) metrics: Arc<Metrics>,
     pub(super) activity: Activity,
@@ -28,7 +28,7 @@ pub(super) struct Context {
 
 /// Shows other tasks which messages the runner has in memory and has not stored.
 #[derive(Debug)]
-pub(crate) struct Unstored(pub(super) Arc<Context>);
+pub(crate) struct Unstored(pub(super) Arc<RunnerContext>);
 
 impl Unstored {
     /// The stream sequences, in ascending order.

@@ -40,7 +40,7 @@ pub(super) struct FlowControl {
 }
 
 /// The parts of the loop whose state decides about pulling.
-pub(super) struct View<'a> {
+pub(super) struct FlowInputs<'a> {
     pub(super) intake: &'a Intake,
     pub(super) output: &'a Output,
     pub(super) breaker: &'a Breaker,
@@ -96,7 +96,7 @@ impl FlowControl {
     }
 
     /// Updates readiness, and returns how much can be pulled.
-    pub(super) fn update(&mut self, view: &View<'_>) -> Budget {
+    pub(super) fn update(&mut self, view: &FlowInputs<'_>) -> Budget {
         let not_ready = self.not_ready_reasons(view);
         self.health.replace(&self.not_ready, &not_ready);
         self.not_ready = not_ready;
@@ -142,7 +142,7 @@ impl FlowControl {
         free.messages == 0 || free.bytes < self.batch_bytes
     }
 
-    fn update_pause(&mut self, view: &View<'_>) {
+    fn update_pause(&mut self, view: &FlowInputs<'_>) {
         let now = Instant::now();
         if let Some(pause) = self.pause {
             self.metrics
@@ -167,7 +167,7 @@ impl FlowControl {
 
     /// Whether jetsink pulls one message beyond its permits: the waiting messages have used them
     /// up, and only another message can show who is to blame.
-    fn uses_reserve(&self, view: &View<'_>, free: Budget) -> bool {
+    fn uses_reserve(&self, view: &FlowInputs<'_>, free: Budget) -> bool {
         if !self.is_full(free) {
             return false;
         }
@@ -180,8 +180,8 @@ impl FlowControl {
     }
 
     /// Why jetsink pulls nothing: the first cause in the order of [`Pause`].
-    fn find_pause(&self, view: &View<'_>) -> Option<Pause> {
-        let View {
+    fn find_pause(&self, view: &FlowInputs<'_>) -> Option<Pause> {
+        let FlowInputs {
             intake,
             output,
             breaker,
@@ -209,8 +209,8 @@ impl FlowControl {
     }
 
     /// Why the loop is not ready, in words for operators.
-    fn not_ready_reasons(&self, view: &View<'_>) -> Vec<(NotReady, Arc<str>)> {
-        let View {
+    fn not_ready_reasons(&self, view: &FlowInputs<'_>) -> Vec<(NotReady, Arc<str>)> {
+        let FlowInputs {
             output,
             breaker,
             dead_letters,
@@ -242,7 +242,7 @@ impl FlowControl {
 
 /// How many more messages can come, if `free` permits are left. Messages that are suspected of
 /// crashing the process, or the trial of an open breaker, allow only a few.
-fn room(view: &View<'_>, free: usize) -> usize {
+fn room(view: &FlowInputs<'_>, free: usize) -> usize {
     let cap = view.intake.cap();
     if view.breaker.is_open() {
         // Messages that the breaker withholds hold permits too. Only those of the trial count.

@@ -21,45 +21,45 @@ const CHECKS_PER_ACK_WAIT: u32 = 4;
 /// Detects freezes, and tracks the recovery. The loop and its writes share this detector, since any
 /// of them can be the first to run after a freeze.
 #[derive(Debug, Default)]
-pub(super) struct Freeze {
-    state: Mutex<State>,
+pub(super) struct FreezeDetector {
+    state: Mutex<FreezeState>,
     recovery_began: Notify,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct FreezeState {
     /// The times by which a freeze is detected. `None` if no order is kept, so that a freeze does
     /// not matter.
-    watch: Option<Watch>,
-    recovery: Option<Recovery>,
+    watch: Option<FreezeWatch>,
+    recovery: Option<FreezeRecovery>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Watch {
+struct FreezeWatch {
     ack_wait: Duration,
     last_check: Instant,
 }
 
 /// The steps after a freeze. Nothing is pulled or written during them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Recovery {
+pub(super) enum FreezeRecovery {
     /// The writes end, and the old deliveries arrive until this time.
     Draining { until: Instant },
     /// jetsink asks the stream which messages it can drop.
     Dropping,
 }
 
-impl Freeze {
+impl FreezeDetector {
     /// Watches for freezes that are longer than this ack wait, or for none.
     pub(super) fn watch(&self, ack_wait: Option<Duration>, now: Instant) {
-        self.state.lock().watch = ack_wait.map(|ack_wait| Watch {
+        self.state.lock().watch = ack_wait.map(|ack_wait| FreezeWatch {
             ack_wait,
             last_check: now,
         });
     }
 
     /// Notes that the process runs. Returns the step of the recovery, if there is one.
-    pub(super) fn check(&self, now: Instant) -> Option<Recovery> {
+    pub(super) fn check(&self, now: Instant) -> Option<FreezeRecovery> {
         let mut state = self.state.lock();
         let was_frozen = state.watch.as_mut().is_some_and(|watch| {
             let last_check = std::mem::replace(&mut watch.last_check, now);
@@ -67,14 +67,14 @@ impl Freeze {
         });
         if was_frozen {
             let until = now + SOCKET_DRAIN_TIME;
-            state.recovery = Some(Recovery::Draining { until });
+            state.recovery = Some(FreezeRecovery::Draining { until });
             self.recovery_began.notify_waiters();
         }
         state.recovery
     }
 
     /// Moves the recovery to its next step, or ends it.
-    pub(super) fn continue_with(&self, recovery: Option<Recovery>) {
+    pub(super) fn continue_with(&self, recovery: Option<FreezeRecovery>) {
         self.state.lock().recovery = recovery;
     }
 
@@ -86,7 +86,7 @@ impl Freeze {
     pub(super) fn next_check(&self, now: Instant) -> Option<Instant> {
         let state = self.state.lock();
         match state.recovery {
-            Some(Recovery::Draining { until }) if until > now => Some(until),
+            Some(FreezeRecovery::Draining { until }) if until > now => Some(until),
             Some(_) | None => state
                 .watch
                 .map(|watch| now + watch.ack_wait / CHECKS_PER_ACK_WAIT),
@@ -117,7 +117,7 @@ mod tests {
 
     #[test]
     fn only_a_gap_above_the_ack_wait_is_a_freeze() {
-        let freeze = Freeze::default();
+        let freeze = FreezeDetector::default();
         let start = Instant::now();
         assert_eq!(freeze.check(start + 9 * ACK_WAIT), None);
         freeze.watch(Some(ACK_WAIT), start);
@@ -125,12 +125,12 @@ mod tests {
         assert_eq!(freeze.check(start + 2 * ACK_WAIT), None);
         let now = start + 4 * ACK_WAIT;
         let until = now + SOCKET_DRAIN_TIME;
-        assert_eq!(freeze.check(now), Some(Recovery::Draining { until }));
+        assert_eq!(freeze.check(now), Some(FreezeRecovery::Draining { until }));
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_write_notices_a_freeze_before_the_loop_does() {
-        let freeze = Freeze::default();
+        let freeze = FreezeDetector::default();
         freeze.watch(Some(ACK_WAIT), Instant::now());
         let mut noticed = pin!(freeze.noticed());
         assert!(noticed.as_mut().now_or_never().is_none());

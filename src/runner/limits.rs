@@ -7,7 +7,7 @@
 use tracing::info;
 
 use super::settings::DeliverySettings;
-use super::unacked::{Load, WaitingLimit};
+use super::unacked::{MemoryLoad, WaitingLimit};
 use crate::delivery::Budget;
 
 /// How many messages can wait for a retry without using the permits of the batches.
@@ -16,7 +16,7 @@ pub(crate) const WAITING_ROOM: usize = 5_000;
 /// What `max_ack_pending` leaves beside the batches and the parked messages. There is no waiting
 /// room if a waiting message blocks the others, or their acknowledgements, anyway.
 pub(super) fn fit_waiting_room(
-    bounds: Load,
+    bounds: MemoryLoad,
     max_ack_pending: Option<usize>,
     waiting_blocks_others: bool,
 ) -> WaitingLimit {
@@ -40,7 +40,7 @@ pub(super) fn fit_waiting_room(
 pub(super) fn fit_memory(
     settings: &DeliverySettings,
     max_ack_pending: Option<usize>,
-) -> (usize, Load) {
+) -> (usize, MemoryLoad) {
     let mut batch_size = settings.batch_size;
     let wanted = settings
         .batch_size
@@ -69,7 +69,7 @@ pub(super) fn fit_memory(
     let bytes = settings
         .batch_bytes
         .saturating_mul(settings.max_in_flight_batches);
-    let bounds = Load {
+    let bounds = MemoryLoad {
         batches: Budget {
             messages: permits,
             bytes,

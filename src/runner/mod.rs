@@ -35,14 +35,13 @@
 //! | `monitor.rs`, `standstill.rs` | read the state of the durable, and notice when nothing moves |
 //! | `unacked.rs`, `waiting.rs` | every message in memory: how much there is, whose lease to extend, which deliveries are copies, why it waits |
 //! | `binding.rs`, `limits.rs` | the durable as it is bound now, and the limits that it allows |
-//! | `work.rs`, `attempts.rs`, `delivery_count.rs` | a message on its way to the sink, its failures so far, and what its delivery count allows |
+//! | `work.rs`, `returned_histories.rs`, `delivery_count.rs` | a message on its way to the sink, its failures so far, and what its delivery count allows |
 //! | `backfill/` | limits the pulls to a range, and ends the loop when it is settled |
 //! | `turns.rs` | after crashes, lets pulls and writes alternate, and the pipelines of a daemon take turns |
 //! | `freeze.rs` | notices that the process stood still for longer than the ack wait |
 //! | `unfinished.rs` | reports what a stop could not store |
 //! | `replay.rs` | runs the same checks and rounds for `--through-pipeline` and `audit --repair`, and gives up where the loop would wait |
 
-mod attempts;
 mod backfill;
 mod binding;
 mod context;
@@ -62,6 +61,7 @@ mod ports;
 mod queues;
 mod replay;
 mod retry;
+mod returned_histories;
 mod settings;
 mod settlement;
 mod standstill;

@@ -9,27 +9,27 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tracing::warn;
 
-use super::binding::Bound;
-use super::context::Context;
+use super::binding::ActiveBinding;
+use super::context::RunnerContext;
 use super::outcome::RunError;
-use super::standstill::{LoopState, Standstill};
+use super::standstill::{LoopState, StandstillDetector};
 use crate::delivery::{ConsumerFacts, Sink, SourceError};
 
 /// The part of the loop that asks the server about the durable.
 #[derive(Debug)]
 pub(super) struct Monitor {
     /// The requests in flight. A graceful stop does not wait for them.
-    requests: JoinSet<Response>,
+    requests: JoinSet<DurablePoll>,
     /// When the next regular request is due; `None` while one is in flight or no durable is bound.
     next_request: Option<Instant>,
     /// When the last regular request was sent.
     last_request: Instant,
     /// `delivery.watch_interval`.
     interval: Duration,
-    standstill: Standstill,
+    standstill: StandstillDetector,
     /// Everything up to this stream sequence is known to be settled.
     ack_floor: watch::Sender<u64>,
-    context: Arc<Context>,
+    context: Arc<RunnerContext>,
 }
 
 /// Why the state of the durable is read.
@@ -42,15 +42,15 @@ pub(super) enum PollReason {
 
 /// The server's response to one request.
 #[derive(Debug)]
-pub(super) struct Response {
+pub(super) struct DurablePoll {
     pub(super) facts: Result<ConsumerFacts, SourceError>,
     pub(super) poll_reason: PollReason,
     /// The binding through which the request was sent.
-    bound: Arc<Bound>,
+    bound: Arc<ActiveBinding>,
 }
 
 impl Monitor {
-    pub(super) fn new(context: &Arc<Context>) -> Self {
+    pub(super) fn new(context: &Arc<RunnerContext>) -> Self {
         let settings = &context.settings;
         // A write, its retry after the longest delay, and the time until the next check.
         let max_round_duration =
@@ -60,7 +60,7 @@ impl Monitor {
             next_request: None,
             last_request: Instant::now(),
             interval: settings.watch_interval,
-            standstill: Standstill::new(max_round_duration, Instant::now()),
+            standstill: StandstillDetector::new(max_round_duration, Instant::now()),
             ack_floor: watch::Sender::new(0),
             context: Arc::clone(context),
         }
@@ -97,7 +97,7 @@ impl Monitor {
         };
         self.requests.spawn(async move {
             let facts = bound.watch.facts().await;
-            Response {
+            DurablePoll {
                 facts,
                 poll_reason,
                 bound,
@@ -106,7 +106,7 @@ impl Monitor {
     }
 
     /// Waits for a response. `None`: it belongs to an earlier binding. Cancel-safe.
-    pub(super) async fn next_response(&mut self) -> Result<Option<Response>, RunError> {
+    pub(super) async fn next_response(&mut self) -> Result<Option<DurablePoll>, RunError> {
         let Some(response) = self.requests.join_next().await else {
             return std::future::pending().await;
         };
@@ -123,7 +123,7 @@ impl Monitor {
     /// The durable is gone or has changed, so its binding must end.
     pub(super) fn accept(
         &mut self,
-        response: Response,
+        response: DurablePoll,
         now: Instant,
     ) -> Result<Option<ConsumerFacts>, SourceError> {
         let metrics = &self.context.metrics;

@@ -5,32 +5,32 @@ use std::sync::Arc;
 use tokio::sync::Notify;
 
 use super::binding::CurrentBinding;
-use super::context::Context;
+use super::context::RunnerContext;
 use super::dead_letters::{DeadLetters, Parking, PublishQueue};
 use super::delays::Delays;
 use super::intake::{Intake, UnreadSettler};
-use super::output::{Checker, Output, Rounds};
+use super::output::{Checker, Output, RoundExecutor};
 use super::ports::Ports;
 use super::retry::{Breaker, FailureAttribution};
 use super::settings::DeliverySettings;
 use super::settlement::Settler;
 use super::unacked::UnackedMessages;
-use super::writer::Writer;
+use super::writer::SinkWriter;
 use crate::base::activity::Activity;
 use crate::telemetry::Metrics;
 
 /// The parts before they are put to use. Each has only the others that it calls.
-pub(super) struct Parts {
+pub(super) struct RunnerParts {
     pub(super) intake: Intake,
     pub(super) output: Output,
     pub(super) breaker: Breaker,
     pub(super) dead_letters: DeadLetters,
     pub(super) publish_queue: PublishQueue,
     pub(super) settler: Arc<Settler>,
-    pub(super) context: Arc<Context>,
+    pub(super) context: Arc<RunnerContext>,
 }
 
-impl Parts {
+impl RunnerParts {
     /// `seed` is for jitter.
     pub(super) fn new(
         ports: &Ports,
@@ -45,7 +45,7 @@ impl Parts {
             clock,
             spans,
         } = ports;
-        let context = Arc::new(Context {
+        let context = Arc::new(RunnerContext {
             metrics: Arc::clone(metrics),
             activity,
             clock: Arc::clone(clock),
@@ -59,7 +59,7 @@ impl Parts {
         let settler = Arc::new(Settler::new(ports, &context));
         let parking = Arc::new(Parking::new(&context));
 
-        let writer = Arc::new(Writer::new(sink, &context, &settler));
+        let writer = Arc::new(SinkWriter::new(sink, &context, &settler));
         let attribution = FailureAttribution::new(&context, &writer, &settler, &parking);
         let max_bytes = settings.batch_bytes.min(sink.limits().max_bytes);
         let key_order = attribution
@@ -67,7 +67,7 @@ impl Parts {
             .clone()
             .filter(|order| order.survives_failures());
         let checker = Checker::new(gate, max_bytes, key_order, &context, &settler, &parking);
-        let rounds = Rounds::new(checker, &context, writer, attribution, &settler, &parking);
+        let rounds = RoundExecutor::new(checker, &context, writer, attribution, &settler, &parking);
         let unread_settler =
             UnreadSettler::new(sink, settings.write_timeout, &settler, &parking, metrics);
 

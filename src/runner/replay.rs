@@ -11,10 +11,10 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::context::Context;
+use super::context::RunnerContext;
 use super::dead_letters::DeadLetters;
-use super::output::Rounds;
-use super::parts::Parts;
+use super::output::RoundExecutor;
+use super::parts::RunnerParts;
 use super::ports::Ports;
 use super::settings::DeliverySettings;
 use super::work::PendingRetry;
@@ -40,9 +40,9 @@ pub(crate) struct Replay {
     batch: Vec<Admitted>,
     bytes: usize,
     sink: Arc<dyn Sink>,
-    rounds: Arc<Rounds>,
+    rounds: Arc<RoundExecutor>,
     dead_letters: DeadLetters,
-    context: Arc<Context>,
+    context: Arc<RunnerContext>,
     /// The destinations that have failed, with their errors. `None`: the first failure ends the
     /// replay.
     failing: Option<BTreeMap<Destination, Arc<str>>>,
@@ -103,7 +103,7 @@ impl Replay {
         };
         // The seed is for the jitter of retry delays, and a replay has fixed delays.
         let unused_seed = 0;
-        let parts = Parts::new(&ports, settings, metrics, Activity::default(), unused_seed);
+        let parts = RunnerParts::new(&ports, settings, metrics, Activity::default(), unused_seed);
         Self {
             batch: Vec::new(),
             bytes: 0,

@@ -26,7 +26,7 @@ pub(super) struct LoopState {
 
 /// Notices when the loop stands still.
 #[derive(Debug)]
-pub(super) struct Standstill {
+pub(super) struct StandstillDetector {
     /// When something last moved: deliveries came, or a round ended.
     last_progress: Instant,
     /// The position of the durable (delivered, ack floor) at the last check. Set only if the
@@ -44,7 +44,7 @@ pub(super) struct Standstill {
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const RECHECK_INTERVAL: Duration = Duration::from_secs(2);
 
-impl Standstill {
+impl StandstillDetector {
     pub(super) const fn new(max_round_duration: Duration, now: Instant) -> Self {
         Self {
             last_progress: now,
@@ -163,14 +163,14 @@ mod tests {
     };
     const ROUND: Duration = Duration::from_secs(60);
 
-    fn standstill() -> Standstill {
-        let mut standstill = Standstill::new(ROUND, Instant::now());
+    fn standstill() -> StandstillDetector {
+        let mut standstill = StandstillDetector::new(ROUND, Instant::now());
         standstill.begin(Some(5), Instant::now());
         standstill
     }
 
     fn check(
-        standstill: &mut Standstill,
+        standstill: &mut StandstillDetector,
         facts: ConsumerFacts,
         loop_state: LoopState,
         now: Instant,
@@ -235,7 +235,7 @@ mod tests {
             ..ASKING
         };
         for (facts, loop_state) in [(none, ASKING), (paused, ASKING), (FACTS, waiting)] {
-            let mut standstill = Standstill::new(ROUND, now);
+            let mut standstill = StandstillDetector::new(ROUND, now);
             assert_eq!(
                 [
                     check(&mut standstill, facts, loop_state, now),

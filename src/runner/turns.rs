@@ -37,7 +37,7 @@ impl Turns {
 
 /// What a pipeline has pulled and not passed to its sink yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Batch {
+pub(super) enum GatheredBatch {
     Empty,
     /// It waits for more messages, because of `delivery.linger`.
     Lingering,
@@ -50,17 +50,17 @@ pub(super) enum Batch {
 
 /// What a pipeline on probation has to do.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Workload {
+pub(super) struct ProbationWorkload {
     pub(super) wants_to_pull: bool,
     pub(super) has_open_pulls: bool,
-    pub(super) batch: Batch,
+    pub(super) batch: GatheredBatch,
     /// Messages that were passed on, and whose first write has not ended.
     pub(super) unwritten: usize,
 }
 
 /// What a pipeline on probation may do now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Step {
+pub(super) enum ProbationStep {
     Wait,
     Pull,
     /// Pass the batch to the sink.
@@ -71,13 +71,13 @@ pub(super) enum Step {
 #[derive(Default)]
 pub(super) struct ProbationTurn {
     turns: Turns,
-    state: State,
+    state: TurnState,
     /// The last writes took longer than the other pipelines waited.
     has_overrun: bool,
 }
 
 #[derive(Default)]
-enum State {
+enum TurnState {
     #[default]
     Outside,
     Waiting {
@@ -110,34 +110,41 @@ impl ProbationTurn {
     }
 
     /// Queues the pipeline, moves its turn on, or ends it.
-    pub(super) fn next_step(&mut self, workload: Workload, now: Instant) -> Step {
+    pub(super) fn next_step(&mut self, workload: ProbationWorkload, now: Instant) -> ProbationStep {
         if let Some(step) = self.continue_turn(workload, now) {
             return step;
         }
-        if !workload.wants_to_pull && workload.batch == Batch::Empty {
-            return Step::Wait;
+        if !workload.wants_to_pull && workload.batch == GatheredBatch::Empty {
+            return ProbationStep::Wait;
         }
         let Turns(queue) = &self.turns;
         self.state = match Arc::clone(queue).try_lock_owned() {
-            Ok(guard) => State::pulling(guard, now),
-            Err(_) => State::Waiting {
+            Ok(guard) => TurnState::pulling(guard, now),
+            Err(_) => TurnState::Waiting {
                 since: now,
                 lock: Arc::clone(queue).lock_owned().boxed(),
             },
         };
-        self.continue_turn(workload, now).unwrap_or(Step::Wait)
+        self.continue_turn(workload, now)
+            .unwrap_or(ProbationStep::Wait)
     }
 
     /// Advances the current turn. `None`: the pipeline is outside the queue now.
-    fn continue_turn(&mut self, workload: Workload, now: Instant) -> Option<Step> {
+    fn continue_turn(
+        &mut self,
+        workload: ProbationWorkload,
+        now: Instant,
+    ) -> Option<ProbationStep> {
         match std::mem::take(&mut self.state) {
-            State::Outside => None,
-            waiting @ State::Waiting { .. } => {
+            TurnState::Outside => None,
+            waiting @ TurnState::Waiting { .. } => {
                 self.state = waiting;
-                Some(Step::Wait)
+                Some(ProbationStep::Wait)
             }
-            State::Pulling { until, guard } => self.continue_pulling(until, guard, workload, now),
-            State::Writing(writing) => self.continue_writing(writing, workload.unwritten, now),
+            TurnState::Pulling { until, guard } => {
+                self.continue_pulling(until, guard, workload, now)
+            }
+            TurnState::Writing(writing) => self.continue_writing(writing, workload.unwritten, now),
         }
     }
 
@@ -145,27 +152,34 @@ impl ProbationTurn {
         &mut self,
         until: Instant,
         guard: OwnedMutexGuard<()>,
-        workload: Workload,
+        workload: ProbationWorkload,
         now: Instant,
-    ) -> Option<Step> {
-        let has_room = !matches!(workload.batch, Batch::Full | Batch::Suspect);
+    ) -> Option<ProbationStep> {
+        let has_room = !matches!(workload.batch, GatheredBatch::Full | GatheredBatch::Suspect);
         let may_pull = workload.wants_to_pull && has_room && now < until;
         if may_pull || (workload.has_open_pulls && now < until + TURN_TIMEOUT) {
-            self.state = State::Pulling { until, guard };
-            return Some(if may_pull { Step::Pull } else { Step::Wait });
+            self.state = TurnState::Pulling { until, guard };
+            return Some(if may_pull {
+                ProbationStep::Pull
+            } else {
+                ProbationStep::Wait
+            });
         }
         let wait = match workload.batch {
-            Batch::Empty => return None,
-            Batch::Lingering if workload.wants_to_pull => return None,
-            Batch::Suspect if !self.has_overrun => SUSPECT_TURN_TIMEOUT,
-            Batch::Lingering | Batch::Due | Batch::Full | Batch::Suspect => TURN_TIMEOUT,
+            GatheredBatch::Empty => return None,
+            GatheredBatch::Lingering if workload.wants_to_pull => return None,
+            GatheredBatch::Suspect if !self.has_overrun => SUSPECT_TURN_TIMEOUT,
+            GatheredBatch::Lingering
+            | GatheredBatch::Due
+            | GatheredBatch::Full
+            | GatheredBatch::Suspect => TURN_TIMEOUT,
         };
-        self.state = State::Writing(Writing {
+        self.state = TurnState::Writing(Writing {
             guard: Some((guard, now + wait)),
             unwritten: usize::MAX,
             last_progress: now,
         });
-        Some(Step::Write)
+        Some(ProbationStep::Write)
     }
 
     fn continue_writing(
@@ -173,7 +187,7 @@ impl ProbationTurn {
         mut writing: Writing,
         unwritten: usize,
         now: Instant,
-    ) -> Option<Step> {
+    ) -> Option<ProbationStep> {
         if unwritten < writing.unwritten {
             writing.unwritten = unwritten;
             writing.last_progress = now;
@@ -187,48 +201,48 @@ impl ProbationTurn {
             self.has_overrun = true;
             return None;
         }
-        self.state = State::Writing(writing);
-        Some(Step::Wait)
+        self.state = TurnState::Writing(writing);
+        Some(ProbationStep::Wait)
     }
 
     /// The server has no message now, so this turn sends no more pulls.
     pub(super) fn note_empty_pull(&mut self, now: Instant) {
-        if let State::Pulling { until, .. } = &mut self.state {
+        if let TurnState::Pulling { until, .. } = &mut self.state {
             *until = now.min(*until);
         }
     }
 
     /// Leaves the queue, or ends the turn.
     pub(super) fn leave(&mut self) {
-        self.state = State::Outside;
+        self.state = TurnState::Outside;
     }
 
     /// Whether other pipelines have kept this one from pulling for longer than a usual turn.
     pub(super) fn is_held_up(&self, now: Instant) -> bool {
-        matches!(self.state, State::Waiting { since, .. } if now >= since + PULL_TIME)
+        matches!(self.state, TurnState::Waiting { since, .. } if now >= since + PULL_TIME)
     }
 
     /// When the turn can move on without an event.
     pub(super) fn next_wake(&self, now: Instant) -> Option<Instant> {
         let wake = match &self.state {
-            State::Outside | State::Waiting { .. } => None,
-            State::Pulling { until, .. } => Some(*until),
-            State::Writing(writing) => writing.guard.as_ref().map(|(_, until)| *until),
+            TurnState::Outside | TurnState::Waiting { .. } => None,
+            TurnState::Pulling { until, .. } => Some(*until),
+            TurnState::Writing(writing) => writing.guard.as_ref().map(|(_, until)| *until),
         };
         wake.filter(|wake| *wake > now)
     }
 
     /// Returns when a turn that the pipeline waits for begins. Cancel-safe.
     pub(super) async fn begins(&mut self) {
-        let State::Waiting { lock, .. } = &mut self.state else {
+        let TurnState::Waiting { lock, .. } = &mut self.state else {
             return pending().await;
         };
         let guard = lock.await;
-        self.state = State::pulling(guard, Instant::now());
+        self.state = TurnState::pulling(guard, Instant::now());
     }
 }
 
-impl State {
+impl TurnState {
     fn pulling(guard: OwnedMutexGuard<()>, now: Instant) -> Self {
         Self::Pulling {
             until: now + PULL_TIME,
@@ -241,8 +255,8 @@ impl State {
 mod tests {
     use super::*;
 
-    const fn with(batch: Batch, unwritten: usize) -> Workload {
-        Workload {
+    const fn with(batch: GatheredBatch, unwritten: usize) -> ProbationWorkload {
+        ProbationWorkload {
             wants_to_pull: true,
             has_open_pulls: false,
             batch,
@@ -251,12 +265,15 @@ mod tests {
     }
 
     /// Two pipelines. The first has begun to write this batch, and the second waits.
-    fn writing(batch: Batch, now: Instant) -> [ProbationTurn; 2] {
+    fn writing(batch: GatheredBatch, now: Instant) -> [ProbationTurn; 2] {
         let turns = Turns::new();
         let mut first = ProbationTurn::among(turns.clone());
         let mut second = ProbationTurn::among(turns);
-        assert_eq!(first.next_step(with(batch, 0), now), Step::Write);
-        assert_eq!(second.next_step(with(Batch::Empty, 0), now), Step::Wait);
+        assert_eq!(first.next_step(with(batch, 0), now), ProbationStep::Write);
+        assert_eq!(
+            second.next_step(with(GatheredBatch::Empty, 0), now),
+            ProbationStep::Wait
+        );
         assert!(!begins(&mut second));
         [first, second]
     }
@@ -269,43 +286,55 @@ mod tests {
     fn a_batch_is_written_when_the_server_has_no_more_and_no_pull_is_open() {
         let now = Instant::now();
         let mut turn = ProbationTurn::default();
-        assert_eq!(turn.next_step(with(Batch::Due, 0), now), Step::Pull);
+        assert_eq!(
+            turn.next_step(with(GatheredBatch::Due, 0), now),
+            ProbationStep::Pull
+        );
         turn.note_empty_pull(now);
-        let open = Workload {
+        let open = ProbationWorkload {
             has_open_pulls: true,
-            ..with(Batch::Due, 0)
+            ..with(GatheredBatch::Due, 0)
         };
-        assert_eq!(turn.next_step(open, now), Step::Wait);
-        assert_eq!(turn.next_step(with(Batch::Due, 0), now), Step::Write);
-        assert_eq!(turn.next_step(with(Batch::Empty, 9), now), Step::Wait);
-        assert_eq!(turn.next_step(with(Batch::Empty, 0), now), Step::Pull);
+        assert_eq!(turn.next_step(open, now), ProbationStep::Wait);
+        assert_eq!(
+            turn.next_step(with(GatheredBatch::Due, 0), now),
+            ProbationStep::Write
+        );
+        assert_eq!(
+            turn.next_step(with(GatheredBatch::Empty, 9), now),
+            ProbationStep::Wait
+        );
+        assert_eq!(
+            turn.next_step(with(GatheredBatch::Empty, 0), now),
+            ProbationStep::Pull
+        );
     }
 
     #[test]
     fn a_batch_lingers_over_many_turns_unless_no_message_can_come() {
         let now = Instant::now();
         let mut turn = ProbationTurn::default();
-        let lingering = with(Batch::Lingering, 0);
+        let lingering = with(GatheredBatch::Lingering, 0);
         for turns in 0..3 {
             assert_eq!(
                 turn.next_step(lingering, now + turns * PULL_TIME),
-                Step::Pull
+                ProbationStep::Pull
             );
         }
-        let without_room = Workload {
+        let without_room = ProbationWorkload {
             wants_to_pull: false,
             ..lingering
         };
-        assert_eq!(turn.next_step(without_room, now), Step::Write);
+        assert_eq!(turn.next_step(without_room, now), ProbationStep::Write);
     }
 
     #[test]
     fn a_write_that_hangs_holds_up_its_neighbour_briefly() {
         let now = Instant::now();
-        let [mut hung, mut healthy] = writing(Batch::Full, now);
+        let [mut hung, mut healthy] = writing(GatheredBatch::Full, now);
         assert_eq!(
-            hung.next_step(with(Batch::Empty, 9), now + TURN_TIMEOUT),
-            Step::Wait
+            hung.next_step(with(GatheredBatch::Empty, 9), now + TURN_TIMEOUT),
+            ProbationStep::Wait
         );
         assert!(begins(&mut healthy));
     }
@@ -313,16 +342,22 @@ mod tests {
     #[test]
     fn a_suspect_holds_up_its_neighbour_for_long_but_only_once_if_its_sink_hangs() {
         let now = Instant::now();
-        let [mut hung, mut healthy] = writing(Batch::Suspect, now);
-        hung.next_step(with(Batch::Empty, 1), now + SUSPECT_TURN_TIMEOUT / 2);
+        let [mut hung, mut healthy] = writing(GatheredBatch::Suspect, now);
+        hung.next_step(
+            with(GatheredBatch::Empty, 1),
+            now + SUSPECT_TURN_TIMEOUT / 2,
+        );
         assert!(!begins(&mut healthy));
         let now = now + SUSPECT_TURN_TIMEOUT;
-        hung.next_step(with(Batch::Empty, 1), now);
+        hung.next_step(with(GatheredBatch::Empty, 1), now);
         assert!(begins(&mut healthy));
 
         healthy.leave();
         hung.leave();
-        assert_eq!(hung.next_step(with(Batch::Suspect, 1), now), Step::Write);
+        assert_eq!(
+            hung.next_step(with(GatheredBatch::Suspect, 1), now),
+            ProbationStep::Write
+        );
         assert_eq!(hung.next_wake(now), Some(now + TURN_TIMEOUT));
     }
 
@@ -330,17 +365,20 @@ mod tests {
     fn nothing_is_pulled_while_slow_writes_make_progress() {
         let mut now = Instant::now();
         let mut turn = ProbationTurn::default();
-        assert_eq!(turn.next_step(with(Batch::Full, 0), now), Step::Write);
+        assert_eq!(
+            turn.next_step(with(GatheredBatch::Full, 0), now),
+            ProbationStep::Write
+        );
         for unwritten in [9, 8, 7] {
             now += STALL_TIMEOUT;
             assert_eq!(
-                turn.next_step(with(Batch::Empty, unwritten), now),
-                Step::Wait
+                turn.next_step(with(GatheredBatch::Empty, unwritten), now),
+                ProbationStep::Wait
             );
         }
         assert_eq!(
-            turn.next_step(with(Batch::Empty, 7), now + STALL_TIMEOUT),
-            Step::Pull
+            turn.next_step(with(GatheredBatch::Empty, 7), now + STALL_TIMEOUT),
+            ProbationStep::Pull
         );
     }
 }

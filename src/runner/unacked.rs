@@ -11,7 +11,7 @@
 //! *reserve* for *witnesses*: new messages that show whether the sink works while others fail.
 
 use std::collections::BTreeMap;
-use std::collections::btree_map::Entry as MapEntry;
+use std::collections::btree_map::Entry;
 use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use std::time::Duration;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
-use super::waiting::{Wait, Waiting};
+use super::waiting::{RetryWait, RetryWaits};
 use crate::base::reason::ReasonCode;
 use crate::delivery::{Budget, Lease, Received};
 use crate::message::envelope::{Identity, Incarnation};
@@ -33,7 +33,7 @@ const WITNESS_RESERVE: usize = 256;
 
 /// How much is in memory, or how much can be in memory at most.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Load {
+pub(super) struct MemoryLoad {
     /// Messages and bytes of batches.
     pub(super) batches: Budget,
     /// Messages and bytes that wait for their dead letter without a batch permit.
@@ -49,7 +49,7 @@ pub(super) struct WaitingLimit {
 }
 
 #[derive(Debug)]
-struct Entry {
+struct UnackedMessage {
     lease: Lease,
     first_arrival: Instant,
     /// When the newest delivery arrived.
@@ -82,7 +82,7 @@ struct Entry {
 
 /// A partition of the sink that cannot be written, such as one directory.
 #[derive(Debug)]
-struct Partition {
+struct DownPartition {
     /// Messages that wait for it.
     waiting: usize,
     detail: String,
@@ -99,14 +99,14 @@ pub(super) enum Arrival {
 }
 
 #[derive(Debug, Default)]
-struct Contents {
+struct UnackedState {
     /// The messages. They arrive and leave in the order of their keys, so a tree keeps the entries
     /// of a batch together in the CPU's cache. Entries are boxed, since each removal shifts its
     /// neighbours.
-    entries: BTreeMap<Identity, Box<Entry>>,
-    usage: Load,
-    partitions: BTreeMap<Arc<str>, Partition>,
-    bounds: Load,
+    entries: BTreeMap<Identity, Box<UnackedMessage>>,
+    usage: MemoryLoad,
+    partitions: BTreeMap<Arc<str>, DownPartition>,
+    bounds: MemoryLoad,
     waiting_room: WaitingLimit,
     /// How many messages may use the waiting room although they have not failed.
     untried_in_waiting_room: usize,
@@ -121,12 +121,12 @@ struct Contents {
     /// Messages that the present binding has delivered.
     unsettled: usize,
     /// The failed messages that wait for a retry, with their errors.
-    waiting: Waiting,
+    waiting: RetryWaits,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct UnackedMessages {
-    contents: Mutex<Contents>,
+    contents: Mutex<UnackedState>,
     /// The recorder of trace spans. `None` without a collector.
     spans: Option<Spans>,
 }
@@ -143,7 +143,7 @@ impl UnackedMessages {
     /// back before it is acknowledged.
     pub(super) fn set_bounds(
         &self,
-        bounds: Load,
+        bounds: MemoryLoad,
         frees_stored: bool,
         max_ack_pending: Option<usize>,
     ) {
@@ -186,7 +186,7 @@ impl UnackedMessages {
     pub(super) fn arrive(&self, received: Received, now: Instant) -> Arrival {
         let weight = received.envelope().weight();
         let mut contents = self.lock();
-        let Contents {
+        let UnackedState {
             entries,
             usage,
             binding_number,
@@ -194,8 +194,8 @@ impl UnackedMessages {
             ..
         } = &mut *contents;
         match entries.entry(received.identity()) {
-            MapEntry::Vacant(vacant) => {
-                vacant.insert(Box::new(Entry {
+            Entry::Vacant(vacant) => {
+                vacant.insert(Box::new(UnackedMessage {
                     lease: received.lease(),
                     first_arrival: now,
                     last_arrival: now,
@@ -221,7 +221,7 @@ impl UnackedMessages {
                 usage.batches.bytes += weight;
                 Arrival::First(received)
             }
-            MapEntry::Occupied(mut occupied) => {
+            Entry::Occupied(mut occupied) => {
                 let entry = occupied.get_mut();
                 if entry.binding_number != *binding_number {
                     entry.binding_number = *binding_number;
@@ -278,7 +278,7 @@ impl UnackedMessages {
 
     /// Counts the bytes that a transform has made of a message, beside those of the original.
     pub(super) fn add_weight(&self, identity: &Identity, bytes: usize) {
-        let Contents { entries, usage, .. } = &mut *self.lock();
+        let UnackedState { entries, usage, .. } = &mut *self.lock();
         if let Some(entry) = entries.get_mut(identity) {
             entry.weight += bytes;
             usage.share_of(entry).bytes += bytes;
@@ -294,10 +294,10 @@ impl UnackedMessages {
     fn mark(
         &self,
         identities: impl IntoIterator<Item = Identity>,
-        mark: impl Fn(&mut Entry),
+        mark: impl Fn(&mut UnackedMessage),
     ) -> usize {
         let mut contents = self.lock();
-        let Contents {
+        let UnackedState {
             entries,
             usage,
             frees_stored,
@@ -375,19 +375,19 @@ impl UnackedMessages {
     }
 
     /// Notes why a message waits for its next try.
-    pub(super) fn note_waiting(&self, identity: Identity, wait: Wait) {
+    pub(super) fn note_waiting(&self, identity: Identity, wait: RetryWait) {
         self.lock().waiting.insert(identity, wait);
     }
 
     /// Works with the list of waiting messages.
-    pub(super) fn with_waiting<T>(&self, work: impl FnOnce(&mut Waiting) -> T) -> T {
+    pub(super) fn with_waiting<T>(&self, work: impl FnOnce(&mut RetryWaits) -> T) -> T {
         work(&mut self.lock().waiting)
     }
 
     /// Notes that a message waits until its partition in the sink can be written.
     pub(super) fn wait_for_partition(&self, identity: &Identity, partition: &str, detail: &str) {
         let mut contents = self.lock();
-        let Contents {
+        let UnackedState {
             entries,
             partitions,
             ..
@@ -402,7 +402,7 @@ impl UnackedMessages {
         entry.partition = Some(Arc::clone(&partition));
         partitions
             .entry(partition)
-            .or_insert_with(|| Partition {
+            .or_insert_with(|| DownPartition {
                 waiting: 0,
                 detail: detail.to_owned(),
             })
@@ -413,7 +413,7 @@ impl UnackedMessages {
     /// such partition.
     pub(super) fn describe_down_partitions(&self) -> Option<String> {
         let contents = self.lock();
-        let (first, Partition { waiting, detail }) = contents.partitions.first_key_value()?;
+        let (first, DownPartition { waiting, detail }) = contents.partitions.first_key_value()?;
         let mut text = format!("messages that wait for {first}: {waiting}; {detail}");
         let others: Vec<_> = contents
             .partitions
@@ -439,7 +439,7 @@ impl UnackedMessages {
     /// parking limit is reached.
     pub(super) fn park(&self, identity: Identity, reason: ReasonCode) -> bool {
         let mut contents = self.lock();
-        let Contents {
+        let UnackedState {
             entries,
             usage,
             bounds,
@@ -528,7 +528,7 @@ impl UnackedMessages {
     }
 
     /// How much is in memory.
-    pub(super) fn usage(&self) -> Load {
+    pub(super) fn usage(&self) -> MemoryLoad {
         self.lock().usage
     }
 
@@ -544,7 +544,7 @@ impl UnackedMessages {
         may_let_lease_expire: impl Fn(u64) -> bool,
     ) -> Vec<Lease> {
         let mut due = Vec::new();
-        let Contents {
+        let UnackedState {
             entries, waiting, ..
         } = &mut *self.lock();
         // In order, since the server delivers again in the order in which the leases end.
@@ -564,12 +564,12 @@ impl UnackedMessages {
         due
     }
 
-    fn lock(&self) -> MutexGuard<'_, Contents> {
+    fn lock(&self) -> MutexGuard<'_, UnackedState> {
         self.contents.lock()
     }
 }
 
-impl Entry {
+impl UnackedMessage {
     const fn span_end(&self) -> SpanEnd {
         match (self.stored, self.rejected) {
             (false, _) => SpanEnd::GivenBack,
@@ -580,7 +580,7 @@ impl Entry {
     }
 }
 
-impl Contents {
+impl UnackedState {
     fn waiting_room_in_use(&self) -> usize {
         let wanted = self
             .waiting
@@ -591,7 +591,7 @@ impl Contents {
 
     /// The bounds, with the part of the waiting room that is in use. Waiting messages share the
     /// bytes of the batches.
-    fn limits(&self) -> Load {
+    fn limits(&self) -> MemoryLoad {
         let mut limits = self.bounds;
         limits.batches.messages += self.waiting_room_in_use();
         limits
@@ -607,8 +607,8 @@ impl Contents {
     }
 }
 
-impl Load {
-    const fn share_of(&mut self, entry: &Entry) -> &mut Budget {
+impl MemoryLoad {
+    const fn share_of(&mut self, entry: &UnackedMessage) -> &mut Budget {
         if entry.parked {
             &mut self.parked
         } else {
@@ -616,7 +616,7 @@ impl Load {
         }
     }
 
-    fn release(&mut self, entry: &Entry) {
+    fn release(&mut self, entry: &UnackedMessage) {
         let share = self.share_of(entry);
         share.messages = share.messages.saturating_sub(1);
         share.bytes = share.bytes.saturating_sub(entry.weight);

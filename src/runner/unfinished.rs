@@ -11,9 +11,9 @@ use crate::telemetry::Metrics;
 
 /// The messages in memory that are not stored, and whether the stream still has them.
 #[derive(Debug)]
-pub(super) struct Unfinished(Vec<(Identity, Presence)>);
+pub(super) struct UnfinishedMessages(Vec<(Identity, Presence)>);
 
-impl Unfinished {
+impl UnfinishedMessages {
     /// Asks the stream about them, until `deadline` at the latest.
     pub(super) async fn find(
         unacked: &UnackedMessages,

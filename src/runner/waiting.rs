@@ -19,7 +19,7 @@ const NOTABLE_THROTTLES: u32 = 3;
 
 /// Why one message waits.
 #[derive(Debug)]
-pub(super) struct Wait {
+pub(super) struct RetryWait {
     since: Instant,
     error: Arc<str>,
     cause: Option<RetryCause>,
@@ -33,11 +33,11 @@ pub(super) struct Wait {
 
 /// The messages that have failed and are neither stored nor rejected yet.
 #[derive(Debug, Default)]
-pub(super) struct Waiting(BTreeMap<Identity, Wait>);
+pub(super) struct RetryWaits(BTreeMap<Identity, RetryWait>);
 
 /// The waiting messages, as an operator sees them.
 #[derive(Debug)]
-pub(super) struct Summary {
+pub(super) struct WaitingSummary {
     /// When the message that has waited longest failed first.
     pub(super) oldest: Option<Instant>,
     /// The text for readiness.
@@ -45,19 +45,19 @@ pub(super) struct Summary {
     /// Whether messages wait for a partition, which readiness names by itself.
     pub(super) has_partition_down: bool,
     /// The messages that the log has not named yet.
-    pub(super) unlogged: Vec<LogEntry>,
+    pub(super) unlogged: Vec<WaitLogEntry>,
 }
 
 /// A waiting message, for the log.
 #[derive(Debug)]
-pub(super) struct LogEntry {
+pub(super) struct WaitLogEntry {
     pub(super) sequence: u64,
     pub(super) error: Arc<str>,
     /// The message itself can be the cause, and not only its batch or its destination.
     pub(super) may_be_bad: bool,
 }
 
-impl Wait {
+impl RetryWait {
     pub(super) fn new(history: &RetryHistory, error: Arc<str>, now: Instant) -> Self {
         let since = history.last.map_or(now, |last| last.waiting_since);
         Self {
@@ -95,17 +95,17 @@ impl Wait {
     }
 }
 
-impl Waiting {
-    pub(super) fn insert(&mut self, identity: Identity, wait: Wait) {
+impl RetryWaits {
+    pub(super) fn insert(&mut self, identity: Identity, wait: RetryWait) {
         // The advice in the log changes once the message has failed alone.
         let is_logged = self.0.get(&identity).is_some_and(|earlier| {
             earlier.is_logged && earlier.has_failed_alone == wait.has_failed_alone
         });
-        self.0.insert(identity, Wait { is_logged, ..wait });
+        self.0.insert(identity, RetryWait { is_logged, ..wait });
     }
 
     /// As [`insert`](Self::insert), for a message that was not sent. An earlier error stays.
-    pub(super) fn insert_unsent(&mut self, identity: Identity, mut wait: Wait) {
+    pub(super) fn insert_unsent(&mut self, identity: Identity, mut wait: RetryWait) {
         if let Some(earlier) = self.0.get(&identity).filter(|wait| wait.failures > 0) {
             wait.error = Arc::clone(&earlier.error);
         }
@@ -134,8 +134,8 @@ impl Waiting {
         self.0.len()
     }
 
-    /// Sums up the messages. Each appears in [`Summary::unlogged`] only once.
-    pub(super) fn summarize(&mut self, is_paused: bool, now: Instant) -> Summary {
+    /// Sums up the messages. Each appears in [`WaitingSummary::unlogged`] only once.
+    pub(super) fn summarize(&mut self, is_paused: bool, now: Instant) -> WaitingSummary {
         let mut count = 0;
         let mut sequences = Vec::new();
         let mut first_error = None;
@@ -153,7 +153,7 @@ impl Waiting {
             first_error.get_or_insert_with(|| Arc::clone(&wait.error));
             if !wait.is_logged {
                 wait.is_logged = true;
-                unlogged.push(LogEntry {
+                unlogged.push(WaitLogEntry {
                     sequence: identity.sequence,
                     error: Arc::clone(&wait.error),
                     may_be_bad: wait.has_failed_alone && !wait.is_for_destination,
@@ -172,7 +172,7 @@ impl Waiting {
                 sequences.join(", ")
             ),
         });
-        Summary {
+        WaitingSummary {
             oldest: self.0.values().map(|wait| wait.since).min(),
             text,
             has_partition_down: self

@@ -17,8 +17,8 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tracing::info;
 
-use self::remaining::Remaining;
-use super::binding::{Bound, Durable};
+use self::remaining::RemainingMessages;
+use super::binding::{ActiveBinding, Durable};
 use super::outcome::RunError;
 use crate::delivery::{Confirm, ConsumerFacts, Lease, Presence, Received, Settlement};
 use crate::message::envelope::Identity;
@@ -39,17 +39,17 @@ const LEASES_PER_ACK_WAIT: u32 = 3;
 pub(super) struct Backfill {
     /// The last message of the range.
     last: Identity,
-    remaining: Remaining,
+    remaining: RemainingMessages,
     /// The messages after the range that have arrived.
     later: BTreeMap<Identity, LaterMessage>,
     /// The later messages get several in-progress replies within this time.
     ack_wait: Duration,
     leases_extended: Instant,
     /// The request for the state of the durable, if a request is in flight.
-    checks: JoinSet<Option<Check>>,
+    checks: JoinSet<Option<BackfillCheck>>,
     last_check: Option<Instant>,
     /// No pull was open when the current check began, and nothing has arrived since.
-    is_quiet: bool,
+    has_stable_counts: bool,
     /// When a message of the range last arrived. `None` once the log has said why none does.
     last_progress: Option<Instant>,
     /// Since when the sink refuses every message, while there is no dead-letter stream.
@@ -84,7 +84,7 @@ struct LaterMessage {
 
 /// The result of one request for the state of the durable.
 #[derive(Debug)]
-struct Check {
+struct BackfillCheck {
     facts: ConsumerFacts,
     /// Messages of the range that were in memory when it began.
     in_memory: MessagesInMemory,
@@ -96,13 +96,13 @@ impl Backfill {
         let now = Instant::now();
         Self {
             last,
-            remaining: Remaining::unknown(last.sequence),
+            remaining: RemainingMessages::unknown(last.sequence),
             later: BTreeMap::new(),
             ack_wait: BUSY_CHECK_INTERVAL * LEASES_PER_ACK_WAIT,
             leases_extended: now,
             checks: JoinSet::new(),
             last_check: None,
-            is_quiet: false,
+            has_stable_counts: false,
             last_progress: Some(now),
             refusing_since: None,
             end: None,
@@ -111,7 +111,7 @@ impl Backfill {
 
     /// Forgets what was read through the last binding.
     pub(super) fn bind(&mut self, durable: &Durable) {
-        self.remaining = Remaining::unknown(self.last.sequence);
+        self.remaining = RemainingMessages::unknown(self.last.sequence);
         self.ack_wait = durable.ack_wait;
         self.checks = JoinSet::new();
         self.last_check = None;
@@ -156,7 +156,7 @@ impl Backfill {
         for received in &deliveries {
             self.remaining
                 .note_arrival(received.identity().sequence, now);
-            self.is_quiet = false;
+            self.has_stable_counts = false;
         }
         // A malformed message would end the connection again, so it gets its dead letter now.
         let last = self.last.sequence;
@@ -199,7 +199,7 @@ impl Backfill {
     /// Asks the server whether the range is settled, and extends the leases of later messages.
     pub(super) fn check_if_due(
         &mut self,
-        bound: Arc<Bound>,
+        bound: Arc<ActiveBinding>,
         in_memory: MessagesInMemory,
         open_pulls: usize,
     ) {
@@ -207,7 +207,7 @@ impl Backfill {
         if self.next_check(in_memory, now).is_none_or(|due| due > now) {
             return;
         }
-        self.is_quiet = open_pulls == 0;
+        self.has_stable_counts = open_pulls == 0;
         let leases = self.due_leases(now);
         let (last, later): (_, Vec<_>) = (self.last, self.later.keys().copied().collect());
         self.checks.spawn(async move {
@@ -225,7 +225,7 @@ impl Backfill {
             } else {
                 None
             };
-            Some(Check {
+            Some(BackfillCheck {
                 facts,
                 in_memory,
                 end,
@@ -255,21 +255,21 @@ impl Backfill {
         Ok(())
     }
 
-    fn accept(&mut self, check: &Check, now: Instant) {
+    fn accept(&mut self, check: &BackfillCheck, now: Instant) {
         self.end = self.end.or(check.end);
         if self.end.is_some() {
             return;
         }
         let held = check.in_memory.count + self.later.len();
         // While pulls are open, the server's counts include deliveries that are still in transit.
-        if self.is_quiet {
+        if self.has_stable_counts {
             self.remaining.correct(&check.facts, held);
         }
         if !check.in_memory.is_idle {
             self.last_progress = self.last_progress.map(|_| now);
             return;
         }
-        if self.is_quiet {
+        if self.has_stable_counts {
             self.remaining.expect_more();
         }
         let unsettled = check.facts.ack_pending.saturating_sub(held);
@@ -308,7 +308,7 @@ fn end_with_rejected(
 
 /// Whether the durable has settled all its messages up to `last`, while this process holds `later`.
 async fn is_settled(
-    bound: &Bound,
+    bound: &ActiveBinding,
     facts: &ConsumerFacts,
     last: Identity,
     later: Vec<Identity>,

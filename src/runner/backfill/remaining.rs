@@ -17,7 +17,7 @@ const GAP_WINDOW: u64 = 16;
 
 /// An estimate, which each arrival lowers and the state of the durable corrects.
 #[derive(Debug)]
-pub(super) struct Remaining {
+pub(super) struct RemainingMessages {
     /// The last stream sequence of the range.
     last: u64,
     /// The highest stream sequence that the durable has delivered.
@@ -35,7 +35,7 @@ pub(super) struct Remaining {
     scaled_mean_gap: u64,
 }
 
-impl Remaining {
+impl RemainingMessages {
     /// Allows no pull before the first [`correct`](Self::correct).
     pub(super) const fn unknown(last: u64) -> Self {
         Self {

@@ -16,7 +16,7 @@ mod waiting_letter;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-pub(super) use self::notices::Event;
+pub(super) use self::notices::RejectionEvent;
 pub(super) use self::parking::Parking;
 pub(super) use self::publish_queue::PublishQueue;
 use crate::delivery::{Admitted, Rejected};
@@ -86,7 +86,7 @@ impl DeadLetters {
 #[cfg(test)]
 impl DeadLetters {
     pub(super) fn pretend_parking_full(&self) {
-        self.parking.set_backlog(parking::Backlog {
+        self.parking.set_backlog(parking::LetterBacklog {
             stalled: 1,
             unparked: 1,
         });

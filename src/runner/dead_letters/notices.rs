@@ -18,14 +18,14 @@ const LOG_INTERVAL: Duration = Duration::from_secs(1);
 /// The last line of each kind. The number of reason codes bounds its size.
 #[derive(Debug, Default)]
 pub(super) struct RejectionLog {
-    last: Mutex<HashMap<Kind, LastLine>>,
+    last: Mutex<HashMap<RejectionLineKind, LastLine>>,
 }
 
-type Kind = (Event, Stage, ReasonCode);
+type RejectionLineKind = (RejectionEvent, Stage, ReasonCode);
 
 /// What happened to a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(in crate::runner) enum Event {
+pub(in crate::runner) enum RejectionEvent {
     /// A check rejected the message.
     Rejected,
     /// The sink refused the message.
@@ -47,7 +47,7 @@ struct LastLine {
 
 impl RejectionLog {
     /// Logs an event, if no line of its kind was logged within the last second.
-    pub(super) fn log(&self, event: Event, envelope: &Envelope, rejection: &Rejection) {
+    pub(super) fn log(&self, event: RejectionEvent, envelope: &Envelope, rejection: &Rejection) {
         let Rejection {
             stage,
             reason,
@@ -58,7 +58,7 @@ impl RejectionLog {
             return;
         };
         // The detail of a message that was given up can quote a text of another client.
-        let detail = (event != Event::GivenUp).then_some(detail.as_str());
+        let detail = (event != RejectionEvent::GivenUp).then_some(detail.as_str());
         let trace_id = TraceParent::of(&envelope.headers).map(TraceParent::trace_id);
         macro_rules! line {
             ($level:ident, $text:literal) => {
@@ -76,32 +76,34 @@ impl RejectionLog {
             };
         }
         match event {
-            Event::Rejected => line!(info, "the message is rejected, so it needs a dead letter"),
-            Event::Refused => line!(
+            RejectionEvent::Rejected => {
+                line!(info, "the message is rejected, so it needs a dead letter")
+            }
+            RejectionEvent::Refused => line!(
                 warn,
                 "the sink refuses the message, so it needs a dead letter"
             ),
-            Event::Exhausted => line!(
+            RejectionEvent::Exhausted => line!(
                 warn,
                 "the sink keeps failing for this message, so it needs a dead letter"
             ),
-            Event::Warned => line!(
+            RejectionEvent::Warned => line!(
                 warn,
                 "the policy would reject the message, but its mode is warn: jetsink stores the message"
             ),
-            Event::GivenUp if *reason == ReasonCode::MessageLost => {
+            RejectionEvent::GivenUp if *reason == ReasonCode::MessageLost => {
                 line!(
                     error,
                     "a message is lost: its payload is gone from the stream. jetsink publishes a dead letter without the payload"
                 );
             }
-            Event::GivenUp if *reason == ReasonCode::MessageTooLarge => {
+            RejectionEvent::GivenUp if *reason == ReasonCode::MessageTooLarge => {
                 line!(
                     warn,
                     "the message is too large for a pull: jetsink dead-letters it"
                 );
             }
-            Event::GivenUp => {
+            RejectionEvent::GivenUp => {
                 line!(
                     warn,
                     "the server will not deliver the message again: jetsink dead-letters it"
@@ -117,13 +119,13 @@ impl RejectionLog {
             let stage = stage.as_str();
             let reason = reason.as_str();
             match event {
-                Event::Rejected => info!(
+                RejectionEvent::Rejected => info!(
                     stage,
                     reason,
                     count,
                     "jetsink rejected more messages for this reason, without a log line for each"
                 ),
-                Event::Warned => {
+                RejectionEvent::Warned => {
                     warn!(
                         stage,
                         reason,
@@ -131,8 +133,10 @@ impl RejectionLog {
                         "the policy would reject more messages, but its mode is warn"
                     )
                 }
-                Event::GivenUp if is_lost => error!(stage, reason, count, "more messages are lost"),
-                Event::Refused | Event::Exhausted | Event::GivenUp => {
+                RejectionEvent::GivenUp if is_lost => {
+                    error!(stage, reason, count, "more messages are lost")
+                }
+                RejectionEvent::Refused | RejectionEvent::Exhausted | RejectionEvent::GivenUp => {
                     warn!(
                         stage,
                         reason, count, "jetsink dead-letters more messages for this reason"
@@ -143,7 +147,7 @@ impl RejectionLog {
     }
 
     /// Whether a line can be written now. Returns the number of lines left out since the last one.
-    fn may_log(&self, kind: Kind, now: Instant) -> Option<u64> {
+    fn may_log(&self, kind: RejectionLineKind, now: Instant) -> Option<u64> {
         let mut kinds = self.last.lock();
         let Some(line) = kinds.get_mut(&kind) else {
             kinds.insert(
@@ -163,7 +167,7 @@ impl RejectionLog {
         Some(std::mem::take(&mut line.left_out))
     }
 
-    fn overdue(&self, now: Instant) -> Vec<(Kind, u64)> {
+    fn overdue(&self, now: Instant) -> Vec<(RejectionLineKind, u64)> {
         let mut kinds = self.last.lock();
         let is_overdue =
             |line: &LastLine| line.left_out > 0 && now.duration_since(line.time) >= LOG_INTERVAL;
@@ -182,7 +186,11 @@ impl RejectionLog {
 mod tests {
     use super::*;
 
-    const REJECTED: Kind = (Event::Rejected, Stage::Size, ReasonCode::PayloadTooLarge);
+    const REJECTED: RejectionLineKind = (
+        RejectionEvent::Rejected,
+        Stage::Size,
+        ReasonCode::PayloadTooLarge,
+    );
 
     #[tokio::test(start_paused = true)]
     async fn one_line_a_second_of_a_kind_and_a_count_of_the_rest() {
@@ -190,7 +198,7 @@ mod tests {
         let start = Instant::now();
         assert_eq!(rejection_log.may_log(REJECTED, start), Some(0));
         assert_eq!(
-            rejection_log.may_log((Event::Warned, REJECTED.1, REJECTED.2), start),
+            rejection_log.may_log((RejectionEvent::Warned, REJECTED.1, REJECTED.2), start),
             Some(0)
         );
         assert_eq!(

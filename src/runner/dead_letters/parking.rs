@@ -10,40 +10,40 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::notices::{Event, RejectionLog};
+use super::notices::{RejectionEvent, RejectionLog};
 use super::rejections::RejectionWindow;
 use crate::delivery::{Admitted, Rejected, Rejection};
 use crate::diagnostics::NotReady;
 use crate::message::envelope::Envelope;
-use crate::runner::context::Context;
+use crate::runner::context::RunnerContext;
 
 /// Takes rejected messages from any task, and passes them on to the task that publishes.
 #[derive(Debug)]
 pub(in crate::runner) struct Parking {
     pub(in crate::runner) rejections: RejectionWindow,
     pub(super) rejection_log: RejectionLog,
-    state: Mutex<State>,
+    state: Mutex<ParkingState>,
     pub(in crate::runner) wake_publisher: Notify,
-    context: Arc<Context>,
+    context: Arc<RunnerContext>,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct ParkingState {
     /// Rejected messages that the publish queue has not taken yet. Permits and parking limits bound
     /// their number.
-    incoming: VecDeque<Incoming>,
+    incoming: VecDeque<NewRejection>,
     /// How many withheld messages can be published although the breaker is open.
     released: usize,
     /// Refused messages that get another write, and that the loop has not taken yet.
     readmitted: Vec<Admitted>,
-    backlog: Backlog,
+    backlog: LetterBacklog,
     /// Why dead letters are not confirmed, for readiness.
     problems: BTreeMap<NotReady, Arc<str>>,
 }
 
 /// A rejected message on its way to the publish queue.
 #[derive(Debug)]
-pub(super) struct Incoming {
+pub(super) struct NewRejection {
     /// The message. Boxed, since a rejection has hundreds of bytes and the queues grow and shrink
     /// often.
     pub(super) rejected: Box<Rejected>,
@@ -55,7 +55,7 @@ pub(super) struct Incoming {
 
 /// The rejected messages that make no progress in the publish queue.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Backlog {
+pub(super) struct LetterBacklog {
     /// The number of these messages. A graceful stop does not wait for them.
     pub(super) stalled: usize,
     /// How many of them keep a batch permit, since the parking limit is reached. While there are
@@ -64,7 +64,7 @@ pub(super) struct Backlog {
 }
 
 impl Parking {
-    pub(in crate::runner) fn new(context: &Arc<Context>) -> Self {
+    pub(in crate::runner) fn new(context: &Arc<RunnerContext>) -> Self {
         Self {
             rejections: RejectionWindow::new(context.settings.breaker),
             rejection_log: RejectionLog::default(),
@@ -83,7 +83,11 @@ impl Parking {
     /// Logs and rejects a refused message whose write has stored newer messages, perhaps of the
     /// same key. Such a message gets no further write.
     pub(in crate::runner) fn reject_overtaken(&self, rejected: Rejected) {
-        self.log(Event::Refused, rejected.envelope(), rejected.rejection());
+        self.log(
+            RejectionEvent::Refused,
+            rejected.envelope(),
+            rejected.rejection(),
+        );
         let is_overtaken = true;
         self.enqueue(Box::new(rejected), is_overtaken);
     }
@@ -103,7 +107,7 @@ impl Parking {
             // The trial that closes the breaker can need newer messages of this key.
             rejected.release_key();
         }
-        self.state.lock().incoming.push_back(Incoming {
+        self.state.lock().incoming.push_back(NewRejection {
             rejected,
             withheld,
             is_overtaken,
@@ -117,7 +121,7 @@ impl Parking {
     /// Calls [`log`](Self::log) and [`reject`](Self::reject).
     pub(in crate::runner) fn log_and_reject(
         &self,
-        event: Event,
+        event: RejectionEvent,
         rejected: impl Into<Box<Rejected>>,
     ) {
         let rejected = rejected.into();
@@ -131,12 +135,17 @@ impl Parking {
     }
 
     /// Logs what happened to a message, at most once a second for each kind of event.
-    pub(in crate::runner) fn log(&self, event: Event, envelope: &Envelope, rejection: &Rejection) {
+    pub(in crate::runner) fn log(
+        &self,
+        event: RejectionEvent,
+        envelope: &Envelope,
+        rejection: &Rejection,
+    ) {
         self.rejection_log.log(event, envelope, rejection);
     }
 
     /// Takes the new rejections, and the number of withheld ones that can be published now.
-    pub(super) fn take_incoming(&self) -> (VecDeque<Incoming>, usize) {
+    pub(super) fn take_incoming(&self) -> (VecDeque<NewRejection>, usize) {
         let mut state = self.state.lock();
         let incoming = std::mem::take(&mut state.incoming);
         let released = std::mem::take(&mut state.released);
@@ -163,11 +172,11 @@ impl Parking {
         std::mem::take(&mut self.state.lock().readmitted)
     }
 
-    pub(super) fn backlog(&self) -> Backlog {
+    pub(super) fn backlog(&self) -> LetterBacklog {
         self.state.lock().backlog
     }
 
-    pub(super) fn set_backlog(&self, backlog: Backlog) {
+    pub(super) fn set_backlog(&self, backlog: LetterBacklog) {
         self.state.lock().backlog = backlog;
     }
 

@@ -17,13 +17,13 @@ use futures_util::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep_until};
 use tracing::{debug, error, info, warn};
 
-use super::parking::{Backlog, Incoming, Parking};
+use super::parking::{LetterBacklog, NewRejection, Parking};
 use super::schedule::{PublishSchedule, TryKind};
 use super::waiting_letter::{LetterState, WaitingLetter};
 use crate::base::log_throttle::LogThrottle;
 use crate::delivery::{DeadLetterError, DeadLettered, Gate, Rejected};
 use crate::diagnostics::NotReady;
-use crate::runner::context::Context;
+use crate::runner::context::RunnerContext;
 use crate::runner::settlement::Settler;
 use crate::telemetry::PublishFailure;
 
@@ -72,14 +72,14 @@ pub(in crate::runner) struct PublishQueue {
     letter_problem_log: LogThrottle<1>,
     gate: Arc<dyn Gate>,
     parking: Arc<Parking>,
-    context: Arc<Context>,
+    context: Arc<RunnerContext>,
 }
 
 impl PublishQueue {
     pub(in crate::runner) fn new(
         gate: &Arc<dyn Gate>,
         parking: &Arc<Parking>,
-        context: &Arc<Context>,
+        context: &Arc<RunnerContext>,
     ) -> Self {
         Self {
             publishing: FuturesUnordered::new(),
@@ -129,7 +129,7 @@ impl PublishQueue {
             return;
         }
         let now = Instant::now();
-        for Incoming {
+        for NewRejection {
             rejected,
             withheld,
             is_overtaken,
@@ -372,7 +372,8 @@ impl PublishQueue {
             .filter(|letter| !letter.state.is_parked)
             .count();
         let stalled = waiting.count() + self.withheld.len();
-        self.parking.set_backlog(Backlog { stalled, unparked });
+        self.parking
+            .set_backlog(LetterBacklog { stalled, unparked });
         self.update_parking_full(unparked > 0);
         self.parking.wake_loop();
     }

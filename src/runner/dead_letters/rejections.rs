@@ -18,11 +18,11 @@ use crate::runner::settings::BreakerSettings;
 pub(in crate::runner) struct RejectionWindow {
     settings: Option<BreakerSettings>,
     tripped: AtomicBool,
-    results: Mutex<Results>,
+    results: Mutex<RecentChecks>,
 }
 
 #[derive(Debug, Default)]
-struct Results {
+struct RecentChecks {
     /// The results of the last messages, the newest at the end: `true` = rejected.
     window: VecDeque<bool>,
     /// How many messages in `window` were rejected.
@@ -30,12 +30,12 @@ struct Results {
     /// A full window had few enough rejections since the breaker last opened.
     has_recovered: bool,
     /// The results of the running trial, which do not enter the window.
-    trial: Option<Counts>,
+    trial: Option<RejectionCounts>,
 }
 
 /// Results of a trial, or of the window.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(in crate::runner) struct Counts {
+pub(in crate::runner) struct RejectionCounts {
     pub(in crate::runner) checked: usize,
     pub(in crate::runner) rejected: usize,
 }
@@ -98,9 +98,9 @@ impl RejectionWindow {
     }
 
     /// How many of the last messages were rejected.
-    pub(in crate::runner) fn counts(&self) -> Counts {
+    pub(in crate::runner) fn counts(&self) -> RejectionCounts {
         let results = self.lock();
-        Counts {
+        RejectionCounts {
             checked: results.window.len(),
             rejected: results.rejected,
         }
@@ -113,12 +113,12 @@ impl RejectionWindow {
 
     /// Begins a trial: the next results belong to it.
     pub(in crate::runner) fn begin_trial(&self) {
-        self.lock().trial = Some(Counts::default());
+        self.lock().trial = Some(RejectionCounts::default());
     }
 
     /// Ends the trial. Returns its results and whether it passed; `None` while nothing was checked.
     /// A passed trial closes the breaker.
-    pub(in crate::runner) fn end_trial(&self) -> Option<(Counts, bool)> {
+    pub(in crate::runner) fn end_trial(&self) -> Option<(RejectionCounts, bool)> {
         let settings = self.settings?;
         let mut results = self.lock();
         let trial = results.trial.filter(|trial| trial.checked > 0)?;
@@ -134,12 +134,12 @@ impl RejectionWindow {
         Some((trial, passed))
     }
 
-    fn lock(&self) -> MutexGuard<'_, Results> {
+    fn lock(&self) -> MutexGuard<'_, RecentChecks> {
         self.results.lock()
     }
 }
 
-impl Results {
+impl RecentChecks {
     fn push(&mut self, rejected: bool, settings: BreakerSettings) {
         if self.window.len() >= settings.of {
             let oldest_was_rejected = self.window.pop_front() == Some(true);

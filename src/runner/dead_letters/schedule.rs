@@ -18,7 +18,7 @@ use super::waiting_letter::WaitingLetter;
 use crate::message::envelope::Identity;
 
 /// When new dead letters, or failed letters, can be tried.
-struct Pace {
+struct PublishBackoff {
     /// Failures in a row. 0 means that the stream confirms.
     failures: u32,
     /// The earliest time of the next try. A try that began before this time and fails is not
@@ -27,7 +27,7 @@ struct Pace {
     in_flight: usize,
 }
 
-impl Pace {
+impl PublishBackoff {
     fn may_begin(&self, now: Instant) -> bool {
         self.failures == 0 || (self.in_flight == 0 && self.next <= now)
     }
@@ -72,14 +72,14 @@ pub(super) struct PublishSchedule {
     untried: BTreeMap<Identity, WaitingLetter>,
     /// The letters that have failed, sorted by the time of their next try.
     failed: BTreeMap<(Instant, Identity), WaitingLetter>,
-    first_tries: Pace,
-    retries: Pace,
+    first_tries: PublishBackoff,
+    retries: PublishBackoff,
     oldest_first: OldestFirst,
 }
 
 impl PublishSchedule {
     pub(super) fn new(now: Instant) -> Self {
-        let pace = || Pace {
+        let pace = || PublishBackoff {
             failures: 0,
             next: now,
             in_flight: 0,
@@ -154,7 +154,7 @@ impl PublishSchedule {
             .min_by_key(|(_, identity)| *identity)
     }
 
-    const fn pace(&mut self, kind: TryKind) -> Option<&mut Pace> {
+    const fn pace(&mut self, kind: TryKind) -> Option<&mut PublishBackoff> {
         match kind {
             TryKind::First => Some(&mut self.first_tries),
             TryKind::Retry => Some(&mut self.retries),

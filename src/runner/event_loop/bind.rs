@@ -6,7 +6,7 @@ use tokio::time::Instant;
 
 use super::Runner;
 use crate::delivery::Sink;
-use crate::runner::binding::{Binding, Bound};
+use crate::runner::binding::{ActiveBinding, Binding};
 use crate::runner::dead_letters::PublishQueue;
 use crate::runner::limits::{fit_crash_limit, fit_memory, fit_waiting_room};
 
@@ -49,7 +49,7 @@ impl Runner {
         if let Some(backfill) = &mut self.backfill {
             backfill.bind(&durable);
         }
-        let bound = Bound {
+        let bound = ActiveBinding {
             publisher,
             acker,
             watch,

@@ -33,21 +33,21 @@ use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use super::backfill::{Backfill, BackfillEnd};
-use super::context::{Context, Unstored};
+use super::context::{RunnerContext, Unstored};
 use super::dead_letters::{DeadLetters, PublishQueue};
-use super::flow_control::{FlowControl, View};
-use super::freeze::Recovery;
+use super::flow_control::{FlowControl, FlowInputs};
+use super::freeze::FreezeRecovery;
 use super::intake::{Intake, IntakeEvent, PullConditions};
 use super::monitor::Monitor;
 use super::outcome::{Ended, RunError};
 use super::output::{Output, OutputEvent, RoundLimits};
-use super::parts::Parts;
+use super::parts::RunnerParts;
 use super::ports::Ports;
 use super::retry::{Breaker, TrialResult};
 use super::settings::DeliverySettings;
 use super::settlement::Settler;
-use super::turns::{ProbationTurn, Step, Turns};
-use super::unacked::Load;
+use super::turns::{ProbationStep, ProbationTurn, Turns};
+use super::unacked::MemoryLoad;
 use crate::delivery::{Budget, Received, Sink, SourceError};
 use crate::message::envelope::Identity;
 use crate::telemetry::{Health, Metrics};
@@ -78,7 +78,7 @@ pub struct Runner {
     unstarted: Option<Box<(PublishQueue, Arc<dyn Sink>)>>,
     /// Tasks that never end.
     background: JoinSet<()>,
-    context: Arc<Context>,
+    context: Arc<RunnerContext>,
 }
 
 impl Runner {
@@ -93,7 +93,7 @@ impl Runner {
         let (metrics, health) = telemetry;
         let activity = health.activity().clone();
         let flow_control = FlowControl::new(settings.batch_bytes, &metrics, health);
-        let parts = Parts::new(&ports, settings, &metrics, activity, seed);
+        let parts = RunnerParts::new(&ports, settings, &metrics, activity, seed);
         Self {
             intake: parts.intake,
             output: parts.output,
@@ -211,7 +211,7 @@ impl Runner {
         let now = Instant::now();
         let freeze = self.settler.freeze();
         match freeze.check(now) {
-            Some(Recovery::Draining { until }) if until <= now && !output.is_writing => {
+            Some(FreezeRecovery::Draining { until }) if until <= now && !output.is_writing => {
                 self.intake.release_after_freeze(&mut self.output);
                 let messages = self.output.drop_unsent();
                 if messages > 0 {
@@ -220,10 +220,10 @@ impl Runner {
                         "jetsink was frozen for longer than the ack wait, so another daemon may have stored newer messages: it drops the unsent messages that the stream still has, and catches up"
                     );
                 }
-                freeze.continue_with((messages > 0).then_some(Recovery::Dropping));
+                freeze.continue_with((messages > 0).then_some(FreezeRecovery::Dropping));
             }
-            Some(Recovery::Dropping) if !output.is_giving_back => freeze.continue_with(None),
-            Some(Recovery::Draining { .. } | Recovery::Dropping) | None => {}
+            Some(FreezeRecovery::Dropping) if !output.is_giving_back => freeze.continue_with(None),
+            Some(FreezeRecovery::Draining { .. } | FreezeRecovery::Dropping) | None => {}
         }
     }
 
@@ -252,7 +252,7 @@ impl Runner {
     }
 
     fn messages_in_memory(&self) -> usize {
-        let Load { batches, parked } = self.context.unacked.usage();
+        let MemoryLoad { batches, parked } = self.context.unacked.usage();
         batches.messages + parked.messages
     }
 
@@ -338,7 +338,7 @@ impl Runner {
             self.output.followers_in_waiting_room()
         };
         self.context.unacked.allow_untried_in_waiting_room(untried);
-        let budget = self.flow_control.update(&View {
+        let budget = self.flow_control.update(&FlowInputs {
             intake: &self.intake,
             output: &self.output,
             breaker: &self.breaker,
@@ -367,17 +367,17 @@ impl Runner {
         let workload = self.intake.workload(budget, is_urgent, &self.output);
         match self.probation_turn.next_step(workload, Instant::now()) {
             // A catch-up limits its own pulls by the delivery counts.
-            Step::Pull if self.intake.catch_up().is_waiting() => budget,
-            Step::Pull => Budget {
+            ProbationStep::Pull if self.intake.catch_up().is_waiting() => budget,
+            ProbationStep::Pull => Budget {
                 messages: 1,
                 ..budget
             },
-            Step::Write => {
+            ProbationStep::Write => {
                 self.intake.release_probation_batch(&mut self.output);
                 self.context.wake_loop.notify_one();
                 Budget::default()
             }
-            Step::Wait => Budget::default(),
+            ProbationStep::Wait => Budget::default(),
         }
     }
 

@@ -13,8 +13,8 @@ use tracing::debug;
 
 use super::Runner;
 use crate::runner::outcome::{Ended, RunError};
-use crate::runner::unacked::Load;
-use crate::runner::unfinished::Unfinished;
+use crate::runner::unacked::MemoryLoad;
+use crate::runner::unfinished::UnfinishedMessages;
 
 /// The time that the stop reserves to ask the stream whether it still has the unfinished messages.
 /// At most a quarter of `delivery.shutdown_timeout`.
@@ -78,10 +78,10 @@ impl Runner {
         &mut self,
         drain_deadline: Instant,
         final_deadline: Instant,
-    ) -> Result<(bool, Unfinished), RunError> {
+    ) -> Result<(bool, UnfinishedMessages), RunError> {
         let context = Arc::clone(&self.context);
         let find_unfinished =
-            || Unfinished::find(&context.unacked, &context.binding, final_deadline);
+            || UnfinishedMessages::find(&context.unacked, &context.binding, final_deadline);
 
         let mut drained = self.drain(drain_deadline, StalledLetters::Skip).await?;
         let mut unfinished = find_unfinished().await;
@@ -146,7 +146,7 @@ impl Runner {
 
     fn has_drained(&self, stalled: StalledLetters) -> bool {
         let output = self.output.status();
-        let Load { batches, parked } = self.context.unacked.usage();
+        let MemoryLoad { batches, parked } = self.context.unacked.usage();
         let may_stay = match stalled {
             StalledLetters::Skip => self.dead_letters.stalled(),
             StalledLetters::Await => 0,

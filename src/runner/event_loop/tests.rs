@@ -32,7 +32,7 @@ fn runner(arrivals: usize) -> Runner {
     let mut runner = Runner::new(ports, settings, telemetry, 1);
     runner.flow_control.health().clear(NotReady::Starting);
     runner.context.unacked.set_bounds(
-        Load {
+        MemoryLoad {
             batches: FREE,
             parked: Budget::default(),
         },

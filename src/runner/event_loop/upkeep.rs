@@ -4,14 +4,14 @@ use tokio::time::Instant;
 
 use super::Runner;
 use crate::delivery::{ConsumerFacts, SourceError};
-use crate::runner::monitor::{PollReason, Response};
+use crate::runner::monitor::{DurablePoll, PollReason};
 use crate::runner::retry::HoldReason;
 use crate::runner::standstill::LoopState;
-use crate::runner::unacked::Load;
+use crate::runner::unacked::MemoryLoad;
 
 impl Runner {
     /// Passes the state of the durable, which the monitor has read, to the parts that use it.
-    pub(super) fn accept_response(&mut self, response: Response) -> Result<(), SourceError> {
+    pub(super) fn accept_response(&mut self, response: DurablePoll) -> Result<(), SourceError> {
         let now = Instant::now();
         if response.poll_reason == PollReason::Handover {
             self.hand_over_if_others_pull(response.facts.as_ref().ok(), now);
@@ -85,7 +85,7 @@ impl Runner {
 
     fn measure_memory(&self) {
         let metrics = &self.context.metrics;
-        let Load { batches, parked } = self.context.unacked.usage();
+        let MemoryLoad { batches, parked } = self.context.unacked.usage();
         metrics
             .in_hand_messages
             .set(batches.messages + parked.messages);

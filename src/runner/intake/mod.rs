@@ -24,13 +24,13 @@ use self::probation_batch::ProbationBatch;
 use self::steady_flow::SteadyFlow;
 pub(super) use self::unread::UnreadSettler;
 use super::binding::{Durable, Unbound};
-use super::context::Context;
+use super::context::RunnerContext;
 use super::dead_letters::Parking;
 use super::delivery_count::suspect_from;
 use super::outcome::RunError;
 use super::output::Output;
 use super::settlement::{Redelivery, Settler};
-use super::turns::{Batch, PULL_EXPIRY, Workload};
+use super::turns::{GatheredBatch, PULL_EXPIRY, ProbationWorkload};
 use super::unacked::Arrival;
 use super::work::Work;
 use crate::base::reason::ReasonCode;
@@ -57,7 +57,7 @@ pub(super) struct Intake {
     /// not decide.
     tasks: JoinSet<Option<Box<Received>>>,
     unread_settler: Arc<UnreadSettler>,
-    context: Arc<Context>,
+    context: Arc<RunnerContext>,
     settler: Arc<Settler>,
     parking: Arc<Parking>,
 }
@@ -70,7 +70,7 @@ pub(super) enum IntakeEvent {
     /// The sink does not say whether it has a message.
     SinkUnresponsive,
     /// The state of the durable, for [`Intake::continue_catch_up`].
-    CatchUpResponse(catch_up::Response),
+    CatchUpResponse(catch_up::CatchUpPoll),
     /// Something that the intake has handled itself.
     Handled,
 }
@@ -78,7 +78,7 @@ pub(super) enum IntakeEvent {
 impl Intake {
     pub(super) fn new(
         unread_settler: UnreadSettler,
-        context: &Arc<Context>,
+        context: &Arc<RunnerContext>,
         settler: &Arc<Settler>,
         parking: &Arc<Parking>,
     ) -> Self {
@@ -308,21 +308,26 @@ impl Intake {
 
     /// The state that decides on probation whether to pull or to write. `is_urgent`: the output
     /// cannot wait for a full batch.
-    pub(super) fn workload(&self, budget: Budget, is_urgent: bool, output: &Output) -> Workload {
+    pub(super) fn workload(
+        &self,
+        budget: Budget,
+        is_urgent: bool,
+        output: &Output,
+    ) -> ProbationWorkload {
         let mut batch = self.probation_batch.next_batch(Instant::now());
         // Messages cannot crash the process if they have survived a write, or are not read yet.
         let mut harmless = output.attempted_count() + self.probation_batch.len();
         if self.catch_up.has_suspect() {
-            batch = Batch::Suspect;
+            batch = GatheredBatch::Suspect;
         } else {
             harmless += self.catch_up.collected();
         }
-        if is_urgent && matches!(batch, Batch::Lingering | Batch::Due) {
-            batch = Batch::Full;
+        if is_urgent && matches!(batch, GatheredBatch::Lingering | GatheredBatch::Due) {
+            batch = GatheredBatch::Full;
         }
         let in_flight = self.context.unacked.usage().batches.messages;
         let unwritten = in_flight.saturating_sub(harmless);
-        Workload {
+        ProbationWorkload {
             wants_to_pull: budget.messages > 0,
             has_open_pulls: self.has_open_pulls(),
             batch,
@@ -388,7 +393,7 @@ impl Intake {
     /// Passes the collected messages to `output` if the response shows that the wait is over.
     pub(super) fn continue_catch_up(
         &mut self,
-        response: &catch_up::Response,
+        response: &catch_up::CatchUpPoll,
         pull_conditions: PullConditions,
         output: &mut Output,
     ) {

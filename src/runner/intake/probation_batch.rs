@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use crate::delivery::{Budget, Received};
 use crate::runner::output::Output;
 use crate::runner::settings::DeliverySettings;
-use crate::runner::turns::Batch;
+use crate::runner::turns::GatheredBatch;
 
 /// The gathered messages. Nothing has read them yet, so none can crash the process here.
 #[derive(Debug)]
@@ -55,14 +55,14 @@ impl ProbationBatch {
     }
 
     /// What [`release_next`](Self::release_next) would pass on.
-    pub(super) fn next_batch(&self, now: Instant) -> Batch {
+    pub(super) fn next_batch(&self, now: Instant) -> GatheredBatch {
         let is_full = self.others.len() >= self.limits.messages || self.bytes >= self.limits.bytes;
         match self.due {
-            _ if !self.suspects.is_empty() => Batch::Suspect,
-            None => Batch::Empty,
-            Some(_) if is_full => Batch::Full,
-            Some(due) if due <= now => Batch::Due,
-            Some(_) => Batch::Lingering,
+            _ if !self.suspects.is_empty() => GatheredBatch::Suspect,
+            None => GatheredBatch::Empty,
+            Some(_) if is_full => GatheredBatch::Full,
+            Some(due) if due <= now => GatheredBatch::Due,
+            Some(_) => GatheredBatch::Lingering,
         }
     }
 

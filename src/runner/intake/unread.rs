@@ -8,7 +8,7 @@ use tracing::warn;
 use crate::base::reason::{ErrorType, ReasonCode, Stage};
 use crate::delivery::{Recalled, Received, Rejection, Sink};
 use crate::message::envelope::Body;
-use crate::runner::dead_letters::{Event, Parking};
+use crate::runner::dead_letters::{Parking, RejectionEvent};
 use crate::runner::settlement::Settler;
 use crate::telemetry::Metrics;
 
@@ -64,7 +64,8 @@ impl UnreadSettler {
                 self.metrics
                     .messages_lost
                     .add(usize::from(rejected.envelope().body == Body::Lost));
-                self.parking.log_and_reject(Event::GivenUp, rejected);
+                self.parking
+                    .log_and_reject(RejectionEvent::GivenUp, rejected);
             }
             Err(received) => {
                 let deliveries = received.envelope().delivery_count;

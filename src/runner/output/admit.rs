@@ -22,8 +22,8 @@ use tokio::time::Instant;
 use crate::delivery::{Admitted, Gate, Screened, Skipped};
 use crate::disposition::RetryHistory;
 use crate::message::envelope::Identity;
-use crate::runner::context::Context;
-use crate::runner::dead_letters::{Event, Parking};
+use crate::runner::context::RunnerContext;
+use crate::runner::dead_letters::{Parking, RejectionEvent};
 use crate::runner::queues::KeyOrder;
 use crate::runner::settlement::Settler;
 use crate::runner::work::{PendingRetry, Work};
@@ -45,7 +45,7 @@ pub(super) struct Admission {
 
 /// How many threads of the pool a slow gate gets.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Threads {
+pub(super) enum CheckThreads {
     All,
     /// For postponed messages. Several threads would spend the output on messages far behind the
     /// first, which cannot be written yet.
@@ -54,7 +54,7 @@ pub(super) enum Threads {
 
 /// The result of the checks for a new message; or a message that they have not run for.
 #[derive(Debug)]
-enum Checked {
+enum CheckedWork {
     New(Screened),
     /// It passed them before, and is written again.
     Again(Box<PendingRetry>),
@@ -76,7 +76,7 @@ pub(in crate::runner) struct Checker {
     /// The size of a batch.
     max_bytes: usize,
     key_order: Option<Arc<KeyOrder>>,
-    context: Arc<Context>,
+    context: Arc<RunnerContext>,
     settler: Arc<Settler>,
     parking: Arc<Parking>,
 }
@@ -86,7 +86,7 @@ impl Checker {
         gate: &Arc<dyn Gate>,
         max_bytes: usize,
         key_order: Option<Arc<KeyOrder>>,
-        context: &Arc<Context>,
+        context: &Arc<RunnerContext>,
         settler: &Arc<Settler>,
         parking: &Arc<Parking>,
     ) -> Self {
@@ -103,7 +103,7 @@ impl Checker {
     }
 
     /// Checks the new messages. Rejected ones are parked.
-    pub(super) async fn admit(&self, work: Vec<Work>, threads: Threads) -> Admission {
+    pub(super) async fn admit(&self, work: Vec<Work>, threads: CheckThreads) -> Admission {
         let mut admission = Admission {
             records: Vec::with_capacity(work.len()),
             ..Admission::default()
@@ -113,8 +113,8 @@ impl Checker {
         let has_new = work.iter().any(|message| matches!(message, Work::New(_)));
         if self.gate.is_heavy() && has_new {
             let chunk = match threads {
-                Threads::All => CHUNK_SIZE,
-                Threads::One => work.len(),
+                CheckThreads::All => CHUNK_SIZE,
+                CheckThreads::One => work.len(),
             };
             for checked in check_on_the_pool(gate, &self.gate_threads, work, chunk).await {
                 self.route(&mut admission, checked);
@@ -136,21 +136,22 @@ impl Checker {
     }
 
     /// Adds a checked message to the admission, or passes a rejected message to the dead letters.
-    fn route(&self, admission: &mut Admission, checked: Checked) {
+    fn route(&self, admission: &mut Admission, checked: CheckedWork) {
         match checked {
-            Checked::Postponed(message) => admission.postponed.push(message),
-            Checked::Again(retry) => self.queue_again(admission, *retry),
-            Checked::New(Screened::Admitted(record)) => self.accept(admission, record),
-            Checked::New(Screened::Skipped(skipped)) => {
+            CheckedWork::Postponed(message) => admission.postponed.push(message),
+            CheckedWork::Again(retry) => self.queue_again(admission, *retry),
+            CheckedWork::New(Screened::Admitted(record)) => self.accept(admission, record),
+            CheckedWork::New(Screened::Skipped(skipped)) => {
                 self.parking.note_passed();
                 admission.skipped.push(skipped);
             }
-            Checked::New(Screened::Rejected(mut rejected)) => {
+            CheckedWork::New(Screened::Rejected(mut rejected)) => {
                 admission.has_rejected = true;
                 if let Some(key_order) = &self.key_order {
                     key_order.claim_rejected(&mut rejected);
                 }
-                self.parking.log_and_reject(Event::Rejected, rejected);
+                self.parking
+                    .log_and_reject(RejectionEvent::Rejected, rejected);
             }
         }
     }
@@ -169,7 +170,7 @@ impl Checker {
                 }
                 self.queue(admission, PendingRetry { record, ..retry });
             }
-            Err(rejected) => self.route(admission, Checked::New(Screened::Rejected(rejected))),
+            Err(rejected) => self.route(admission, CheckedWork::New(Screened::Rejected(rejected))),
         }
     }
 
@@ -193,7 +194,8 @@ impl Checker {
         let metrics = &self.context.metrics;
         if let Some(warning) = record.warning() {
             metrics.policy_warnings.increment(warning.reason);
-            self.parking.log(Event::Warned, record.envelope(), warning);
+            self.parking
+                .log(RejectionEvent::Warned, record.envelope(), warning);
         }
         let added_bytes = record.added_bytes();
         if added_bytes > 0 {
@@ -228,11 +230,11 @@ impl LimitedGate {
         }
     }
 
-    fn check(&self, message: Work) -> Checked {
+    fn check(&self, message: Work) -> CheckedWork {
         match message {
-            Work::Again(retry) => Checked::Again(retry),
+            Work::Again(retry) => CheckedWork::Again(retry),
             Work::New(_) if self.added_bytes.load(Ordering::Relaxed) >= self.max_bytes => {
-                Checked::Postponed(message)
+                CheckedWork::Postponed(message)
             }
             Work::New(received) => {
                 // In tests a message with this payload crashes the process.
@@ -247,7 +249,7 @@ impl LimitedGate {
                     self.added_bytes
                         .fetch_add(record.added_bytes(), Ordering::Relaxed);
                 }
-                Checked::New(screened)
+                CheckedWork::New(screened)
             }
         }
     }
@@ -258,7 +260,7 @@ async fn check_on_the_pool(
     gate_threads: &Semaphore,
     work: Vec<Work>,
     chunk_size: usize,
-) -> Vec<Checked> {
+) -> Vec<CheckedWork> {
     let gate = Arc::new(gate);
     let mut chunks = Vec::with_capacity(work.len().div_ceil(chunk_size));
     let mut work = work.into_iter();
@@ -276,7 +278,7 @@ async fn check_chunk(
     gate: &Arc<LimitedGate>,
     gate_threads: &Semaphore,
     chunk: Vec<Work>,
-) -> Vec<Checked> {
+) -> Vec<CheckedWork> {
     // The semaphore is never closed.
     let _permit = gate_threads.acquire().await;
     let gate = Arc::clone(gate);
@@ -354,9 +356,11 @@ mod tests {
         )
         .await;
         let sequences = checked.iter().map(|message| match message {
-            Checked::New(Screened::Admitted(admitted)) => (admitted.identity().sequence, true),
-            Checked::New(Screened::Rejected(rejected)) => (rejected.identity().sequence, false),
-            Checked::New(Screened::Skipped(_)) | Checked::Again(_) | Checked::Postponed(_) => {
+            CheckedWork::New(Screened::Admitted(admitted)) => (admitted.identity().sequence, true),
+            CheckedWork::New(Screened::Rejected(rejected)) => (rejected.identity().sequence, false),
+            CheckedWork::New(Screened::Skipped(_))
+            | CheckedWork::Again(_)
+            | CheckedWork::Postponed(_) => {
                 panic!("the gate admits or rejects each message: {message:?}")
             }
         });

@@ -22,15 +22,15 @@ use tracing::info;
 
 pub(super) use self::admit::Checker;
 use self::handover::Handover;
-pub(super) use self::round::Rounds;
-use self::round::{Purpose, RoundOutcome};
-use self::running::{RunningRounds, Task};
-use super::context::Context;
+pub(super) use self::round::RoundExecutor;
+use self::round::{RoundOutcome, RoundPurpose};
+use self::running::{OutputTask, RunningRounds};
+use super::context::RunnerContext;
 use super::outcome::RunError;
 use super::queues::{Queues, ReadyBatch};
-use super::retry::{Change, Hold, RetryScheduler, RoundResult, TRIAL_SIZE, WaitReport};
+use super::retry::{Hold, HoldChange, RetryScheduler, RoundResult, TRIAL_SIZE, WaitReport};
 use super::settlement::Redelivery;
-use super::unacked::Load;
+use super::unacked::MemoryLoad;
 use super::work::Work;
 use crate::delivery::{Committed, Received, Skipped};
 use crate::disposition::Fault;
@@ -46,20 +46,20 @@ pub(super) struct Output {
     wait_report: WaitReport,
     /// `delivery.dead_letter_sequences`, as of the last reload.
     dead_letter_sequences: watch::Receiver<Vec<u64>>,
-    phase: Phase,
+    phase: OutputPhase,
     /// Work on messages in memory. A graceful stop waits for these tasks.
-    tasks: JoinSet<Finished>,
+    tasks: JoinSet<FinishedTask>,
     /// The running probes. A graceful stop does not wait for them.
-    probes: JoinSet<Finished>,
+    probes: JoinSet<FinishedTask>,
     running: RunningRounds,
     /// When the next trial of a failing destination is due.
     next_destination_trial: Option<Instant>,
-    context: Arc<Context>,
-    rounds: Arc<Rounds>,
+    context: Arc<RunnerContext>,
+    rounds: Arc<RoundExecutor>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Phase {
+enum OutputPhase {
     Running,
     Stopping,
     /// The stop has no time to send all messages in memory, or has given older ones back.
@@ -68,7 +68,7 @@ enum Phase {
 
 /// The result of a task of the output.
 #[derive(Debug)]
-enum Finished {
+enum FinishedTask {
     Round(RoundOutcome),
     /// A request has ended after its round.
     LateRequest(RoundOutcome),
@@ -105,7 +105,7 @@ pub(super) struct RoundLimits {
 }
 
 impl Output {
-    pub(super) fn new(rounds: Rounds, context: &Arc<Context>) -> Self {
+    pub(super) fn new(rounds: RoundExecutor, context: &Arc<RunnerContext>) -> Self {
         let settings = &context.settings;
         let writer = &rounds.writer;
         let write_stats = Arc::clone(&rounds.attribution.write_stats);
@@ -120,7 +120,7 @@ impl Output {
             handover: Handover::default(),
             wait_report: WaitReport::new(context, Instant::now()),
             dead_letter_sequences: watch::channel(settings.dead_letter_sequences.clone()).1,
-            phase: Phase::Running,
+            phase: OutputPhase::Running,
             tasks: JoinSet::new(),
             probes: JoinSet::new(),
             running: RunningRounds::default(),
@@ -131,7 +131,7 @@ impl Output {
     }
 
     /// The rounds, for a caller that runs them without the loop.
-    pub(super) fn into_rounds(self) -> Arc<Rounds> {
+    pub(super) fn into_rounds(self) -> Arc<RoundExecutor> {
         self.rounds
     }
 
@@ -204,14 +204,14 @@ impl Output {
         if free_rounds > 0
             && let Some(work) = self.take_destination_trials(now)
         {
-            self.start(ReadyBatch::out_of_turn(work), Purpose::Retry, limits);
+            self.start(ReadyBatch::out_of_turn(work), RoundPurpose::Retry, limits);
             free_rounds -= 1;
         }
         for work in self
             .scheduler
             .take_retries(&mut self.queues, free_rounds, now)
         {
-            self.start(ReadyBatch::out_of_turn(work), Purpose::Retry, limits);
+            self.start(ReadyBatch::out_of_turn(work), RoundPurpose::Retry, limits);
         }
     }
 
@@ -227,7 +227,7 @@ impl Output {
             let Some(batch) = self.queues.lanes.next_batch(now, linger, max_records) else {
                 break;
             };
-            self.start(batch, Purpose::Store, limits);
+            self.start(batch, RoundPurpose::Store, limits);
         }
     }
 
@@ -242,7 +242,7 @@ impl Output {
             }
             self.start(
                 ReadyBatch::out_of_turn(vec![Work::New(suspect)]),
-                Purpose::Store,
+                RoundPurpose::Store,
                 limits,
             );
         }
@@ -259,7 +259,7 @@ impl Output {
             if is_exclusive {
                 self.running.make_exclusive();
             }
-            self.start(ReadyBatch::out_of_turn(work), Purpose::Trial, limits);
+            self.start(ReadyBatch::out_of_turn(work), RoundPurpose::Trial, limits);
         }
     }
 
@@ -267,7 +267,8 @@ impl Output {
     fn linger(&self, limits: RoundLimits) -> Option<Duration> {
         let in_flight = self.context.unacked.permits_in_use();
         let can_pull_more = limits.may_linger && in_flight < limits.intake_cap;
-        let may_come = self.phase == Phase::Running && (self.running.is_writing() || can_pull_more);
+        let may_come =
+            self.phase == OutputPhase::Running && (self.running.is_writing() || can_pull_more);
         may_come.then_some(self.context.settings.linger)
     }
 
@@ -276,17 +277,17 @@ impl Output {
         self.queues.lanes.lingers_until(self.linger(limits))
     }
 
-    fn start(&mut self, batch: ReadyBatch, purpose: Purpose, limits: RoundLimits) {
+    fn start(&mut self, batch: ReadyBatch, purpose: RoundPurpose, limits: RoundLimits) {
         self.context.metrics.batches.increment(match batch.limit {
             Some(limit) => limit,
-            None if self.phase != Phase::Running => BatchEnd::Stopping,
+            None if self.phase != OutputPhase::Running => BatchEnd::Stopping,
             None if self.linger(limits).is_none() => BatchEnd::Recovery,
             None => BatchEnd::Linger,
         });
-        self.running.begin(Task::Round(purpose));
+        self.running.begin(OutputTask::Round(purpose));
         let rounds = Arc::clone(&self.rounds);
         self.tasks
-            .spawn(async move { Finished::Round(rounds.run(batch, purpose).await) });
+            .spawn(async move { FinishedTask::Round(rounds.run(batch, purpose).await) });
     }
 
     /// When the output needs the loop to wake up, although no task has ended. `next_trial` is that
@@ -332,26 +333,26 @@ impl Output {
             else => std::future::pending().await,
         };
         match finished.map_err(|error| RunError::task_failed(&error))? {
-            Finished::Round(outcome) => {
-                self.running.end(Task::Round(outcome.purpose));
+            FinishedTask::Round(outcome) => {
+                self.running.end(OutputTask::Round(outcome.purpose));
                 self.handle_outcome(outcome);
                 return Ok(OutputEvent::RoundEnded);
             }
-            Finished::LateRequest(outcome) => {
-                self.running.end(Task::LateRequest);
+            FinishedTask::LateRequest(outcome) => {
+                self.running.end(OutputTask::LateRequest);
                 self.handle_outcome(outcome);
             }
-            Finished::Undecided(work) => self.queues.put_back(work),
-            Finished::Settled => {}
-            Finished::Kept(work) => {
-                self.running.end(Task::GiveBack);
+            FinishedTask::Undecided(work) => self.queues.put_back(work),
+            FinishedTask::Settled => {}
+            FinishedTask::Kept(work) => {
+                self.running.end(OutputTask::GiveBack);
                 self.queues.put_back(work);
             }
-            Finished::HoldProbe(result) => {
+            FinishedTask::HoldProbe(result) => {
                 let change = self.hold.note_probe(result);
                 self.apply_hold_change(change);
             }
-            Finished::OutageProbe(result) => {
+            FinishedTask::OutageProbe(result) => {
                 self.scheduler.end_probe();
                 if let Err(fault) = result
                     && self.scheduler.health().seems_down
@@ -368,21 +369,21 @@ impl Output {
     fn handle_outcome(&mut self, mut outcome: RoundOutcome) {
         let now = Instant::now();
         for (request, histories) in outcome.in_flight.drain(..) {
-            self.running.begin(Task::LateRequest);
+            self.running.begin(OutputTask::LateRequest);
             let rounds = Arc::clone(&self.rounds);
             self.tasks.spawn(async move {
-                Finished::LateRequest(rounds.finish(request, histories).await)
+                FinishedTask::LateRequest(rounds.finish(request, histories).await)
             });
         }
         if outcome.committed {
             self.hold.note_commit();
         }
         if outcome.is_cut_short {
-            self.phase = Phase::OutOfTime;
+            self.phase = OutputPhase::OutOfTime;
         }
         let follow_up = self.scheduler.note_round(
             RoundResult {
-                was_trial: outcome.purpose == Purpose::Trial,
+                was_trial: outcome.purpose == RoundPurpose::Trial,
                 has_failed: outcome.failed && outcome.hold.is_none(),
                 is_unclear: outcome.is_unclear,
             },
@@ -392,7 +393,7 @@ impl Output {
             self.handover.restart_timer(now);
         }
         if follow_up.needs_probe {
-            self.probe(Finished::OutageProbe);
+            self.probe(FinishedTask::OutageProbe);
         }
         self.start_acknowledging(outcome.unacknowledged, outcome.skipped);
         self.queues.put_back(outcome.retries);
@@ -410,14 +411,14 @@ impl Output {
             let settler = Arc::clone(&self.rounds.settler);
             self.tasks.spawn(async move {
                 settler.acknowledge(committed).await;
-                Finished::Settled
+                FinishedTask::Settled
             });
         }
         if !skipped.is_empty() {
             let settler = Arc::clone(&self.rounds.settler);
             self.tasks.spawn(async move {
                 settler.acknowledge_skipped(skipped).await;
-                Finished::Settled
+                FinishedTask::Settled
             });
         }
     }
@@ -437,15 +438,15 @@ impl Output {
         self.apply_hold_change(change);
     }
 
-    fn apply_hold_change(&mut self, change: Change) {
+    fn apply_hold_change(&mut self, change: HoldChange) {
         let now = Instant::now();
         match change {
-            Change::None => {}
-            Change::OutageBegan => {
+            HoldChange::None => {}
+            HoldChange::OutageBegan => {
                 self.rounds.attribution.write_stats.lock().note_outage(now);
                 self.handover.restart_timer(now);
             }
-            Change::OutageEnded => {
+            HoldChange::OutageEnded => {
                 self.scheduler.retry_after_hold(&mut self.queues, now);
                 // A probe does not always see the outage, and readiness would then change with
                 // every hold. So while failed records wait, only a write clears the reason.
@@ -465,16 +466,17 @@ impl Output {
     pub(super) fn start_due_probe(&mut self, is_breaker_open: bool, now: Instant) {
         let is_idle = !self.hold.is_active()
             && !is_breaker_open
-            && self.context.unacked.usage() == Load::default();
-        if is_idle && self.phase == Phase::Running && self.rounds.writer.needs_probe(now) {
+            && self.context.unacked.usage() == MemoryLoad::default();
+        if is_idle && self.phase == OutputPhase::Running && self.rounds.writer.needs_idle_probe(now)
+        {
             self.begin_routine_probe(now);
         }
         if self.hold.take_due_probe(now) {
-            self.probe(Finished::HoldProbe);
+            self.probe(FinishedTask::HoldProbe);
         }
     }
 
-    fn probe(&mut self, finished: fn(Result<(), Fault>) -> Finished) {
+    fn probe(&mut self, finished: fn(Result<(), Fault>) -> FinishedTask) {
         let writer = Arc::clone(&self.rounds.writer);
         self.probes
             .spawn(async move { finished(writer.probe().await) });
@@ -511,8 +513,8 @@ impl Output {
     pub(super) fn begin_stop(&mut self, sending_ends: Instant) {
         self.rounds.stop_sending_at(sending_ends);
         self.hold.begin_stop(Instant::now());
-        if self.phase == Phase::Running {
-            self.phase = Phase::Stopping;
+        if self.phase == OutputPhase::Running {
+            self.phase = OutputPhase::Stopping;
         }
     }
 
@@ -529,7 +531,7 @@ impl Output {
             || self.queues.lanes.is_blocked()
             || (self.queues.keeps_key_order() && self.queues.has_failed())
             || (!self.queues.followers.is_empty() && self.rounds.is_out_of_time())
-            || self.phase == Phase::OutOfTime
+            || self.phase == OutputPhase::OutOfTime
     }
 
     /// Gives back all waiting messages, for the stop.
@@ -539,7 +541,7 @@ impl Output {
             .queues
             .take_if(|work| settler.can_be_redelivered(&work.envelope().identity()));
         if self.queues.key_order.is_some() && !work.is_empty() {
-            self.phase = Phase::OutOfTime;
+            self.phase = OutputPhase::OutOfTime;
         }
         self.give_back_in_order(work);
     }
@@ -586,7 +588,7 @@ impl Output {
         if work.is_empty() {
             return;
         }
-        if self.phase != Phase::Running {
+        if self.phase != OutputPhase::Running {
             let sequences = work.iter().map(|work| work.envelope().stream_sequence);
             info!(
                 count = work.len(),
@@ -595,10 +597,10 @@ impl Output {
                 "jetsink stops and returns unstored messages to the server; no alarm follows if the stream removes them before the next start"
             );
         }
-        self.running.begin(Task::GiveBack);
+        self.running.begin(OutputTask::GiveBack);
         let settler = Arc::clone(&self.rounds.settler);
         self.tasks
-            .spawn(async move { Finished::Kept(settler.give_back(work, redelivery).await) });
+            .spawn(async move { FinishedTask::Kept(settler.give_back(work, redelivery).await) });
     }
 }
 

@@ -15,28 +15,28 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::admit::{Admission, Checker, Threads};
+use super::admit::{Admission, CheckThreads, Checker};
 use crate::delivery::{
     Admitted, Committed, InFlight, Origin, Received, Skipped, Turn, WriteOutcome,
 };
 use crate::disposition::backpressure::{DeferReason, Isolation};
 use crate::disposition::{Destination, Fault, RetryClass, RetryHistory};
 use crate::message::envelope::Identity;
-use crate::runner::context::Context;
+use crate::runner::context::RunnerContext;
 use crate::runner::dead_letters::Parking;
 use crate::runner::queues::{FirstTry, KeyOrder, ReadyBatch};
 use crate::runner::retry::{
-    Assessment, Failed, FailureAttribution, ParentWaits, Refusals, RoundRefusals, Write,
-    trial_width,
+    AssessedWrite, FailedRecords, FailureAssessment, FailureAttribution, ParentWaits, Refusals,
+    RoundRefusals, trial_width,
 };
 use crate::runner::settings::TemporaryFailureAction;
 use crate::runner::settlement::{Redelivery, Settler};
 use crate::runner::work::{PendingRetry, Work};
-use crate::runner::writer::{WRITE_TIME_SLICE, WriteEnd, Writer};
+use crate::runner::writer::{SinkWriter, WRITE_TIME_SLICE, WriteEnd};
 
 /// Why a round runs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Purpose {
+pub(super) enum RoundPurpose {
     #[default]
     Store,
     /// To try records again that have failed while others were stored.
@@ -52,10 +52,10 @@ pub(super) enum Purpose {
 /// What a round leaves to its caller.
 #[derive(Debug, Default)]
 pub(super) struct RoundOutcome {
-    pub(super) purpose: Purpose,
+    pub(super) purpose: RoundPurpose,
     /// Records for another round.
     pub(super) retries: Vec<Work>,
-    /// Records whose requests are still in flight, for [`Rounds::finish`].
+    /// Records whose requests are still in flight, for [`RoundExecutor::finish`].
     pub(super) in_flight: Vec<(InFlight, HashMap<Identity, RetryHistory>)>,
     /// Committed messages of a replay, or whose acknowledgement must wait for earlier ones. The
     /// next round does not wait for it.
@@ -78,9 +78,9 @@ pub(super) struct RoundOutcome {
 }
 
 /// Runs the rounds of one runner, several at once.
-pub(in crate::runner) struct Rounds {
+pub(in crate::runner) struct RoundExecutor {
     checker: Checker,
-    pub(super) writer: Arc<Writer>,
+    pub(super) writer: Arc<SinkWriter>,
     pub(super) refusals: Refusals,
     parent_waits: ParentWaits,
     pub(super) attribution: FailureAttribution,
@@ -96,7 +96,7 @@ pub(in crate::runner) struct Rounds {
 
 /// A round between its checks and its settlements.
 struct Round<'a> {
-    rounds: &'a Rounds,
+    rounds: &'a RoundExecutor,
     /// The claims on keys. `None` unless each key keeps its order; a replay has no order to keep.
     key_order: Option<&'a KeyOrder>,
     /// With concurrent requests, these keep the claims of written records until the round has
@@ -117,11 +117,11 @@ struct Round<'a> {
     outcome: RoundOutcome,
 }
 
-impl Rounds {
+impl RoundExecutor {
     pub(in crate::runner) fn new(
         checker: Checker,
-        context: &Arc<Context>,
-        writer: Arc<Writer>,
+        context: &Arc<RunnerContext>,
+        writer: Arc<SinkWriter>,
         attribution: FailureAttribution,
         settler: &Arc<Settler>,
         parking: &Arc<Parking>,
@@ -146,7 +146,7 @@ impl Rounds {
     }
 
     /// Checks a batch, writes it, and settles what is decided.
-    pub(super) async fn run(&self, batch: ReadyBatch, purpose: Purpose) -> RoundOutcome {
+    pub(super) async fn run(&self, batch: ReadyBatch, purpose: RoundPurpose) -> RoundOutcome {
         let ReadyBatch {
             work,
             turn,
@@ -154,7 +154,7 @@ impl Rounds {
             ..
         } = batch;
         let work = self.settler.keep_owned(work).await;
-        let mut admission = self.checker.admit(work, Threads::All).await;
+        let mut admission = self.checker.admit(work, CheckThreads::All).await;
         let mut round = Round::new(self, purpose);
         // The turn comes when the earlier batches of the lane have ended. Only the first write
         // waits for it.
@@ -190,7 +190,7 @@ impl Rounds {
         mut request: InFlight,
         histories: HashMap<Identity, RetryHistory>,
     ) -> RoundOutcome {
-        let mut round = Round::new(self, Purpose::Store);
+        let mut round = Round::new(self, RoundPurpose::Store);
         round.is_late = true;
         round.histories = histories;
         round.claim_guards.extend(
@@ -207,18 +207,18 @@ impl Rounds {
     /// Runs only the checks of a round. `None`: the message is skipped, or rejected and parked.
     pub(in crate::runner) async fn check(&self, received: Received) -> Option<Admitted> {
         let work = vec![Work::New(received)];
-        let mut admission = self.checker.admit(work, Threads::One).await;
+        let mut admission = self.checker.admit(work, CheckThreads::One).await;
         admission.records.pop()
     }
 
-    /// Runs a round for [`Purpose::Replay`]. Returns the stored records and the failed ones;
+    /// Runs a round for [`RoundPurpose::Replay`]. Returns the stored records and the failed ones;
     /// refused ones are parked.
     pub(in crate::runner) async fn replay(
         &self,
         records: Vec<Admitted>,
     ) -> (Vec<Committed>, Vec<PendingRetry>) {
         let batch = ReadyBatch::out_of_turn(records.into_iter().map(Work::untried).collect());
-        let outcome = self.run(batch, Purpose::Replay).await;
+        let outcome = self.run(batch, RoundPurpose::Replay).await;
         let failed = outcome.retries.into_iter().filter_map(Work::into_retry);
         (outcome.unacknowledged, failed.collect())
     }
@@ -239,10 +239,10 @@ impl Rounds {
 fn split_into_writes(
     mut records: Vec<Admitted>,
     histories: &HashMap<Identity, RetryHistory>,
-    purpose: Purpose,
+    purpose: RoundPurpose,
     strict: bool,
 ) -> VecDeque<Vec<Admitted>> {
-    if histories.is_empty() && purpose != Purpose::Trial {
+    if histories.is_empty() && purpose != RoundPurpose::Trial {
         return VecDeque::from([records]);
     }
     let separate_destination = |record: &Admitted| {
@@ -251,7 +251,7 @@ fn split_into_writes(
         Some(record.destination())
             .filter(|destination| is_split && *destination != Destination::default())
     };
-    if purpose != Purpose::Trial {
+    if purpose != RoundPurpose::Trial {
         // The sort is stable, and the records that have waited go first.
         records.sort_by_cached_key(|record| Reverse(separate_destination(record)));
     }
@@ -260,10 +260,10 @@ fn split_into_writes(
     let mut destination = None;
     for record in records {
         let max_batch_size = match purpose {
-            Purpose::Store | Purpose::Retry | Purpose::Replay => histories
+            RoundPurpose::Store | RoundPurpose::Retry | RoundPurpose::Replay => histories
                 .get(&record.identity())
                 .map_or(usize::MAX, |history| history.max_batch_size),
-            Purpose::Trial => 1,
+            RoundPurpose::Trial => 1,
         };
         limit = limit.min(max_batch_size);
         let previous = std::mem::replace(&mut destination, separate_destination(&record));
@@ -280,11 +280,11 @@ fn split_into_writes(
 }
 
 impl<'a> Round<'a> {
-    fn new(rounds: &'a Rounds, purpose: Purpose) -> Self {
+    fn new(rounds: &'a RoundExecutor, purpose: RoundPurpose) -> Self {
         let key_order = rounds.attribution.key_order.as_deref();
         Self {
             rounds,
-            key_order: key_order.filter(|_| purpose != Purpose::Replay),
+            key_order: key_order.filter(|_| purpose != RoundPurpose::Replay),
             claim_guards: Vec::new(),
             is_late: false,
             began: Instant::now(),
@@ -295,7 +295,7 @@ impl<'a> Round<'a> {
             given_back: Vec::new(),
             refusals: RoundRefusals {
                 began: Instant::now(),
-                are_final: purpose == Purpose::Replay,
+                are_final: purpose == RoundPurpose::Replay,
             },
             outcome: RoundOutcome {
                 purpose,
@@ -327,7 +327,7 @@ impl<'a> Round<'a> {
     /// Reduces a trial to the first and the last few records that follow no older record of their
     /// key. Returns the others to the loop.
     fn choose_for_trial(&mut self, admission: &mut Admission) {
-        let is_trial = self.outcome.purpose == Purpose::Trial;
+        let is_trial = self.outcome.purpose == RoundPurpose::Trial;
         let Some(key_order) = self
             .key_order
             .filter(|order| is_trial && order.survives_failures())
@@ -371,7 +371,11 @@ impl<'a> Round<'a> {
                 return None;
             } else {
                 let postponed = std::mem::take(&mut self.postponed);
-                let admission = self.rounds.checker.admit(postponed, Threads::One).await;
+                let admission = self
+                    .rounds
+                    .checker
+                    .admit(postponed, CheckThreads::One)
+                    .await;
                 self.queue(admission);
             }
         }
@@ -436,8 +440,8 @@ impl<'a> Round<'a> {
         Isolation {
             retry_classes: with_history.iter().map(retry_class).collect(),
             failing: (!failing.is_empty()).then(|| Arc::clone(failing)),
-            may_hold_back: !self.rounds.strict && purpose != Purpose::Replay,
-            may_leave_requests: matches!(purpose, Purpose::Store | Purpose::Retry),
+            may_hold_back: !self.rounds.strict && purpose != RoundPurpose::Replay,
+            may_leave_requests: matches!(purpose, RoundPurpose::Store | RoundPurpose::Retry),
             may_leave_batches: self.rounds.overtakes_slow_batches,
         }
     }
@@ -466,7 +470,7 @@ impl<'a> Round<'a> {
             self.return_untried(failed.drain(1..).map(|(record, _)| record));
         }
         self.outcome.is_unclear = failed.iter().any(|(_, fault)| fault.is_unclear());
-        let write = Write {
+        let write = AssessedWrite {
             histories: &self.histories,
             is_single,
         };
@@ -512,9 +516,9 @@ impl<'a> Round<'a> {
     /// those that a limit held back. Each record that must not be overtaken claims its key.
     fn split_unstored(
         &self,
-        unstored: Failed,
-    ) -> (Failed, Vec<Admitted>, Vec<(Admitted, DeferReason)>) {
-        let mut failed = Failed::new();
+        unstored: FailedRecords,
+    ) -> (FailedRecords, Vec<Admitted>, Vec<(Admitted, DeferReason)>) {
+        let mut failed = FailedRecords::new();
         let mut deferred = Vec::new();
         let mut held_back = Vec::new();
         for (mut record, fault) in unstored {
@@ -541,12 +545,16 @@ impl<'a> Round<'a> {
     /// How long rows wait for their parents. A replay leaves waiting to its caller.
     fn parent_limit(&self) -> Option<Duration> {
         let limit = self.rounds.attribution.rules().limits.missing_parent;
-        limit.filter(|_| self.outcome.purpose != Purpose::Replay)
+        limit.filter(|_| self.outcome.purpose != RoundPurpose::Replay)
     }
 
     /// Rejects refused records and rows without parents, or lets them wait. Returns the remaining
     /// failures.
-    async fn sort_out_refusals(&mut self, committed: &[Committed], failed: Failed) -> Failed {
+    async fn sort_out_refusals(
+        &mut self,
+        committed: &[Committed],
+        failed: FailedRecords,
+    ) -> FailedRecords {
         let refusals = &self.rounds.refusals;
         let attribution = &self.rounds.attribution;
         let limits = attribution.rules().limits;
@@ -581,7 +589,7 @@ impl<'a> Round<'a> {
 
     /// Takes the records that failed together at a lock, so that halving finds the locked records
     /// at once. A destination that is known to store nothing needs no search.
-    fn take_locked(&self, failed: &mut Failed) -> Vec<Admitted> {
+    fn take_locked(&self, failed: &mut FailedRecords) -> Vec<Admitted> {
         if failed.len() < 2 || self.rounds.strict {
             return Vec::new();
         }
@@ -597,7 +605,7 @@ impl<'a> Round<'a> {
 
     /// See [`RoundOutcome::unacknowledged`].
     fn leaves_acks_to_caller(&self) -> bool {
-        self.outcome.purpose == Purpose::Replay || self.rounds.settler.is_ack_all()
+        self.outcome.purpose == RoundPurpose::Replay || self.rounds.settler.is_ack_all()
     }
 
     /// Whether the remaining records go back to the loop.
@@ -605,8 +613,8 @@ impl<'a> Round<'a> {
         let outcome = &self.outcome;
         let seems_down = outcome.failed && (has_more || self.began.elapsed() > WRITE_TIME_SLICE);
         let is_decided = match outcome.purpose {
-            Purpose::Store | Purpose::Retry | Purpose::Replay => seems_down,
-            Purpose::Trial => outcome.committed,
+            RoundPurpose::Store | RoundPurpose::Retry | RoundPurpose::Replay => seems_down,
+            RoundPurpose::Trial => outcome.committed,
         };
         // Only the loop can wait for the requests in flight.
         is_decided
@@ -617,7 +625,7 @@ impl<'a> Round<'a> {
             || (has_failed && self.rounds.strict)
     }
 
-    fn apply_assessment(&mut self, mut assessment: Assessment) {
+    fn apply_assessment(&mut self, mut assessment: FailureAssessment) {
         self.committed.append(&mut assessment.already_stored);
         self.given_back
             .extend(assessment.given_back.into_iter().map(Work::from));
@@ -689,7 +697,10 @@ impl<'a> Round<'a> {
 }
 
 /// Takes the records that share a failure which only some of them have caused.
-fn take_shared(failed: &mut Failed, is_shared: fn(&Admitted, &Fault) -> bool) -> Vec<Admitted> {
+fn take_shared(
+    failed: &mut FailedRecords,
+    is_shared: fn(&Admitted, &Fault) -> bool,
+) -> Vec<Admitted> {
     let shared = failed
         .iter()
         .filter(|(record, fault)| is_shared(record, fault));

@@ -1,11 +1,11 @@
 //! Counts the tasks that the output has started and that have not ended yet.
 
-use super::round::Purpose;
+use super::round::RoundPurpose;
 
 /// What a task of the output does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Task {
-    Round(Purpose),
+pub(super) enum OutputTask {
+    Round(RoundPurpose),
     /// Waits for a request that is still in flight after its round.
     LateRequest,
     /// Gives messages back to the server.
@@ -25,23 +25,23 @@ pub(super) struct RunningRounds {
 }
 
 impl RunningRounds {
-    pub(super) const fn begin(&mut self, task: Task) {
+    pub(super) const fn begin(&mut self, task: OutputTask) {
         *self.counter(task) += 1;
     }
 
-    pub(super) const fn end(&mut self, task: Task) {
+    pub(super) const fn end(&mut self, task: OutputTask) {
         *self.counter(task) -= 1;
-        if matches!(task, Task::Round(_)) {
+        if matches!(task, OutputTask::Round(_)) {
             self.is_exclusive = false;
         }
     }
 
-    const fn counter(&mut self, task: Task) -> &mut usize {
+    const fn counter(&mut self, task: OutputTask) -> &mut usize {
         match task {
-            Task::Round(Purpose::Retry) => &mut self.retries,
-            Task::Round(_) => &mut self.other_rounds,
-            Task::LateRequest => &mut self.late_requests,
-            Task::GiveBack => &mut self.giving_back,
+            OutputTask::Round(RoundPurpose::Retry) => &mut self.retries,
+            OutputTask::Round(_) => &mut self.other_rounds,
+            OutputTask::LateRequest => &mut self.late_requests,
+            OutputTask::GiveBack => &mut self.giving_back,
         }
     }
 
@@ -84,20 +84,20 @@ mod tests {
     fn retries_leave_half_of_the_rounds_to_new_messages() {
         let mut running = RunningRounds::default();
         assert_eq!(running.free_for_retries(1), 1);
-        running.begin(Task::Round(Purpose::Retry));
-        running.begin(Task::Round(Purpose::Retry));
+        running.begin(OutputTask::Round(RoundPurpose::Retry));
+        running.begin(OutputTask::Round(RoundPurpose::Retry));
         assert_eq!((running.free_for_retries(4), running.free(4)), (0, 2));
     }
 
     #[test]
     fn only_the_end_of_an_exclusive_round_lets_other_rounds_begin() {
         let mut running = RunningRounds::default();
-        running.begin(Task::LateRequest);
-        running.begin(Task::Round(Purpose::Trial));
+        running.begin(OutputTask::LateRequest);
+        running.begin(OutputTask::Round(RoundPurpose::Trial));
         running.make_exclusive();
-        running.end(Task::LateRequest);
+        running.end(OutputTask::LateRequest);
         assert_eq!(running.free(4), 0);
-        running.end(Task::Round(Purpose::Trial));
+        running.end(OutputTask::Round(RoundPurpose::Trial));
         assert_eq!((running.free(4), running.is_writing()), (4, false));
     }
 }

@@ -17,7 +17,7 @@ const UNCLEAR_ERRORS_ADVICE: &str = "jetsink waits as in an outage. If the messa
 
 /// What the output is doing. A hold and the restriction to trials can overlap.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::runner) struct Status {
+pub(in crate::runner) struct OutputStatus {
     /// Why no write can begin before a probe has passed.
     pub(in crate::runner) hold: Option<HoldReason>,
     /// Whether only single messages are written to test the sink, since new messages fail too.
@@ -35,13 +35,13 @@ pub(in crate::runner) struct Status {
 }
 
 /// Why the output is not ready, in words for operators.
-pub(in crate::runner) struct Problems {
+pub(in crate::runner) struct OutputProblems {
     pub(in crate::runner) sink_down: Option<Arc<str>>,
     pub(in crate::runner) waiting_messages: Option<Arc<str>>,
     pub(in crate::runner) slow_writes: Option<Arc<str>>,
 }
 
-impl Status {
+impl OutputStatus {
     /// Whether new messages can be stored here, as far as jetsink knows.
     pub(in crate::runner) const fn can_write(self) -> bool {
         match self.hold {
@@ -53,8 +53,8 @@ impl Status {
 }
 
 impl Output {
-    pub(in crate::runner) fn status(&self) -> Status {
-        Status {
+    pub(in crate::runner) fn status(&self) -> OutputStatus {
+        OutputStatus {
             hold: self.hold.reason(),
             is_trials_only: self.scheduler.health().is_trials_only,
             is_writing: self.running.is_writing(),
@@ -154,10 +154,10 @@ impl Output {
     }
 
     /// The texts for readiness.
-    pub(in crate::runner) fn problems(&self) -> Problems {
+    pub(in crate::runner) fn problems(&self) -> OutputProblems {
         let past_limit = || self.rounds.refusals.past_limit().map(Arc::from);
         let waiting = self.wait_report.text();
-        Problems {
+        OutputProblems {
             sink_down: self.sink_down().or_else(past_limit),
             waiting_messages: waiting.map(|text| self.with_parent_advice(&text).unwrap_or(text)),
             slow_writes: self.rounds.writer.slow_writes(),

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use tokio::time::Instant;
 
-use super::{Finished, Output, Phase, RoundLimits};
+use super::{FinishedTask, Output, OutputPhase, RoundLimits};
 use crate::disposition::RetryCause;
 use crate::runner::retry::{
     Exhaustion, LimitReached, PauseEnd, WaitingRecords, WitnessDemand, first_deadline,
@@ -27,7 +27,7 @@ impl Output {
         if !self.queues.has_failed() {
             return;
         }
-        let may_give_up = self.phase == Phase::Running && !self.scheduler.health().seems_down;
+        let may_give_up = self.phase == OutputPhase::Running && !self.scheduler.health().seems_down;
         let is_room_needed = may_give_up && self.is_filled_by_waiting();
         let is_backfill_blocked = may_give_up
             && limits.is_end_of_backfill
@@ -69,7 +69,7 @@ impl Output {
     /// Gives up on the oldest records that queue for a failed destination, if their memory is
     /// needed. At a destination that hangs, a try for each would take hours.
     fn evict_followers(&mut self) {
-        let may_give_up = self.phase == Phase::Running
+        let may_give_up = self.phase == OutputPhase::Running
             && self.followers_in_waiting_room() > 0
             && !self.scheduler.health().seems_down;
         // The dead letters of an earlier eviction have yet to free their room at the server.
@@ -154,7 +154,7 @@ impl Output {
                 }
             }
             rounds.settler.acknowledge(stored).await;
-            Finished::Undecided(undecided)
+            FinishedTask::Undecided(undecided)
         });
     }
 
@@ -168,7 +168,7 @@ impl Output {
             self.tasks.spawn(async move {
                 let stored = rounds.attribution.verdicts.abandon(retry.record).await;
                 rounds.settler.acknowledge(Vec::from_iter(stored)).await;
-                Finished::Settled
+                FinishedTask::Settled
             });
         }
     }

@@ -25,7 +25,7 @@ use crate::runner::settings::DeliverySettings;
 use crate::runner::work::PendingRetry;
 
 /// The claims for each key hash, oldest first.
-type Claims = HashMap<u64, BTreeMap<Identity, Claim>>;
+type ClaimsByKey = HashMap<u64, BTreeMap<Identity, ClaimEntry>>;
 
 /// The records that wait for an older record of their key.
 pub(in crate::runner) type Followers = BTreeMap<Identity, PendingRetry>;
@@ -39,12 +39,12 @@ pub(in crate::runner) struct KeyOrder {
     is_per_subject: bool,
     is_concurrent: bool,
     survives_failures: bool,
-    claims: Mutex<Claims>,
+    claims: Mutex<ClaimsByKey>,
     is_interrupted: AtomicBool,
 }
 
 #[derive(Debug)]
-struct Claim {
+struct ClaimEntry {
     /// A weak reference to the key hash that the record owns. Its value is never read: the claim
     /// ends when the record is dropped, because it was stored, dead-lettered or given back.
     record_liveness: Weak<u64>,
@@ -54,7 +54,7 @@ struct Claim {
     since: Instant,
 }
 
-impl Claim {
+impl ClaimEntry {
     fn is_alive(&self) -> bool {
         self.record_liveness.strong_count() > 0
     }
@@ -106,7 +106,7 @@ impl KeyOrder {
     }
 
     /// The claims, without those that have ended.
-    fn current_claims(&self) -> MutexGuard<'_, Claims> {
+    fn current_claims(&self) -> MutexGuard<'_, ClaimsByKey> {
         let mut claims = self.claims.lock();
         if !claims.is_empty() {
             claims.retain(|_, key_claims| {
@@ -151,7 +151,7 @@ impl KeyOrder {
         let mut claims = self.claims.lock();
         let key_claims = claims.entry(key).or_default();
         let earlier = key_claims.get(&identity);
-        let claim = Claim {
+        let claim = ClaimEntry {
             since: earlier.map_or_else(Instant::now, |claim| claim.since),
             record_liveness,
             is_in_lane: false,

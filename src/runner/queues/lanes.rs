@@ -57,7 +57,7 @@ struct Lane {
 
 /// An end of the queues.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::runner) enum End {
+pub(in crate::runner) enum LaneEnd {
     Oldest,
     Newest,
 }
@@ -173,16 +173,16 @@ impl Lanes {
     }
 
     /// Takes the message that has waited longest, or the newest one.
-    pub(in crate::runner) fn take_one(&mut self, end: End) -> Option<Work> {
+    pub(in crate::runner) fn take_one(&mut self, end: LaneEnd) -> Option<Work> {
         let sequence = |work: Option<&Work>| work.map(|work| work.envelope().stream_sequence);
         let lanes = self.lanes.iter_mut().filter(|lane| !lane.queue.is_empty());
         let lane = match end {
-            End::Oldest => lanes.min_by_key(|lane| sequence(lane.queue.front())),
-            End::Newest => lanes.max_by_key(|lane| sequence(lane.queue.back())),
+            LaneEnd::Oldest => lanes.min_by_key(|lane| sequence(lane.queue.front())),
+            LaneEnd::Newest => lanes.max_by_key(|lane| sequence(lane.queue.back())),
         }?;
         let work = match end {
-            End::Oldest => lane.queue.pop_front(),
-            End::Newest => lane.queue.pop_back(),
+            LaneEnd::Oldest => lane.queue.pop_front(),
+            LaneEnd::Newest => lane.queue.pop_back(),
         }?;
         lane.bytes = lane.bytes.saturating_sub(work.envelope().weight());
         if lane.queue.is_empty() {

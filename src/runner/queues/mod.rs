@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use self::key_order::Followers;
 pub(super) use self::key_order::KeyOrder;
 use self::lanes::Lanes;
-pub(super) use self::lanes::{End, FirstTry, MIN_BATCH_INTERVAL, ReadyBatch};
+pub(super) use self::lanes::{FirstTry, LaneEnd, MIN_BATCH_INTERVAL, ReadyBatch};
 use crate::delivery::{Received, SinkLimits};
 use crate::disposition::{Awaits, Destination, RetryCause};
 use crate::runner::delivery_count::suspect_from;

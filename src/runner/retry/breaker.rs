@@ -14,7 +14,7 @@ use tracing::{error, info, warn};
 
 use super::circuit::Circuit;
 use crate::base::backoff::Backoff;
-use crate::runner::context::Context;
+use crate::runner::context::RunnerContext;
 use crate::runner::dead_letters::Parking;
 use crate::runner::delays::Delays;
 
@@ -42,7 +42,7 @@ pub(in crate::runner) struct Breaker {
     /// withheld dead letters are published.
     starvation: Circuit,
     parking: Arc<Parking>,
-    context: Arc<Context>,
+    context: Arc<RunnerContext>,
 }
 
 /// The result of a trial of the open breaker.
@@ -53,7 +53,7 @@ pub(in crate::runner) enum TrialResult {
 }
 
 impl Breaker {
-    pub(in crate::runner) fn new(parking: &Arc<Parking>, context: &Arc<Context>) -> Self {
+    pub(in crate::runner) fn new(parking: &Arc<Parking>, context: &Arc<RunnerContext>) -> Self {
         Self {
             rejections: Circuit::default(),
             detail: None,

@@ -16,14 +16,14 @@ use tokio::time::Instant;
 /// The timing of one kind of pause. Its owner decides what counts as a failure and as a trial.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Circuit {
-    state: State,
+    state: CircuitState,
     /// The step of the backoff. It survives `close`, so that a flapping sink is tried ever less
     /// often.
     failures: u32,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum State {
+enum CircuitState {
     #[default]
     Closed,
     /// The next trial is due at this time.
@@ -34,18 +34,18 @@ enum State {
 
 impl Circuit {
     pub(super) const fn is_closed(&self) -> bool {
-        matches!(self.state, State::Closed)
+        matches!(self.state, CircuitState::Closed)
     }
 
     pub(super) const fn is_half_open(&self) -> bool {
-        matches!(self.state, State::HalfOpen)
+        matches!(self.state, CircuitState::HalfOpen)
     }
 
     /// When the next trial is due. `None` unless the circuit is open.
     pub(super) const fn next_trial(&self) -> Option<Instant> {
         match self.state {
-            State::Open { until } => Some(until),
-            State::Closed | State::HalfOpen => None,
+            CircuitState::Open { until } => Some(until),
+            CircuitState::Closed | CircuitState::HalfOpen => None,
         }
     }
 
@@ -62,7 +62,7 @@ impl Circuit {
 
     /// Pauses until this time, without counting a failure.
     pub(super) const fn open_until(&mut self, until: Instant) {
-        self.state = State::Open { until };
+        self.state = CircuitState::Open { until };
     }
 
     /// Begins a trial if the pause is over. The caller ends it with `open` or `close`.
@@ -76,11 +76,11 @@ impl Circuit {
 
     /// Begins a trial, whether or not a pause is running.
     pub(super) const fn begin_trial_now(&mut self) {
-        self.state = State::HalfOpen;
+        self.state = CircuitState::HalfOpen;
     }
 
     pub(super) const fn close(&mut self) {
-        self.state = State::Closed;
+        self.state = CircuitState::Closed;
     }
 
     /// Makes the next pause the shortest.

@@ -14,9 +14,9 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
-use super::refusals::{self, Failed};
+use super::refusals::{self, FailedRecords};
 use super::verdicts::{Exhaustion, Verdicts};
-use super::write_stats::{Failure, WriteStats};
+use super::write_stats::{RecordFailure, WriteStats};
 use crate::base::log_throttle::LogThrottle;
 use crate::delivery::{Admitted, Committed, Origin};
 use crate::disposition::backpressure::DeferReason;
@@ -26,14 +26,14 @@ use crate::disposition::{
     step_after_hold_back,
 };
 use crate::message::envelope::Identity;
-use crate::runner::context::Context;
+use crate::runner::context::RunnerContext;
 use crate::runner::dead_letters::Parking;
 use crate::runner::queues::KeyOrder;
 use crate::runner::settings::TemporaryFailureAction;
 use crate::runner::settlement::Settler;
-use crate::runner::waiting::Wait;
+use crate::runner::waiting::RetryWait;
 use crate::runner::work::PendingRetry;
-use crate::runner::writer::Writer;
+use crate::runner::writer::SinkWriter;
 
 /// Decides what follows from failed writes. All rounds share it.
 pub(in crate::runner) struct FailureAttribution {
@@ -44,14 +44,14 @@ pub(in crate::runner) struct FailureAttribution {
     pub(in crate::runner) key_order: Option<Arc<KeyOrder>>,
     /// Allows one line about a failed write every 10 seconds.
     log_throttle: LogThrottle<10>,
-    context: Arc<Context>,
-    writer: Arc<Writer>,
+    context: Arc<RunnerContext>,
+    writer: Arc<SinkWriter>,
     settler: Arc<Settler>,
     parking: Arc<Parking>,
 }
 
 /// The records of one write.
-pub(in crate::runner) struct Write<'a> {
+pub(in crate::runner) struct AssessedWrite<'a> {
     pub(in crate::runner) histories: &'a HashMap<Identity, RetryHistory>,
     /// The write had only one record.
     pub(in crate::runner) is_single: bool,
@@ -59,7 +59,7 @@ pub(in crate::runner) struct Write<'a> {
 
 /// What became of the records that are not stored, except those that are rejected.
 #[derive(Debug, Default)]
-pub(in crate::runner) struct Assessment {
+pub(in crate::runner) struct FailureAssessment {
     pub(in crate::runner) waiting: Vec<PendingRetry>,
     pub(in crate::runner) given_back: Vec<PendingRetry>,
     /// Records that the sink has, although their writes failed.
@@ -88,7 +88,7 @@ struct WriteContext {
     detail: Arc<str>,
 }
 
-impl Write<'_> {
+impl AssessedWrite<'_> {
     fn history(&self, identity: Identity) -> RetryHistory {
         self.histories.get(&identity).copied().unwrap_or_default()
     }
@@ -136,8 +136,8 @@ impl Write<'_> {
 
 impl FailureAttribution {
     pub(in crate::runner) fn new(
-        context: &Arc<Context>,
-        writer: &Arc<Writer>,
+        context: &Arc<RunnerContext>,
+        writer: &Arc<SinkWriter>,
         settler: &Arc<Settler>,
         parking: &Arc<Parking>,
     ) -> Self {
@@ -181,7 +181,7 @@ impl FailureAttribution {
     /// `delivery.retry.limit`, if that setting decides about this failure.
     fn retry_limit(
         &self,
-        write: &Write<'_>,
+        write: &AssessedWrite<'_>,
         record: &Admitted,
         fault: &Fault,
     ) -> Option<RetryLimit> {
@@ -198,13 +198,13 @@ impl FailureAttribution {
     /// Adds a write to the write statistics, and decides about each record that it has not stored.
     pub(in crate::runner) async fn assess(
         &self,
-        write: &Write<'_>,
+        write: &AssessedWrite<'_>,
         committed: &[Committed],
-        failed: Failed,
+        failed: FailedRecords,
         held_back: Vec<(Admitted, DeferReason)>,
-    ) -> Assessment {
+    ) -> FailureAssessment {
         self.observe(write, committed, &failed);
-        let mut assessment = Assessment::default();
+        let mut assessment = FailureAssessment::default();
         if failed.is_empty() && held_back.is_empty() {
             return assessment;
         }
@@ -275,7 +275,7 @@ impl FailureAttribution {
 
     /// Adds the write's first tries to two statistics: `unclear_tries` counts only unclear errors
     /// as failures, and `all_tries` counts every error.
-    fn observe(&self, write: &Write<'_>, committed: &[Committed], failed: &Failed) {
+    fn observe(&self, write: &AssessedWrite<'_>, committed: &[Committed], failed: &FailedRecords) {
         let may_be_bad = |history: &RetryHistory| history.may_be_bad;
         let has_failed_alone = |history: &RetryHistory| history.has_failed_alone();
         let mut unclear_tries = write.stored_first_tries(committed, may_be_bad);
@@ -311,7 +311,7 @@ impl FailureAttribution {
     }
 
     /// The failures that can concern the whole sink.
-    fn sink_wide_failures<'a>(&self, failed: &'a Failed) -> Vec<&'a (Admitted, Fault)> {
+    fn sink_wide_failures<'a>(&self, failed: &'a FailedRecords) -> Vec<&'a (Admitted, Fault)> {
         let write_stats = self.write_stats.lock();
         let is_sink_wide = |(record, fault): &&(Admitted, Fault)| {
             RetryCause::of(fault) != RetryCause::PartitionDown
@@ -323,7 +323,7 @@ impl FailureAttribution {
     /// Notes a write that stored nothing. Messages that have failed alone before say nothing about
     /// the sink. After a restart the server delivers those first, so a redelivered message says
     /// nothing either if the sink has other destinations, or has stored other messages.
-    fn note_outage(&self, write: &Write<'_>, failed: &[&(Admitted, Fault)]) {
+    fn note_outage(&self, write: &AssessedWrite<'_>, failed: &[&(Admitted, Fault)]) {
         let now = Instant::now();
         let mut write_stats = self.write_stats.lock();
         let explains_failure =
@@ -357,7 +357,7 @@ impl FailureAttribution {
 
     /// If a failure lacks a witness, has the sink write a known good record and undo the write. A
     /// success serves as the witness.
-    async fn rehearse_if_needed(&self, write: &Write<'_>, failed: &[&(Admitted, Fault)]) {
+    async fn rehearse_if_needed(&self, write: &AssessedWrite<'_>, failed: &[&(Admitted, Fault)]) {
         let lacks_witness = |(record, fault): &&(Admitted, Fault)| {
             let history = write.history(record.identity());
             fault.is_unclear()
@@ -379,7 +379,7 @@ impl FailureAttribution {
         }
     }
 
-    fn log(&self, failed: &Failed) {
+    fn log(&self, failed: &FailedRecords) {
         let Some((record, fault)) = failed.first() else {
             return;
         };
@@ -414,7 +414,7 @@ impl FailureAttribution {
     fn count_attempt(
         &self,
         limit: RetryLimit,
-        write: &Write<'_>,
+        write: &AssessedWrite<'_>,
         record: &Admitted,
         fault: &Fault,
         write_context: &mut WriteContext,
@@ -429,7 +429,7 @@ impl FailureAttribution {
             .metrics
             .attempts_counted
             .add(usize::from(is_attempt));
-        let wait = Wait::new(&history, write_context.intern(fault.detail()), now);
+        let wait = RetryWait::new(&history, write_context.intern(fault.detail()), now);
         self.context.unacked.note_waiting(record.identity(), wait);
         let scope = write.scope_of(record, write_context.shared_failures);
         limit.next_step(history, scope, now, |step| {
@@ -440,7 +440,7 @@ impl FailureAttribution {
     /// Notes a failure, and decides what follows from it.
     fn decide(
         &self,
-        write: &Write<'_>,
+        write: &AssessedWrite<'_>,
         record: &Admitted,
         fault: &Fault,
         write_context: &mut WriteContext,
@@ -449,7 +449,7 @@ impl FailureAttribution {
         let identity = record.identity();
         let cause = RetryCause::of(fault);
         let scope = write.scope_of(record, write_context.shared_failures);
-        let failure = Failure {
+        let failure = RecordFailure {
             cause,
             destination: record.destination(),
             scope,
@@ -484,7 +484,7 @@ impl FailureAttribution {
         }
         let is_destination_down = observation.destination != DestinationState::Unsuspected
             || fault.retry_after().is_some();
-        let wait = Wait::new(&history, error, write_context.now);
+        let wait = RetryWait::new(&history, error, write_context.now);
         self.context
             .unacked
             .note_waiting(identity, wait.for_destination(is_destination_down));
@@ -528,7 +528,7 @@ impl FailureAttribution {
         record: Admitted,
         step: RetryDecision,
         fault: &Fault,
-        assessment: &mut Assessment,
+        assessment: &mut FailureAssessment,
     ) {
         let identity = record.identity();
         debug!(
@@ -592,7 +592,7 @@ impl FailureAttribution {
         mut history: RetryHistory,
         defer_reason: DeferReason,
         write_context: &mut WriteContext,
-        assessment: &mut Assessment,
+        assessment: &mut FailureAssessment,
     ) {
         let destination = record.destination();
         let (symptom, detail) = match defer_reason {
@@ -625,7 +625,7 @@ impl FailureAttribution {
             }
         };
         let is_destination_down = symptom.is_some() || state != DestinationState::Unsuspected;
-        let wait = Wait::new(&history, write_context.intern(&detail), write_context.now);
+        let wait = RetryWait::new(&history, write_context.intern(&detail), write_context.now);
         self.context.unacked.with_waiting(|waiting| {
             waiting.insert_unsent(record.identity(), wait.for_destination(is_destination_down));
         });
@@ -649,9 +649,9 @@ impl FailureAttribution {
 /// they were failing before a restart.
 fn note_redeliveries(
     write_stats: &mut WriteStats,
-    write: &Write<'_>,
+    write: &AssessedWrite<'_>,
     committed: &[Committed],
-    failed: &Failed,
+    failed: &FailedRecords,
 ) {
     let first_redelivery = |(record, fault): &(Admitted, Fault)| {
         record.envelope().delivery_count > 1
@@ -671,7 +671,7 @@ fn note_redeliveries(
 /// A record behind an older one of its key gathers no failures. It can still be the cause of a
 /// shared failure, so it takes part in the halving of its batch.
 fn follower_history(
-    write: &Write<'_>,
+    write: &AssessedWrite<'_>,
     record: &Admitted,
     fault: &Fault,
     write_context: &WriteContext,
@@ -690,7 +690,7 @@ fn follower_history(
 }
 
 impl WriteContext {
-    fn delay(&mut self, step: u32, context: &Context) -> Duration {
+    fn delay(&mut self, step: u32, context: &RunnerContext) -> Duration {
         *self
             .delays
             .entry(step)

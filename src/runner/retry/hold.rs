@@ -9,8 +9,8 @@ use tracing::{info, warn};
 
 use super::circuit::Circuit;
 use crate::disposition::Fault;
-use crate::runner::context::Context;
-use crate::runner::writer::Writer;
+use crate::runner::context::RunnerContext;
+use crate::runner::writer::SinkWriter;
 
 /// The longest delay between probes during a stop. The usual backoff can outlast the stop, which
 /// would lose the messages that the stream has removed, although the sink works again.
@@ -28,8 +28,8 @@ pub(in crate::runner) struct Hold {
     sink_down: Option<Arc<str>>,
     /// The longest delay between probes, whatever `delivery.retry` says.
     max_delay: Duration,
-    writer: Arc<Writer>,
-    context: Arc<Context>,
+    writer: Arc<SinkWriter>,
+    context: Arc<RunnerContext>,
 }
 
 /// Why the output is on hold.
@@ -46,14 +46,14 @@ pub(in crate::runner) enum HoldReason {
 /// What the result of a probe has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use]
-pub(in crate::runner) enum Change {
+pub(in crate::runner) enum HoldChange {
     None,
     OutageBegan,
     OutageEnded,
 }
 
 impl Hold {
-    pub(in crate::runner) fn new(writer: &Arc<Writer>, context: &Arc<Context>) -> Self {
+    pub(in crate::runner) fn new(writer: &Arc<SinkWriter>, context: &Arc<RunnerContext>) -> Self {
         Self {
             circuit: Circuit::default(),
             reason: HoldReason::RoutineProbe,
@@ -82,9 +82,9 @@ impl Hold {
     }
 
     /// Holds because the sink is down. Does nothing during another hold.
-    pub(in crate::runner) fn begin_outage(&mut self, detail: &str) -> Change {
+    pub(in crate::runner) fn begin_outage(&mut self, detail: &str) -> HoldChange {
         if self.is_active() {
-            return Change::None;
+            return HoldChange::None;
         }
         self.context.metrics.holds.increment();
         warn!(
@@ -93,7 +93,7 @@ impl Hold {
         );
         self.reason = HoldReason::Outage;
         self.pause(detail);
-        Change::OutageBegan
+        HoldChange::OutageBegan
     }
 
     /// Probes the sink before pulling more. A probe can hang like a write, so it is timed like one.
@@ -123,33 +123,33 @@ impl Hold {
         self.circuit.begin_trial(now)
     }
 
-    pub(in crate::runner) fn note_probe(&mut self, result: Result<(), Fault>) -> Change {
+    pub(in crate::runner) fn note_probe(&mut self, result: Result<(), Fault>) -> HoldChange {
         if !self.is_active() {
-            return Change::None;
+            return HoldChange::None;
         }
         if self.reason == HoldReason::RoutineProbe {
             return self.end_routine_probe(result);
         }
         if let Err(fault) = result {
             self.pause(fault.detail());
-            return Change::None;
+            return HoldChange::None;
         }
         self.circuit.close();
         info!(
             sink = self.writer.sink_name(),
             "the sink works again: pulling starts again"
         );
-        Change::OutageEnded
+        HoldChange::OutageEnded
     }
 
-    fn end_routine_probe(&mut self, result: Result<(), Fault>) -> Change {
+    fn end_routine_probe(&mut self, result: Result<(), Fault>) -> HoldChange {
         self.circuit.close();
         self.writer.end_call(false);
         if let Err(fault) = result {
             return self.begin_outage(fault.detail());
         }
         self.circuit.reset_backoff();
-        Change::None
+        HoldChange::None
     }
 
     fn pause(&mut self, detail: &str) {

@@ -38,7 +38,7 @@ struct Incident {
 
 /// What a write has stored.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Stored {
+pub(super) struct SuccessfulWrite {
     /// When the round of the write began.
     pub(super) began: Instant,
     /// The highest stream sequence that the write has stored.
@@ -49,7 +49,7 @@ pub(super) struct Stored {
 
 impl MassRefusal {
     /// Notes a write that has stored messages.
-    pub(super) fn note_stored(&mut self, stored: Stored, now: Instant) {
+    pub(super) fn note_stored(&mut self, stored: SuccessfulWrite, now: Instant) {
         self.end_incident_if_over(now);
         // The writes that are in flight when a sink breaks store their first messages and refuse
         // the rest. They do not show that the sink works.
@@ -132,7 +132,7 @@ impl MassRefusal {
     }
 
     /// Whether no message was refused for the length of the limit. This concerns only readiness.
-    pub(super) fn is_quiet(&self, now: Instant) -> bool {
+    pub(super) fn have_refusals_ceased(&self, now: Instant) -> bool {
         self.last_refusal
             .zip(self.limit)
             .is_some_and(|(last, limit)| now.duration_since(last) >= limit)
@@ -180,7 +180,7 @@ mod tests {
         let (mut state, began) = (with_limit(), Instant::now());
         let now = began + Duration::from_secs(1);
         refuse(&mut state, 1..=100, now);
-        let stored = Stored {
+        let stored = SuccessfulWrite {
             began,
             newest: 120,
             refused_after: 80,
@@ -188,7 +188,7 @@ mod tests {
         state.note_stored(stored, now);
         assert!(state.must_wait(100, now));
         state.note_stored(
-            Stored {
+            SuccessfulWrite {
                 began: now,
                 ..stored
             },
@@ -224,8 +224,8 @@ mod tests {
         let (mut state, began) = (with_limit(), Instant::now());
         refuse(&mut state, 1..=30, began);
         let now = began + LIMIT;
-        assert!(!state.is_quiet(began + LIMIT / 2) && state.is_quiet(now));
-        assert!(!state.note_refused(31, true, now) && !state.is_quiet(now));
+        assert!(!state.have_refusals_ceased(began + LIMIT / 2) && state.have_refusals_ceased(now));
+        assert!(!state.note_refused(31, true, now) && !state.have_refusals_ceased(now));
     }
 
     #[test]

@@ -28,11 +28,11 @@ mod wait_report;
 mod write_stats;
 
 pub(super) use self::breaker::{Breaker, TRIAL_SIZE, TrialResult};
-pub(super) use self::failure_attribution::{Assessment, FailureAttribution, Write};
+pub(super) use self::failure_attribution::{AssessedWrite, FailureAssessment, FailureAttribution};
 pub(super) use self::give_up::{WaitingRecords, WitnessDemand, first_deadline, lacks_witness};
-pub(super) use self::hold::{Change, Hold, HoldReason};
+pub(super) use self::hold::{Hold, HoldChange, HoldReason};
 pub(super) use self::parent_waits::{ParentWaits, describe_parent_wait};
-pub(super) use self::refusals::{Failed, Refusals, RoundRefusals};
+pub(super) use self::refusals::{FailedRecords, Refusals, RoundRefusals};
 pub(super) use self::scheduler::{RetryScheduler, RoundResult, trial_width};
 pub(super) use self::verdicts::Exhaustion;
 pub(super) use self::wait_report::{PauseEnd, WaitReport};

@@ -8,7 +8,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::refusals::{self, Failed};
+use super::refusals::{self, FailedRecords};
 use super::wait_report::describe_no_limit;
 use crate::delivery::Committed;
 use crate::disposition::{Fault, MissingParents, ParentWait, Refusal, RetryHistory, WaitLimits};
@@ -23,7 +23,7 @@ pub(in crate::runner) struct ParentWaits {
 }
 
 /// What a write says about the parent of one record.
-enum Event {
+enum ParentObservation {
     Stored { has_waited: bool },
     Missing,
 }
@@ -42,18 +42,18 @@ impl ParentWaits {
     pub(in crate::runner) fn sort_out(
         &self,
         committed: &[Committed],
-        failed: Failed,
+        failed: FailedRecords,
         histories: &mut HashMap<Identity, RetryHistory>,
         limit: Option<Duration>,
         setting: &str,
-    ) -> Failed {
+    ) -> FailedRecords {
         let now = Instant::now();
         if let Some(limit) = limit {
             let mut state = self.state.lock();
             for (sequence, event) in events(committed, &failed, histories) {
                 match event {
-                    Event::Stored { has_waited } => state.note_stored(has_waited),
-                    Event::Missing => state.note_missing(sequence, limit, now),
+                    ParentObservation::Stored { has_waited } => state.note_stored(has_waited),
+                    ParentObservation::Missing => state.note_missing(sequence, limit, now),
                 }
             }
         }
@@ -99,21 +99,21 @@ pub(in crate::runner) fn describe_parent_wait(limits: &WaitLimits) -> String {
 /// The stored records, and those that lack their parents for the first time, in stream order.
 fn events(
     committed: &[Committed],
-    failed: &Failed,
+    failed: &FailedRecords,
     histories: &HashMap<Identity, RetryHistory>,
-) -> Vec<(u64, Event)> {
+) -> Vec<(u64, ParentObservation)> {
     let has_waited = |identity| {
         let history = histories.get(&identity);
         history.is_some_and(|history| history.parent_wait.is_some())
     };
     let stored = committed.iter().map(Committed::identity).map(|identity| {
         let has_waited = has_waited(identity);
-        (identity.sequence, Event::Stored { has_waited })
+        (identity.sequence, ParentObservation::Stored { has_waited })
     });
     let missing = failed
         .iter()
         .filter(|(record, fault)| fault.is_missing_reference() && !has_waited(record.identity()))
-        .map(|(record, _)| (record.identity().sequence, Event::Missing));
+        .map(|(record, _)| (record.identity().sequence, ParentObservation::Missing));
     let mut events: Vec<_> = stored.chain(missing).collect();
     events.sort_by_key(|(sequence, _)| *sequence);
     events

@@ -9,19 +9,19 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::error;
 
-use super::mass_refusal::{MassRefusal, Stored};
+use super::mass_refusal::{MassRefusal, SuccessfulWrite};
 use super::wait_report::{describe_no_limit, format_deadline};
 use crate::base::log_throttle::LogThrottle;
 use crate::delivery::{Admitted, Committed, Origin};
 use crate::diagnostics::PAST_LIMIT_TEXT;
 use crate::disposition::{Fault, Refusal, WaitLimits};
 use crate::message::envelope::REDRIVE_COUNT_HEADER;
-use crate::runner::context::Context;
-use crate::runner::dead_letters::{Event, Parking};
-use crate::runner::writer::Writer;
+use crate::runner::context::RunnerContext;
+use crate::runner::dead_letters::{Parking, RejectionEvent};
+use crate::runner::writer::SinkWriter;
 
 /// Records with their faults.
-pub(in crate::runner) type Failed = Vec<(Admitted, Fault)>;
+pub(in crate::runner) type FailedRecords = Vec<(Admitted, Fault)>;
 
 /// Rejects refused records, or lets them wait. All rounds share it.
 #[derive(Debug)]
@@ -32,8 +32,8 @@ pub(in crate::runner) struct Refusals {
     has_stored: AtomicBool,
     /// Allows one line every 600 seconds.
     past_limit_log: LogThrottle<600>,
-    context: Arc<Context>,
-    writer: Arc<Writer>,
+    context: Arc<RunnerContext>,
+    writer: Arc<SinkWriter>,
     parking: Arc<Parking>,
 }
 
@@ -48,8 +48,8 @@ pub(in crate::runner) struct RoundRefusals {
 
 impl Refusals {
     pub(in crate::runner) fn new(
-        context: &Arc<Context>,
-        writer: &Arc<Writer>,
+        context: &Arc<RunnerContext>,
+        writer: &Arc<SinkWriter>,
         parking: &Arc<Parking>,
     ) -> Self {
         Self {
@@ -85,7 +85,7 @@ impl Refusals {
 
     /// The text for readiness after the limit, until the sink stores a message or the refusals end.
     pub(in crate::runner) fn past_limit(&self) -> Option<&'static str> {
-        (self.has_given_up() && !self.state.lock().is_quiet(Instant::now()))
+        (self.has_given_up() && !self.state.lock().have_refusals_ceased(Instant::now()))
             .then_some(PAST_LIMIT_TEXT)
     }
 
@@ -94,10 +94,10 @@ impl Refusals {
     pub(in crate::runner) async fn sort_out(
         &self,
         committed: &[Committed],
-        failed: Failed,
+        failed: FailedRecords,
         limits: &WaitLimits,
         round: &mut RoundRefusals,
-    ) -> Failed {
+    ) -> FailedRecords {
         self.state.lock().limit = limits.refused;
         self.note_stored(committed, &failed, round.began);
         if !round.are_final && self.would_wait(&failed) && self.writer.still_accepts().await {
@@ -138,7 +138,7 @@ impl Refusals {
         others
     }
 
-    fn note_stored(&self, committed: &[Committed], failed: &Failed, began: Instant) {
+    fn note_stored(&self, committed: &[Committed], failed: &FailedRecords, began: Instant) {
         let sequences = committed.iter().map(|record| record.identity().sequence);
         let Some(newest) = sequences.max() else {
             return;
@@ -147,7 +147,7 @@ impl Refusals {
         let refused_after = refused(failed)
             .filter(|record| record.identity().sequence > newest && self.may_wait(record))
             .count();
-        let stored = Stored {
+        let stored = SuccessfulWrite {
             began,
             newest,
             refused_after,
@@ -156,7 +156,7 @@ impl Refusals {
     }
 
     /// Whether one of these records would wait. Tries that on a copy of the state.
-    fn would_wait(&self, failed: &Failed) -> bool {
+    fn would_wait(&self, failed: &FailedRecords) -> bool {
         let mut state = *self.state.lock();
         refused(failed).any(|record| self.note_refused(&mut state, record, Instant::now()))
     }
@@ -198,7 +198,7 @@ impl Refusals {
     }
 }
 
-fn refused(failed: &Failed) -> impl Iterator<Item = &Admitted> {
+fn refused(failed: &FailedRecords) -> impl Iterator<Item = &Admitted> {
     failed
         .iter()
         .filter_map(|(record, fault)| fault.is_refusal().then_some(record))
@@ -206,5 +206,5 @@ fn refused(failed: &Failed) -> impl Iterator<Item = &Admitted> {
 
 /// Rejects a record that the sink refuses.
 pub(super) fn reject(parking: &Parking, record: Admitted, refusal: Refusal) {
-    parking.log_and_reject(Event::Refused, record.refuse(refusal));
+    parking.log_and_reject(RejectionEvent::Refused, record.refuse(refusal));
 }

@@ -18,8 +18,8 @@ use tracing::{info, warn};
 use super::circuit::Circuit;
 use super::write_stats::{OUTAGE_THRESHOLD, SinkHealth, WriteStats};
 use crate::disposition::{Awaits, RetryCause, RetryHistory};
-use crate::runner::context::Context;
-use crate::runner::queues::End;
+use crate::runner::context::RunnerContext;
+use crate::runner::queues::LaneEnd;
 use crate::runner::queues::Queues;
 use crate::runner::work::{PendingRetry, Work};
 
@@ -42,7 +42,7 @@ pub(in crate::runner) struct RetryScheduler {
     is_probing: bool,
     sink_name: &'static str,
     write_stats: Arc<Mutex<WriteStats>>,
-    context: Arc<Context>,
+    context: Arc<RunnerContext>,
 }
 
 /// The trials since the last success.
@@ -98,7 +98,7 @@ impl RetryScheduler {
     pub(in crate::runner) fn new(
         sink_name: &'static str,
         write_stats: Arc<Mutex<WriteStats>>,
-        context: &Arc<Context>,
+        context: &Arc<RunnerContext>,
     ) -> Self {
         Self {
             series: TrialSeries::new(0, Instant::now()),
@@ -351,7 +351,7 @@ impl RetryScheduler {
         let width = trial_width(queues.retries.iter().map(|retry| &retry.history));
         let oldest = self
             .take_waiting(queues, now, |retry| retry.record.identity())
-            .or_else(|| take_new(queues, End::Oldest));
+            .or_else(|| take_new(queues, LaneEnd::Oldest));
         let take_other = |queues: &mut Queues| {
             self.take_waiting(queues, now, |retry| {
                 (retry.tried_alone_at(), Reverse(retry.record.identity()))
@@ -364,8 +364,8 @@ impl RetryScheduler {
             work.extend(queues.lanes.take_if(|_| true));
         } else {
             // The newest message has the least in common with the oldest one.
-            work.extend(take_new(queues, End::Newest).or_else(|| take_other(queues)));
-            work.extend((1..width).map_while(|_| take_new(queues, End::Newest)));
+            work.extend(take_new(queues, LaneEnd::Newest).or_else(|| take_other(queues)));
+            work.extend((1..width).map_while(|_| take_new(queues, LaneEnd::Newest)));
         }
         if work.is_empty() {
             return None;

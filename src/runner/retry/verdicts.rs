@@ -7,15 +7,15 @@ use tracing::warn;
 use crate::base::reason::{ErrorType, ReasonCode, Stage};
 use crate::delivery::{Admitted, Committed, LookupResult, Rejection};
 use crate::disposition::RetryHistory;
-use crate::runner::context::Context;
-use crate::runner::dead_letters::{Event, Parking};
-use crate::runner::writer::Writer;
+use crate::runner::context::RunnerContext;
+use crate::runner::dead_letters::{Parking, RejectionEvent};
+use crate::runner::writer::SinkWriter;
 
 /// Hands such records to the dead letters, each with its reason.
 pub(in crate::runner) struct Verdicts {
-    writer: Arc<Writer>,
+    writer: Arc<SinkWriter>,
     parking: Arc<Parking>,
-    context: Arc<Context>,
+    context: Arc<RunnerContext>,
 }
 
 /// What has become of a record whose attempts are exhausted.
@@ -29,9 +29,9 @@ pub(in crate::runner) enum Exhaustion {
 
 impl Verdicts {
     pub(in crate::runner) fn new(
-        writer: &Arc<Writer>,
+        writer: &Arc<SinkWriter>,
         parking: &Arc<Parking>,
-        context: &Arc<Context>,
+        context: &Arc<RunnerContext>,
     ) -> Self {
         Self {
             writer: Arc::clone(writer),
@@ -72,7 +72,8 @@ impl Verdicts {
             ),
         };
         let rejected = record.reject(rejection(ReasonCode::AttemptsExhausted, detail));
-        self.parking.log_and_reject(Event::Exhausted, rejected);
+        self.parking
+            .log_and_reject(RejectionEvent::Exhausted, rejected);
         Exhaustion::Rejected
     }
 
@@ -89,7 +90,8 @@ impl Verdicts {
             "its destination kept failing for longer than delivery.give_up_after; the last error: {error}"
         );
         let rejected = record.reject(rejection(ReasonCode::DestinationFailed, detail));
-        self.parking.log_and_reject(Event::Rejected, rejected);
+        self.parking
+            .log_and_reject(RejectionEvent::Rejected, rejected);
     }
 
     /// Gives up on a record that the operator has listed in `delivery.dead_letter_sequences`.

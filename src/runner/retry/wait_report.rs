@@ -10,8 +10,8 @@ use tracing::warn;
 use crate::base::clock::Clock;
 use crate::disposition::Exemption;
 use crate::disposition::backpressure::Pacer;
-use crate::runner::context::Context;
-use crate::runner::waiting::LogEntry;
+use crate::runner::context::RunnerContext;
+use crate::runner::waiting::WaitLogEntry;
 
 /// How often the waiting messages are examined.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(500);
@@ -22,7 +22,7 @@ pub(in crate::runner) struct WaitReport {
     refreshed: Instant,
     /// The last pause with its text, which would otherwise change with each reading of the clock.
     pause: Option<(PauseEnd, String)>,
-    context: Arc<Context>,
+    context: Arc<RunnerContext>,
 }
 
 /// What ends a pause of the flow, which waiting messages have caused by filling the memory.
@@ -36,7 +36,7 @@ pub(in crate::runner) enum PauseEnd {
 }
 
 impl WaitReport {
-    pub(in crate::runner) fn new(context: &Arc<Context>, now: Instant) -> Self {
+    pub(in crate::runner) fn new(context: &Arc<RunnerContext>, now: Instant) -> Self {
         Self {
             text: None,
             refreshed: now,
@@ -129,7 +129,7 @@ pub(super) const fn describe_no_limit(exemption: Option<Exemption>) -> &'static 
     }
 }
 
-fn log(message: &LogEntry) {
+fn log(message: &WaitLogEntry) {
     let stream_sequence = message.sequence;
     let error = &*message.error;
     if message.may_be_bad {

@@ -80,7 +80,7 @@ pub(in crate::runner) enum LimitReached {
 
 /// One failure of one record, as its write shows it.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::runner) struct Failure {
+pub(in crate::runner) struct RecordFailure {
     pub(in crate::runner) cause: RetryCause,
     pub(in crate::runner) destination: Destination,
     /// `Shared` if several records failed together, without a separate result for each.
@@ -182,11 +182,11 @@ impl WriteStats {
     pub(in crate::runner) fn note_failure(
         &mut self,
         history: &mut RetryHistory,
-        failure: Failure,
+        failure: RecordFailure,
         rules: &RetryRules,
         now: Instant,
     ) -> Observation {
-        let Failure {
+        let RecordFailure {
             cause, destination, ..
         } = failure;
         let others_pass = history.has_seen_success(self.successes);
@@ -226,7 +226,7 @@ impl WriteStats {
     fn count_against_record(
         &mut self,
         history: &mut RetryHistory,
-        failure: Failure,
+        failure: RecordFailure,
         rules: &RetryRules,
     ) -> bool {
         if failure.cause == RetryCause::Unclear {

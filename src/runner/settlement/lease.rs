@@ -7,7 +7,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::ownership::Ownership;
 use crate::delivery::Confirm;
-use crate::runner::context::Context;
+use crate::runner::context::RunnerContext;
 use crate::runner::delivery_count::may_let_lease_expire;
 
 /// How often to check for a binding while there is none.
@@ -20,7 +20,7 @@ const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 /// Sends in-progress for each message in memory every third of the ack wait. If the sink needs
 /// `ownership` (no other daemon may get a message during its write), the server must confirm these
 /// replies. Never ends.
-pub(super) async fn extend_leases(context: &Context, ownership: Option<&Ownership>) {
+pub(super) async fn extend_leases(context: &RunnerContext, ownership: Option<&Ownership>) {
     let cap = context.settings.in_progress_cap;
     let mut is_confirmed = true;
     loop {

@@ -16,12 +16,12 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 pub(super) use self::ownership::Ownership;
-use self::sender::Sender;
-use super::attempts::ReturnedHistories;
-use super::context::Context;
+use self::sender::SettlementSender;
+use super::context::RunnerContext;
 use super::delivery_count::{count_allows_nak, stays_below_crash_limit};
-use super::freeze::Freeze;
+use super::freeze::FreezeDetector;
 use super::ports::Ports;
+use super::returned_histories::ReturnedHistories;
 use super::work::Work;
 use crate::base::clock::Timestamp;
 use crate::delivery::{
@@ -48,19 +48,19 @@ pub(super) enum Redelivery {
 
 /// Settles the messages of one runner. The loop and its tasks share it.
 pub(super) struct Settler {
-    sender: Sender,
+    sender: SettlementSender,
     /// Tracks until when no other daemon can get the messages in memory. Only for sinks that store
     /// duplicates if two daemons write a message at once.
     ownership: Option<Arc<Ownership>>,
     /// Detects that the process stood still for longer than the ack wait.
-    freeze: Arc<Freeze>,
+    freeze: Arc<FreezeDetector>,
     /// How often the records that were given back have failed.
     returned_histories: Mutex<ReturnedHistories>,
-    context: Arc<Context>,
+    context: Arc<RunnerContext>,
 }
 
 impl Settler {
-    pub(super) fn new(ports: &Ports, context: &Arc<Context>) -> Self {
+    pub(super) fn new(ports: &Ports, context: &Arc<RunnerContext>) -> Self {
         let settings = &context.settings;
         let confirm = if settings.ack_confirmation.enabled {
             Confirm::Every
@@ -68,7 +68,7 @@ impl Settler {
             Confirm::Last
         };
         Self {
-            sender: Sender::new(context, confirm),
+            sender: SettlementSender::new(context, confirm),
             ownership: Ownership::new(ports.sink.guarantee(), settings).map(Arc::new),
             freeze: Arc::default(),
             returned_histories: Mutex::default(),
@@ -281,7 +281,7 @@ impl Settler {
     }
 
     /// Notices when the process has extended no lease because it was frozen.
-    pub(super) const fn freeze(&self) -> &Arc<Freeze> {
+    pub(super) const fn freeze(&self) -> &Arc<FreezeDetector> {
         &self.freeze
     }
 

@@ -8,22 +8,22 @@ use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
 use crate::delivery::{Confirm, ConsumerFacts, Settled, Settlement, SettlementKind};
-use crate::runner::binding::Bound;
-use crate::runner::context::Context;
+use crate::runner::binding::ActiveBinding;
+use crate::runner::context::RunnerContext;
 
 /// After this many tries jetsink asks the server whether the durable was replaced or reset.
 const TRIES_BEFORE_CHECK: u32 = 3;
 
 /// Sends acks, terms and naks through the current binding.
-pub(super) struct Sender {
-    context: Arc<Context>,
+pub(super) struct SettlementSender {
+    context: Arc<RunnerContext>,
     confirm: Confirm,
     /// The number of batches whose settlements the server does not confirm.
     unconfirmed: AtomicUsize,
 }
 
-impl Sender {
-    pub(super) fn new(context: &Arc<Context>, confirm: Confirm) -> Self {
+impl SettlementSender {
+    pub(super) fn new(context: &Arc<RunnerContext>, confirm: Confirm) -> Self {
         Self {
             context: Arc::clone(context),
             confirm,
@@ -90,7 +90,7 @@ impl Sender {
     fn drop_for_replaced_durable(
         &self,
         mut settlements: Vec<Settlement>,
-        bound: &Bound,
+        bound: &ActiveBinding,
     ) -> Vec<Settlement> {
         let before = settlements.len();
         settlements.retain(|settlement| settlement.incarnation() == bound.durable.incarnation);
@@ -112,7 +112,7 @@ impl Sender {
         &self,
         settlements: &mut Vec<Settlement>,
         facts: &ConsumerFacts,
-        bound: &Bound,
+        bound: &ActiveBinding,
     ) -> bool {
         // jetsink resets a durable with the ack policy `all` itself, and then waits for the
         // messages to come again.
@@ -186,7 +186,7 @@ impl Sender {
 /// Counts one batch whose acks the server does not confirm, from `announce` until the drop. So the
 /// count is also right when the task is dropped.
 struct UnconfirmedBatch<'a> {
-    sender: &'a Sender,
+    sender: &'a SettlementSender,
     is_counted: bool,
 }
 
@@ -213,7 +213,7 @@ impl Drop for UnconfirmedBatch<'_> {
 }
 
 #[cfg(test)]
-impl Sender {
+impl SettlementSender {
     pub(super) fn pretend_unconfirmed(&self) {
         self.unconfirmed.store(1, Ordering::Release);
     }

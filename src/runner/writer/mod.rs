@@ -1,6 +1,6 @@
 //! Every call of the output to the sink, each with its timeout and under the rate limit.
 
-mod writes;
+mod write_timer;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,15 +8,15 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
-use self::writes::WriteTimer;
+use self::write_timer::WriteTimer;
 use crate::base::log_throttle::LogThrottle;
 use crate::delivery::{
     self, Admitted, BatchOrder, InFlight, LookupResult, Order, Sink, SinkLimits, Turn, WriteOutcome,
 };
 use crate::disposition::backpressure::{Isolation, Pacer, Pacing};
 use crate::disposition::{Fault, GiveUpAfter};
-use crate::runner::context::Context;
-use crate::runner::freeze::Freeze;
+use crate::runner::context::RunnerContext;
+use crate::runner::freeze::FreezeDetector;
 use crate::runner::settlement::{Ownership, Settler};
 
 /// A write begins no request after this time. What it has stored is acknowledged, and another write
@@ -40,7 +40,7 @@ pub(super) enum WriteEnd {
 
 /// Calls the sink. The loop and its rounds share it.
 #[derive(Debug)]
-pub(super) struct Writer {
+pub(super) struct SinkWriter {
     sink: Arc<dyn Sink>,
     order: BatchOrder,
     /// `delivery.write_timeout`.
@@ -51,15 +51,19 @@ pub(super) struct Writer {
     /// Allows one line about lost ownership every 10 seconds.
     log_throttle: LogThrottle<10>,
     /// Detects that the process stood still for longer than the ack wait.
-    freeze: Arc<Freeze>,
+    freeze: Arc<FreezeDetector>,
     pacer: Arc<Pacer>,
-    writes: WriteTimer,
+    timer: WriteTimer,
     probes_when_idle: bool,
-    context: Arc<Context>,
+    context: Arc<RunnerContext>,
 }
 
-impl Writer {
-    pub(super) fn new(sink: &Arc<dyn Sink>, context: &Arc<Context>, settler: &Settler) -> Self {
+impl SinkWriter {
+    pub(super) fn new(
+        sink: &Arc<dyn Sink>,
+        context: &Arc<RunnerContext>,
+        settler: &Settler,
+    ) -> Self {
         let settings = &context.settings;
         let order = match settings.order {
             _ if settings.strict => BatchOrder::Strict,
@@ -74,7 +78,7 @@ impl Writer {
             log_throttle: LogThrottle::default(),
             freeze: Arc::clone(settler.freeze()),
             pacer: Arc::new(Pacer::new(settings.rate_limit)),
-            writes: WriteTimer::new(Instant::now()),
+            timer: WriteTimer::new(Instant::now()),
             probes_when_idle: settings.idle_probe,
             context: Arc::clone(context),
         }
@@ -164,7 +168,7 @@ impl Writer {
         if self.log_throttle.is_due() {
             warn!(count = aborted.failed.len(), "{OWNERSHIP_LOST}");
         }
-        self.writes.aborted(began, OWNERSHIP_LOST, Instant::now());
+        self.timer.aborted(began, OWNERSHIP_LOST, Instant::now());
         // The records have not failed, so nothing else delays their next write.
         sleep(self.context.delays.retry(1)).await;
         let records = aborted.failed.into_iter().map(|(record, _)| record);
@@ -212,19 +216,19 @@ impl Writer {
 
     /// Starts to time a write, or a probe that can hang like one.
     pub(super) fn begin_call(&self, now: Instant) {
-        self.writes.began(now);
+        self.timer.began(now);
     }
 
     pub(super) fn end_call(&self, has_timed_out: bool) {
-        if self.writes.ended(has_timed_out, Instant::now()) {
+        if self.timer.ended(has_timed_out, Instant::now()) {
             self.context.wake_loop.notify_one();
         }
     }
 
     /// Whether the sink has had no call for so long that it must be probed.
-    pub(super) fn needs_probe(&self, now: Instant) -> bool {
+    pub(super) fn needs_idle_probe(&self, now: Instant) -> bool {
         let quiet = self.context.activity.quiet_pace();
-        self.probes_when_idle && self.writes.needs_probe(quiet, now)
+        self.probes_when_idle && self.timer.needs_idle_probe(quiet, now)
     }
 
     /// Whether a long write is healthy: the destination has asked for a pause, or accepts requests.
@@ -234,12 +238,11 @@ impl Writer {
 
     /// Updates [`slow_writes`](Self::slow_writes).
     pub(super) fn check_speed(&self) {
-        self.writes
-            .check(self.pacer.last_progress(), Instant::now());
+        self.timer.check(self.pacer.last_progress(), Instant::now());
     }
 
     /// The text for readiness while writes take too long.
     pub(super) fn slow_writes(&self) -> Option<Arc<str>> {
-        self.writes.slow()
+        self.timer.slow()
     }
 }

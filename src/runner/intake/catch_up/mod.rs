@@ -20,12 +20,12 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
-use self::wait::{GiveUp, Progress, Rules, UnsettledCount, Wait};
+use self::wait::{CatchUpFailure, CatchUpProgress, CatchUpRules, CatchUpWait, UnsettledCount};
 use crate::delivery::{ConsumerFacts, Received};
 use crate::disposition::{Death, LeftBehind};
 use crate::message::envelope::{Identity, Incarnation};
 use crate::runner::binding::Durable;
-use crate::runner::context::Context;
+use crate::runner::context::RunnerContext;
 use crate::runner::outcome::RunError;
 use crate::runner::output::Output;
 use crate::runner::settings::Order;
@@ -36,23 +36,23 @@ pub(in crate::runner) struct CatchUp {
     order: Order,
     strict: bool,
     /// The durable that is bound, or was last. `None`: its order is not kept across deliveries.
-    durable: Option<(Incarnation, Rules)>,
-    state: State,
+    durable: Option<(Incarnation, CatchUpRules)>,
+    state: CatchUpState,
     /// `None` unless the present wait is the one at startup on a durable that may be shared.
-    startup: Option<Startup>,
+    startup: Option<ClientsAtStartup>,
     /// The consumer sequence of the last delivery. `None`: the next delivery counts as a gap.
     last_delivery: Option<u64>,
     /// Messages that are held back, in the order of their arrival.
     collected: Vec<Received>,
     /// At most one request for the state of the durable.
-    requests: JoinSet<Option<Response>>,
-    context: Arc<Context>,
+    requests: JoinSet<Option<CatchUpPoll>>,
+    context: Arc<RunnerContext>,
 }
 
-enum State {
+enum CatchUpState {
     /// Nothing is known to be missing.
     Flowing,
-    Waiting(Box<Wait>),
+    Waiting(Box<CatchUpWait>),
     /// A wait was given up. Its cause counts as lasting until the deliveries have had no gap for a
     /// while. Otherwise two daemons on one durable would wait for each other at every message.
     Suspended {
@@ -62,7 +62,7 @@ enum State {
 
 /// What a wait at startup knows about other clients of the durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Startup {
+enum ClientsAtStartup {
     BeforeFirstPull,
     Alone,
     /// Another client has pulled, so the unsettled messages may never come.
@@ -71,7 +71,7 @@ enum Startup {
 
 /// The state of the durable, and the unsettled messages in memory before it was requested.
 #[derive(Debug)]
-pub(in crate::runner) struct Response {
+pub(in crate::runner) struct CatchUpPoll {
     facts: ConsumerFacts,
     in_memory_before: BTreeSet<Identity>,
 }
@@ -86,13 +86,13 @@ pub(in crate::runner) struct PullConditions {
 }
 
 impl CatchUp {
-    pub(in crate::runner) fn new(context: &Arc<Context>) -> Self {
+    pub(in crate::runner) fn new(context: &Arc<RunnerContext>) -> Self {
         let settings = &context.settings;
         Self {
             order: settings.order,
             strict: settings.strict,
             durable: None,
-            state: State::Flowing,
+            state: CatchUpState::Flowing,
             startup: None,
             last_delivery: Some(0),
             collected: Vec::new(),
@@ -108,9 +108,9 @@ impl CatchUp {
         let keeps_order = (self.strict || durable.is_pinned)
             && (self.order != Order::Any || has_destination_order)
             && !durable.settles_together;
-        let rules = Rules::new(durable, crash_limit, self.context.unacked.capacity());
+        let rules = CatchUpRules::new(durable, crash_limit, self.context.unacked.capacity());
         let next = keeps_order.then_some((durable.incarnation, rules));
-        let incarnation = |(incarnation, _): (Incarnation, Rules)| incarnation;
+        let incarnation = |(incarnation, _): (Incarnation, CatchUpRules)| incarnation;
         if next.map(incarnation) != self.durable.map(incarnation) {
             self.forget_durable(output);
         }
@@ -123,7 +123,7 @@ impl CatchUp {
             && durable.left_behind.is_some()
         {
             self.last_delivery = None;
-            self.startup = Some(Startup::BeforeFirstPull);
+            self.startup = Some(ClientsAtStartup::BeforeFirstPull);
             self.begin_wait(rules, Instant::now());
         }
     }
@@ -141,7 +141,7 @@ impl CatchUp {
     /// Checks the numbers of deliveries. Call it before any of them is [held](Self::hold).
     pub(in crate::runner) fn observe(&mut self, deliveries: &[Received], now: Instant) {
         let of_durable = self.durable.map(|(_, rules)| rules);
-        let Some(rules) = of_durable.or_else(|| self.wait().map(Wait::rules)) else {
+        let Some(rules) = of_durable.or_else(|| self.wait().map(CatchUpWait::rules)) else {
             return;
         };
         // Messages without a consumer sequence were read from the stream, not delivered.
@@ -151,12 +151,12 @@ impl CatchUp {
             let is_gap = last != Some(envelope.consumer_sequence - 1);
             let is_redelivery = envelope.delivery_count > 1;
             if is_gap && last.is_some() {
-                self.startup = self.startup.map(|_| Startup::Shared);
+                self.startup = self.startup.map(|_| ClientsAtStartup::Shared);
             }
             if is_gap || is_redelivery {
                 self.begin_wait(rules, now);
             }
-            if let State::Waiting(wait) = &mut self.state {
+            if let CatchUpState::Waiting(wait) = &mut self.state {
                 if is_gap {
                     // The response would not cover what this gap has lost.
                     self.requests = JoinSet::new();
@@ -168,19 +168,19 @@ impl CatchUp {
     }
 
     /// Begins a wait, since older messages may be unsettled. A suspension is prolonged instead.
-    fn begin_wait(&mut self, rules: Rules, now: Instant) {
+    fn begin_wait(&mut self, rules: CatchUpRules, now: Instant) {
         match &mut self.state {
-            State::Waiting(_) => {}
-            State::Suspended { until } if now < *until => *until = now + rules.max_wait,
-            State::Flowing | State::Suspended { .. } => {
-                self.state = State::Waiting(Box::new(Wait::new(rules, now)));
+            CatchUpState::Waiting(_) => {}
+            CatchUpState::Suspended { until } if now < *until => *until = now + rules.max_wait,
+            CatchUpState::Flowing | CatchUpState::Suspended { .. } => {
+                self.state = CatchUpState::Waiting(Box::new(CatchUpWait::new(rules, now)));
             }
         }
     }
 
     /// Keeps a message back during a wait. Otherwise returns it.
     pub(super) fn hold(&mut self, received: Received, now: Instant) -> Option<Received> {
-        let State::Waiting(wait) = &mut self.state else {
+        let CatchUpState::Waiting(wait) = &mut self.state else {
             return Some(received);
         };
         wait.note_collected(received.envelope().delivery_count, now);
@@ -190,7 +190,7 @@ impl CatchUp {
 
     /// A pull has failed, which may have lost redeliveries.
     pub(super) fn note_interruption(&mut self) {
-        if let State::Waiting(wait) = &mut self.state {
+        if let CatchUpState::Waiting(wait) = &mut self.state {
             wait.note_interruption();
         }
     }
@@ -225,7 +225,7 @@ impl CatchUp {
         self.requests.spawn(async move {
             // The monitor makes the same request, and reports its failures.
             let facts = bound.watch.facts().await.ok()?;
-            (facts.incarnation == bound.durable.incarnation).then_some(Response {
+            (facts.incarnation == bound.durable.incarnation).then_some(CatchUpPoll {
                 facts,
                 in_memory_before,
             })
@@ -233,12 +233,12 @@ impl CatchUp {
     }
 
     /// Waits for a response. `None`: the request has failed. Cancel-safe.
-    pub(super) async fn next_response(&mut self) -> Result<Option<Response>, RunError> {
+    pub(super) async fn next_response(&mut self) -> Result<Option<CatchUpPoll>, RunError> {
         let Some(response) = self.requests.join_next().await else {
             return std::future::pending().await;
         };
         let response = response.map_err(|error| RunError::task_failed(&error))?;
-        if let (None, State::Waiting(wait)) = (&response, &mut self.state) {
+        if let (None, CatchUpState::Waiting(wait)) = (&response, &mut self.state) {
             wait.note_failed_request(Instant::now());
         }
         Ok(response)
@@ -248,7 +248,7 @@ impl CatchUp {
     /// crash the process, so that the caller pulls them one at a time.
     pub(super) fn accept(
         &mut self,
-        response: &Response,
+        response: &CatchUpPoll,
         pull_conditions: PullConditions,
         is_standing_by: bool,
         output: &mut Output,
@@ -262,13 +262,13 @@ impl CatchUp {
         }
         let now = Instant::now();
         let unsettled_count = self.unsettled_count(response, pull_conditions, is_standing_by);
-        let State::Waiting(wait) = &mut self.state else {
+        let CatchUpState::Waiting(wait) = &mut self.state else {
             return None;
         };
         let (rules, waited, redeliveries) = (wait.rules(), wait.age(now), wait.redeliveries());
         match wait.assess(unsettled_count, now) {
-            Progress::Waiting => {}
-            Progress::Complete => {
+            CatchUpProgress::Waiting => {}
+            CatchUpProgress::Complete => {
                 if redeliveries > 0 {
                     info!(
                         redeliveries,
@@ -280,16 +280,16 @@ impl CatchUp {
                 }
                 output.put_back(self.end_wait());
             }
-            Progress::PinLost => {
+            CatchUpProgress::PinLost => {
                 info!(
                     messages = self.collected.len(),
                     "the pin was lost while catching up: jetsink gives the collected messages back"
                 );
                 self.give_back(output);
             }
-            Progress::GivenUp(why) => {
+            CatchUpProgress::GivenUp(why) => {
                 self.give_up(why, unsettled_count.missing, rules, output);
-                return (why == GiveUp::NearCrashLimit).then_some(LeftBehind {
+                return (why == CatchUpFailure::NearCrashLimit).then_some(LeftBehind {
                     delivered: response.facts.delivered,
                     death: Death::OfProcess {
                         redelivered: response.facts.redelivered,
@@ -302,21 +302,21 @@ impl CatchUp {
     }
 
     fn is_shared_at_startup(&mut self, facts: &ConsumerFacts) -> bool {
-        if self.startup == Some(Startup::BeforeFirstPull) {
+        if self.startup == Some(ClientsAtStartup::BeforeFirstPull) {
             self.startup = Some(if facts.waiting_pulls == 0 {
-                Startup::Alone
+                ClientsAtStartup::Alone
             } else {
-                Startup::Shared
+                ClientsAtStartup::Shared
             });
         }
-        self.startup == Some(Startup::Shared)
+        self.startup == Some(ClientsAtStartup::Shared)
     }
 
     /// Compares the server's count with the memory. In doubt a message counts as missing, which
     /// only costs another request.
     fn unsettled_count(
         &self,
-        response: &Response,
+        response: &CatchUpPoll,
         pull_conditions: PullConditions,
         is_standing_by: bool,
     ) -> UnsettledCount {
@@ -342,13 +342,19 @@ impl CatchUp {
         }
     }
 
-    fn give_up(&mut self, why: GiveUp, missing: usize, rules: Rules, output: &mut Output) {
+    fn give_up(
+        &mut self,
+        why: CatchUpFailure,
+        missing: usize,
+        rules: CatchUpRules,
+        output: &mut Output,
+    ) {
         self.context.metrics.catch_ups_abandoned.increment();
         warn!(
             missing,
             "jetsink stops catching up, so messages may be stored out of order: {why}"
         );
-        if why == GiveUp::NearCrashLimit {
+        if why == CatchUpFailure::NearCrashLimit {
             // Another message could crash the process while these are in memory, so they go first.
             let mut messages = std::mem::take(&mut self.collected);
             messages.sort_by_key(|received| {
@@ -358,7 +364,7 @@ impl CatchUp {
             output.push_suspects(messages);
         }
         output.put_back(self.end_wait());
-        self.state = State::Suspended {
+        self.state = CatchUpState::Suspended {
             until: Instant::now() + rules.max_wait,
         };
     }
@@ -373,7 +379,7 @@ impl CatchUp {
 
     /// Returns the collected messages in the order of the stream.
     fn end_wait(&mut self) -> Vec<Work> {
-        self.state = State::Flowing;
+        self.state = CatchUpState::Flowing;
         self.startup = None;
         self.requests = JoinSet::new();
         let mut messages = std::mem::take(&mut self.collected);
@@ -394,7 +400,7 @@ impl CatchUp {
 
     /// Whether a collected message is close to the crash limit. The next response ends the wait.
     pub(super) fn has_suspect(&self) -> bool {
-        self.wait().is_some_and(Wait::has_suspect)
+        self.wait().is_some_and(CatchUpWait::has_suspect)
     }
 
     /// When the loop must wake for a pull or a request.
@@ -415,10 +421,10 @@ impl CatchUp {
         self.wait().is_some()
     }
 
-    fn wait(&self) -> Option<&Wait> {
+    fn wait(&self) -> Option<&CatchUpWait> {
         match &self.state {
-            State::Waiting(wait) => Some(wait),
-            State::Flowing | State::Suspended { .. } => None,
+            CatchUpState::Waiting(wait) => Some(wait),
+            CatchUpState::Flowing | CatchUpState::Suspended { .. } => None,
         }
     }
 }

@@ -17,7 +17,7 @@ use crate::runner::delivery_count::can_spare_a_delivery;
 /// The longest step of a durable's `backoff` that jetsink waits for. Steps can be hours.
 const MAX_BACKOFF: Duration = Duration::from_secs(300);
 /// After the ack wait, pulls must bring no missing message for this long before jetsink gives up.
-const QUIET_TIMEOUT: Duration = Duration::from_secs(3);
+const NO_ARRIVAL_TIMEOUT: Duration = Duration::from_secs(3);
 /// How many new messages jetsink takes in one ack wait, to see whether redeliveries are due.
 const PROBES_PER_ACK_WAIT: u32 = 8;
 /// How often interruptions can start the ack wait again.
@@ -34,7 +34,7 @@ const FIRST_REDELIVERY: u64 = 2;
 
 /// What the durable and the settings mean for a wait.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Rules {
+pub(super) struct CatchUpRules {
     /// After this time the server redelivers every message that nobody works on.
     pub(super) max_wait: Duration,
     probe_interval: Duration,
@@ -44,7 +44,7 @@ pub(super) struct Rules {
     is_pinned: bool,
 }
 
-impl Rules {
+impl CatchUpRules {
     /// `capacity`: how many messages fit in memory, with the parked ones.
     pub(super) fn new(durable: &Durable, crash_limit: u64, capacity: usize) -> Self {
         Self {
@@ -87,18 +87,18 @@ pub(super) struct UnsettledCount {
 
 /// The state of a wait after a count of the unsettled messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Progress {
+pub(super) enum CatchUpProgress {
     Waiting,
     /// Nothing is missing.
     Complete,
     /// The daemon that has the pin now needs the collected messages.
     PinLost,
-    GivenUp(GiveUp),
+    GivenUp(CatchUpFailure),
 }
 
 /// Why the order cannot be kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum GiveUp {
+pub(super) enum CatchUpFailure {
     #[error(
         "unsettled messages did not come back within the ack wait. Another client of the durable \
          has them, or a step of its backoff is longer than 5 minutes. Run one daemon, or set \
@@ -119,8 +119,8 @@ pub(super) enum GiveUp {
 
 /// The state of one wait.
 #[derive(Debug)]
-pub(super) struct Wait {
-    rules: Rules,
+pub(super) struct CatchUpWait {
+    rules: CatchUpRules,
     began: Instant,
     /// By this time the ack waits of all missing messages have ended.
     due: Instant,
@@ -137,7 +137,7 @@ pub(super) struct Wait {
     next_pull: Instant,
     next_request: Instant,
     /// Since when a missing message could have come, and none has.
-    quiet_since: Instant,
+    no_arrival_since: Instant,
     standing_by_since: Option<Instant>,
     detail: Option<Arc<str>>,
 }
@@ -153,8 +153,8 @@ enum PullSize {
     None,
 }
 
-impl Wait {
-    pub(super) fn new(rules: Rules, now: Instant) -> Self {
+impl CatchUpWait {
+    pub(super) fn new(rules: CatchUpRules, now: Instant) -> Self {
         Self {
             rules,
             began: now,
@@ -167,7 +167,7 @@ impl Wait {
             redelivery_streak: 0,
             next_pull: now,
             next_request: now,
-            quiet_since: now,
+            no_arrival_since: now,
             standing_by_since: None,
             detail: None,
         }
@@ -206,7 +206,7 @@ impl Wait {
             return;
         }
         self.redeliveries += 1;
-        self.quiet_since = now;
+        self.no_arrival_since = now;
         self.missing = self.missing.saturating_sub(1);
         if !self.rules.may_collect(deliveries) {
             self.pull_size = PullSize::None;
@@ -236,26 +236,30 @@ impl Wait {
     }
 
     /// Decides from a new count whether the wait continues.
-    pub(super) fn assess(&mut self, unsettled_count: UnsettledCount, now: Instant) -> Progress {
+    pub(super) fn assess(
+        &mut self,
+        unsettled_count: UnsettledCount,
+        now: Instant,
+    ) -> CatchUpProgress {
         let has_other_messages = unsettled_count.missing > 0 || unsettled_count.collected > 1;
         if self.has_suspect() && has_other_messages {
-            return Progress::GivenUp(GiveUp::NearCrashLimit);
+            return CatchUpProgress::GivenUp(CatchUpFailure::NearCrashLimit);
         }
         if unsettled_count.missing == 0 {
-            return Progress::Complete;
+            return CatchUpProgress::Complete;
         }
         self.update(unsettled_count, now);
         if self
             .standing_by_since
             .is_some_and(|since| now >= since + PIN_GRACE_PERIOD)
         {
-            Progress::PinLost
+            CatchUpProgress::PinLost
         } else if now >= self.due && unsettled_count.is_memory_full {
-            Progress::GivenUp(GiveUp::MemoryFull)
-        } else if now >= self.due.max(self.quiet_since) + QUIET_TIMEOUT {
-            Progress::GivenUp(GiveUp::TimedOut)
+            CatchUpProgress::GivenUp(CatchUpFailure::MemoryFull)
+        } else if now >= self.due.max(self.no_arrival_since) + NO_ARRIVAL_TIMEOUT {
+            CatchUpProgress::GivenUp(CatchUpFailure::TimedOut)
         } else {
-            Progress::Waiting
+            CatchUpProgress::Waiting
         }
     }
 
@@ -276,7 +280,7 @@ impl Wait {
             self.due = now + self.rules.max_wait;
         }
         if !unsettled_count.could_arrive {
-            self.quiet_since = now;
+            self.no_arrival_since = now;
         }
         if unsettled_count.is_standing_by {
             self.standing_by_since.get_or_insert(now);
@@ -309,7 +313,7 @@ impl Wait {
         self.next_request
     }
 
-    pub(super) const fn rules(&self) -> Rules {
+    pub(super) const fn rules(&self) -> CatchUpRules {
         self.rules
     }
 

@@ -20,10 +20,10 @@ const SLOW_WRITE_THRESHOLD: Duration = Duration::from_secs(8);
 
 /// The running writes. The loop and its rounds share them.
 #[derive(Debug)]
-pub(super) struct WriteTimer(Mutex<State>);
+pub(super) struct WriteTimer(Mutex<WriteTimes>);
 
 #[derive(Debug)]
-struct State {
+struct WriteTimes {
     in_flight: usize,
     /// Since this time writes are running and none has ended, except those that reached their
     /// deadline.
@@ -38,7 +38,7 @@ struct State {
 
 impl WriteTimer {
     pub(super) fn new(now: Instant) -> Self {
-        Self(Mutex::new(State {
+        Self(Mutex::new(WriteTimes {
             in_flight: 0,
             busy_since: None,
             slow: None,
@@ -47,12 +47,12 @@ impl WriteTimer {
         }))
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, WriteTimes> {
         self.0.lock()
     }
 
     /// Whether an idle sink must be probed.
-    pub(super) fn needs_probe(&self, quiet: Option<QuietPace>, now: Instant) -> bool {
+    pub(super) fn needs_idle_probe(&self, quiet: Option<QuietPace>, now: Instant) -> bool {
         let interval = quiet.map_or(IDLE_PROBE_INTERVAL, |pace| pace.probe);
         now.duration_since(self.state().last_response) >= interval
     }
