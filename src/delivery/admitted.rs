@@ -1,6 +1,6 @@
 //! A delivery that passed the gate, and the proof that its record is stored.
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -8,6 +8,7 @@ use tokio::time::timeout;
 
 use super::batch::{BatchOrder, FaultContext, Origin, Slot, WriteBatch, WriteReport};
 use super::in_flight::InFlight;
+use super::key_claim::{KeyClaim, WeakKeyClaim};
 use super::ports::{Gate, Sink};
 use super::received::Received;
 use super::rejected::{Rejected, Rejection};
@@ -31,8 +32,8 @@ pub struct Admitted {
     /// The destination and the context of the last failed write. Boxed, since most records never
     /// fail.
     last_failure: Option<Box<(Destination, FaultContext)>>,
-    /// The key whose newer records wait for as long as this state lives.
-    pub(super) claimed_key: Option<Arc<u64>>,
+    /// Makes newer records of the same key wait for as long as this state lives.
+    pub(super) key_claim: Option<KeyClaim>,
     /// Whether the delivery comes from [`Rejected::readmit`].
     pub(super) was_rejected: bool,
 }
@@ -53,7 +54,7 @@ impl Admitted {
             handle,
             warning,
             last_failure: None,
-            claimed_key: None,
+            key_claim: None,
             was_rejected: false,
         }
     }
@@ -117,25 +118,27 @@ impl Admitted {
         Ok(self)
     }
 
-    /// Notes the record's [key](Sink::order_key). The result lives until the record is stored,
-    /// dead-lettered or given back.
-    pub(crate) fn claim_key(&mut self, key: u64) -> Weak<u64> {
-        Arc::downgrade(self.claimed_key.get_or_insert_with(|| Arc::new(key)))
+    /// Claims the record's [key](Sink::order_key) until the record is stored, dead-lettered or
+    /// given back. Returns an observer of the claim.
+    pub(crate) fn claim_key(&mut self, key: u64) -> WeakKeyClaim {
+        self.key_claim
+            .get_or_insert_with(|| KeyClaim::new(key))
+            .downgrade()
     }
 
     /// Ends the [claim](Self::claim_key), so that newer records of the key can pass.
     pub(crate) fn release_key(&mut self) {
-        self.claimed_key = None;
+        self.key_claim = None;
     }
 
     /// A guard that prolongs the [claim](Self::claim_key) beyond the life of the record.
-    pub(crate) fn claim_guard(&self) -> Option<Arc<u64>> {
-        self.claimed_key.clone()
+    pub(crate) fn claim_guard(&self) -> Option<KeyClaim> {
+        self.key_claim.clone()
     }
 
-    /// See [`claim_key`](Self::claim_key).
+    /// Returns the hash of the key that the record has [claimed](Self::claim_key), if any.
     pub(crate) fn claimed_key(&self) -> Option<u64> {
-        self.claimed_key.as_deref().copied()
+        self.key_claim.as_ref().map(KeyClaim::key_hash)
     }
 
     /// Where the last failed write sent the record.
@@ -182,7 +185,7 @@ impl Admitted {
             original.swap(&mut envelope);
         }
         let mut rejected = Rejected::new(envelope, self.handle, rejection);
-        rejected.claimed_key = self.claimed_key;
+        rejected.key_claim = self.key_claim;
         rejected.is_repeat = self.was_rejected;
         rejected
     }

@@ -23,6 +23,7 @@ mod admitted;
 mod batch;
 mod history;
 mod in_flight;
+mod key_claim;
 mod notices;
 mod ports;
 mod received;
@@ -37,6 +38,7 @@ pub use batch::{BatchOrder, WriteBatch, WriteReport};
 pub(crate) use batch::{FaultContext, Origin};
 pub use history::{StreamHistory, StreamUnavailable};
 pub(crate) use in_flight::{InFlight, LateResult};
+pub(crate) use key_claim::{KeyClaim, WeakKeyClaim};
 pub use notices::{SinkNotice, SinkNotices};
 pub use ports::{
     Acker, BoxFuture, Budget, Confirm, ConsumerFacts, ConsumerWatch, DeadLetterError,

@@ -1,8 +1,7 @@
 //! A delivery that must not be written, and the proof that its dead letter is stored.
 
-use std::sync::{Arc, Weak};
-
 use super::admitted::Admitted;
+use super::key_claim::{KeyClaim, WeakKeyClaim};
 use super::ports::{DeadLetterError, DeadLetterPublisher, Effect, Gate, PublishReceipt, Verdict};
 use super::received::Received;
 use super::settlement::{Handle, Settlement, SettlementKind};
@@ -65,8 +64,8 @@ pub struct Rejected {
     envelope: Box<Envelope>,
     handle: Handle,
     rejection: Rejection,
-    /// The key whose newer records wait until the dead letter is confirmed.
-    pub(super) claimed_key: Option<Arc<u64>>,
+    /// Makes newer records of the same key wait until the dead letter is confirmed.
+    pub(super) key_claim: Option<KeyClaim>,
     /// Whether the delivery was rejected before, and then readmitted.
     pub(super) is_repeat: bool,
 }
@@ -77,23 +76,25 @@ impl Rejected {
             envelope: Box::new(envelope),
             handle,
             rejection,
-            claimed_key: None,
+            key_claim: None,
             is_repeat: false,
         }
     }
 
     /// As [`Admitted::claim_key`].
-    pub(crate) fn claim_key(&mut self, key: u64) -> Weak<u64> {
-        Arc::downgrade(self.claimed_key.get_or_insert_with(|| Arc::new(key)))
+    pub(crate) fn claim_key(&mut self, key: u64) -> WeakKeyClaim {
+        self.key_claim
+            .get_or_insert_with(|| KeyClaim::new(key))
+            .downgrade()
     }
 
     pub(crate) fn claimed_key(&self) -> Option<u64> {
-        self.claimed_key.as_deref().copied()
+        self.key_claim.as_ref().map(KeyClaim::key_hash)
     }
 
     /// Lets newer records of the key pass, although the message has no dead letter yet.
     pub(crate) fn release_key(&mut self) {
-        self.claimed_key = None;
+        self.key_claim = None;
     }
 
     /// Whether the delivery was rejected before, and then [readmitted](Self::readmit).
@@ -118,7 +119,7 @@ impl Rejected {
         };
         record.set_metadata(judgement.metadata);
         let mut admitted = Admitted::new(record, content, self.handle, None);
-        admitted.claimed_key = self.claimed_key;
+        admitted.key_claim = self.key_claim;
         admitted.was_rejected = true;
         Ok(admitted)
     }

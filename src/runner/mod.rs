@@ -20,7 +20,7 @@
 //! | `crash_loop_guard.rs`, `probation_batch.rs`, `unread.rs` | pull fewer messages after crashes; form batches of them; settle a message at the crash limit without reading it |
 //! | `catch_up/` | holds arrivals back while older messages are unsettled elsewhere (adr/0032) |
 //! | `output/` | forms batches and starts their rounds |
-//! | `round.rs`, `admit.rs` | one try of one batch, and its checks |
+//! | `round/`, `admit.rs` | one try of one batch, and its checks |
 //! | `waits.rs`, `handover.rs`, `status.rs` | end the waits of failed messages; give messages to other daemons; describe the output to the other parts |
 //! | `retry/` | decides what follows from a failed write (adr/0027); `circuit.rs` times every pause, probe and trial |
 //! | `queues/`, `writer/` | keep messages in their order, also for each key (adr/0034); call the sink, with timeouts and the rate limit |

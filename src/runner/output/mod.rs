@@ -372,7 +372,7 @@ impl Output {
             self.running.begin(OutputTask::LateRequest);
             let rounds = Arc::clone(&self.rounds);
             self.tasks.spawn(async move {
-                FinishedTask::LateRequest(rounds.finish(request, histories).await)
+                FinishedTask::LateRequest(rounds.finish_late_request(request, histories).await)
             });
         }
         if outcome.committed {

@@ -1,11 +1,8 @@
 //! Keeps the order of each key without `delivery.strict` (adr/0034).
 //!
-//! The batches of a lane (an ordered queue) are stored one after another, which keeps the order as
-//! long as every write succeeds. A record that a write has not stored gets a *claim* on its key,
-//! and no newer record of that key is sent before it. While there is no claim, no key is computed.
-//!
-//! With concurrent requests, every record claims its key before it is sent, and only the oldest
-//! claim of a key may be sent. Batches then take turns only to make their claims.
+//! A record that is not stored yet can *claim* its key, such as a Kafka key or a URL. Newer records
+//! of that key, its *followers*, are then not sent before it. [`OrderingRule`] says which records
+//! make a claim. Records reach the sink in batches from a *lane*, an ordered queue.
 //!
 //! A rejected message keeps its claim until its dead letter is confirmed. Until then the server can
 //! redeliver it, and a repaired pipeline would store it behind the newer records.
@@ -13,13 +10,13 @@
 use std::collections::{BTreeMap, HashMap};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::ops::Bound::{Excluded, Unbounded};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Weak};
 
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
-use crate::delivery::{Admitted, Order, Rejected, Sink};
+use crate::delivery::{Admitted, Order, Rejected, Sink, WeakKeyClaim};
 use crate::message::envelope::Identity;
 use crate::runner::settings::DeliverySettings;
 use crate::runner::work::PendingRetry;
@@ -30,6 +27,18 @@ type ClaimsByKey = HashMap<u64, BTreeMap<Identity, ClaimEntry>>;
 /// The records that wait for an older record of their key.
 pub(in crate::runner) type Followers = BTreeMap<Identity, PendingRetry>;
 
+/// The two ways to keep the order of a key. The choice depends on how the sink sends records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::runner) enum OrderingRule {
+    /// The sink stores records one after another, which keeps the order while every write succeeds.
+    /// So only a record that was left unstored claims its key, and one write can have several
+    /// records of a key. While there is no claim, no key is computed.
+    ClaimWhenUnstored,
+    /// The sink sends records concurrently. So every record claims its key before it is sent, and
+    /// only the oldest record of a key may be sent. Batches take turns only to make their claims.
+    ClaimBeforeSending,
+}
+
 /// The claims of one runner. The loop and its rounds share them.
 #[derive(Debug)]
 pub(in crate::runner) struct KeyOrder {
@@ -37,7 +46,7 @@ pub(in crate::runner) struct KeyOrder {
     /// Whether a key has its order only within a subject, because the lanes of `order = "subject"`
     /// are independent.
     is_per_subject: bool,
-    is_concurrent: bool,
+    rule: OrderingRule,
     survives_failures: bool,
     claims: Mutex<ClaimsByKey>,
     is_interrupted: AtomicBool,
@@ -45,9 +54,8 @@ pub(in crate::runner) struct KeyOrder {
 
 #[derive(Debug)]
 struct ClaimEntry {
-    /// A weak reference to the key hash that the record owns. Its value is never read: the claim
-    /// ends when the record is dropped, because it was stored, dead-lettered or given back.
-    record_liveness: Weak<u64>,
+    /// The record owns the claim, which ends when it is stored, dead-lettered or given back.
+    claim: WeakKeyClaim,
     /// The record is back in its lane, so newer ones can line up behind it.
     is_in_lane: bool,
     /// When the record first claimed its key.
@@ -56,7 +64,7 @@ struct ClaimEntry {
 
 impl ClaimEntry {
     fn is_alive(&self) -> bool {
-        self.record_liveness.strong_count() > 0
+        self.claim.is_alive()
     }
 }
 
@@ -71,7 +79,10 @@ impl KeyOrder {
             && settings.order != Order::Any;
         (is_needed || settings.has_destination_queues()).then(|| Self {
             survives_failures: settings.keeps_order_of_keys(),
-            is_concurrent: settings.order == Order::Any,
+            rule: match settings.order {
+                Order::Any => OrderingRule::ClaimBeforeSending,
+                Order::Stream | Order::Subject => OrderingRule::ClaimWhenUnstored,
+            },
             sink: Arc::clone(sink),
             is_per_subject: settings.order == Order::Subject,
             claims: Mutex::default(),
@@ -79,9 +90,8 @@ impl KeyOrder {
         })
     }
 
-    /// Whether the sink sends the records of a write, and several writes, at the same time.
-    pub(in crate::runner) const fn is_concurrent(&self) -> bool {
-        self.is_concurrent
+    pub(in crate::runner) const fn rule(&self) -> OrderingRule {
+        self.rule
     }
 
     /// False if only a slow request holds up its destination, and any other failure is overtaken.
@@ -110,16 +120,19 @@ impl KeyOrder {
         let mut claims = self.claims.lock();
         if !claims.is_empty() {
             claims.retain(|_, key_claims| {
-                if self.is_concurrent {
-                    // Only the oldest claim matters, and thousands can follow it.
-                    while key_claims
-                        .first_key_value()
-                        .is_some_and(|(_, claim)| !claim.is_alive())
-                    {
-                        key_claims.pop_first();
+                match self.rule {
+                    OrderingRule::ClaimBeforeSending => {
+                        // Only the oldest claim matters, and thousands can follow it.
+                        while key_claims
+                            .first_key_value()
+                            .is_some_and(|(_, claim)| !claim.is_alive())
+                        {
+                            key_claims.pop_first();
+                        }
                     }
-                } else {
-                    key_claims.retain(|_, claim| claim.is_alive());
+                    OrderingRule::ClaimWhenUnstored => {
+                        key_claims.retain(|_, claim| claim.is_alive())
+                    }
                 }
                 !key_claims.is_empty()
             });
@@ -147,16 +160,16 @@ impl KeyOrder {
         }
     }
 
-    fn insert(&self, key: u64, identity: Identity, record_liveness: Weak<u64>) {
+    fn insert(&self, key: u64, identity: Identity, claim: WeakKeyClaim) {
         let mut claims = self.claims.lock();
         let key_claims = claims.entry(key).or_default();
         let earlier = key_claims.get(&identity);
-        let claim = ClaimEntry {
-            since: earlier.map_or_else(Instant::now, |claim| claim.since),
-            record_liveness,
+        let entry = ClaimEntry {
+            since: earlier.map_or_else(Instant::now, |entry| entry.since),
+            claim,
             is_in_lane: false,
         };
-        key_claims.insert(identity, claim);
+        key_claims.insert(identity, entry);
     }
 
     /// Frees the memory of all claims that have ended. Without this, a run of rejected messages
@@ -211,7 +224,7 @@ impl KeyOrder {
                 .map_or(Unbounded, |last| Excluded(*last));
             let next_claim = key_claims.range((start, Unbounded)).next();
             let overtakes = next_claim.is_some_and(|(claimed, _)| *claimed < record.identity());
-            if !overtakes && !self.is_concurrent {
+            if !overtakes && self.rule == OrderingRule::ClaimWhenUnstored {
                 newest_in_write.insert(*key, record.identity());
             }
             overtakes
@@ -232,7 +245,10 @@ impl KeyOrder {
         if followers.is_empty() {
             return unblocked;
         }
-        let max_per_key = if self.is_concurrent { 1 } else { usize::MAX };
+        let max_per_key = match self.rule {
+            OrderingRule::ClaimBeforeSending => 1,
+            OrderingRule::ClaimWhenUnstored => usize::MAX,
+        };
         for key_claims in self.current_claims().values_mut() {
             for (index, (identity, claim)) in key_claims.iter_mut().take(max_per_key).enumerate() {
                 if claim.is_in_lane {

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 use self::key_order::Followers;
-pub(super) use self::key_order::KeyOrder;
+pub(super) use self::key_order::{KeyOrder, OrderingRule};
 use self::lanes::Lanes;
 pub(super) use self::lanes::{FirstTry, LaneEnd, MIN_BATCH_INTERVAL, ReadyBatch};
 use crate::delivery::{Received, SinkLimits};

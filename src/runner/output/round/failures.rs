@@ -1,0 +1,182 @@
+//! Decides what a round (one attempt to store a batch) does with the records that a write has not
+//! stored.
+//!
+//! | the record | what follows |
+//! |---|---|
+//! | is *deferred*: the write ended before it was sent | the round writes it next |
+//! | failed together with an unknown bad record | the round bisects these records |
+//! | is *refused*: the sink can never store it | a dead letter, unless nearly all are refused |
+//! | failed otherwise, or was *held back* by a limit | `FailureAttribution` decides on a retry |
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::{Round, RoundPurpose};
+use crate::delivery::{Admitted, Committed, Origin};
+use crate::disposition::backpressure::{DeferReason, Isolation};
+use crate::disposition::{Fault, RetryClass};
+use crate::runner::retry::{AssessedWrite, FailedRecords, FailureAssessment};
+use crate::runner::work::Work;
+
+/// The records of one write that are neither stored nor rejected.
+pub(super) struct UnstoredRecords {
+    /// The decisions about the failed and the held-back records.
+    pub(super) assessment: FailureAssessment,
+    pub(super) deferred: Vec<Admitted>,
+    to_bisect: Vec<Admitted>,
+}
+
+impl Round<'_> {
+    /// Rejects the records of a write that get no further try, and returns the other unstored
+    /// records. It runs after a successful write too, which is evidence that the sink works.
+    pub(super) async fn assess_write(
+        &mut self,
+        committed: &[Committed],
+        unstored: FailedRecords,
+        is_single: bool,
+    ) -> UnstoredRecords {
+        let executor = self.executor;
+        let (mut failed, deferred, held_back) = self.split_unstored(unstored);
+        let mut to_bisect = self.take_refused_together(&mut failed);
+        let mut failed = self.sort_out_refusals(committed, failed).await;
+        to_bisect.extend(self.take_locked(&mut failed));
+        if executor.strict && failed.len() > 1 {
+            // Only the first failure stops the queue, and the records behind it wait with it.
+            self.return_untried(failed.drain(1..).map(|(record, _)| record));
+        }
+        self.outcome.is_unclear = failed.iter().any(|(_, fault)| fault.is_unclear());
+        let write = AssessedWrite {
+            histories: &self.histories,
+            is_single,
+        };
+        let assessment = executor
+            .attribution
+            .assess(&write, committed, failed, held_back)
+            .await;
+        self.outcome.failed = assessment.may_be_outage && committed.is_empty();
+        UnstoredRecords {
+            assessment,
+            deferred,
+            to_bisect,
+        }
+    }
+
+    /// Queues each record for its next write in this round, for a later round, or for the server.
+    pub(super) fn requeue(&mut self, unstored: UnstoredRecords) {
+        self.apply_assessment(unstored.assessment);
+        if !unstored.deferred.is_empty() {
+            self.groups.push_front(unstored.deferred);
+        }
+        // The halves go to the front too, so they are written before the deferred records.
+        self.queue_halves(unstored.to_bisect);
+    }
+
+    fn apply_assessment(&mut self, mut assessment: FailureAssessment) {
+        self.committed.append(&mut assessment.already_stored);
+        self.given_back
+            .extend(assessment.given_back.into_iter().map(Work::from));
+        self.outcome
+            .retries
+            .extend(assessment.waiting.into_iter().map(Work::from));
+        self.outcome.hold = self.outcome.hold.take().or(assessment.hold);
+    }
+
+    /// Splits the unstored records into the failed, the deferred and the held-back records.
+    fn split_unstored(
+        &self,
+        unstored: FailedRecords,
+    ) -> (FailedRecords, Vec<Admitted>, Vec<(Admitted, DeferReason)>) {
+        let mut failed = FailedRecords::new();
+        let mut deferred = Vec::new();
+        let mut held_back = Vec::new();
+        for (mut record, fault) in unstored {
+            self.update_claim_of_unstored(&mut record, &fault);
+            match (fault, record.failure_origin()) {
+                (Fault::Deferred, Origin::HeldBack(defer_reason)) => {
+                    held_back.push((record, defer_reason))
+                }
+                (Fault::Deferred, _) => deferred.push(record),
+                (fault, _) => failed.push((record, fault)),
+            }
+        }
+        (failed, deferred, held_back)
+    }
+
+    /// Returns how long a row may wait for a missing parent row, or `None` without a limit. A
+    /// replay leaves waiting to its caller.
+    pub(super) fn parent_limit(&self) -> Option<Duration> {
+        if self.outcome.purpose == RoundPurpose::Replay {
+            return None;
+        }
+        self.executor.attribution.rules().limits.missing_parent
+    }
+
+    /// Rejects refused records and rows without parents, unless they must first wait for a repair.
+    /// Returns the remaining failures, in which a waiting refusal appears as an outage.
+    async fn sort_out_refusals(
+        &mut self,
+        committed: &[Committed],
+        failed: FailedRecords,
+    ) -> FailedRecords {
+        let refusals = &self.executor.refusals;
+        let attribution = &self.executor.attribution;
+        let limits = attribution.rules().limits;
+        let has_response = failed
+            .iter()
+            .any(|(record, _)| record.failure_origin() == Origin::Response);
+        let parent_limit = self.parent_limit();
+        let parent_waits = &self.executor.parent_waits;
+        let failed = parent_waits.sort_out(
+            committed,
+            failed,
+            &mut self.histories,
+            parent_limit,
+            limits.missing_parent_setting(),
+        );
+        let mut failed = refusals
+            .sort_out(committed, failed, &limits, &mut self.refusals)
+            .await;
+        if has_response && failed.is_empty() {
+            // The sink has decided about each record, so it is not down.
+            attribution.write_stats.lock().failures_in_a_row = 0;
+        }
+        for (record, fault) in &mut failed {
+            let history = self.histories.entry(record.identity()).or_default();
+            history.was_refused = fault.is_refusal();
+            if history.was_refused {
+                *fault = refusals.as_outage(fault, &limits);
+            }
+        }
+        failed
+    }
+
+    /// Describes for the sink which records and destinations of the next write have failed before,
+    /// so that the sink can keep them from delaying the other records.
+    pub(super) fn isolation(&self, group: &[Admitted]) -> Isolation {
+        let purpose = self.outcome.purpose;
+        let write_stats = self.executor.attribution.write_stats.lock();
+        let retry_class = |record: &Admitted| {
+            let history = self.histories.get(&record.identity());
+            let is_untried = history.is_none_or(|history| history.failures == 0);
+            if is_untried
+                && write_stats.probably_failed_before_restart(record.envelope().delivery_count)
+            {
+                return RetryClass::Persistent;
+            }
+            history.map_or(RetryClass::New, |history| {
+                history.retry_class(write_stats.successes)
+            })
+        };
+        let are_all_new =
+            self.histories.is_empty() && !write_stats.redeliveries_fail_despite_successes();
+        let with_history = if are_all_new { &[] } else { group };
+        let failing = write_stats.destinations.failing();
+        Isolation {
+            retry_classes: with_history.iter().map(retry_class).collect(),
+            failing: (!failing.is_empty()).then(|| Arc::clone(failing)),
+            may_hold_back: !self.executor.strict && purpose != RoundPurpose::Replay,
+            may_leave_requests: matches!(purpose, RoundPurpose::Store | RoundPurpose::Retry),
+            may_leave_batches: self.executor.overtakes_slow_batches,
+        }
+    }
+}

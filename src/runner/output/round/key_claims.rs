@@ -1,0 +1,74 @@
+//! Keeps the order of each key, such as a Kafka key or a URL, while a round writes one batch.
+//!
+//! A record that *claims* its key keeps all newer records of that key from being sent. This file
+//! decides when the records of a round make and end their claims. If the sink has no ordered keys,
+//! the round has no `key_order`, and nothing is claimed.
+
+use super::Round;
+use crate::delivery::{Admitted, Origin, Turn};
+use crate::disposition::Fault;
+use crate::runner::output::admit::Admission;
+use crate::runner::queues::{FirstTry, KeyOrder, OrderingRule};
+
+impl Round<'_> {
+    /// Waits for the batch's turn, and then queues its records for writing. The wait comes first,
+    /// because the claims of the earlier batches decide which records may be sent.
+    pub(super) async fn queue_in_key_order(
+        &mut self,
+        mut admission: Admission,
+        turn: Turn,
+        first_try: &mut FirstTry,
+    ) {
+        turn.wait().await;
+        self.choose_for_trial(&mut admission);
+        self.queue(admission);
+        // Once all records have their claims, the next batch can run concurrently. Postponed
+        // messages are not checked yet, so their keys are unknown and the next batch must wait.
+        if self.claims_before_sending() && self.postponed.is_empty() {
+            first_try.end_turn();
+        }
+    }
+
+    /// Claims the keys of all records if the sink sends them concurrently.
+    pub(super) fn claim_before_sending(&self, records: &mut [Admitted]) {
+        if self.claims_before_sending() {
+            for record in records {
+                self.claim_key(record);
+            }
+        }
+    }
+
+    /// Prolongs the claims of concurrently sent records until the round has settled them. Otherwise
+    /// a crash before the ack could redeliver a record after a newer record of its key was stored.
+    pub(super) fn keep_claims_until_settled(&mut self, group: &[Admitted]) {
+        if self.claims_before_sending() {
+            self.claim_guards
+                .extend(group.iter().filter_map(Admitted::claim_guard));
+        }
+    }
+
+    /// Claims the key of a record that a write has not stored, or releases the key if newer records
+    /// may overtake this failure.
+    pub(super) fn update_claim_of_unstored(&self, record: &mut Admitted, fault: &Fault) {
+        let Some(key_order) = self.key_order else {
+            return;
+        };
+        let is_written_next = matches!(fault, Fault::Deferred | Fault::RefusedSomewhere(_))
+            && !matches!(record.failure_origin(), Origin::HeldBack(_));
+        if key_order.survives_failures() || self.is_late || is_written_next {
+            key_order.claim(record);
+        } else {
+            record.release_key();
+        }
+    }
+
+    pub(super) fn claim_key(&self, record: &mut Admitted) {
+        if let Some(key_order) = self.key_order {
+            key_order.claim(record);
+        }
+    }
+
+    fn claims_before_sending(&self) -> bool {
+        self.key_order.map(KeyOrder::rule) == Some(OrderingRule::ClaimBeforeSending)
+    }
+}

@@ -1,0 +1,277 @@
+//! A *round* is one attempt to check, write and acknowledge one batch. This file has the ordinary
+//! path, which begins at [`RoundExecutor::run`].
+//!
+//! After a round each record is acknowledged, rejected, given back to the server, or returned to
+//! the event loop for another try. A round never sleeps for a record that failed (adr/0009).
+//! Usually a round needs one write. Otherwise each write takes one *group* of its records.
+//!
+//! | file | special case |
+//! |---|---|
+//! | `groups.rs` | a batch needs several writes, or the round ends before all are done |
+//! | `failures.rs` | a write leaves records unstored |
+//! | `bisection.rs` | the sink does not say which record made a write fail |
+//! | `key_claims.rs` | the records of each key must keep their order |
+//! | `trial.rs` | the round tests whether a failing sink works again |
+//! | `late_request.rs` | a request outlasts its write |
+//! | `replay.rs` | a command stores messages that no durable has delivered |
+
+mod bisection;
+mod failures;
+mod groups;
+mod key_claims;
+mod late_request;
+mod outcome;
+mod replay;
+mod trial;
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::{Arc, OnceLock};
+
+use tokio::time::Instant;
+
+pub(super) use self::outcome::{RoundOutcome, RoundPurpose};
+use super::admit::{CheckThreads, Checker};
+use crate::delivery::{Admitted, Committed, KeyClaim, Turn, WriteOutcome};
+use crate::disposition::RetryHistory;
+use crate::message::envelope::Identity;
+use crate::runner::context::RunnerContext;
+use crate::runner::dead_letters::Parking;
+use crate::runner::queues::{KeyOrder, ReadyBatch};
+use crate::runner::retry::{FailureAttribution, ParentWaits, Refusals, RoundRefusals};
+use crate::runner::settings::TemporaryFailureAction;
+use crate::runner::settlement::{Redelivery, Settler};
+use crate::runner::work::Work;
+use crate::runner::writer::{SinkWriter, WriteEnd};
+
+/// Runs the rounds of one runner, several at once.
+pub(in crate::runner) struct RoundExecutor {
+    checker: Checker,
+    pub(super) writer: Arc<SinkWriter>,
+    pub(super) refusals: Refusals,
+    parent_waits: ParentWaits,
+    pub(super) attribution: FailureAttribution,
+    pub(super) settler: Arc<Settler>,
+    /// `delivery.strict`.
+    strict: bool,
+    overtakes_slow_batches: bool,
+    /// How a failed record comes again, if it does not stay in memory.
+    redelivery: Redelivery,
+    /// When the graceful stop gives up sending the messages of a slow destination.
+    sending_ends: OnceLock<Instant>,
+}
+
+/// A round between its checks and its settlements.
+struct Round<'a> {
+    executor: &'a RoundExecutor,
+    /// The claims on keys. `None` unless each key keeps its order; a replay has no order to keep.
+    key_order: Option<&'a KeyOrder>,
+    /// With concurrent requests, these keep the claims of written records until the round has
+    /// acknowledged them. After a crash, a record would otherwise return behind a newer one.
+    claim_guards: Vec<KeyClaim>,
+    /// Whether the round only takes the response to a request of an earlier round.
+    is_late: bool,
+    began: Instant,
+    /// The earlier failures of the records. New messages have no entry.
+    histories: HashMap<Identity, RetryHistory>,
+    /// The records of the next writes.
+    groups: VecDeque<Vec<Admitted>>,
+    /// The messages behind `groups`. They are transformed only when those are written, to limit
+    /// memory.
+    postponed: Vec<Work>,
+    /// The stored records that are not acknowledged yet.
+    committed: Vec<Committed>,
+    /// The failed records that go back to the server at the end of the round.
+    given_back: Vec<Work>,
+    refusals: RoundRefusals,
+    outcome: RoundOutcome,
+}
+
+impl RoundExecutor {
+    pub(in crate::runner) fn new(
+        checker: Checker,
+        context: &Arc<RunnerContext>,
+        writer: Arc<SinkWriter>,
+        attribution: FailureAttribution,
+        settler: &Arc<Settler>,
+        parking: &Arc<Parking>,
+    ) -> Self {
+        let settings = &context.settings;
+        let redelivery = match settings.temporary_failure_action {
+            TemporaryFailureAction::LeaveUnacked => Redelivery::Silently,
+            TemporaryFailureAction::HoldBatch | TemporaryFailureAction::Nak => Redelivery::WhenDue,
+        };
+        Self {
+            checker,
+            refusals: Refusals::new(context, &writer, parking),
+            parent_waits: ParentWaits::new(parking),
+            writer,
+            attribution,
+            settler: Arc::clone(settler),
+            strict: settings.strict,
+            overtakes_slow_batches: settings.overtakes_slow_batches,
+            redelivery,
+            sending_ends: OnceLock::new(),
+        }
+    }
+
+    /// Checks a batch, writes it, and acknowledges the stored messages. Returns the remaining work.
+    pub(super) async fn run(&self, batch: ReadyBatch, purpose: RoundPurpose) -> RoundOutcome {
+        let ReadyBatch {
+            work,
+            turn,
+            mut first_try,
+            ..
+        } = batch;
+
+        // Check the messages. Rejected messages leave the round here, for their dead letters.
+        let work = self.settler.keep_owned(work).await;
+        let admission = self.checker.admit(work, CheckThreads::All).await;
+
+        // The batch's turn comes when the earlier batches of its queue have been written.
+        // Usually the sink awaits the turn in the first write, after it has encoded the records.
+        let mut round = Round::new(self, purpose);
+        let mut pending_turn = None;
+        if round.key_order.is_some() {
+            round
+                .queue_in_key_order(admission, turn, &mut first_try)
+                .await;
+        } else {
+            round.queue(admission);
+            pending_turn = Some((turn, first_try.batches_ahead));
+        }
+
+        // Write the records.
+        while let Some(group) = round.next_group().await {
+            let (turn, batches_ahead) = pending_turn.take().unwrap_or((Turn::now(), 0));
+            round.write(group, turn, batches_ahead).await;
+        }
+        if let Some((turn, _)) = pending_turn {
+            // Nothing was written, but the next batch must still wait for the earlier batches.
+            turn.wait().await;
+            return round.outcome;
+        }
+
+        // Dropping `first_try` gives the next batch its turn. In strict order, the event loop must
+        // first requeue the failed records.
+        if self.strict {
+            round.outcome._first_try = Some(first_try);
+        } else {
+            drop(first_try);
+        }
+        round.settle().await
+    }
+
+    /// Sets the time after which no round continues a batch that needs several writes.
+    pub(super) fn stop_sending_at(&self, end: Instant) {
+        self.sending_ends.get_or_init(|| end);
+    }
+
+    pub(super) fn is_out_of_time(&self) -> bool {
+        self.sending_ends
+            .get()
+            .is_some_and(|end| *end <= Instant::now())
+    }
+}
+
+impl<'a> Round<'a> {
+    fn new(executor: &'a RoundExecutor, purpose: RoundPurpose) -> Self {
+        let key_order = if purpose == RoundPurpose::Replay {
+            None
+        } else {
+            executor.attribution.key_order.as_deref()
+        };
+        Self {
+            executor,
+            key_order,
+            claim_guards: Vec::new(),
+            is_late: false,
+            began: Instant::now(),
+            groups: VecDeque::new(),
+            postponed: Vec::new(),
+            histories: HashMap::new(),
+            committed: Vec::new(),
+            given_back: Vec::new(),
+            refusals: RoundRefusals {
+                began: Instant::now(),
+                are_final: purpose == RoundPurpose::Replay,
+            },
+            outcome: RoundOutcome {
+                purpose,
+                ..RoundOutcome::default()
+            },
+        }
+    }
+
+    /// Writes one group to the sink, and handles the result of each record.
+    async fn write(&mut self, group: Vec<Admitted>, turn: Turn, batches_ahead: u32) {
+        let is_single = group.len() == 1;
+        let isolation = self.isolation(&group);
+        self.keep_claims_until_settled(&group);
+        let writer = &self.executor.writer;
+        match writer.write(group, turn, batches_ahead, isolation).await {
+            WriteEnd::Reported(written, in_flight) => {
+                for request in in_flight {
+                    self.leave_in_flight(request);
+                }
+                self.handle_result(written, is_single).await;
+            }
+            // Only a new round checks which messages this daemon still owns.
+            WriteEnd::OwnershipLost(records) => {
+                self.return_untried(records.into_iter());
+                self.return_unwritten();
+            }
+        }
+    }
+
+    /// Collects the stored records of a write, requeues the others, and decides whether the round
+    /// continues. `is_single` says that the write had only one record.
+    async fn handle_result(&mut self, written: WriteOutcome, is_single: bool) {
+        let WriteOutcome {
+            mut committed,
+            failed,
+        } = written;
+        let unstored = self.assess_write(&committed, failed, is_single).await;
+        self.outcome.committed |= !committed.is_empty();
+        self.committed.append(&mut committed);
+
+        let has_failed = unstored.assessment.has_failure;
+        let has_more = !unstored.deferred.is_empty() || !self.postponed.is_empty();
+        self.requeue(unstored);
+        self.outcome.is_cut_short = has_more && self.executor.is_out_of_time();
+        if self.must_end(has_failed, has_more) {
+            self.return_unwritten();
+        } else if has_more {
+            // The rest of the batch can take long, so the stored records do not wait for it.
+            self.acknowledge().await;
+        }
+    }
+
+    /// Ends the round: gives failed records back to the server if the settings ask for that, and
+    /// acknowledges the stored records.
+    async fn settle(mut self) -> RoundOutcome {
+        let executor = self.executor;
+        if !self.given_back.is_empty() {
+            let given_back = std::mem::take(&mut self.given_back);
+            let kept = executor
+                .settler
+                .give_back(given_back, executor.redelivery)
+                .await;
+            self.outcome.retries.extend(kept);
+        }
+        self.acknowledge().await;
+        self.outcome
+    }
+
+    /// Acknowledges the records stored so far. Two cases are left to the round's caller: a replay
+    /// has nothing to acknowledge, and under the ack policy `all` an ack must wait for all earlier
+    /// messages, which would block the round.
+    async fn acknowledge(&mut self) {
+        let settler = &self.executor.settler;
+        let committed = std::mem::take(&mut self.committed);
+        if self.outcome.purpose == RoundPurpose::Replay || settler.is_ack_all() {
+            self.outcome.unacknowledged.extend(committed);
+        } else {
+            settler.acknowledge(committed).await;
+        }
+    }
+}

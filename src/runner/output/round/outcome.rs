@@ -1,0 +1,53 @@
+//! The purpose and the outcome of a round, which is one attempt to check, write and settle a batch.
+
+use std::collections::HashMap;
+
+use crate::delivery::{Committed, InFlight, Skipped};
+use crate::disposition::RetryHistory;
+use crate::message::envelope::Identity;
+use crate::runner::queues::FirstTry;
+use crate::runner::work::Work;
+
+/// Why a round runs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(in crate::runner) enum RoundPurpose {
+    /// To store an ordinary batch.
+    #[default]
+    Store,
+    /// To try records again that have failed while others were stored.
+    Retry,
+    /// To find out whether the sink works: each record is written alone, and the round ends at the
+    /// first success.
+    Trial,
+    /// To store records that belong to no durable, so that none is acknowledged. They were rejected
+    /// once before, so even many refusals say nothing against the sink.
+    Replay,
+}
+
+/// The result of a round, and the work that it leaves to the event loop.
+#[derive(Debug, Default)]
+pub(in crate::runner) struct RoundOutcome {
+    pub(in crate::runner) purpose: RoundPurpose,
+    /// Records for another round.
+    pub(in crate::runner) retries: Vec<Work>,
+    /// Records whose requests are still in flight, with their earlier failures.
+    pub(in crate::runner) in_flight: Vec<(InFlight, HashMap<Identity, RetryHistory>)>,
+    /// Committed messages of a replay, or whose acknowledgement must wait for earlier ones. The
+    /// next round does not wait for it.
+    pub(in crate::runner) unacknowledged: Vec<Committed>,
+    /// Messages that the transform has skipped. No round waits for their acknowledgement.
+    pub(in crate::runner) skipped: Vec<Skipped>,
+    /// Why the sink cannot be reached, if it cannot.
+    pub(in crate::runner) hold: Option<String>,
+    /// Whether the sink committed anything.
+    pub(in crate::runner) committed: bool,
+    /// Whether the last write failed in a way that can mean an outage.
+    pub(in crate::runner) failed: bool,
+    /// Whether the last write had an unclear error.
+    pub(in crate::runner) is_unclear: bool,
+    /// Whether records were left unsent because jetsink stops.
+    pub(in crate::runner) is_cut_short: bool,
+    /// A guard that delays the queue's next batch until the loop has put `retries` back. With
+    /// `delivery.strict`, no later record may overtake a failed record.
+    pub(super) _first_try: Option<FirstTry>,
+}

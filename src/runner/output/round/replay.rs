@@ -1,0 +1,31 @@
+//! The checks and the write as separate steps, for commands such as `jetsink audit --repair`.
+//!
+//! Such a *replay* stores messages that no durable has delivered, so nothing is acknowledged.
+//! Rejected messages go to the queue for dead letters, from which the command takes them.
+
+use super::{RoundExecutor, RoundPurpose};
+use crate::delivery::{Admitted, Committed, Received};
+use crate::runner::output::admit::CheckThreads;
+use crate::runner::queues::ReadyBatch;
+use crate::runner::work::{PendingRetry, Work};
+
+impl RoundExecutor {
+    /// Checks and transforms one message. Returns `None` if the message is skipped or rejected.
+    pub(in crate::runner) async fn check(&self, received: Received) -> Option<Admitted> {
+        let work = vec![Work::New(received)];
+        let mut admission = self.checker.admit(work, CheckThreads::One).await;
+        admission.records.pop()
+    }
+
+    /// Tries once to store the records. Returns the stored records, and the records that can be
+    /// tried again. A record that the sink refuses is rejected, and is in neither list.
+    pub(in crate::runner) async fn replay(
+        &self,
+        records: Vec<Admitted>,
+    ) -> (Vec<Committed>, Vec<PendingRetry>) {
+        let batch = ReadyBatch::out_of_turn(records.into_iter().map(Work::untried).collect());
+        let outcome = self.run(batch, RoundPurpose::Replay).await;
+        let failed = outcome.retries.into_iter().filter_map(Work::into_retry);
+        (outcome.unacknowledged, failed.collect())
+    }
+}
