@@ -3,7 +3,6 @@
 //!
 //! Only the runner declares a pipeline quiet. Every part of the pipeline can wake it.
 
-use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,8 +22,19 @@ pub(crate) struct QuietPace {
     pub(crate) probe: Duration,
 }
 
+/// The length of a timer's [sleep](Activity::sleep) while its pipeline stays quiet.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum QuietSleep {
+    /// The timer slows down to [`QuietPace::poll`].
+    PollInterval,
+    /// The timer waits longer by this margin, so that the regular poll comes first.
+    PollIntervalPlus(Duration),
+    /// The timer stops.
+    UntilWoken,
+}
+
 #[derive(Clone, Copy, Debug, Default)]
-enum Phase {
+enum ActivityPhase {
     #[default]
     Active,
     IdleSince(Instant),
@@ -32,21 +42,21 @@ enum Phase {
 }
 
 #[derive(Debug, Default)]
-struct State {
-    phase: Phase,
+struct ActivityState {
+    phase: ActivityPhase,
     /// `None` if the pipeline must never become quiet.
     pace: Option<QuietPace>,
 }
 
-impl State {
+impl ActivityState {
     const fn is_quiet(&self) -> bool {
-        matches!(self.phase, Phase::Quiet)
+        matches!(self.phase, ActivityPhase::Quiet)
     }
 }
 
 /// The activity of one pipeline. Clones share their state.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Activity(Arc<watch::Sender<State>>);
+pub(crate) struct Activity(Arc<watch::Sender<ActivityState>>);
 
 impl Activity {
     pub(crate) fn allow_quiet(&self, pace: QuietPace) {
@@ -57,11 +67,13 @@ impl Activity {
     pub(crate) fn note_idle(&self, now: Instant) {
         self.0.send_if_modified(|state| {
             match state.phase {
-                Phase::Active => state.phase = Phase::IdleSince(now),
-                Phase::IdleSince(since) if state.pace.is_some() && now >= since + QUIET_AFTER => {
-                    state.phase = Phase::Quiet;
+                ActivityPhase::Active => state.phase = ActivityPhase::IdleSince(now),
+                ActivityPhase::IdleSince(since)
+                    if state.pace.is_some() && now >= since + QUIET_AFTER =>
+                {
+                    state.phase = ActivityPhase::Quiet;
                 }
-                Phase::IdleSince(_) | Phase::Quiet => {}
+                ActivityPhase::IdleSince(_) | ActivityPhase::Quiet => {}
             }
             // No task waits for the pipeline to become quiet.
             false
@@ -70,8 +82,9 @@ impl Activity {
 
     /// Notes a message or a failure, and returns all timers to their usual pace.
     pub(crate) fn wake(&self) {
-        self.0
-            .send_if_modified(|state| matches!(std::mem::take(&mut state.phase), Phase::Quiet));
+        self.0.send_if_modified(|state| {
+            matches!(std::mem::take(&mut state.phase), ActivityPhase::Quiet)
+        });
     }
 
     pub(crate) fn is_quiet(&self) -> bool {
@@ -81,7 +94,7 @@ impl Activity {
     /// The slower intervals, while the pipeline is quiet.
     pub(crate) fn quiet_pace(&self) -> Option<QuietPace> {
         let state = self.0.borrow();
-        state.pace.filter(|_| state.is_quiet())
+        if state.is_quiet() { state.pace } else { None }
     }
 
     /// Returns as soon as the pipeline is not quiet.
@@ -90,25 +103,18 @@ impl Activity {
         drop(self.0.subscribe().wait_for(|state| !state.is_quiet()).await);
     }
 
-    /// Sleeps for `usual`, and for as long as the pipeline stays quiet.
-    pub(crate) async fn sleep_while_quiet(&self, usual: Duration) {
-        self.sleep_or_longer(usual, None).await;
-    }
-
-    /// Sleeps until the next poll: for `usual`, or for the interval of a quiet pipeline.
-    pub(crate) async fn sleep(&self, usual: Duration) {
-        let longest = self.quiet_pace().map(|pace| pace.poll);
-        self.sleep_or_longer(usual, longest.or(Some(usual))).await;
-    }
-
-    /// Sleeps for `usual`. A pipeline that stays quiet sleeps for `longest`, or without a limit.
-    pub(crate) async fn sleep_or_longer(&self, usual: Duration, longest: Option<Duration>) {
+    /// Sleeps for at least `usual`. If the pipeline is quiet when the sleep begins, the sleep is
+    /// prolonged as `if_quiet` says, but only until the pipeline is woken.
+    pub(crate) async fn sleep(&self, usual: Duration, if_quiet: QuietSleep) {
         let began = Instant::now();
-        if self.is_quiet() {
+        if let Some(pace) = self.quiet_pace() {
             let limit = async {
-                match longest {
-                    Some(longest) => sleep_until(began + longest).await,
-                    None => pending().await,
+                match if_quiet {
+                    QuietSleep::PollInterval => sleep_until(began + pace.poll).await,
+                    QuietSleep::PollIntervalPlus(margin) => {
+                        sleep_until(began + pace.poll + margin).await
+                    }
+                    QuietSleep::UntilWoken => std::future::pending().await,
                 }
             };
             tokio::select! {
@@ -159,7 +165,9 @@ mod tests {
             assert!(idle_for(&activity, QUIET_AFTER));
             let began = Instant::now();
             let sleeping = async {
-                activity.sleep(Duration::from_secs(usual)).await;
+                activity
+                    .sleep(Duration::from_secs(usual), QuietSleep::PollInterval)
+                    .await;
                 began.elapsed().as_secs()
             };
             let waking = async {

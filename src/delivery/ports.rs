@@ -14,6 +14,7 @@ use super::received::Received;
 use super::rejected::Rejection;
 use super::settlement::{Lease, Settlement};
 use super::turn::Turn;
+use crate::base::activity::QUIET_POLL_INTERVAL;
 use crate::base::clock::Timestamp;
 use crate::disposition::{Fault, LeftBehind};
 use crate::message::envelope::{Envelope, Identity, Incarnation, SharedMetadata};
@@ -309,6 +310,12 @@ pub trait Sink: Send + Sync {
     /// # Errors
     /// The sink still fails.
     fn probe(&self) -> BoxFuture<'_, Result<(), Fault>>;
+
+    /// The time between two [probes](Self::probe) once the pipeline has been idle for two minutes.
+    /// The default is one minute.
+    fn quiet_probe_interval(&self) -> Duration {
+        QUIET_POLL_INTERVAL
+    }
 
     /// Whether the sink would still store a message that it has stored before. It changes nothing
     /// at the destination. `None`: it cannot find out. jetsink asks when the sink refuses nearly

@@ -8,6 +8,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::backfill::Backfill;
+use crate::base::activity::QuietSleep;
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::config::Settings;
 use crate::delivery::{BoxFuture, Sink, SinkNotice};
@@ -116,7 +117,10 @@ impl Comparison {
     /// Reports the notices of the sink until it is dropped.
     pub(super) async fn follow_sink(self: Arc<Self>, sink: Arc<dyn Sink>) {
         loop {
-            self.health.activity().sleep(NOTICE_INTERVAL).await;
+            self.health
+                .activity()
+                .sleep(NOTICE_INTERVAL, QuietSleep::PollInterval)
+                .await;
             self.report_notices(sink.take_notices());
         }
     }

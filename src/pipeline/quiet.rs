@@ -1,29 +1,23 @@
-//! How far the timers of a pipeline slow down while it is quiet
-//! (docs/guides/monitoring.md#quiet-pipelines).
-
-use std::time::Duration;
+//! Chooses the intervals of a *quiet* pipeline, which has had no message and no failure for two
+//! minutes (docs/guides/monitoring.md#quiet-pipelines).
 
 use crate::base::activity::{QUIET_POLL_INTERVAL, QuietPace};
 use crate::config::Settings;
+use crate::delivery::Sink;
 
-/// The owner of an endpoint may pay for each request.
-const HTTP_PROBE_INTERVAL: Duration = Duration::from_secs(300);
-
-/// `None` for a partition, which must keep counting its pulls to notice other daemons.
-pub(super) fn pace(settings: &Settings, sink_name: &str) -> Option<QuietPace> {
+/// Returns the intervals, or `None` if the pipeline must never become quiet.
+pub(super) fn pace(settings: &Settings, sink: &dyn Sink) -> Option<QuietPace> {
+    if settings.consumer.partition.is_some() {
+        // A partition must keep counting its pulls to notice other daemons.
+        return None;
+    }
     let poll = if settings.defaulted.watch_interval {
         QUIET_POLL_INTERVAL
     } else {
         settings.delivery.watch_interval.min(QUIET_POLL_INTERVAL)
     };
-    let probe = if sink_name == "http" {
-        HTTP_PROBE_INTERVAL
-    } else {
-        QUIET_POLL_INTERVAL
-    };
-    settings
-        .consumer
-        .partition
-        .is_none()
-        .then_some(QuietPace { poll, probe })
+    Some(QuietPace {
+        poll,
+        probe: sink.quiet_probe_interval(),
+    })
 }

@@ -10,6 +10,7 @@ use std::time::Duration;
 use tracing::{info, warn};
 
 use super::backfill::Backfill;
+use crate::base::activity::QuietSleep;
 use crate::base::subject::without_partition;
 use crate::base::text::counted;
 use crate::config::Settings;
@@ -134,7 +135,10 @@ impl RuleWatch {
     /// Keeps the warnings current until it is dropped.
     pub(super) async fn follow(self: Arc<Self>, is_backfill: bool) {
         loop {
-            self.health.activity().sleep(REPORT_INTERVAL).await;
+            self.health
+                .activity()
+                .sleep(REPORT_INTERVAL, QuietSleep::PollInterval)
+                .await;
             let mut mismatches = self.gate.mismatches(Horizon::Open);
             if is_backfill {
                 // The one message that a filter looks for can be the last of the range.

@@ -9,6 +9,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use tracing::{info, warn};
 
 use super::comparison::Comparison;
+use crate::base::activity::QuietSleep;
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::delivery::Sink;
 use crate::diagnostics::Warning;
@@ -197,7 +198,7 @@ impl StreamWatch {
             let before = self.settlements();
             self.health
                 .activity()
-                .sleep_while_quiet(IDLE_INTERVAL)
+                .sleep(IDLE_INTERVAL, QuietSleep::UntilWoken)
                 .await;
             if before != self.settlements() || before == *settlements_at_refresh {
                 continue;

@@ -116,7 +116,9 @@ impl Task {
                     return Err(PipelineError::Configuration);
                 }
             };
-            if let Some(pace) = quiet::pace(&settings, sink.name()).filter(|_| backfill.is_none()) {
+            if backfill.is_none()
+                && let Some(pace) = quiet::pace(&settings, &*sink)
+            {
                 health.activity().allow_quiet(pace);
             }
             let ports = Ports {

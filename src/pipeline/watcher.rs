@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::base::activity::QuietSleep;
 use crate::config::Settings;
 use crate::diagnostics::Warning;
 use crate::jetstream::watch::account_fill;
@@ -45,6 +46,9 @@ pub(super) async fn watch_account(bound: BoundConsumer, metrics: Arc<Metrics>, h
                 None => health.end_warning(Warning::LimitFill),
             }
         }
-        health.activity().sleep(ACCOUNT_POLL_INTERVAL).await;
+        health
+            .activity()
+            .sleep(ACCOUNT_POLL_INTERVAL, QuietSleep::PollInterval)
+            .await;
     }
 }

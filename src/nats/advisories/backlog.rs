@@ -7,6 +7,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use crate::base::activity::QuietSleep;
 use crate::diagnostics::Warning;
 use crate::jetstream::api::{ConsumerInfo, StreamInfo, nanoseconds};
 use crate::jetstream::preflight::{never_exhausts, percent};
@@ -27,7 +28,11 @@ impl AdvisoryReader {
         let mut drained_at = None;
         loop {
             self.warn_of_durable();
-            self.bound.connection.activity.sleep(POLL_INTERVAL).await;
+            self.bound
+                .connection
+                .activity
+                .sleep(POLL_INTERVAL, QuietSleep::PollInterval)
+                .await;
             // The watchers share this poll. `stream` is `None` if the server denies it.
             let last_sequence = match advisories.stream {
                 Some(_) => advisories.poll_stream().await.ok(),

@@ -10,6 +10,7 @@ use std::time::Duration;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use tracing::{debug, info, warn};
 
+use crate::base::activity::QuietSleep;
 use crate::nats::advisories::advisory::{Advisory, Kind};
 use crate::nats::advisories::given_up::given_up;
 use crate::nats::advisories::names::advisory_durable;
@@ -46,7 +47,11 @@ impl AdvisoryReader {
         let mut previous_count = 0;
         let mut handed_over = BTreeSet::new();
         loop {
-            self.bound.connection.activity.sleep(interval).await;
+            self.bound
+                .connection
+                .activity
+                .sleep(interval, QuietSleep::PollInterval)
+                .await;
             // `done_up_to` is the ack floor, or the last delivery if nothing is unsettled.
             let position = match self.bound.guard.recent(interval).await {
                 Ok(info) if self.bound.guard.is_same(&info) => info.done_up_to(),

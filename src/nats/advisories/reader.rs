@@ -16,6 +16,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
+use crate::base::activity::QuietSleep;
 use crate::base::backoff::{Backoff, Rng};
 use crate::base::error::chain;
 use crate::delivery::{Budget, Received, Sink};
@@ -165,7 +166,7 @@ impl AdvisoryReader {
                 Duration::ZERO
             };
             let delay = backoff.delay(failures, &mut rng).max(min_delay);
-            activity.sleep(delay).await;
+            activity.sleep(delay, QuietSleep::PollInterval).await;
         }
     }
 

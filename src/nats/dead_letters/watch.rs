@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
+use crate::base::activity::QuietSleep;
 use crate::base::backoff::{Backoff, Rng};
 use crate::diagnostics::NotReady;
 use crate::nats::client::alarm::Alarm;
@@ -45,7 +46,8 @@ impl NatsPublisher {
         let activity = &self.bound.connection.activity;
         loop {
             let depth_update = timeout(wait, Box::pin(depth.update(&self, &latest)));
-            let (_continues_later, ()) = tokio::join!(depth_update, activity.sleep(wait));
+            let (_continues_later, ()) =
+                tokio::join!(depth_update, activity.sleep(wait, QuietSleep::PollInterval));
             // Without a connection the daemon is not ready for another reason.
             if !self.bound.connection.is_connected() {
                 wait = CHECK_INTERVAL;

@@ -8,6 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::base::activity::QuietSleep;
 use crate::diagnostics::NotReady;
 use crate::jetstream::api::ClusterInfo;
 use crate::nats::client::alarm::Alarm;
@@ -46,13 +47,11 @@ impl BoundConsumer {
             };
             let activity = &self.connection.activity;
             // The runner's own poll comes first in a quiet pipeline too.
-            let longest = activity
-                .quiet_pace()
-                .map_or(interval, |pace| pace.poll + QUIET_MARGIN);
+            let if_quiet = QuietSleep::PollIntervalPlus(QUIET_MARGIN);
             let has_response = tokio::select! {
                 biased;
                 _ = responses.changed() => true,
-                () = activity.sleep_or_longer(interval, Some(longest)) => false,
+                () = activity.sleep(interval, if_quiet) => false,
             };
             if has_response {
                 let info = Arc::clone(&responses.borrow_and_update().info);

@@ -17,6 +17,7 @@ use tracing::{error, info, warn};
 
 use super::quarantine::{Quarantine, Verdict};
 use super::search::{Malformed, Search};
+use crate::base::activity::QuietSleep;
 use crate::delivery::{BoxFuture, Budget, Received, Source, SourceError};
 use crate::diagnostics::NotReady;
 use crate::disposition::{Death, LeftBehind};
@@ -144,7 +145,7 @@ impl IsolatingSource {
             let pulled = tokio::select! {
                 biased;
                 pulled = self.source.pull(allowed) => pulled,
-                () = self.bound.connection.activity.sleep_while_quiet(interval) => continue,
+                () = self.bound.connection.activity.sleep(interval, QuietSleep::UntilWoken) => continue,
             };
             self.malformed_ahead = 0;
             // This comes before the runner sees an error, since the runner then asks what was left

@@ -187,6 +187,11 @@ impl Sink for HttpSink {
         driver::LIMITS
     }
 
+    fn quiet_probe_interval(&self) -> Duration {
+        // The owner of an endpoint may pay for each request.
+        Duration::from_secs(300)
+    }
+
     fn guarantee(&self) -> Guarantee {
         Guarantee::AtLeastOnce
     }
