@@ -99,9 +99,32 @@ pub(crate) fn shell_word(text: &str) -> String {
     }
 }
 
+/// Formats ascending sequences as ranges, such as `5-24, 30`.
+pub(crate) fn sequence_ranges(sequences: &[u64]) -> String {
+    let mut text = String::new();
+    for run in sequences.chunk_by(|previous, next| previous + 1 == *next) {
+        let (Some(first), Some(last)) = (run.first(), run.last()) else {
+            continue;
+        };
+        let comma = if text.is_empty() { "" } else { ", " };
+        let run = if first == last {
+            format!("{comma}{first}")
+        } else {
+            format!("{comma}{first}-{last}")
+        };
+        text.push_str(&run);
+    }
+    text
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn sequences_are_named_in_ranges() {
+        assert_eq!(sequence_ranges(&[5, 6, 7, 9, 11, 12]), "5-7, 9, 11-12");
+    }
 
     #[test]
     fn a_digest_is_lower_hex() {

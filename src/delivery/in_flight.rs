@@ -5,6 +5,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::admitted::{Admitted, WriteOutcome};
 use super::batch::FaultContext;
 use crate::disposition::{Destination, Fault};
+use crate::message::envelope::Identity;
 
 /// The result of such a request for one of its records.
 #[derive(Debug)]
@@ -24,6 +25,10 @@ pub(crate) struct InFlight {
 }
 
 impl InFlight {
+    pub(crate) fn identities(&self) -> impl Iterator<Item = Identity> {
+        self.records.iter().map(Admitted::identity)
+    }
+
     pub(crate) fn records_mut(&mut self) -> impl Iterator<Item = &mut Admitted> {
         self.records.iter_mut()
     }

@@ -38,11 +38,13 @@
 //! | `work.rs`, `returned_histories.rs`, `delivery_count.rs` | a message on its way to the sink, its failures so far, and what its delivery count allows |
 //! | `backfill/` | limits the pulls to a range, and ends the loop when it is settled |
 //! | `turns.rs` | after crashes, lets pulls and writes alternate, and the pipelines of a daemon take turns |
+//! | `batch_log.rs` | logs each step of each batch at debug level |
 //! | `freeze.rs` | notices that the process stood still for longer than the ack wait |
 //! | `unfinished.rs` | reports what a stop could not store |
 //! | `replay.rs` | runs the same checks and rounds for `--through-pipeline` and `audit --repair`, and gives up where the loop would wait |
 
 mod backfill;
+mod batch_log;
 mod binding;
 mod context;
 mod dead_letters;

@@ -5,6 +5,7 @@ use tracing::{error, warn};
 
 use super::binding::CurrentBinding;
 use super::unacked::UnackedMessages;
+use crate::base::text::sequence_ranges;
 use crate::delivery::Presence;
 use crate::message::envelope::Identity;
 use crate::telemetry::Metrics;
@@ -55,7 +56,7 @@ impl UnfinishedMessages {
             );
         }
         if !unknown.is_empty() {
-            let sequences = ranges(&unknown);
+            let sequences = sequence_ranges(&unknown);
             warn!(
                 count = unknown.len(),
                 sequences,
@@ -64,7 +65,7 @@ impl UnfinishedMessages {
         }
         if !lost.is_empty() {
             metrics.messages_lost.add(lost.len());
-            let sequences = ranges(&lost);
+            let sequences = sequence_ranges(&lost);
             error!(
                 count = lost.len(),
                 sequences,
@@ -72,33 +73,5 @@ impl UnfinishedMessages {
                  could not store them in time"
             );
         }
-    }
-}
-
-/// Ascending sequences as text, such as `5-24, 30`.
-fn ranges(sequences: &[u64]) -> String {
-    let mut text = String::new();
-    for run in sequences.chunk_by(|previous, next| previous + 1 == *next) {
-        let (Some(first), Some(last)) = (run.first(), run.last()) else {
-            continue;
-        };
-        let comma = if text.is_empty() { "" } else { ", " };
-        let run = if first == last {
-            format!("{comma}{first}")
-        } else {
-            format!("{comma}{first}-{last}")
-        };
-        text.push_str(&run);
-    }
-    text
-}
-
-#[cfg(test)]
-mod tests {
-    use super::ranges;
-
-    #[test]
-    fn sequences_are_named_in_ranges() {
-        assert_eq!(ranges(&[5, 6, 7, 9, 11, 12]), "5-7, 9, 11-12");
     }
 }

@@ -12,6 +12,8 @@ mod crash_points;
 #[cfg(test)]
 mod dead_letters;
 #[cfg(test)]
+mod debug_log;
+#[cfg(test)]
 mod destination;
 #[cfg(test)]
 mod kills;

@@ -23,6 +23,7 @@ use super::waiting_letter::{LetterState, WaitingLetter};
 use crate::base::log_throttle::LogThrottle;
 use crate::delivery::{DeadLetterError, DeadLettered, Gate, Rejected};
 use crate::diagnostics::NotReady;
+use crate::runner::batch_log;
 use crate::runner::context::RunnerContext;
 use crate::runner::settlement::Settler;
 use crate::telemetry::PublishFailure;
@@ -248,6 +249,7 @@ impl PublishQueue {
         if confirmed.is_empty() {
             return;
         }
+        batch_log::dead_lettered(confirmed);
         self.context
             .metrics
             .dead_letters_published

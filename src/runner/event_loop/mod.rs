@@ -33,6 +33,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use super::backfill::{Backfill, BackfillEnd};
+use super::batch_log;
 use super::context::{RunnerContext, Unstored};
 use super::dead_letters::{DeadLetters, PublishQueue};
 use super::flow_control::{FlowControl, FlowInputs};
@@ -413,6 +414,7 @@ impl Runner {
         if deliveries.is_empty() {
             self.probation_turn.note_empty_pull(now);
         } else {
+            batch_log::pulled(&deliveries, &*self.context.clock);
             self.context.activity.wake();
             self.monitor.note_progress(now);
         }

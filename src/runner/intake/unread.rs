@@ -8,6 +8,7 @@ use tracing::warn;
 use crate::base::reason::{ErrorType, ReasonCode, Stage};
 use crate::delivery::{Recalled, Received, Rejection, Sink};
 use crate::message::envelope::Body;
+use crate::runner::batch_log;
 use crate::runner::dead_letters::{Parking, RejectionEvent};
 use crate::runner::settlement::Settler;
 use crate::telemetry::Metrics;
@@ -53,6 +54,7 @@ impl UnreadSettler {
     pub(super) async fn settle(&self, received: Received) -> Result<(), Box<Received>> {
         let received = match received.recall(&*self.sink, self.timeout).await {
             Recalled::Stored(committed) => {
+                batch_log::found_in_sink(&committed);
                 self.settler.acknowledge(vec![committed]).await;
                 return Ok(());
             }

@@ -22,6 +22,7 @@ use tokio::time::Instant;
 use crate::delivery::{Admitted, Gate, Screened, Skipped};
 use crate::disposition::RetryHistory;
 use crate::message::envelope::Identity;
+use crate::runner::batch_log::CheckLog;
 use crate::runner::context::RunnerContext;
 use crate::runner::dead_letters::{Parking, RejectionEvent};
 use crate::runner::queues::KeyOrder;
@@ -41,6 +42,7 @@ pub(super) struct Admission {
     /// The messages that follow `records`, in their order.
     pub(super) postponed: Vec<Work>,
     has_rejected: bool,
+    log: CheckLog,
 }
 
 /// How many threads of the pool a slow gate gets.
@@ -106,6 +108,7 @@ impl Checker {
     pub(super) async fn admit(&self, work: Vec<Work>, threads: CheckThreads) -> Admission {
         let mut admission = Admission {
             records: Vec::with_capacity(work.len()),
+            log: CheckLog::begin(),
             ..Admission::default()
         };
         let began = Instant::now();
@@ -127,6 +130,7 @@ impl Checker {
         if has_new {
             self.context.metrics.check_seconds.observe(began.elapsed());
         }
+        std::mem::take(&mut admission.log).finish(began);
         if admission.has_rejected
             && let Some(key_order) = &self.key_order
         {
@@ -137,6 +141,9 @@ impl Checker {
 
     /// Adds a checked message to the admission, or passes a rejected message to the dead letters.
     fn route(&self, admission: &mut Admission, checked: CheckedWork) {
+        if let CheckedWork::New(screened) = &checked {
+            admission.log.add(screened);
+        }
         match checked {
             CheckedWork::Postponed(message) => admission.postponed.push(message),
             CheckedWork::Again(retry) => self.queue_again(admission, *retry),

@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep};
 
 pub(super) use self::ownership::Ownership;
 use self::sender::SettlementSender;
+use super::batch_log;
 use super::context::RunnerContext;
 use super::delivery_count::{count_allows_nak, stays_below_crash_limit};
 use super::freeze::FreezeDetector;
@@ -257,6 +258,7 @@ impl Settler {
             let copies = self.context.unacked.remove([identity]);
             naks.extend(copies.into_iter().map(|copy| copy.release(delay)));
         }
+        batch_log::given_back(&naks);
         if redelivery == Redelivery::Silently {
             self.context.metrics.deliveries_dropped.add(naks.len());
         } else {
@@ -267,6 +269,7 @@ impl Settler {
 
     /// Gives back deliveries that were never taken into memory.
     pub(super) async fn release(&self, naks: Vec<Settlement>) {
+        batch_log::given_back(&naks);
         self.sender.release(naks).await;
     }
 

@@ -8,6 +8,7 @@ use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
 use crate::delivery::{Confirm, ConsumerFacts, Settled, Settlement, SettlementKind};
+use crate::runner::batch_log::SettlementLog;
 use crate::runner::binding::ActiveBinding;
 use crate::runner::context::RunnerContext;
 
@@ -57,7 +58,10 @@ impl SettlementSender {
             if remaining.is_empty() {
                 return;
             }
-            remaining = match bound.acker.settle(remaining, self.confirm).await {
+            let log = SettlementLog::begin(&remaining);
+            let result = bound.acker.settle(remaining, self.confirm).await;
+            log.finish(&result, began);
+            remaining = match result {
                 Settled::Done => return self.context.metrics.ack_seconds.observe(began.elapsed()),
                 Settled::Gone(remaining) => {
                     ended_binding = Some(bound);

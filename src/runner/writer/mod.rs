@@ -15,6 +15,7 @@ use crate::delivery::{
 };
 use crate::disposition::backpressure::{Isolation, Pacer, Pacing};
 use crate::disposition::{Fault, GiveUpAfter};
+use crate::runner::batch_log;
 use crate::runner::context::RunnerContext;
 use crate::runner::freeze::FreezeDetector;
 use crate::runner::settlement::{Ownership, Settler};
@@ -146,6 +147,7 @@ impl SinkWriter {
         )
         .await;
         self.context.metrics.write_seconds.observe(began.elapsed());
+        batch_log::written(&written, &in_flight, began);
         if has_lost_ownership {
             return self.end_without_ownership(written, began).await;
         }
@@ -177,7 +179,9 @@ impl SinkWriter {
 
     /// Waits for the response to a request that has outlasted its write.
     pub(super) async fn finish(&self, request: InFlight) -> WriteOutcome {
+        let began = Instant::now();
         let written = request.finish().await;
+        batch_log::written(&written, &[], began);
         let may_hang = written.failed.iter().any(|(_, fault)| fault.is_unclear());
         self.end_call(may_hang && !self.is_progressing());
         written
@@ -196,7 +200,11 @@ impl SinkWriter {
 
     /// Asks the sink whether it has a record whose writes failed.
     pub(super) async fn recall(&self, record: Admitted) -> LookupResult {
-        record.recall(&*self.sink, self.timeout).await
+        let result = record.recall(&*self.sink, self.timeout).await;
+        if let LookupResult::Stored(committed) = &result {
+            batch_log::found_in_sink(committed);
+        }
+        result
     }
 
     /// Whether the sink certainly still stores what it has stored before.
