@@ -1,7 +1,7 @@
 //! The pipeline for which the current thread works. Log lines get its name.
 //!
-//! Each pipeline of a folder has its own threads, so the name also reaches the tasks that libraries
-//! spawn. With one configuration file no thread has a name.
+//! Each pipeline of a directory has its own threads, so the name also reaches the tasks that
+//! libraries spawn. With one configuration file no thread has a name.
 
 use std::cell::RefCell;
 use std::future::poll_fn;

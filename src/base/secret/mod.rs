@@ -172,7 +172,8 @@ impl SecretSource {
     pub fn name(&self) -> Option<String> {
         match self {
             Self::File(path) => {
-                let is_file = is_in_folder(path) || is_key_file(path) || expand_home(path).exists();
+                let is_file =
+                    is_in_directory(path) || is_key_file(path) || expand_home(path).exists();
                 is_file.then(|| path.display().to_string())
             }
             Self::Environment(name) => {
@@ -201,17 +202,17 @@ fn credential(name: &str) -> Option<PathBuf> {
     super::variable::read("CREDENTIALS_DIRECTORY").map(|directory| Path::new(&directory).join(name))
 }
 
-/// Whether a path begins with `~/`, or with a folder in lower case as `/run/secrets/token` does. A key in base64 can begin with a
-/// slash too.
-fn is_in_folder(path: &Path) -> bool {
+/// Whether a path begins with `~/`, or with a directory in lower case as `/run/secrets/token` does.
+/// A key in base64 can begin with a slash too.
+fn is_in_directory(path: &Path) -> bool {
     let text = path.to_string_lossy();
     if text.starts_with("~/") {
         return true;
     }
-    let Some((folder, _)) = text.strip_prefix('/').and_then(|rest| rest.split_once('/')) else {
+    let Some((directory, _)) = text.strip_prefix('/').and_then(|rest| rest.split_once('/')) else {
         return false;
     };
-    folder.len() > 1 && folder.bytes().all(|letter| letter.is_ascii_lowercase())
+    directory.len() > 1 && directory.bytes().all(|letter| letter.is_ascii_lowercase())
 }
 
 /// Whether a name ends as those of files with keys do.

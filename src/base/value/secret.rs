@@ -98,8 +98,8 @@ mod tests {
             serde_json::from_value::<Settings>(json!({ "user": "a", "pasword_file": "b" }))
                 .is_err()
         );
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("password");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("password");
         std::fs::write(&path, "hunter2\n").unwrap();
         let settings: Settings =
             serde_json::from_value(json!({ "user": "a", "password_file": path })).unwrap();

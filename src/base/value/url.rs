@@ -9,13 +9,13 @@ use serde::{Deserialize, Serialize, Serializer};
 pub(crate) use self::postgres::PostgresUrl;
 use crate::base::secret::REDACTED;
 
-/// The schemes whose path is a folder of a bucket.
+/// The schemes whose path is a directory of a bucket.
 const BUCKETS: [&str; 3] = ["s3", "gs", "az"];
 /// The schemes whose path is the name of a database. PostgreSQL's URLs have their own parser.
 const DATABASES: [&str; 2] = ["mysql", "mariadb"];
 
-/// A URL. `Display`, `Debug` and `Serialize` show only its scheme, host and port, and a database, a SQLite file or the folder of a bucket.
-/// `[redacted]` stands for each other part.
+/// A URL. `Display`, `Debug` and `Serialize` show only its scheme, host and port, and a database, a
+/// SQLite file or the directory of a bucket. `[redacted]` stands for each other part.
 #[derive(Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(transparent)]
 pub struct Url(String);
@@ -69,7 +69,7 @@ impl<'url> Shown<'url> {
         let is_in_name = |sign: char| sign.is_ascii_alphanumeric() || "/_-".contains(sign);
         let is_database = DATABASES.contains(&url.scheme()) && url.path().chars().all(is_in_name);
         let path = if is_database || BUCKETS.contains(&url.scheme()) {
-            // The sink takes the folder as it is written, without percent-decoding.
+            // The sink takes the directory as it is written, without percent-decoding.
             // The path follows the third slash of `scheme://host/path`.
             text.split(['?', '#'])
                 .next()?
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn a_database_and_the_folder_of_a_bucket_are_shown() {
+    fn a_database_and_the_directory_of_a_bucket_are_shown() {
         assert_shown(&[
             ("postgres://db:5432/app", "postgres://db:5432/app"),
             (
