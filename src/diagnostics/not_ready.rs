@@ -53,7 +53,7 @@ conditions! {
             part: Sink,
             remedy: "Correct the error that the sink reports. jetsink keeps retrying.",
         },
-        /// One destination, such as a folder, subject or topic, cannot be written. Only its
+        /// One destination, such as a directory, subject or topic, cannot be written. Only its
         /// messages wait.
         SinkPlaceDown = "sink_place_down" {
             title: "A part of the sink is down",
@@ -133,8 +133,8 @@ conditions! {
             part: Pipeline,
             remedy: "Wait until jetsink has stopped.",
         },
-        /// A pipeline of a [folder](docs/guides/pipelines.md#when-a-pipeline-is-down-or-wrong) has
-        /// a wrong file, or has ended. The others go on.
+        /// A pipeline of a [directory](docs/guides/pipelines.md#when-a-pipeline-is-down-or-wrong)
+        /// has a wrong file, or has ended. The others go on.
         Stopped = "stopped" {
             title: "The pipeline has stopped",
             part: Pipeline,

@@ -185,7 +185,7 @@ conditions! {
                 that jetsink permissions -c FILE prints.",
         },
         /// The file of a running pipeline of a
-        /// [folder](docs/guides/pipelines.md#when-a-pipeline-is-down-or-wrong) was wrong at the
+        /// [directory](docs/guides/pipelines.md#when-a-pipeline-is-down-or-wrong) was wrong at the
         /// last SIGHUP.
         ReloadFailed = "reload_failed" {
             title: "The changed file is not valid",
