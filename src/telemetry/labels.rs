@@ -175,7 +175,7 @@ labels! {
     BatchEnd = "closed_by",
 }
 
-/// Only the pipelines of a folder can be stopped, so only they have that series.
+/// Only the pipelines of a directory can be stopped, so only they have that series.
 impl Label for NotReady {
     const NAMES: &'static [&'static str] = &["reason"];
 
@@ -189,7 +189,7 @@ impl Label for NotReady {
     }
 }
 
-/// Only the pipelines of a folder warn of a failed reload, so only they have that series.
+/// Only the pipelines of a directory warn of a failed reload, so only they have that series.
 impl Label for Warning {
     const NAMES: &'static [&'static str] = &["warning"];
 

@@ -276,7 +276,7 @@ impl Metrics {
         Self::register(registry)
     }
 
-    /// The metrics of one pipeline of a folder. Each has the label `pipeline`.
+    /// The metrics of one pipeline of a directory. Each has the label `pipeline`.
     pub(crate) fn of_pipeline(name: &str) -> Result<Self, MetricsError> {
         let labels = HashMap::from([("pipeline".to_owned(), name.to_owned())]);
         Self::register(Registry::new_custom(None, Some(labels))?)
@@ -317,7 +317,7 @@ impl Metrics {
         }
     }
 
-    /// The metrics of a pipeline of a folder, or of a partition.
+    /// The metrics of a pipeline of a directory, or of a partition.
     fn gather(&self, health: &Health) -> Vec<MetricFamily> {
         self.show_health(health, NotReady::ALL.to_vec(), Warning::ALL.to_vec());
         let role = health.assignment().map(|assignment| assignment.role);
@@ -348,7 +348,7 @@ impl Metrics {
         Ok(TextEncoder::new().encode_to_string(&self.registry.gather())?)
     }
 
-    /// The metrics of the process from `self`, and all others from the pipelines of a folder.
+    /// The metrics of the process from `self`, and all others from the pipelines of a directory.
     pub(crate) fn encode_with_pipelines<'a>(
         &self,
         pipelines: impl Iterator<Item = (&'a Self, &'a Health)>,

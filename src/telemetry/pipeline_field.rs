@@ -1,4 +1,4 @@
-//! Adds the field `pipeline` to the log lines of a pipeline of a folder.
+//! Adds the field `pipeline` to the log lines of a pipeline of a directory.
 //!
 //! The names have only letters, digits and `-_.%`, so they need no escaping.
 
