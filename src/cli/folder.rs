@@ -7,18 +7,19 @@ use std::process::ExitCode;
 use super::flags::EXIT_USAGE;
 use super::{EXIT_CONFIG, fail, report};
 use crate::base::text::counted;
-use crate::config::folder::Folder;
+use crate::config::directory::ConfigDirectory;
 use crate::config::{ConfigError, Environment};
 
 /// A refusal names at most this many pipelines.
 const MAX_NAMED: usize = 10;
 
 /// Loads a directory that has a pipeline, valid or not. Reports why it cannot.
-pub(super) fn load(path: &Path) -> Result<Folder, ExitCode> {
-    let folder = Folder::load(path, &Environment::of_process(), None).map_err(|error| {
-        report(&error);
-        ExitCode::from(EXIT_CONFIG)
-    })?;
+pub(super) fn load(path: &Path) -> Result<ConfigDirectory, ExitCode> {
+    let folder =
+        ConfigDirectory::load(path, &Environment::of_process(), None).map_err(|error| {
+            report(&error);
+            ExitCode::from(EXIT_CONFIG)
+        })?;
     if folder.pipelines.is_empty() {
         let text = format!(
             "the directory {} has no pipeline; put a file NAME.toml there for each, or name one file with -c FILE",
@@ -30,7 +31,7 @@ pub(super) fn load(path: &Path) -> Result<Folder, ExitCode> {
 }
 
 /// Loads a directory that has a valid pipeline. Reports why it cannot.
-pub(super) fn load_usable(path: &Path) -> Result<Folder, ExitCode> {
+pub(super) fn load_usable(path: &Path) -> Result<ConfigDirectory, ExitCode> {
     let folder = load(path)?;
     if folder.valid().next().is_none() {
         let problems = problems(&folder);
@@ -42,7 +43,7 @@ pub(super) fn load_usable(path: &Path) -> Result<Folder, ExitCode> {
 }
 
 /// Refuses a directory that has only watchers, for a job such as "an audit".
-pub(super) fn require_sink(folder: &Folder, job: &str) -> Result<(), ExitCode> {
+pub(super) fn require_sink(folder: &ConfigDirectory, job: &str) -> Result<(), ExitCode> {
     if folder
         .valid()
         .any(|(_, file)| !file.loaded.settings.consumer.watches())
@@ -67,7 +68,7 @@ pub(super) fn refuse_flags(flags: &[(&str, bool)]) -> Result<(), ExitCode> {
 }
 
 /// A line for each problem. That of a shared file stands once, however many files extend it.
-pub(super) fn problems(folder: &Folder) -> Vec<String> {
+pub(super) fn problems(folder: &ConfigDirectory) -> Vec<String> {
     let errors = folder.pipelines.values();
     let lines = errors
         .filter_map(|file| file.as_ref().err())

@@ -229,7 +229,7 @@ impl ConfigFile {
     }
 
     fn is_folder(&self) -> bool {
-        config::folder::is_folder(&self.config)
+        config::directory::is_folder(&self.config)
     }
 
     /// Whether a command without `-c` has a configuration: the default file, or the variables.

@@ -125,8 +125,8 @@ impl Layers {
     }
 }
 
-/// The path that `reference` names. It is relative to the folder of `referrer` as that was named:
-/// the target of a link can be anywhere, as in a Kubernetes volume.
+/// The path that `reference` names. It is relative to the directory of `referrer` as that was
+/// named: the target of a link can be anywhere, as in a Kubernetes volume.
 fn resolve(reference: &Value, referrer: &Path) -> Result<PathBuf, InvalidValue> {
     let is_path = |text: &&str| {
         !text.is_empty() && !text.contains(char::is_control) && kind_of(text).is_none()
@@ -139,9 +139,9 @@ fn resolve(reference: &Value, referrer: &Path) -> Result<PathBuf, InvalidValue> 
     };
     let referrer = expand_home(referrer);
     let is_pipe = referrer.exists() && !referrer.is_file();
-    let folder = referrer.parent().filter(|_| !is_pipe);
-    let folder = folder.unwrap_or_else(|| Path::new(""));
-    Ok(folder.join(expand_home(Path::new(text))))
+    let directory = referrer.parent().filter(|_| !is_pipe);
+    let directory = directory.unwrap_or_else(|| Path::new(""));
+    Ok(directory.join(expand_home(Path::new(text))))
 }
 
 /// Equal for two paths of one file.

@@ -11,11 +11,12 @@
 //!
 //! The result is either settings or a list of everything that is wrong. Each key is declared once, in the
 //! `settings.rs` of the module that uses it: with its type, default and documentation. The table of keys, the JSON Schema and
-//! `show-config` are made from that. `folder` loads a folder of such files, and `partitions` makes the
-//! settings of each partition.
+//! `show-config` are made from that. `directory` loads a directory of such files, and `partitions`
+//! makes the settings of each partition.
 
 mod assignment;
 mod defaults;
+pub(crate) mod directory;
 mod document;
 pub(crate) mod draft;
 mod dropped;
@@ -23,7 +24,6 @@ mod effective;
 mod environment;
 pub(crate) mod export;
 mod extends;
-pub(crate) mod folder;
 mod inspect;
 mod keys;
 mod mirrors;
@@ -138,7 +138,7 @@ pub(crate) fn reload(
 }
 
 /// Loads a configuration from a text that is not in a file yet. Errors name the text by this path, and its extension says the
-/// language. `extends` is relative to its folder.
+/// language. `extends` is relative to its directory.
 ///
 /// # Errors
 /// [`ConfigError::Invalid`] contains everything that is wrong.

@@ -9,7 +9,7 @@ use super::{Arguments, audit};
 use crate::base::error::chain;
 use crate::cli::output::{self, Format, json_for_terminal, on_one_line};
 use crate::cli::{Done, EXIT_CONFIG, block_on, folder};
-use crate::config::folder::Checked;
+use crate::config::directory::Checked;
 use crate::operations::audit::Request;
 
 /// The result of one pipeline, in both formats.

@@ -14,7 +14,7 @@ use crate::base::text::counted;
 use crate::cli::output::{self, Format};
 use crate::cli::{Done, EXIT_CONFIG, block_on, fail, folder};
 use crate::config::Settings;
-use crate::config::folder::{Folder, reads_same_stream};
+use crate::config::directory::{ConfigDirectory, reads_same_stream};
 use crate::diagnostics::Finding;
 use crate::jetstream::preflight::overlap_on_work_queue;
 use crate::pipeline::memory::{Peak, in_mebibytes, of_messages, while_idle};
@@ -72,7 +72,7 @@ fn describe(settings: &Settings, faults: &Faults, connect: bool) -> Vec<String> 
     lines
 }
 
-fn summary(folder: &Folder, problems: &[String]) -> String {
+fn summary(folder: &ConfigDirectory, problems: &[String]) -> String {
     if !problems.is_empty() {
         let (count, problems) = (counted(problems.len(), "problem"), problems.join("\n"));
         return format!("{problems}\nthe configuration is not valid: {count}");
@@ -94,7 +94,11 @@ fn summary(folder: &Folder, problems: &[String]) -> String {
 }
 
 /// Checks the valid pipelines at their servers. A wrong file is a refusal of its pipeline.
-fn connected(folder: &Folder, faults: &BTreeMap<&String, Faults>, arguments: &Arguments) -> Done {
+fn connected(
+    folder: &ConfigDirectory,
+    faults: &BTreeMap<&String, Faults>,
+    arguments: &Arguments,
+) -> Done {
     let checks = folder.pipelines.iter().map(|(name, file)| async move {
         let refused = |texts: Vec<String>| AtServer {
             findings: texts.into_iter().map(cannot_start).collect(),
@@ -129,7 +133,7 @@ fn connected(folder: &Folder, faults: &BTreeMap<&String, Faults>, arguments: &Ar
 
 /// The check of one pipeline sees only the durables that exist, not those that others will create.
 fn overlaps_of_new_durables<'a>(
-    folder: &'a Folder,
+    folder: &'a ConfigDirectory,
     results: &BTreeMap<&String, AtServer>,
 ) -> Vec<(&'a String, Finding)> {
     let joins_work_queue = |name: &String| results.get(name).is_some_and(|at| at.joins_work_queue);
@@ -154,7 +158,7 @@ fn overlaps_of_new_durables<'a>(
 }
 
 fn print(
-    folder: &Folder,
+    folder: &ConfigDirectory,
     results: &BTreeMap<&String, AtServer>,
     arguments: &Arguments,
 ) -> ExitCode {

@@ -8,13 +8,16 @@ use crate::base::error::chain;
 use crate::cli::connect;
 use crate::cli::init::is_turned_off;
 use crate::config::Settings;
-use crate::config::folder::{Folder, reads_same_stream};
+use crate::config::directory::{ConfigDirectory, reads_same_stream};
 use crate::diagnostics::{Code, Finding};
 use crate::nats::NatsError;
 use crate::operations::watchable::{self, Suitability};
 
 /// At most one finding for each watched stream, with the name of the stream's first watcher.
-pub(super) async fn in_folder<'a>(folder: &'a Folder, path: &Path) -> Vec<(&'a String, Finding)> {
+pub(super) async fn in_folder<'a>(
+    folder: &'a ConfigDirectory,
+    path: &Path,
+) -> Vec<(&'a String, Finding)> {
     let files = || {
         folder
             .valid()

@@ -9,7 +9,7 @@ use crate::base::text::on_one_line;
 use crate::cli::flags::Text;
 use crate::cli::{EXIT_CONFIG, fail, output};
 use crate::config::Settings;
-use crate::config::folder::uses_same_account;
+use crate::config::directory::uses_same_account;
 use crate::nats::{Connection, NatsError, find_capturing_stream};
 use crate::operations::dead_letters::pipelines::{Pipeline, Pipelines};
 

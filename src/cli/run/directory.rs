@@ -10,7 +10,7 @@ use super::{Arguments, dlq_init};
 use crate::base::text::{counted, on_one_line};
 use crate::cli::flags::EXIT_USAGE;
 use crate::cli::{Done, EXIT_CONFIG, fail, folder, output};
-use crate::config::folder::Folder;
+use crate::config::directory::ConfigDirectory;
 use crate::daemon;
 use crate::daemon::folder::PipelineFailure;
 use crate::pipeline::{Backfill, Report, Until};
@@ -64,7 +64,7 @@ fn check_flags(arguments: &Arguments, until: Option<Until>) -> Result<(), ExitCo
     Ok(())
 }
 
-fn describe_job(path: &Path, directory: &Folder) -> String {
+fn describe_job(path: &Path, directory: &ConfigDirectory) -> String {
     let pipelines = counted(directory.valid().count(), "pipeline");
     format!("Running {pipelines} of the directory {}.", path.display())
 }
@@ -72,7 +72,7 @@ fn describe_job(path: &Path, directory: &Folder) -> String {
 /// Prints a line for each pipeline, and returns the highest of their exit codes.
 fn run_backfills(
     path: &Path,
-    mut directory: Folder,
+    mut directory: ConfigDirectory,
     until: Until,
     display: &RunDisplay,
 ) -> ExitCode {
@@ -118,7 +118,7 @@ fn run_backfills(
 }
 
 /// Takes watchers and invalid files out of the directory, and returns their summaries.
-fn remove_unfit(directory: &mut Folder) -> BTreeMap<String, PipelineSummary> {
+fn remove_unfit(directory: &mut ConfigDirectory) -> BTreeMap<String, PipelineSummary> {
     let mut summaries = BTreeMap::new();
     for (name, file) in &directory.pipelines {
         let (code, text) = match file {

@@ -18,7 +18,7 @@ use super::member::Shared;
 use super::signals::Listener;
 use super::{cannot_start, finish, run_on_control_thread, start_logs, start_traces};
 use crate::admin::{self, Pipelines};
-use crate::config::folder::Folder;
+use crate::config::directory::ConfigDirectory;
 use crate::pipeline::Backfill;
 use crate::telemetry::TerminalView;
 
@@ -34,7 +34,7 @@ pub(crate) struct PipelineFailure {
 /// `backfills` is empty, or has a backfill for each pipeline. Also returns the failed pipelines.
 pub(crate) fn run(
     path: &Path,
-    folder: Folder,
+    folder: ConfigDirectory,
     backfills: BTreeMap<String, Backfill>,
     view: Option<&TerminalView>,
 ) -> (ExitCode, BTreeMap<String, PipelineFailure>) {
@@ -47,7 +47,7 @@ pub(crate) fn run(
 
 async fn serve(
     path: &Path,
-    folder: Folder,
+    folder: ConfigDirectory,
     backfills: BTreeMap<String, Backfill>,
     view: Option<&TerminalView>,
     stop: &CancellationToken,

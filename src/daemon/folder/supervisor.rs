@@ -17,8 +17,8 @@ use tracing::{error, info, warn};
 use super::PipelineFailure;
 use crate::admin::Pipeline as PipelineStatus;
 use crate::base::pipeline_name;
-use crate::config::folder::{
-    Checked, Folder, PipelineFile, ProcessSettings, conflict, refusal, wrong_file,
+use crate::config::directory::{
+    Checked, ConfigDirectory, PipelineFile, ProcessSettings, conflict, refusal, wrong_file,
 };
 use crate::config::{ConfigError, Environment};
 use crate::daemon::exit::Exit;
@@ -82,7 +82,7 @@ impl Slot {
     }
 }
 
-type Reading = JoinHandle<Result<Folder, ConfigError>>;
+type Reading = JoinHandle<Result<ConfigDirectory, ConfigError>>;
 
 pub(super) struct Supervisor {
     path: PathBuf,
@@ -103,7 +103,7 @@ impl Supervisor {
     /// Starts the pipelines whose files are valid.
     pub(super) fn new(
         path: &Path,
-        folder: Folder,
+        folder: ConfigDirectory,
         backfills: BTreeMap<String, Backfill>,
         shared: Shared,
     ) -> Self {
@@ -167,10 +167,12 @@ impl Supervisor {
     /// Reading files can be slow, and this thread also serves signals and the admin listener.
     fn read(&self) -> Reading {
         let (path, in_use) = (self.path.clone(), self.process.clone());
-        spawn_blocking(move || Folder::load(&path, &Environment::of_process(), Some(&in_use)))
+        spawn_blocking(move || {
+            ConfigDirectory::load(&path, &Environment::of_process(), Some(&in_use))
+        })
     }
 
-    fn reload(&mut self, read: Result<Result<Folder, ConfigError>, JoinError>) {
+    fn reload(&mut self, read: Result<Result<ConfigDirectory, ConfigError>, JoinError>) {
         let read = read.unwrap_or_else(|_panic| {
             let remedy = "report this as a bug in jetsink";
             Err(wrong_file(&self.path, "cannot be loaded", remedy))
@@ -192,7 +194,7 @@ impl Supervisor {
     }
 
     /// Stops the pipelines whose files are gone, reloads those that run, and starts the others.
-    fn apply_folder(&mut self, folder: Folder) {
+    fn apply_folder(&mut self, folder: ConfigDirectory) {
         for warning in &folder.warnings {
             warn!("{warning}");
         }
@@ -429,7 +431,7 @@ impl Supervisor {
 /// Waits for the folder, if it is being read. Cancel-safe.
 async fn result_of(
     reading: &mut Option<Reading>,
-) -> Result<Result<Folder, ConfigError>, JoinError> {
+) -> Result<Result<ConfigDirectory, ConfigError>, JoinError> {
     match reading {
         Some(reading) => reading.await,
         None => pending().await,

@@ -10,7 +10,7 @@ use serde_json::{Map, Value, json};
 use super::routing::{Routing, Selection};
 use super::translate::{Translation, translate_named};
 use super::{REMARK, sections_as_toml};
-use crate::config::folder::Folder;
+use crate::config::directory::ConfigDirectory;
 use crate::config::{ConfigError, Environment, insert};
 
 type Table = Map<String, Value>;
@@ -78,8 +78,8 @@ pub(crate) struct WrittenFolder {
 impl WrittenFolder {
     /// Loads the pipelines that have a sink. The problems of the others would be about the default
     /// sink, which nobody has chosen.
-    pub(crate) fn load(&self) -> Result<Folder, ConfigError> {
-        let mut folder = Folder::load(&self.folder, &Environment::default(), None)?;
+    pub(crate) fn load(&self) -> Result<ConfigDirectory, ConfigError> {
+        let mut folder = ConfigDirectory::load(&self.folder, &Environment::default(), None)?;
         for name in &self.without_sink {
             folder.pipelines.remove(name);
         }

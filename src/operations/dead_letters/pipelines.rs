@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use super::{DlqError, Kept};
 use crate::base::input::expand_home;
-use crate::config::folder::{Folder, uses_same_account};
+use crate::config::directory::{ConfigDirectory, uses_same_account};
 use crate::config::{self, ConfigError, Environment, Loaded, Settings};
 use crate::dead_letter::Summary;
 use crate::nats::ConnectionSettings;
@@ -99,7 +99,7 @@ impl Pipelines {
             folder: Some(path.to_owned()),
             ..Self::default()
         };
-        let folder = Folder::load(path, environment, None)?;
+        let folder = ConfigDirectory::load(path, environment, None)?;
         for (name, checked) in &folder.pipelines {
             let file = path.join(format!("{name}.toml"));
             match checked {

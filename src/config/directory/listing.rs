@@ -1,4 +1,4 @@
-//! Which entries of a folder are configuration files, and what their pipelines are called.
+//! Which entries of a directory are configuration files, and what their pipelines are called.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -11,7 +11,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 /// The characters that a name cannot have, since it stands in URLs, labels and log lines.
 const NOT_IN_NAMES: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 
-/// The `*.toml` files of a folder.
+/// The `*.toml` files of a directory.
 #[derive(Debug, Default)]
 pub(super) struct Listing {
     /// By name. A name that is not [valid](is_valid_name) is percent-encoded.
@@ -20,11 +20,11 @@ pub(super) struct Listing {
     pub(super) lookalikes: Vec<PathBuf>,
 }
 
-/// Follows links. Leaves out folders and hidden entries, such as `..data` of a Kubernetes volume
-/// and the lock files of editors.
-pub(super) fn list(folder: &Path) -> io::Result<Listing> {
+/// Follows links. Leaves out directories and hidden entries, such as `..data` of a Kubernetes
+/// volume and the lock files of editors.
+pub(super) fn list(directory: &Path) -> io::Result<Listing> {
     let mut listing = Listing::default();
-    for entry in folder.read_dir()? {
+    for entry in directory.read_dir()? {
         let path = entry?.path();
         let stem = path.file_stem().unwrap_or_default().as_bytes();
         if stem.starts_with(b".") || path.is_dir() {

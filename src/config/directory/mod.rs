@@ -1,4 +1,4 @@
-//! A folder of pipelines: each `*.toml` is one, named after its file.
+//! A directory of pipelines: each `*.toml` is one, named after its file.
 //!
 //! Each file is valid or wrong by itself, so that a mistake holds no other pipeline up. `listing`
 //! finds the files, and `conflict` what two of them cannot share.
@@ -17,22 +17,22 @@ use crate::base::input::{Input, expand_home};
 use crate::base::value::InvalidValue;
 use crate::telemetry::{AdminSettings, LoggingSettings};
 
-/// The configuration of a folder.
+/// The configuration of a directory.
 #[derive(Debug)]
-pub(crate) struct Folder {
+pub(crate) struct ConfigDirectory {
     /// By name.
     pub(crate) pipelines: BTreeMap<String, Checked>,
     /// Files that others extend and that are no pipeline themselves, by name.
     pub(crate) shared: BTreeMap<String, PathBuf>,
     pub(crate) process: ProcessSettings,
-    /// Warnings about the folder. Those about a pipeline are in its settings.
+    /// Warnings about the directory. Those about a pipeline are in its settings.
     pub(crate) warnings: Vec<String>,
 }
 
 /// A valid file, or what is wrong with it.
 pub(crate) type Checked = Result<PipelineFile, Arc<ConfigError>>;
 
-/// A valid file of a folder.
+/// A valid file of a directory.
 #[derive(Clone, Debug)]
 pub(crate) struct PipelineFile {
     path: PathBuf,
@@ -46,16 +46,16 @@ pub(crate) struct ProcessSettings {
     pub(crate) logging: LoggingSettings,
 }
 
-/// Whether `-c` names a folder.
-pub(crate) fn is_folder(path: &Path) -> bool {
+/// Whether `-c` names a directory.
+pub(crate) fn is_directory(path: &Path) -> bool {
     Input::argument(path) != Input::Stdin && expand_home(path).is_dir()
 }
 
-impl Folder {
-    /// Loads every file of the folder. `in_use` is what a running daemon has started with.
+impl ConfigDirectory {
+    /// Loads every file of the directory. `in_use` is what a running daemon has started with.
     ///
     /// # Errors
-    /// The folder itself cannot be read.
+    /// The directory itself cannot be read.
     pub(crate) fn load(
         path: &Path,
         environment: &Environment,
@@ -75,7 +75,7 @@ impl Folder {
         let lookalikes = listing.lookalikes.iter();
         let unused = lookalikes.filter(|path| !extended.contains(&identity(path)));
         let warn = |path| format!("{path:?} is not run: only *.toml files are pipelines");
-        let mut folder = Self {
+        let mut directory = Self {
             pipelines: BTreeMap::new(),
             shared: BTreeMap::new(),
             process: ProcessSettings::default(),
@@ -83,20 +83,20 @@ impl Folder {
         };
         for (name, layers, path) in files {
             if extended.contains(&identity(&path)) && layers.as_ref().is_ok_and(is_partial) {
-                folder.shared.insert(name, path);
+                directory.shared.insert(name, path);
             } else {
                 let checked = check(&name, layers, path, environment);
-                folder.pipelines.insert(name, checked.map_err(Arc::new));
+                directory.pipelines.insert(name, checked.map_err(Arc::new));
             }
         }
         let admin = in_use.map(|process| &process.admin);
-        folder.process.admin =
-            folder.choose_by_majority("admin", |settings| &settings.admin, admin);
+        directory.process.admin =
+            directory.choose_by_majority("admin", |settings| &settings.admin, admin);
         let logging = in_use.map(|process| &process.logging);
-        folder.process.logging =
-            folder.choose_by_majority("logging", |settings| &settings.logging, logging);
-        folder.refuse_conflicts();
-        Ok(folder)
+        directory.process.logging =
+            directory.choose_by_majority("logging", |settings| &settings.logging, logging);
+        directory.refuse_conflicts();
+        Ok(directory)
     }
 
     /// The pipelines whose files are valid.
