@@ -2,14 +2,14 @@
 //!
 //! It presents what [`telemetry`](crate::telemetry) collects. `listener` serves the routes, behind
 //! the check of `hosts`, and `status` builds the [`Status`], with `counts`. `history` samples the
-//! metrics, and `trends` derives warnings from the samples. `folder_routes` and `folder_status` show
-//! a folder of pipelines, `partition_routes` and `partition_status` the partitions.
-//! `page` renders HTML; it shares `wording` and `human` with the
-//! commands `status` and `top`.
+//! metrics, and `trends` derives warnings from the samples. `directory_routes` and
+//! `directory_status` show a directory of pipelines, `partition_routes` and `partition_status` the
+//! partitions. `page` renders HTML; it shares `wording` and `human` with the commands `status` and
+//! `top`.
 
 mod counts;
-mod folder_routes;
-mod folder_status;
+mod directory_routes;
+mod directory_status;
 mod history;
 mod hosts;
 pub(crate) mod human;
@@ -22,8 +22,8 @@ mod trends;
 mod wording;
 
 pub use counts::{Rates, Totals};
-pub(crate) use folder_routes::{Pipelines, serve_folder};
-pub use folder_status::FolderStatus;
+pub(crate) use directory_routes::{Pipelines, serve_directory};
+pub use directory_status::FolderStatus;
 pub(crate) use listener::serve_pipeline;
 pub use listener::{Admin, AdminError, serve};
 pub(crate) use partition_routes::serve_partitions;

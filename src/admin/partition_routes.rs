@@ -1,4 +1,4 @@
-//! The routes of the admin listener when the daemon runs partitions. They are those of a folder,
+//! The routes of the admin listener when the daemon runs partitions. They are those of a directory,
 //! with the numbers of the partitions as names.
 
 use std::net::SocketAddr;
@@ -10,7 +10,7 @@ use axum::response::Response;
 use axum::routing::get;
 use tokio_util::sync::CancellationToken;
 
-use super::folder_routes::{Pipelines, joint_readiness, no_pipeline, routes_of_each};
+use super::directory_routes::{Pipelines, joint_readiness, no_pipeline, routes_of_each};
 use super::listener::{Admin, AdminError, Routes, html, json, start};
 use super::page;
 use super::partition_status::{Fleet, PartitionedStatus};

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::folder_status::listed;
+use super::directory_status::listed;
 use super::status::{Pipeline, Reason, Status};
 use crate::base::text::counted;
 use crate::telemetry::{Holder, Role};

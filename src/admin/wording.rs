@@ -193,7 +193,7 @@ impl Reason {
 }
 
 impl Pipeline {
-    /// Whether it has names. A pipeline of a folder whose file is not valid has none.
+    /// Whether it has names. A pipeline of a directory whose file is not valid has none.
     pub(crate) fn is_configured(&self) -> bool {
         !self.stream.is_empty()
     }

@@ -27,7 +27,7 @@ const MAX_CHANGES: usize = 10;
 struct PipelinePage<'a> {
     frame: Frame,
     name: String,
-    is_in_folder: bool,
+    is_in_directory: bool,
     status: &'a Status,
     tone: &'static str,
     /// How long the pipeline has been ready, or not ready.
@@ -39,7 +39,7 @@ struct PipelinePage<'a> {
     changes: Vec<ChangeRow<'a>>,
 }
 
-/// The page of a folder of pipelines.
+/// The page of a directory of pipelines.
 #[derive(Debug, Template)]
 #[template(config = "src/admin/askama.toml", path = "admin/page/overview.html")]
 struct OverviewPage<'a> {
@@ -95,7 +95,7 @@ struct PipelineRow<'a> {
     chart: Chart,
 }
 
-/// Renders the page of a pipeline. `name` is its name in a folder.
+/// Renders the page of a pipeline. `name` is its name in a directory.
 pub(super) fn pipeline(status: &Status, name: Option<&str>) -> askama::Result<String> {
     let shown_name = title_of(name.unwrap_or(&status.pipeline.durable), status);
     let problems = status.problems();
@@ -126,7 +126,7 @@ pub(super) fn pipeline(status: &Status, name: Option<&str>) -> askama::Result<St
     PipelinePage {
         frame: Frame::new(title, name),
         name: shown_name,
-        is_in_folder: name.is_some(),
+        is_in_directory: name.is_some(),
         status,
         tone: class(status.tone()),
         age: status.age(&status.since),
@@ -147,7 +147,7 @@ pub(super) fn pipeline(status: &Status, name: Option<&str>) -> askama::Result<St
     .render()
 }
 
-/// Renders the overview of a folder, with the pipelines that need attention first.
+/// Renders the overview of a directory, with the pipelines that need attention first.
 pub(super) fn overview(pipelines: &BTreeMap<String, Status>) -> askama::Result<String> {
     let rows = pipelines.iter();
     let mut rows: Vec<_> = rows
@@ -217,7 +217,7 @@ fn title_of(name: &str, status: &Status) -> String {
 }
 
 impl Frame {
-    /// `name`: the page is that of this pipeline of a folder.
+    /// `name`: the page is that of this pipeline of a directory.
     fn new(title: String, name: Option<&str>) -> Self {
         Self {
             title,

@@ -66,7 +66,7 @@ async fn serve(
     if let Some(address) = folder.process.admin.listen {
         let (metrics, pipelines) = (Arc::clone(&metrics), pipelines.clone());
         let hosts = &folder.process.admin.allowed_hosts;
-        match admin::serve_folder(address, hosts, metrics, pipelines, admin_stop.clone()).await {
+        match admin::serve_directory(address, hosts, metrics, pipelines, admin_stop.clone()).await {
             Ok(started) => admin = Some(started),
             Err(error) => return cannot_start(&error),
         }

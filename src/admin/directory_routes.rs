@@ -1,4 +1,4 @@
-//! The routes of the admin listener when the daemon runs a folder of pipelines.
+//! The routes of the admin listener when the daemon runs a directory of pipelines.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -12,7 +12,7 @@ use axum::routing::get;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
-use super::folder_status::FolderStatus;
+use super::directory_status::FolderStatus;
 use super::listener::{
     Admin, AdminError, PipelineView, Routes, STANDS_STILL, html, json, metrics_response, plain,
     start,
@@ -83,7 +83,7 @@ impl Pipelines {
 ///
 /// # Errors
 /// See [`AdminError`].
-pub(crate) async fn serve_folder(
+pub(crate) async fn serve_directory(
     listen: SocketAddr,
     allowed_hosts: &[String],
     process: Arc<Metrics>,

@@ -1,4 +1,4 @@
-//! The state of a folder of pipelines, as `/status` shows it.
+//! The state of a directory of pipelines, as `/status` shows it.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::base::text::counted;
 /// The verdict names at most this many pipelines.
 const MAX_NAMED: usize = 5;
 
-/// The response of `/status` when the daemon runs a folder.
+/// The response of `/status` when the daemon runs a directory.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct FolderStatus {
