@@ -1,4 +1,4 @@
-//! The daemon: the process around a [`Pipeline`], a `folder` of them, or `partitions`.
+//! The daemon: the process around a [`Pipeline`], a `directory` of them, or `partitions`.
 //!
 //! It sets up threads, logs, the admin listener and traces, and supervises the pipeline. Only this
 //! module knows signals, systemd and the exit codes of `jetsink run`.
@@ -7,16 +7,16 @@
 //! |---|---|
 //! | `mod.rs`, `process.rs`, `traces.rs` | start threads, logs, the admin listener and the export of traces |
 //! | `supervisor.rs` | starts the pipeline, and connects it to `signals.rs`, `reload.rs` and `systemd.rs` |
-//! | `folder/` | the same for a folder: which pipelines run (adr/0029) |
+//! | `directory/` | the same for a directory: which pipelines run (adr/0029) |
 //! | `partitions/` | the same for partitions: when this daemon runs each, as its home or as a guest |
-//! | `member/` | one pipeline of a folder or a partition, on its threads |
+//! | `member/` | one pipeline of a directory or a partition, on its threads |
 //! | `memory_limit.rs` | warns of a cgroup with too little memory |
 //! | `exit.rs` | turns the end of the pipeline into an exit code |
 //!
 //! The main thread serves signals and the admin listener, so both respond when a runner hangs.
 
+pub(crate) mod directory;
 mod exit;
-pub(crate) mod folder;
 mod member;
 mod memory_limit;
 mod partitions;

@@ -27,7 +27,7 @@ pub(super) enum ReloadError {
     #[error(transparent)]
     Config(#[from] ConfigError),
     #[error("{}", .0.brief())]
-    InFolder(Arc<ConfigError>),
+    InDirectory(Arc<ConfigError>),
     #[error(transparent)]
     Checks(#[from] GateError),
     #[error(transparent)]

@@ -12,7 +12,7 @@ use crate::cli::flags::EXIT_USAGE;
 use crate::cli::{Done, EXIT_CONFIG, fail, folder, output};
 use crate::config::directory::ConfigDirectory;
 use crate::daemon;
-use crate::daemon::folder::PipelineFailure;
+use crate::daemon::directory::PipelineFailure;
 use crate::pipeline::{Backfill, Report, Until};
 use crate::telemetry::MessageTotals;
 
@@ -38,7 +38,7 @@ pub(super) fn run(arguments: &Arguments, until: Option<Until>) -> Done {
         display.introduce(&describe_job(path, &directory), false);
         return Ok(display.follow_daemon(|view| {
             let (code, _logged_failures) =
-                daemon::folder::run(path, directory, BTreeMap::new(), view);
+                daemon::directory::run(path, directory, BTreeMap::new(), view);
             code
         }));
     };
@@ -84,7 +84,7 @@ fn run_backfills(
         .collect();
     let all: Vec<_> = backfills.values().collect();
     let (code, failures) = display.follow(&all, |view| {
-        daemon::folder::run(path, directory, backfills.clone(), view)
+        daemon::directory::run(path, directory, backfills.clone(), view)
     });
     let reports: Vec<_> = backfills.values().filter_map(Backfill::report).collect();
     if code != ExitCode::SUCCESS && failures.is_empty() && reports.is_empty() {

@@ -1,5 +1,5 @@
-//! One of several pipelines in a process, of a folder or of a partition: its task, and the handle by
-//! which its supervisor controls it. `threads` is where it runs.
+//! One of several pipelines in a process, of a directory or of a partition: its task, and the
+//! handle by which its supervisor controls it. `threads` is where it runs.
 
 mod threads;
 
@@ -246,7 +246,7 @@ impl Task {
             let Some(file) = reloads.borrow_and_update().clone() else {
                 continue;
             };
-            let load = move |_: &Effective| file.map_err(ReloadError::InFolder);
+            let load = move |_: &Effective| file.map_err(ReloadError::InDirectory);
             let result = reload(pipeline, &self.effective, load, metrics, health).await;
             self.telemetry.note_reload(result);
         }

@@ -1,4 +1,4 @@
-//! The daemon for a folder of pipelines (docs/guides/pipelines.md).
+//! The daemon for a directory of pipelines (docs/guides/pipelines.md).
 //!
 //! `supervisor` decides which pipelines run. They share the signals, the log, the admin listener
 //! and the export of traces.
@@ -30,24 +30,24 @@ pub(crate) struct PipelineFailure {
     pub(crate) cause: String,
 }
 
-/// Runs the pipelines of the folder at `path`, until a signal comes or the last one has ended.
+/// Runs the pipelines of the directory at `path`, until a signal comes or the last one has ended.
 /// `backfills` is empty, or has a backfill for each pipeline. Also returns the failed pipelines.
 pub(crate) fn run(
     path: &Path,
-    folder: ConfigDirectory,
+    directory: ConfigDirectory,
     backfills: BTreeMap<String, Backfill>,
     view: Option<&TerminalView>,
 ) -> (ExitCode, BTreeMap<String, PipelineFailure>) {
     let mut failures = BTreeMap::new();
     let code = run_on_control_thread(None, async |stop| {
-        serve(path, folder, backfills, view, stop, &mut failures).await
+        serve(path, directory, backfills, view, stop, &mut failures).await
     });
     (code, failures)
 }
 
 async fn serve(
     path: &Path,
-    folder: ConfigDirectory,
+    directory: ConfigDirectory,
     backfills: BTreeMap<String, Backfill>,
     view: Option<&TerminalView>,
     stop: &CancellationToken,
@@ -55,17 +55,17 @@ async fn serve(
 ) -> Exit {
     // Without a handler SIGHUP ends the process, so the handler comes first.
     let hangup = Listener::hangup();
-    let metrics = match start_logs(&folder.process.logging, view) {
+    let metrics = match start_logs(&directory.process.logging, view) {
         Ok(metrics) => metrics,
         Err(exit) => return exit,
     };
-    super::memory_limit::warn_if_too_low(folder.valid().map(|(_, file)| &file.loaded.settings));
+    super::memory_limit::warn_if_too_low(directory.valid().map(|(_, file)| &file.loaded.settings));
     let pipelines = Pipelines::default();
     let admin_stop = CancellationToken::new();
     let mut admin = None;
-    if let Some(address) = folder.process.admin.listen {
+    if let Some(address) = directory.process.admin.listen {
         let (metrics, pipelines) = (Arc::clone(&metrics), pipelines.clone());
-        let hosts = &folder.process.admin.allowed_hosts;
+        let hosts = &directory.process.admin.allowed_hosts;
         match admin::serve_directory(address, hosts, metrics, pipelines, admin_stop.clone()).await {
             Ok(started) => admin = Some(started),
             Err(error) => return cannot_start(&error),
@@ -75,7 +75,7 @@ async fn serve(
 
     let shared = Shared::new(pipelines, spans, view.cloned());
     let watchdog = shared.feed_watchdog();
-    let mut supervisor = Supervisor::new(path, folder, backfills, shared);
+    let mut supervisor = Supervisor::new(path, directory, backfills, shared);
     let exit = tokio::select! {
         exit = supervisor.run(hangup, stop) => exit,
         never = watchdog => match never {},

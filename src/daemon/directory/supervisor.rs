@@ -1,4 +1,4 @@
-//! Decides which pipelines of a folder run: at the start, after SIGHUP, and when one ends.
+//! Decides which pipelines of a directory run: at the start, after SIGHUP, and when one ends.
 
 use std::collections::BTreeMap;
 use std::future::pending;
@@ -103,13 +103,13 @@ impl Supervisor {
     /// Starts the pipelines whose files are valid.
     pub(super) fn new(
         path: &Path,
-        folder: ConfigDirectory,
+        directory: ConfigDirectory,
         backfills: BTreeMap<String, Backfill>,
         shared: Shared,
     ) -> Self {
         let mut supervisor = Self {
             path: path.to_path_buf(),
-            process: folder.process.clone(),
+            process: directory.process.clone(),
             shared,
             backfills,
             slots: BTreeMap::new(),
@@ -117,7 +117,7 @@ impl Supervisor {
             ends: FuturesUnordered::new(),
             workers: 1,
         };
-        supervisor.apply_folder(folder);
+        supervisor.apply_directory(directory);
         supervisor
     }
 
@@ -178,11 +178,11 @@ impl Supervisor {
             Err(wrong_file(&self.path, "cannot be loaded", remedy))
         });
         match read {
-            Ok(folder) => {
-                if folder.process != self.process {
+            Ok(directory) => {
+                if directory.process != self.process {
                     warn!("SIGHUP: the changes of [admin] and [logging] need a restart");
                 }
-                self.apply_folder(folder);
+                self.apply_directory(directory);
             }
             Err(error) => {
                 let error = Arc::new(error);
@@ -194,15 +194,17 @@ impl Supervisor {
     }
 
     /// Stops the pipelines whose files are gone, reloads those that run, and starts the others.
-    fn apply_folder(&mut self, folder: ConfigDirectory) {
-        for warning in &folder.warnings {
+    fn apply_directory(&mut self, directory: ConfigDirectory) {
+        for warning in &directory.warnings {
             warn!("{warning}");
         }
-        self.workers = process::workers().div_ceil(folder.pipelines.len().max(1));
-        self.pending_starts = folder.pipelines;
+        self.workers = process::workers().div_ceil(directory.pipelines.len().max(1));
+        self.pending_starts = directory.pipelines;
         let names: Vec<_> = self.slots.keys().cloned().collect();
         for name in names {
-            pipeline_name::scope(&name, || self.apply_file(&name, folder.shared.get(&name)));
+            pipeline_name::scope(&name, || {
+                self.apply_file(&name, directory.shared.get(&name))
+            });
         }
         self.start_pending();
     }
@@ -428,7 +430,7 @@ impl Supervisor {
     }
 }
 
-/// Waits for the folder, if it is being read. Cancel-safe.
+/// Waits for the directory, if it is being read. Cancel-safe.
 async fn result_of(
     reading: &mut Option<Reading>,
 ) -> Result<Result<ConfigDirectory, ConfigError>, JoinError> {
