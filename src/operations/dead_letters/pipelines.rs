@@ -1,5 +1,5 @@
 //! The pipelines whose dead letters an operation knows about: none, that of one file, or those of a
-//! folder.
+//! directory.
 
 use std::path::{Path, PathBuf};
 
@@ -16,7 +16,7 @@ const STOPPED_SUFFIX: &str = ".toml.off";
 /// One configured pipeline.
 #[derive(Clone, Debug)]
 pub(crate) struct Pipeline {
-    /// Its name in the folder; `None` for a single file.
+    /// Its name in the directory; `None` for a single file.
     pub(crate) name: Option<String>,
     file: PathBuf,
     pub(crate) loaded: Loaded,
@@ -26,8 +26,8 @@ pub(crate) struct Pipeline {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Pipelines {
     list: Vec<Pipeline>,
-    folder: Option<PathBuf>,
-    /// One line for each file of the folder that is not valid.
+    directory: Option<PathBuf>,
+    /// One line for each file of the directory that is not valid.
     pub(crate) warnings: Vec<String>,
     connected: Option<Box<Connected>>,
 }
@@ -60,7 +60,7 @@ impl Pipeline {
         exclusive.is_some_and(|exclusive| exclusive.key == "directory")
     }
 
-    /// How to stop it in a daemon that runs a folder.
+    /// How to stop it in a daemon that runs a directory.
     pub(super) fn how_to_stop(&self) -> String {
         let file = self.file.to_string_lossy();
         let file = file.strip_suffix(".off").unwrap_or(&file);
@@ -88,19 +88,19 @@ impl Pipelines {
         }
     }
 
-    /// The valid pipelines of a folder. Stopped ones count too, since a pipeline that locks its
+    /// The valid pipelines of a directory. Stopped ones count too, since a pipeline that locks its
     /// directory must be stopped for a redrive.
-    pub(crate) fn of_folder(path: &Path) -> Result<Self, ConfigError> {
-        Self::read_folder(path, &Environment::of_process())
+    pub(crate) fn of_directory(path: &Path) -> Result<Self, ConfigError> {
+        Self::read_directory(path, &Environment::of_process())
     }
 
-    fn read_folder(path: &Path, environment: &Environment) -> Result<Self, ConfigError> {
+    fn read_directory(path: &Path, environment: &Environment) -> Result<Self, ConfigError> {
         let mut pipelines = Self {
-            folder: Some(path.to_owned()),
+            directory: Some(path.to_owned()),
             ..Self::default()
         };
-        let folder = ConfigDirectory::load(path, environment, None)?;
-        for (name, checked) in &folder.pipelines {
+        let directory = ConfigDirectory::load(path, environment, None)?;
+        for (name, checked) in &directory.pipelines {
             let file = path.join(format!("{name}.toml"));
             match checked {
                 Ok(valid) => pipelines.list.push(Pipeline { name: Some(name.clone()), file, loaded: valid.loaded.clone() }),
@@ -118,8 +118,8 @@ impl Pipelines {
         Ok(pipelines)
     }
 
-    fn add_stopped(&mut self, folder: &Path, environment: &Environment) {
-        let entries = expand_home(folder)
+    fn add_stopped(&mut self, directory: &Path, environment: &Environment) {
+        let entries = expand_home(directory)
             .read_dir()
             .into_iter()
             .flatten()
@@ -129,7 +129,7 @@ impl Pipelines {
             .filter_map(|entry| {
                 let file_name = entry.file_name().into_string().ok()?;
                 let name = file_name.strip_suffix(STOPPED_SUFFIX)?.to_owned();
-                let file = folder.join(file_name);
+                let file = directory.join(file_name);
                 let loaded = config::load(&file, environment).ok()?;
                 Some(Pipeline {
                     name: Some(name),
@@ -187,8 +187,8 @@ impl Pipelines {
 
     /// Reads the configuration again, so that the operator can correct it and see the effect.
     pub(crate) fn reload(&self) -> Result<Self, DlqError> {
-        let reloaded = match (&self.folder, self.list.first()) {
-            (Some(folder), _) => Self::of_folder(folder),
+        let reloaded = match (&self.directory, self.list.first()) {
+            (Some(directory), _) => Self::of_directory(directory),
             (None, Some(Pipeline { file, loaded, .. })) => {
                 config::reload(file, &loaded.effective, &Environment::of_process())
                     .map(|loaded| Self::of_file(file, loaded))
@@ -223,12 +223,12 @@ impl Pipelines {
 
     /// The pipeline, if the configuration is a single file.
     pub(crate) fn single(&self) -> Option<&Pipeline> {
-        self.list.first().filter(|_| self.folder.is_none())
+        self.list.first().filter(|_| self.directory.is_none())
     }
 
-    /// Whether the operator has given neither a file nor a folder.
+    /// Whether the operator has given neither a file nor a directory.
     pub(crate) const fn is_absent(&self) -> bool {
-        self.list.is_empty() && self.folder.is_none()
+        self.list.is_empty() && self.directory.is_none()
     }
 
     /// The pipeline that has made a dead letter, with its index in [`all`](Self::all).
@@ -274,17 +274,17 @@ mod tests {
     use super::*;
 
     /// Each file is its name, its durable and the port of its server.
-    fn folder(files: &[(&str, &str, u16)]) -> Pipelines {
-        let folder = tempfile::tempdir().unwrap();
+    fn directory(files: &[(&str, &str, u16)]) -> Pipelines {
+        let directory = tempfile::tempdir().unwrap();
         for (name, durable, port) in files {
             let text = format!(
                 "nats.servers = ['nats://127.0.0.1:{port}']\n\
                  consumer = {{ stream = 'S', durable = '{durable}' }}\n\
                  sink.file.directory = '/data/{name}'\n"
             );
-            std::fs::write(folder.path().join(name), text).unwrap();
+            std::fs::write(directory.path().join(name), text).unwrap();
         }
-        Pipelines::read_folder(folder.path(), &Environment::default()).unwrap()
+        Pipelines::read_directory(directory.path(), &Environment::default()).unwrap()
     }
 
     fn name_for(pipelines: &Pipelines, stream: &str, durable: &str) -> Option<String> {
@@ -298,7 +298,7 @@ mod tests {
 
     #[test]
     fn a_letter_belongs_to_the_one_file_with_its_stream_and_durable() {
-        let pipelines = folder(&[
+        let pipelines = directory(&[
             ("new.toml", "a", 1),
             ("old.toml.off", "a", 1),
             ("files.toml.off", "b", 1),
@@ -313,14 +313,14 @@ mod tests {
 
     #[test]
     fn a_stopped_file_does_not_stand_in_for_an_invalid_one() {
-        let pipelines = folder(&[("new.toml", "a'", 1), ("old.toml.off", "a", 1)]);
+        let pipelines = directory(&[("new.toml", "a'", 1), ("old.toml.off", "a", 1)]);
         assert_eq!(pipelines.warnings.len(), 1);
         assert_eq!(name_for(&pipelines, "S", "a"), None);
     }
 
     #[test]
-    fn a_folder_with_two_servers_is_refused() {
-        let error = folder(&[("a.toml", "a", 1), ("b.toml", "a", 2)])
+    fn a_directory_with_two_servers_is_refused() {
+        let error = directory(&[("a.toml", "a", 1), ("b.toml", "a", 2)])
             .server()
             .unwrap_err();
         assert!(

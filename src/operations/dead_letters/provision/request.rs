@@ -31,13 +31,13 @@ pub(crate) struct Request {
     pub(crate) without_advisories: bool,
     /// Whether any stream that captures the dead letters will do, because a daemon checks it next.
     pub(crate) accepts_existing: bool,
-    /// Whether pipelines share one advisory stream, as the watchers of a folder always do.
+    /// Whether pipelines share one advisory stream, as the watchers of a directory always do.
     pub(crate) share_advisories: bool,
-    /// What the pipeline shares with the others of its folder. `None` for a single file.
+    /// What the pipeline shares with the others of its directory. `None` for a single file.
     pub(crate) sharing: Option<Sharing>,
 }
 
-/// What the streams of one pipeline must offer to the other pipelines of a folder.
+/// What the streams of one pipeline must offer to the other pipelines of a directory.
 #[derive(Clone, Debug)]
 pub(crate) struct Sharing {
     /// The source streams whose dead letters go to the same stream.

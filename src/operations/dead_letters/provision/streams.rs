@@ -25,7 +25,7 @@ pub(super) const DEAD_LETTERS_NEED: [&str; 9] = [
     "max_age",
 ];
 
-/// The name and the description of the advisory stream that the watchers of a folder share.
+/// The name and the description of the advisory stream that the watchers of a directory share.
 pub(super) const SHARED_BY_WATCHERS: (&str, &str) = (
     "advisories-watchers",
     "Advisories for the watchers of jetsink; dlq init adds subjects",

@@ -37,7 +37,7 @@ pub(super) struct Lane {
     batched: Vec<(Identity, Taken)>,
     /// The dead letters whose messages the sink had already. They are not deleted yet.
     found: Vec<Redriven>,
-    /// The sink has failed, and the other pipelines of the folder go on without it.
+    /// The sink has failed, and the other pipelines of the directory go on without it.
     has_failed: bool,
 }
 
@@ -252,7 +252,7 @@ impl Lane {
         })
     }
 
-    /// Ends the redrive, or in a folder only that of this pipeline.
+    /// Ends the redrive, or in a directory only that of this pipeline.
     fn fail(&mut self, session: &Session, why: String) -> Result<(), DlqError> {
         let Some(name) = &self.pipeline.name else {
             return Err(DlqError::Refused(why));

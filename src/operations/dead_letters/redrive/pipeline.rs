@@ -19,8 +19,8 @@ use crate::operations::dead_letters::session::Session;
 
 /// Sends the originals of dead letters into the sinks of their pipelines.
 pub(super) struct ThroughPipeline {
-    /// By the index of the pipeline; `None` if it could not be opened. A sink of a folder opens with
-    /// its first dead letter, so that a pipeline without dead letters need not be stopped.
+    /// By the index of the pipeline; `None` if it could not be opened. A sink of a directory opens
+    /// with its first dead letter, so that a pipeline without dead letters need not be stopped.
     lanes: BTreeMap<usize, Option<Lane>>,
 }
 

@@ -70,8 +70,8 @@ impl Verdicts {
         })
     }
 
-    /// Notes a copy that a stream has confirmed. In a folder, each dead letter is followed at its own
-    /// pipeline. The pipeline of a single file is followed once for each copy.
+    /// Notes a copy that a stream has confirmed. In a directory, each dead letter is followed at
+    /// its own pipeline. The pipeline of a single file is followed once for each copy.
     ///
     /// `reuses_earlier_copy`: an earlier dead letter has the same original, so one copy serves both.
     pub(super) async fn sent(
