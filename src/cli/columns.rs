@@ -11,7 +11,7 @@ use clap::{ArgGroup, Args};
 
 use super::flags::{PipelineFlags, SurveyError};
 use super::{
-    ConfigFile, Done, EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, connect, fail, folder, output,
+    ConfigFile, Done, EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, connect, directory, fail, output,
     report,
 };
 use crate::base::error::chain;
@@ -64,8 +64,8 @@ pub(super) fn run(arguments: &Arguments) -> Done {
 
 fn for_file(arguments: &Arguments) -> Done {
     let path = &arguments.file.config;
-    if arguments.file.is_folder() {
-        return Err(folder::refuse(path));
+    if arguments.file.is_directory() {
+        return Err(directory::refuse(path));
     }
     let environment = arguments
         .file

@@ -9,7 +9,7 @@ use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
 
-use super::{Done, EXIT_CONFIG, EXIT_DATA, fail, folder, output, report};
+use super::{Done, EXIT_CONFIG, EXIT_DATA, directory, fail, output, report};
 use crate::base::input::{Input, SMALL_FILE};
 use crate::config::ConfigError;
 use crate::operations::config_import::{
@@ -90,13 +90,13 @@ fn write_folder(import: Import, out: &Path) -> Done {
         output::to_stdout(&format!("{}\n", path.display()));
     }
     print_left_out(&written.left_out);
-    check_folder(&written)?;
+    check_directory(&written)?;
     // The position of the old durable is always left out.
     Ok(ExitCode::FAILURE)
 }
 
 /// Reports what is wrong with the written directory.
-fn check_folder(written: &WrittenFolder) -> Result<(), ExitCode> {
+fn check_directory(written: &WrittenFolder) -> Result<(), ExitCode> {
     let loaded = written
         .load()
         .map_err(|error| fail(EXIT_CONFIG, &error.to_string()))?;
@@ -104,7 +104,7 @@ fn check_folder(written: &WrittenFolder) -> Result<(), ExitCode> {
     let mut problems: Vec<_> = without_sink
         .map(|name| format!("{name}.toml has no [sink] yet, so it is not valid"))
         .collect();
-    problems.extend(folder::problems(&loaded));
+    problems.extend(directory::problems(&loaded));
     if problems.is_empty() {
         return Ok(());
     }

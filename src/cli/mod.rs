@@ -13,12 +13,12 @@ mod config_import;
 mod connection;
 mod consumer;
 mod decrypt;
+mod directory;
 mod dlq;
 mod examples;
 mod explain;
 mod export;
 mod flags;
-mod folder;
 mod help;
 mod init;
 mod keygen;
@@ -153,7 +153,7 @@ struct ConfigFile {
 }
 
 /// Rewords `-c` for a command that also takes a directory.
-fn or_folder(config: clap::Arg) -> clap::Arg {
+fn or_directory(config: clap::Arg) -> clap::Arg {
     config.value_name("FILE|DIRECTORY").help(
         "The configuration (TOML, YAML or JSON), `-` for standard input, or a directory of pipelines",
     )
@@ -228,8 +228,8 @@ impl ConfigFile {
         }
     }
 
-    fn is_folder(&self) -> bool {
-        config::directory::is_folder(&self.config)
+    fn is_directory(&self) -> bool {
+        config::directory::is_directory(&self.config)
     }
 
     /// Whether a command without `-c` has a configuration: the default file, or the variables.
@@ -258,8 +258,8 @@ impl ConfigFile {
     }
 
     fn load_with(&self, flags: Vec<Assignment>) -> Result<Loaded, ExitCode> {
-        if self.is_folder() {
-            return Err(folder::refuse(&self.config));
+        if self.is_directory() {
+            return Err(directory::refuse(&self.config));
         }
         config::load(&self.config, &self.environment(flags)).map_err(|error| {
             report(&error);

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use clap::Args;
 
-use super::{ConfigFile, Done, EXIT_CONFIG, fail, folder, one_of, output};
+use super::{ConfigFile, Done, EXIT_CONFIG, directory, fail, one_of, output};
 use crate::base::error::chain;
 use crate::config::Settings;
 use crate::jetstream::preflight::{For, block, needed, needed_for_audit};
@@ -47,15 +47,15 @@ impl TargetCommand {
 
 /// The settings of the file, or of each file of the directory.
 fn load(file: &ConfigFile) -> Result<Vec<Settings>, ExitCode> {
-    if !file.is_folder() {
+    if !file.is_directory() {
         return Ok(vec![file.load()?.settings]);
     }
-    let folder = folder::load(&file.config)?;
-    let problems = folder::problems(&folder);
+    let directory = directory::load(&file.config)?;
+    let problems = directory::problems(&directory);
     if !problems.is_empty() {
         return Err(fail(EXIT_CONFIG, &problems.join("\n")));
     }
-    Ok(folder
+    Ok(directory
         .valid()
         .map(|(_, file)| file.loaded.settings.clone())
         .collect())

@@ -8,7 +8,7 @@ use super::print::Printer;
 use super::{Arguments, audit};
 use crate::base::error::chain;
 use crate::cli::output::{self, Format, json_for_terminal, on_one_line};
-use crate::cli::{Done, EXIT_CONFIG, block_on, folder};
+use crate::cli::{Done, EXIT_CONFIG, block_on, directory};
 use crate::config::directory::Checked;
 use crate::operations::audit::Request;
 
@@ -43,7 +43,7 @@ impl PipelineAudit {
 
 /// Returns the highest exit code of the pipelines.
 pub(super) fn run(arguments: &Arguments, request: &Request) -> Done {
-    folder::refuse_flags(&[
+    directory::refuse_flags(&[
         ("--sequence", arguments.sequence.is_some()),
         ("--repair", !arguments.repair.is_empty()),
         ("--fill", !arguments.fill.is_empty()),
@@ -51,8 +51,8 @@ pub(super) fn run(arguments: &Arguments, request: &Request) -> Done {
         ("--set", !arguments.flags.assignments()?.is_empty()),
     ])?;
     let path = &arguments.file.config;
-    let directory = folder::load_usable(path)?;
-    folder::require_sink(&directory, "an audit")?;
+    let directory = directory::load_usable(path)?;
+    directory::require_sink(&directory, "an audit")?;
     let mut highest = 0;
     for (name, file) in &directory.pipelines {
         let result = audit_file(arguments, request, file)?;

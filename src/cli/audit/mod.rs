@@ -31,7 +31,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 #[command(group(ArgGroup::new("pipeline").args(["config", "to"])))]
 #[command(group(ArgGroup::new("change").args(["repair", "fill"])))]
 #[command(
-    mut_arg("config", super::or_folder),
+    mut_arg("config", super::or_directory),
     mut_arg("since", begins_the_audit),
     mut_arg("durable", names_the_durable)
 )]
@@ -174,7 +174,7 @@ pub(super) fn run(arguments: &Arguments) -> Done {
     let has_only_file = draft.is_none() && flags.assignments()?.is_empty();
     let settings = match draft {
         Some(draft) => draft.settings()?,
-        None if arguments.file.is_folder() => return directory::run(arguments, &request),
+        None if arguments.file.is_directory() => return directory::run(arguments, &request),
         None => arguments.file.load_with(flags.assignments()?)?.settings,
     };
     settings.require_sink("an audit").map_err(super::refuse)?;

@@ -4,7 +4,7 @@
 //! missing key is only a warning: people often check a configuration on a machine without its secrets. With `--connect` a missing
 //! key is an error, as it is for the daemon.
 
-mod folder;
+mod directory;
 mod partitions;
 mod summary;
 mod terminal;
@@ -48,7 +48,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("pipeline").args(["config", "to"])))]
-#[command(mut_arg("config", super::or_folder))]
+#[command(mut_arg("config", super::or_directory))]
 pub(super) struct Arguments {
     #[command(flatten)]
     file: ConfigFile,
@@ -85,8 +85,8 @@ pub(super) fn check(arguments: &Arguments) -> Done {
         Some(draft) => draft.for_run().load()?.settings,
         None => {
             let assignments = arguments.flags.assignments()?;
-            if arguments.file.is_folder() && assignments.is_empty() {
-                return folder::check(arguments);
+            if arguments.file.is_directory() && assignments.is_empty() {
+                return directory::check(arguments);
             }
             arguments.file.load_with(assignments)?.settings
         }

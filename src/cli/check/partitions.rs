@@ -2,7 +2,7 @@
 
 use futures_util::{StreamExt as _, stream};
 
-use super::folder::CONCURRENCY;
+use super::directory::CONCURRENCY;
 use super::{AtServer, at_server};
 use crate::base::text::counted;
 use crate::config::Settings;

@@ -14,12 +14,12 @@ use crate::nats::NatsError;
 use crate::operations::watchable::{self, Suitability};
 
 /// At most one finding for each watched stream, with the name of the stream's first watcher.
-pub(super) async fn in_folder<'a>(
-    folder: &'a ConfigDirectory,
+pub(super) async fn in_directory<'a>(
+    directory: &'a ConfigDirectory,
     path: &Path,
 ) -> Vec<(&'a String, Finding)> {
     let files = || {
-        folder
+        directory
             .valid()
             .map(|(name, file)| (name, &file.loaded.settings))
     };

@@ -84,7 +84,7 @@ pub(super) async fn run(arguments: &Arguments) -> Result<(), Failure> {
         return init(arguments, &request, None, &mut reported).await;
     }
     if pipelines.single().is_none() && arguments.print {
-        return print_folder(&request, pipelines.all());
+        return print_directory(&request, pipelines.all());
     }
     let mut ended = Failure::unless_none_left(pipelines.warnings.len() as u64);
     let wanted = pipelines
@@ -128,7 +128,7 @@ async fn init(
     }
 }
 
-fn print_folder(request: &Request, pipelines: &[Pipeline]) -> Result<(), Failure> {
+fn print_directory(request: &Request, pipelines: &[Pipeline]) -> Result<(), Failure> {
     if request.replicas.is_none() {
         output::to_stderr(
             "these commands create one replica; pass --replicas if the source streams have more\n",

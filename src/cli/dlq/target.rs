@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use super::{CLOSE_TIMEOUT, Failure, Terminal, source_stream};
 use crate::cli::connection::{ConnectionFlags, ConnectionFlagsError};
 use crate::cli::decrypt::Keys;
-use crate::cli::{ConfigFile, DEFAULT_CONFIG, folder, output};
+use crate::cli::{ConfigFile, DEFAULT_CONFIG, directory, output};
 use crate::config::Settings;
 use crate::nats::{Connection, NatsError, Observer};
 use crate::operations::arguments::parse_literal_tokens;
@@ -52,10 +52,10 @@ fn without_wildcard(flag: Arg) -> Arg {
 impl Target {
     /// One target for each dead-letter stream of a directory.
     pub(super) async fn per_stream(&self) -> Result<Vec<Self>, Failure> {
-        // `open` reports what is wrong with the folder.
-        let folder = self.config.as_ref().filter(|_| self.stream.is_none());
-        let pipelines = folder
-            .and_then(|folder| Pipelines::of_folder(folder).ok())
+        // `open` reports what is wrong with the directory.
+        let directory = self.config.as_ref().filter(|_| self.stream.is_none());
+        let pipelines = directory
+            .and_then(|directory| Pipelines::of_directory(directory).ok())
             .unwrap_or_default();
         let Some(mut settings) = pipelines.server()? else {
             return Ok(vec![self.clone()]);
@@ -185,17 +185,17 @@ impl Target {
             return Ok(Pipelines::default());
         };
         let file = ConfigFile { config };
-        if !file.is_folder() {
+        if !file.is_directory() {
             let loaded = file.load().map_err(|_reported| Failure::Configuration)?;
             return Ok(Pipelines::of_file(&file.config, loaded));
         }
-        let pipelines = Pipelines::of_folder(&file.config).unwrap_or_default();
+        let pipelines = Pipelines::of_directory(&file.config).unwrap_or_default();
         if pipelines.all().is_empty() {
-            // This reports a folder that is unreadable or empty.
-            if let Ok(folder) = folder::load(&file.config) {
+            // This reports a directory that is unreadable or empty.
+            if let Ok(directory) = directory::load(&file.config) {
                 output::to_stderr(&format!(
                     "{}\nno pipeline is valid\n",
-                    folder::problems(&folder).join("\n")
+                    directory::problems(&directory).join("\n")
                 ));
             }
             return Err(Failure::Configuration);

@@ -162,7 +162,7 @@ impl OutputFlags {
         if text.contains("://") || schemes.iter().any(|scheme| text.starts_with(scheme)) {
             return Err(UsageError::NotAFile);
         }
-        // A pipe or a device needs no extension, and a folder has an error of its own.
+        // A pipe or a device needs no extension, and a directory has an error of its own.
         let is_special = || path.metadata().is_ok_and(|existing| !existing.is_file());
         let of_record = (self.record == Some(RecordContent::Raw)).then_some(Format::Text);
         match (self.format.or(of_record), Format::of_file(path)) {

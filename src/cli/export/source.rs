@@ -9,7 +9,7 @@ use crate::base::error::chain;
 use crate::base::value::Form;
 use crate::cli::connection::{ConnectionFlags, ConnectionFlagsError};
 use crate::cli::flags::{EXIT_USAGE, parse_assignments};
-use crate::cli::{ConfigFile, EXIT_CONFIG, connect, fail, folder, missing_stream, report};
+use crate::cli::{ConfigFile, EXIT_CONFIG, connect, directory, fail, missing_stream, report};
 use crate::config::{self, Assignment, Settings};
 use crate::nats::{Connection, ConnectionSettings, NatsError};
 
@@ -39,8 +39,8 @@ impl ExportSource {
             return Err(missing_stream::refuse(&arguments.server, usage));
         }
         let file = ConfigFile::or_default(arguments.config.as_deref());
-        if file.is_folder() {
-            return Err(folder::refuse(&file.config));
+        if file.is_directory() {
+            return Err(directory::refuse(&file.config));
         }
         let settings = config::export::load(&file.config, &file.environment(assignments));
         let settings = settings.map_err(|error| {

@@ -32,7 +32,7 @@ impl GeneratedDirectory<'_> {
     /// The pipelines that run from the directory. Fails if new files would inherit another server
     /// than the one that is `asked` for.
     pub(super) fn read(&self, asked: &Settings) -> Result<Pipelines, ExitCode> {
-        let existing = Pipelines::of_folder(self.path).unwrap_or_default();
+        let existing = Pipelines::of_directory(self.path).unwrap_or_default();
         let has_other_account = |pipeline: &Pipeline| {
             let settings = pipeline.settings();
             settings.consumer.watches() == asked.consumer.watches()

@@ -1,4 +1,4 @@
-//! `jetsink init --watch '*'`: writes a folder with a watcher for each durable.
+//! `jetsink init --watch '*'`: writes a directory with a watcher for each durable.
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -23,10 +23,10 @@ Warning: dead letters have the payloads in plain text, unless you add [encryptio
 Warning: a work queue or an interest stream can delete a terminated message before its dead letter is made.
 ";
 
-pub(super) fn run(flags: &PipelineFlags, folder: &Path) -> Done {
+pub(super) fn run(flags: &PipelineFlags, path: &Path) -> Done {
     let draft = flags.any_watcher()?;
     let directory = GeneratedDirectory {
-        path: folder,
+        path,
         contents: CONTENTS,
     };
     let existing = directory.read(&draft.for_file().load()?.settings)?;
@@ -53,7 +53,7 @@ pub(super) fn run(flags: &PipelineFlags, folder: &Path) -> Done {
     {
         let name = watcher_name(stream, durable);
         let has_file =
-            folder.join(format!("{name}.toml")).exists() || is_turned_off(folder, stream, durable);
+            path.join(format!("{name}.toml")).exists() || is_turned_off(path, stream, durable);
         if has_file
             || existing
                 .all()
@@ -65,13 +65,13 @@ pub(super) fn run(flags: &PipelineFlags, folder: &Path) -> Done {
         directory.add(&name, &file_text(stream, durable), &shared)?;
         written += 1;
     }
-    let folder = folder.display().to_string();
+    let path = path.display().to_string();
     output::to_stderr(&format!(
         "Wrote {} into {}; {} had a file already.\n{CAUTIONS}{}",
         counted(written, "watcher"),
-        shell_word(&folder),
+        shell_word(&path),
         counted(watchable.len() - written, "durable"),
-        next_steps(&folder, shared.variables(), false)
+        next_steps(&path, shared.variables(), false)
     ));
     Ok(ExitCode::SUCCESS)
 }
@@ -107,8 +107,8 @@ fn report(candidate: &Candidate) -> bool {
 }
 
 /// Whether the user has renamed the file of this durable to `NAME.toml.off`.
-pub(in crate::cli) fn is_turned_off(folder: &Path, stream: &str, durable: &str) -> bool {
-    folder
+pub(in crate::cli) fn is_turned_off(directory: &Path, stream: &str, durable: &str) -> bool {
+    directory
         .join(watcher_name(stream, durable) + ".toml.off")
         .exists()
 }

@@ -9,7 +9,7 @@ use super::display::{RunDisplay, list_command};
 use super::{Arguments, dlq_init};
 use crate::base::text::{counted, on_one_line};
 use crate::cli::flags::EXIT_USAGE;
-use crate::cli::{Done, EXIT_CONFIG, fail, folder, output};
+use crate::cli::{Done, EXIT_CONFIG, directory, fail, output};
 use crate::config::directory::ConfigDirectory;
 use crate::daemon;
 use crate::daemon::directory::PipelineFailure;
@@ -25,9 +25,9 @@ struct PipelineSummary {
 pub(super) fn run(arguments: &Arguments, until: Option<Until>) -> Done {
     check_flags(arguments, until)?;
     let path = &arguments.file.config;
-    let directory = folder::load_usable(path)?;
+    let directory = directory::load_usable(path)?;
     if until.is_some() {
-        folder::require_sink(&directory, "a backfill")?;
+        directory::require_sink(&directory, "a backfill")?;
     }
     if arguments.dlq_init {
         dlq_init::for_directory(path)?;
@@ -46,7 +46,7 @@ pub(super) fn run(arguments: &Arguments, until: Option<Until>) -> Done {
 }
 
 fn check_flags(arguments: &Arguments, until: Option<Until>) -> Result<(), ExitCode> {
-    folder::refuse_flags(&[
+    directory::refuse_flags(&[
         (
             "--until-sequence",
             matches!(until, Some(Until::Sequence(_))),

@@ -45,7 +45,7 @@ pub(super) fn for_flags(settings: &Settings) -> Result<(), ExitCode> {
 
 /// Creates the same streams as `jetsink dlq init --share-advisories` does for this directory.
 pub(super) fn for_directory(path: &Path) -> Result<(), ExitCode> {
-    let pipelines = Pipelines::of_folder(path).map_err(refuse)?;
+    let pipelines = Pipelines::of_directory(path).map_err(refuse)?;
     let wanted = pipelines
         .all()
         .iter()

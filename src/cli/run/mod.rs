@@ -24,7 +24,7 @@ use crate::nats::BindMode;
 
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("pipeline").args(["config", "to"])))]
-#[command(mut_arg("config", super::or_folder))]
+#[command(mut_arg("config", super::or_directory))]
 pub(super) struct Arguments {
     #[command(flatten)]
     file: ConfigFile,
@@ -70,7 +70,7 @@ pub(super) fn run(arguments: &Arguments) -> Done {
                 let (loaded, list_command) = without_file::prepare(draft, arguments.dlq_init)?;
                 (None, loaded, list_command)
             }
-            None if arguments.file.is_folder() => return directory::run(arguments, until),
+            None if arguments.file.is_directory() => return directory::run(arguments, until),
             None => (
                 Some(arguments.file.config.clone()),
                 arguments.file.load_with(arguments.flags.assignments()?)?,

@@ -18,7 +18,7 @@ const MAX_RESPONSE_BYTES: u64 = 64 << 20;
 #[serde(untagged)]
 pub(super) enum Report {
     One(Box<Status>),
-    Folder(FolderStatus),
+    Directory(FolderStatus),
     Partitions(PartitionedStatus),
 }
 
@@ -71,7 +71,7 @@ impl Report {
     pub(super) fn is_ready(&self) -> bool {
         match self {
             Self::One(status) => status.ready,
-            Self::Folder(folder) => folder.ready,
+            Self::Directory(directory) => directory.ready,
             Self::Partitions(all) => all.ready,
         }
     }
@@ -80,7 +80,7 @@ impl Report {
     pub(super) fn pipelines(&self) -> Vec<(&str, &Status)> {
         match self {
             Self::One(status) => vec![(status.pipeline.durable.as_str(), &**status)],
-            Self::Folder(folder) => folder
+            Self::Directory(directory) => directory
                 .pipelines
                 .iter()
                 .map(|(name, status)| (name.as_str(), status))
@@ -155,7 +155,7 @@ impl Client {
         let wanted = &self.wanted.as_ref()?.pipeline.destination;
         let running = match report {
             Report::Partitions(all) => &all.fleet.pipeline,
-            Report::One(_) | Report::Folder(_) => &report.pipelines().first()?.1.pipeline,
+            Report::One(_) | Report::Directory(_) => &report.pipelines().first()?.1.pipeline,
         };
         let found = &running.destination;
         (running.is_configured() && wanted != found).then(|| {

@@ -9,7 +9,7 @@ use clap::Args;
 use super::client::{Client, Wanted};
 use crate::admin::Pipeline;
 use crate::base::value::address;
-use crate::cli::{ConfigFile, EXIT_CONFIG, fail, folder};
+use crate::cli::{ConfigFile, EXIT_CONFIG, directory, fail};
 
 /// The daemon to ask.
 #[derive(Debug, Args)]
@@ -33,12 +33,15 @@ impl Target {
             return Ok(Client::new(address.clone(), None));
         }
         let file = ConfigFile::or_default(self.config.as_deref());
-        if file.is_folder() {
-            let folder = folder::load(&file.config)?;
-            if folder.valid().next().is_none() {
-                return Err(fail(EXIT_CONFIG, &folder::problems(&folder).join("\n")));
+        if file.is_directory() {
+            let directory = directory::load(&file.config)?;
+            if directory.valid().next().is_none() {
+                return Err(fail(
+                    EXIT_CONFIG,
+                    &directory::problems(&directory).join("\n"),
+                ));
             }
-            return client_of(folder.process.admin.listen, None);
+            return client_of(directory.process.admin.listen, None);
         }
         let settings = file.load()?.settings;
         let pipeline = Pipeline {

@@ -49,8 +49,8 @@ fn has_only_watchers(pipelines: &[(&str, &Status)]) -> bool {
 pub(super) fn of(report: &Report) -> String {
     let lines = match report {
         Report::One(status) => of_pipeline(status),
-        Report::Folder(folder) => of_folder(&folder.verdict, &report.pipelines()),
-        Report::Partitions(all) => of_folder(&all.verdict, &report.pipelines()),
+        Report::Directory(directory) => of_directory(&directory.verdict, &report.pipelines()),
+        Report::Partitions(all) => of_directory(&all.verdict, &report.pipelines()),
     };
     lines.iter().map(|line| on_one_line(line) + "\n").collect()
 }
@@ -97,7 +97,7 @@ fn of_pipeline(status: &Status) -> Vec<String> {
     lines
 }
 
-fn of_folder(verdict: &str, pipelines: &[(&str, &Status)]) -> Vec<String> {
+fn of_directory(verdict: &str, pipelines: &[(&str, &Status)]) -> Vec<String> {
     let rows = rows(pipelines);
     let widths = widths(&rows, pipelines);
     let mut lines = vec![verdict.to_owned(), String::new()];

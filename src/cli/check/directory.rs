@@ -12,7 +12,7 @@ use super::{Arguments, AtServer, Faults, at_server, cannot_start, unwatched, war
 use crate::base::error::chain;
 use crate::base::text::counted;
 use crate::cli::output::{self, Format};
-use crate::cli::{Done, EXIT_CONFIG, block_on, fail, folder};
+use crate::cli::{Done, EXIT_CONFIG, block_on, directory, fail};
 use crate::config::Settings;
 use crate::config::directory::{ConfigDirectory, reads_same_stream};
 use crate::diagnostics::Finding;
@@ -24,26 +24,26 @@ pub(super) const CONCURRENCY: usize = 8;
 
 pub(super) fn check(arguments: &Arguments) -> Done {
     let connect = arguments.connect;
-    let folder = folder::load(&arguments.file.config)?;
-    let faults = folder
+    let directory = directory::load(&arguments.file.config)?;
+    let faults = directory
         .valid()
         .map(|(name, file)| (name, Faults::of(&file.loaded.settings.gate)));
     let faults: BTreeMap<_, _> = faults.collect();
     let mut text = String::new();
-    for warning in &folder.warnings {
+    for warning in &directory.warnings {
         text.push_str(&format!("warning: {warning}\n"));
     }
-    let mut problems = folder::problems(&folder);
-    for ((name, file), faults) in folder.valid().zip(faults.values()) {
+    let mut problems = directory::problems(&directory);
+    for ((name, file), faults) in directory.valid().zip(faults.values()) {
         let lines = describe(&file.loaded.settings, faults, connect);
         text.extend(lines.iter().map(|line| format!("{name}: {line}\n")));
         problems.extend(faults.rules.iter().map(|fault| format!("{name}: {fault}")));
     }
-    text.push_str(&summary(&folder, &problems));
+    text.push_str(&summary(&directory, &problems));
     if connect {
         // With `--connect`, standard output has only the findings, perhaps as JSON.
         output::to_stderr(&format!("{text}\n"));
-        return connected(&folder, &faults, arguments);
+        return connected(&directory, &faults, arguments);
     }
     if !problems.is_empty() {
         return Err(fail(EXIT_CONFIG, &text));
@@ -72,12 +72,12 @@ fn describe(settings: &Settings, faults: &Faults, connect: bool) -> Vec<String> 
     lines
 }
 
-fn summary(folder: &ConfigDirectory, problems: &[String]) -> String {
+fn summary(directory: &ConfigDirectory, problems: &[String]) -> String {
     if !problems.is_empty() {
         let (count, problems) = (counted(problems.len(), "problem"), problems.join("\n"));
         return format!("{problems}\nthe configuration is not valid: {count}");
     }
-    let all = || folder.valid().map(|(_, file)| &file.loaded.settings);
+    let all = || directory.valid().map(|(_, file)| &file.loaded.settings);
     let watchers = all().filter(|settings| settings.consumer.watches()).count();
     let assumption = if watchers > 1 {
         ", if one application at a time fails many large messages"
@@ -88,18 +88,18 @@ fn summary(folder: &ConfigDirectory, problems: &[String]) -> String {
         "plan for {} of memory{assumption}; without messages, the daemon needs about {}\nconfiguration is valid: {}, with up to {} of messages in memory",
         Peak::of(all()),
         in_mebibytes(while_idle(all())),
-        counted(folder.pipelines.len(), "pipeline"),
+        counted(directory.pipelines.len(), "pipeline"),
         in_mebibytes(all().map(of_messages).fold(0, usize::saturating_add)),
     )
 }
 
 /// Checks the valid pipelines at their servers. A wrong file is a refusal of its pipeline.
 fn connected(
-    folder: &ConfigDirectory,
+    directory: &ConfigDirectory,
     faults: &BTreeMap<&String, Faults>,
     arguments: &Arguments,
 ) -> Done {
-    let checks = folder.pipelines.iter().map(|(name, file)| async move {
+    let checks = directory.pipelines.iter().map(|(name, file)| async move {
         let refused = |texts: Vec<String>| AtServer {
             findings: texts.into_iter().map(cannot_start).collect(),
             ..AtServer::default()
@@ -115,12 +115,12 @@ fn connected(
     });
     let mut results: BTreeMap<_, _> =
         block_on(stream::iter(checks).buffer_unordered(CONCURRENCY).collect())?;
-    for (name, overlap) in overlaps_of_new_durables(folder, &results) {
+    for (name, overlap) in overlaps_of_new_durables(directory, &results) {
         if let Some(result) = results.get_mut(name) {
             result.findings.insert(0, overlap);
         }
     }
-    for (name, finding) in block_on(unwatched::in_folder(folder, &arguments.file.config))? {
+    for (name, finding) in block_on(unwatched::in_directory(directory, &arguments.file.config))? {
         if let Some(result) = results
             .get_mut(name)
             .filter(|result| result.error.is_none())
@@ -128,16 +128,16 @@ fn connected(
             result.findings.push(finding);
         }
     }
-    Ok(print(folder, &results, arguments))
+    Ok(print(directory, &results, arguments))
 }
 
 /// The check of one pipeline sees only the durables that exist, not those that others will create.
 fn overlaps_of_new_durables<'a>(
-    folder: &'a ConfigDirectory,
+    directory: &'a ConfigDirectory,
     results: &BTreeMap<&String, AtServer>,
 ) -> Vec<(&'a String, Finding)> {
     let joins_work_queue = |name: &String| results.get(name).is_some_and(|at| at.joins_work_queue);
-    let joining = folder.valid().filter(|(name, _)| joins_work_queue(name));
+    let joining = directory.valid().filter(|(name, _)| joins_work_queue(name));
     let joining: Vec<_> = joining
         .map(|(name, file)| (name, &file.loaded.settings))
         .collect();
@@ -158,7 +158,7 @@ fn overlaps_of_new_durables<'a>(
 }
 
 fn print(
-    folder: &ConfigDirectory,
+    directory: &ConfigDirectory,
     results: &BTreeMap<&String, AtServer>,
     arguments: &Arguments,
 ) -> ExitCode {
@@ -168,10 +168,10 @@ fn print(
     let mut pipelines = Map::new();
     let mut whole = Summary {
         findings: &all,
-        of_configuration: folder.warnings.len(),
+        of_configuration: directory.warnings.len(),
     };
     for (name, result) in results {
-        let file = folder
+        let file = directory
             .pipelines
             .get(*name)
             .and_then(|file| file.as_ref().ok());

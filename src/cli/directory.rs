@@ -1,4 +1,4 @@
-//! What the commands do when `-c` names a folder of pipelines.
+//! What the commands do when `-c` names a directory of pipelines.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -15,42 +15,42 @@ const MAX_NAMED: usize = 10;
 
 /// Loads a directory that has a pipeline, valid or not. Reports why it cannot.
 pub(super) fn load(path: &Path) -> Result<ConfigDirectory, ExitCode> {
-    let folder =
+    let directory =
         ConfigDirectory::load(path, &Environment::of_process(), None).map_err(|error| {
             report(&error);
             ExitCode::from(EXIT_CONFIG)
         })?;
-    if folder.pipelines.is_empty() {
+    if directory.pipelines.is_empty() {
         let text = format!(
             "the directory {} has no pipeline; put a file NAME.toml there for each, or name one file with -c FILE",
             path.display()
         );
         return Err(fail(EXIT_CONFIG, &text));
     }
-    Ok(folder)
+    Ok(directory)
 }
 
 /// Loads a directory that has a valid pipeline. Reports why it cannot.
 pub(super) fn load_usable(path: &Path) -> Result<ConfigDirectory, ExitCode> {
-    let folder = load(path)?;
-    if folder.valid().next().is_none() {
-        let problems = problems(&folder);
+    let directory = load(path)?;
+    if directory.valid().next().is_none() {
+        let problems = problems(&directory);
         let count = counted(problems.len(), "problem");
         let text = format!("{}\nno pipeline is valid: {count}", problems.join("\n"));
         return Err(fail(EXIT_CONFIG, &text));
     }
-    Ok(folder)
+    Ok(directory)
 }
 
 /// Refuses a directory that has only watchers, for a job such as "an audit".
-pub(super) fn require_sink(folder: &ConfigDirectory, job: &str) -> Result<(), ExitCode> {
-    if folder
+pub(super) fn require_sink(directory: &ConfigDirectory, job: &str) -> Result<(), ExitCode> {
+    if directory
         .valid()
         .any(|(_, file)| !file.loaded.settings.consumer.watches())
     {
         return Ok(());
     }
-    let mut lines = problems(folder);
+    let mut lines = problems(directory);
     lines.push(format!(
         "{job} needs a pipeline with a sink, and the directory has only watchers"
     ));
@@ -68,8 +68,8 @@ pub(super) fn refuse_flags(flags: &[(&str, bool)]) -> Result<(), ExitCode> {
 }
 
 /// A line for each problem. That of a shared file stands once, however many files extend it.
-pub(super) fn problems(folder: &ConfigDirectory) -> Vec<String> {
-    let errors = folder.pipelines.values();
+pub(super) fn problems(directory: &ConfigDirectory) -> Vec<String> {
+    let errors = directory.pipelines.values();
     let lines = errors
         .filter_map(|file| file.as_ref().err())
         .flat_map(|error| {
@@ -84,20 +84,20 @@ pub(super) fn problems(folder: &ConfigDirectory) -> Vec<String> {
 
 /// Refuses a directory in a command that takes one file.
 pub(super) fn refuse(path: &Path) -> ExitCode {
-    let folder = match load(path) {
-        Ok(folder) => folder,
+    let directory = match load(path) {
+        Ok(directory) => directory,
         Err(reported) => return reported,
     };
     let mut text = format!(
         "{} is a directory of pipelines, and this command works on one of them. Name its file:",
         path.display()
     );
-    for name in folder.pipelines.keys().take(MAX_NAMED) {
+    for name in directory.pipelines.keys().take(MAX_NAMED) {
         let file = path.join(format!("{name}.toml"));
         text.push_str(&format!("\n  -c {}", file.display()));
     }
-    if folder.pipelines.len() > MAX_NAMED {
-        let rest = folder.pipelines.len() - MAX_NAMED;
+    if directory.pipelines.len() > MAX_NAMED {
+        let rest = directory.pipelines.len() - MAX_NAMED;
         text.push_str(&format!("\n  and {rest} more"));
     }
     fail(EXIT_CONFIG, &text)
