@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use tokio::task::block_in_place;
 
-use super::kit::disk::Directory;
+use super::kit::disk::OutputDirectory;
 use super::kit::format::LocalArchive;
 pub(crate) use super::kit::format::{ArchiveScope, ArchiveVisitor, ArchivedBody, ArchivedRecord};
 #[cfg(feature = "object_store")]
@@ -71,7 +71,10 @@ impl Archive {
         Err(no_archive(sink))
     }
 
-    fn of_directory(directory: Directory, source: &SourceNames) -> Result<Self, ReadBackError> {
+    fn of_directory(
+        directory: OutputDirectory,
+        source: &SourceNames,
+    ) -> Result<Self, ReadBackError> {
         if directory.record != RecordContent::Full {
             return Err(only_payloads(directory.record));
         }

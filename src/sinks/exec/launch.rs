@@ -86,8 +86,8 @@ fn find_program(settings: &ExecSettings, environment: &Environment) -> Result<Pa
         return Ok(path);
     }
     env::split_paths(&environment.search_path())
-        .filter(|folder| !folder.as_os_str().is_empty())
-        .map(|folder| folder.join(program))
+        .filter(|directory| !directory.as_os_str().is_empty())
+        .map(|directory| directory.join(program))
         .find(|path| path.is_file() && access(path, Access::EXEC_OK).is_ok())
         .ok_or_else(|| StartError::NotInPath(program.to_owned()))
 }

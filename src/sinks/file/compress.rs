@@ -19,7 +19,7 @@ use super::compare::has_same_content;
 use super::segment::final_name;
 use super::settings::Compression;
 use crate::base::pipeline_name;
-use crate::sinks::kit::disk::{FileFailure, Folder, Lock, temporary_name};
+use crate::sinks::kit::disk::{DirectoryHandle, FileFailure, Lock, temporary_name};
 
 const CHUNK_BYTES: usize = 256 << 10;
 const ZSTD_LEVEL: i32 = 3;
@@ -50,11 +50,11 @@ pub(super) fn compressed_names(stem: &str) -> impl Iterator<Item = String> {
 
 /// Warns about compressed files beside closed segments if `compression` is off. The operator's
 /// compression may have been interrupted.
-pub(super) fn warn_of_compressed_copies(base_dir: &Arc<Folder>, closed: &[ClosedSegment]) {
+pub(super) fn warn_of_compressed_copies(base_dir: &Arc<DirectoryHandle>, closed: &[ClosedSegment]) {
     let has_copy = |segment: &&ClosedSegment| {
-        let folder = base_dir.partition(&segment.partition);
-        folder.is_ok_and(|folder| {
-            folder
+        let directory = base_dir.partition(&segment.partition);
+        directory.is_ok_and(|directory| {
+            directory
                 .contains_any(compressed_names(&segment.stem))
                 .unwrap_or(false)
         })
@@ -95,7 +95,7 @@ struct Queue {
 impl Compressor {
     /// Starts the thread. It keeps the lock of the directory until it has ended.
     pub(super) fn start(
-        base_dir: Arc<Folder>,
+        base_dir: Arc<DirectoryHandle>,
         compression: Compression,
         lock: Arc<Lock>,
     ) -> Result<Self, FileFailure> {
@@ -158,7 +158,7 @@ impl Drop for Compressor {
 
 /// The state of the compression thread.
 struct Worker {
-    base_dir: Arc<Folder>,
+    base_dir: Arc<DirectoryHandle>,
     compression: Compression,
     shared: Arc<Shared>,
 }
@@ -200,48 +200,51 @@ impl Worker {
         };
         let raw_name = final_name(&segment.stem);
         let found = self.base_dir.partition(&segment.partition);
-        let (folder, input) = match found
-            .and_then(|folder| folder.open_to_read(&raw_name).map(|input| (folder, input)))
-        {
+        let (directory, input) = match found.and_then(|directory| {
+            directory
+                .open_to_read(&raw_name)
+                .map(|input| (directory, input))
+        }) {
             // An operator moved the segment away.
             Err(failure) if failure.is_gone() => return Ok(()),
             other => other?,
         };
-        let path = folder.path().join(&raw_name);
+        let path = directory.path().join(&raw_name);
         let original_state = size_and_mtime(&input);
-        let is_unchanged =
-            || folder.is_same_file(&raw_name, &input) && size_and_mtime(&input) == original_state;
+        let is_unchanged = || {
+            directory.is_same_file(&raw_name, &input) && size_and_mtime(&input) == original_state
+        };
         let count_compressed = || {
             compressed_names(&segment.stem)
-                .filter(|name| folder.contains(name).unwrap_or(true))
+                .filter(|name| directory.contains(name).unwrap_or(true))
                 .count()
         };
-        if !self.has_complete_copy(&segment.stem, &folder, &input)? {
+        if !self.has_complete_copy(&segment.stem, &directory, &input)? {
             let compressed_before = count_compressed();
             let temporary = temporary_name(&target);
-            if folder.contains(&target)? || !self.write(&folder, &input, &temporary, &path)? {
+            if directory.contains(&target)? || !self.write(&directory, &input, &temporary, &path)? {
                 return Ok(());
             }
             #[cfg(feature = "testing")]
             crate::base::failpoint::hit("file.before_rename");
             // An operator is perhaps compressing or moving this segment at the moment.
             let renamed = if is_unchanged() && count_compressed() == compressed_before {
-                folder.rename_new(&temporary, &folder, &target)
+                directory.rename_new(&temporary, &directory, &target)
             } else {
                 Err(FileFailure::new("compress", &path, Errno::BUSY))
             };
             if renamed.is_err() {
-                folder.remove(&temporary)?;
+                directory.remove(&temporary)?;
             }
             renamed?;
-            folder.sync()?;
+            directory.sync()?;
         }
         if !is_unchanged() {
             tracing::warn!(segment = %path.display(), "somebody changed a segment while jetsink compressed it; jetsink keeps both files. Compare them and remove one");
             return Ok(());
         }
-        folder.remove(&raw_name)?;
-        folder.sync()
+        directory.remove(&raw_name)?;
+        directory.sync()
     }
 
     /// Whether a compressed file on the disk contains the whole segment. The name alone proves
@@ -249,23 +252,23 @@ impl Worker {
     fn has_complete_copy(
         &self,
         stem: &str,
-        folder: &Folder,
+        directory: &DirectoryHandle,
         input: &File,
     ) -> Result<bool, FileFailure> {
         for compression in [Compression::Gzip, Compression::Zstd] {
             let Some(name) = compressed_name(stem, compression) else {
                 continue;
             };
-            if !folder.contains(&name)? {
+            if !directory.contains(&name)? {
                 continue;
             }
-            let path = folder.path().join(&name);
-            let compressed = folder.open_to_read(&name)?;
+            let path = directory.path().join(&name);
+            let compressed = directory.open_to_read(&name)?;
             if has_same_content(input, &compressed, compression) {
                 compressed
                     .sync_all()
                     .map_err(|cause| FileFailure::new("sync", &path, cause))?;
-                folder.sync()?;
+                directory.sync()?;
                 return Ok(true);
             }
             tracing::warn!(
@@ -280,18 +283,18 @@ impl Worker {
     /// of the file is left.
     fn write(
         &self,
-        folder: &Folder,
+        directory: &DirectoryHandle,
         input: &File,
         temporary: &str,
         path: &Path,
     ) -> Result<bool, FileFailure> {
-        folder.remove(temporary)?;
-        let output = folder.create(temporary)?;
+        directory.remove(temporary)?;
+        let output = directory.create(temporary)?;
         let is_complete = self
             .write_to(&output, input)
             .and_then(|is_complete| output.sync_all().map(|()| is_complete));
         if !matches!(is_complete, Ok(true)) {
-            folder.remove(temporary)?;
+            directory.remove(temporary)?;
         }
         is_complete.map_err(|cause| FileFailure::new("compress", path, cause))
     }

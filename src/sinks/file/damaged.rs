@@ -7,7 +7,7 @@ use super::compress::ClosedSegment;
 use super::dedup::{SegmentKey, index_name};
 use super::indexed::Offsets;
 use super::segment::{SegmentFiles, open_name};
-use crate::sinks::kit::disk::{FileFailure, Folder};
+use crate::sinks::kit::disk::{DirectoryHandle, FileFailure};
 
 /// A segment whose write or sync failed. It is cut to the end of its last synced batch and never
 /// written again.
@@ -28,23 +28,23 @@ impl Damaged {
     /// of the next segment, and the next start repeats it.
     pub(super) fn roll_back(
         &self,
-        base_dir: &Arc<Folder>,
-        state_dir: &Folder,
+        base_dir: &Arc<DirectoryHandle>,
+        state_dir: &DirectoryHandle,
     ) -> Result<bool, FileFailure> {
         let ClosedSegment { partition, stem } = &self.segment;
-        let folder = match base_dir.partition(partition) {
+        let directory = match base_dir.partition(partition) {
             Err(failure) if failure.is_gone() => Arc::clone(base_dir),
             found => found?,
         };
         self.files
-            .truncate(self.ends, &folder.path().join(open_name(stem)))?;
+            .truncate(self.ends, &directory.path().join(open_name(stem)))?;
         if self.ends.data > 0 {
             return Ok(false);
         }
         // jetsink removes the data first, since an index without data is harmless, but data without
         // an index is not.
-        if folder.is_same_file(&open_name(stem), &self.files.data) {
-            folder.remove(&open_name(stem))?;
+        if directory.is_same_file(&open_name(stem), &self.files.data) {
+            directory.remove(&open_name(stem))?;
         }
         state_dir.remove(&index_name(stem))?;
         Ok(state_dir.sync().is_ok())

@@ -17,7 +17,7 @@ use super::index::Frame;
 use super::index_reader::open_index;
 use crate::base::clock::Timestamp;
 use crate::message::envelope::Identity;
-use crate::sinks::kit::disk::{FileFailure, Folder};
+use crate::sinks::kit::disk::{DirectoryHandle, FileFailure};
 
 /// After this many new sequences jetsink compresses the bitmap again.
 const INSERTS_PER_OPTIMIZATION: u64 = 1 << 18;
@@ -72,7 +72,7 @@ impl DedupIndex {
     /// Adds a segment of an earlier run, with the messages of its index up to `end`.
     pub(super) fn load_segment(
         &mut self,
-        state_dir: &Folder,
+        state_dir: &DirectoryHandle,
         stem: &str,
         end: u64,
     ) -> Result<SegmentKey, FileFailure> {
@@ -153,7 +153,7 @@ impl DedupIndex {
     pub(super) fn committed(
         &self,
         identities: impl Iterator<Item = Identity>,
-        state_dir: &Folder,
+        state_dir: &DirectoryHandle,
     ) -> Result<HashSet<Identity>, FileFailure> {
         let mut wanted: HashSet<Identity> = identities
             .filter(|identity| self.sequences.contains(identity.sequence))
@@ -179,7 +179,7 @@ impl DedupIndex {
         &self,
         sequences: &RangeInclusive<u64>,
         period: &RangeInclusive<Timestamp>,
-        state_dir: &Folder,
+        state_dir: &DirectoryHandle,
     ) -> Result<u64, FileFailure> {
         let mut found = RoaringTreemap::new();
         if self.sequences.range_cardinality(sequences.clone()) == 0 {
@@ -240,7 +240,7 @@ impl DedupIndex {
     pub(super) fn forget(
         &mut self,
         keys: &[SegmentKey],
-        state_dir: &Folder,
+        state_dir: &DirectoryHandle,
     ) -> Result<(), FileFailure> {
         let removed: Vec<SegmentSummary> = keys
             .iter()
@@ -281,7 +281,7 @@ impl DedupIndex {
 /// Moves the identities that the segment contains from `wanted` to `found`.
 fn find_in_index(
     summary: &SegmentSummary,
-    state_dir: &Folder,
+    state_dir: &DirectoryHandle,
     wanted: &mut HashSet<Identity>,
     found: &mut HashSet<Identity>,
 ) -> Result<(), FileFailure> {
@@ -301,7 +301,7 @@ fn find_in_index(
 
 fn sequences_of(
     summary: &SegmentSummary,
-    state_dir: &Folder,
+    state_dir: &DirectoryHandle,
 ) -> Result<RoaringTreemap, FileFailure> {
     let mut sequences = RoaringTreemap::new();
     each_batch(summary, state_dir, |batch| {
@@ -320,7 +320,7 @@ struct IndexedBatch<'a> {
 /// Calls `visit` for the batches of an index until it returns false.
 fn each_batch(
     summary: &SegmentSummary,
-    state_dir: &Folder,
+    state_dir: &DirectoryHandle,
     mut visit: impl FnMut(IndexedBatch<'_>) -> bool,
 ) -> Result<(), FileFailure> {
     let name = index_name(&summary.stem);

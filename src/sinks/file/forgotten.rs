@@ -10,7 +10,7 @@ use std::os::unix::fs::FileExt as _;
 
 use crate::base::clock::Timestamp;
 use crate::message::envelope::Identity;
-use crate::sinks::kit::disk::{FileFailure, Folder};
+use crate::sinks::kit::disk::{DirectoryHandle, FileFailure};
 
 const NAME: &str = "forgotten";
 const MAX_BYTES: u64 = 64;
@@ -25,7 +25,7 @@ pub(super) struct Forgotten {
 }
 
 impl Forgotten {
-    pub(super) fn read(state_dir: &Folder) -> Option<Self> {
+    pub(super) fn read(state_dir: &DirectoryHandle) -> Option<Self> {
         let mut text = String::new();
         let file = state_dir.open_to_read(NAME).ok()?;
         file.take(MAX_BYTES).read_to_string(&mut text).ok()?;
@@ -37,7 +37,7 @@ impl Forgotten {
     }
 
     /// Overwrites the file. The line always has the same length, so one write replaces it.
-    pub(super) fn save(self, state_dir: &Folder) -> Result<(), FileFailure> {
+    pub(super) fn save(self, state_dir: &DirectoryHandle) -> Result<(), FileFailure> {
         drop(state_dir.open_or_create(NAME)?);
         let line = format!("{:020} {:020}\n", self.sequence, self.settled_by);
         let written = state_dir.open(NAME)?.write_all_at(line.as_bytes(), 0);

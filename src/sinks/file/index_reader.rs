@@ -6,7 +6,7 @@
 use std::io::{self, BufRead, BufReader, Read};
 
 use super::index::{Frame, Header, MAGIC, decode_frame};
-use crate::sinks::kit::disk::{FileFailure, Folder};
+use crate::sinks::kit::disk::{DirectoryHandle, FileFailure};
 
 /// The largest frame that the reader accepts. The largest batch needs less.
 const MAX_FRAME_BYTES: u64 = 64 << 20;
@@ -167,7 +167,7 @@ pub(super) type FileIndexReader = IndexReader<BufReader<io::Take<std::fs::File>>
 
 /// Opens the index `name`; `None` when it has no complete header.
 pub(super) fn open_index(
-    state_dir: &Folder,
+    state_dir: &DirectoryHandle,
     name: &str,
 ) -> Result<Option<(Header, FileIndexReader)>, FileFailure> {
     let file = state_dir.open_to_read(name)?;

@@ -9,7 +9,7 @@ use std::os::unix::fs::FileExt as _;
 use super::dedup::index_name;
 use super::index::Frame;
 use super::index_reader::open_index;
-use crate::sinks::kit::disk::{FileFailure, Folder};
+use crate::sinks::kit::disk::{DirectoryHandle, FileFailure};
 
 const CHUNK_BYTES: u64 = 256 << 10;
 
@@ -60,7 +60,7 @@ pub(super) struct Mismatches {
 impl LoadedIndex {
     /// Reads an index, up to `limit` if it was cut there after a failed write.
     pub(super) fn read(
-        state_dir: &Folder,
+        state_dir: &DirectoryHandle,
         stem: &str,
         limit: Option<u64>,
     ) -> Result<Self, FileFailure> {

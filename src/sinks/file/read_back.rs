@@ -14,9 +14,9 @@ use super::FileSettings;
 use crate::delivery::BoxFuture;
 use crate::message::envelope::SourceNames;
 use crate::message::record::RecordContent;
-use crate::sinks::kit::disk::Directory;
+use crate::sinks::kit::disk::OutputDirectory;
 use crate::sinks::kit::disk::segment_names::{EXTENSIONS, OPEN, stems};
-use crate::sinks::kit::disk::walk::{cannot_read, each_folder, unless_gone};
+use crate::sinks::kit::disk::walk::{cannot_read, each_directory, unless_gone};
 use crate::sinks::kit::format::{Encoding, ndjson};
 use crate::sinks::{ReadBack, ReadBackError, ReadScope, RecordVisitor};
 
@@ -26,7 +26,7 @@ const MAX_CACHED_FILES: usize = 100_000;
 /// Reads a directory of segments.
 #[derive(Debug)]
 pub(super) struct SegmentReader {
-    directory: Directory,
+    directory: OutputDirectory,
     source: Arc<SourceNames>,
     /// The lowest and highest sequence of intact files. A long audit reads the directory once for
     /// each part of its range, and can then skip most of them.
@@ -69,14 +69,14 @@ impl SegmentReader {
     /// compressed. Warns if it has a second name.
     fn read_segment(
         &mut self,
-        folder: &Path,
+        directory: &Path,
         stem: &str,
         scope: &ReadScope,
         visitor: &mut dyn RecordVisitor,
     ) -> Result<(), ReadBackError> {
         let mut read_path: Option<PathBuf> = None;
         for (extension, encoding) in EXTENSIONS {
-            let path = folder.join(format!("{stem}{extension}"));
+            let path = directory.join(format!("{stem}{extension}"));
             match &read_path {
                 None => {
                     let is_open = extension == OPEN;
@@ -155,11 +155,11 @@ impl ReadBack for SegmentReader {
             let directory = self.directory.clone();
             let source = Arc::clone(&self.source);
             block_in_place(|| {
-                each_folder(&directory, &source, &mut |folder| {
-                    let stems = stems(folder, &mut |warning| visitor.warn(warning))?;
+                each_directory(&directory, &source, &mut |path| {
+                    let stems = stems(path, &mut |warning| visitor.warn(warning))?;
                     stems
                         .iter()
-                        .try_for_each(|stem| self.read_segment(folder, stem, scope, visitor))
+                        .try_for_each(|stem| self.read_segment(path, stem, scope, visitor))
                 })
             })
         })

@@ -16,18 +16,18 @@ use super::compress::ClosedSegment;
 use super::lines::copy_without;
 use super::recovery::orphans::copy_to_orphans;
 use super::segment::{Segment, final_name, open_name};
-use crate::sinks::kit::disk::{FileFailure, Folder, temporary_name};
+use crate::sinks::kit::disk::{DirectoryHandle, FileFailure, temporary_name};
 
 impl Segment {
     /// Whether somebody removed the data file while it had its open name.
-    pub(super) fn is_removed(&self, base_dir: &Folder) -> bool {
+    pub(super) fn is_removed(&self, base_dir: &DirectoryHandle) -> bool {
         self.files
             .as_ref()
             .is_some_and(|files| was_removed(base_dir, &self.partition, &self.stem, &files.data))
     }
 }
 
-fn was_removed(base_dir: &Folder, partition: &str, stem: &str, data: &File) -> bool {
+fn was_removed(base_dir: &DirectoryHandle, partition: &str, stem: &str, data: &File) -> bool {
     base_dir.was_deleted_as(&Path::new(partition).join(open_name(stem)), data)
 }
 
@@ -35,8 +35,8 @@ fn was_removed(base_dir: &Folder, partition: &str, stem: &str, data: &File) -> b
 /// segment: the operator may have removed it to free space. A truncated segment cannot be restored,
 /// so jetsink logs the loss.
 pub(super) fn restore_if_removed(
-    base_dir: &Arc<Folder>,
-    state_dir: &Folder,
+    base_dir: &Arc<DirectoryHandle>,
+    state_dir: &DirectoryHandle,
     segment: &ClosedSegment,
     data: &File,
     end: u64,
@@ -73,17 +73,17 @@ pub(super) fn restore_if_removed(
 /// has closed it. If an editor has left another file under that name, the copy goes to
 /// `.jetsink/orphans/`.
 fn copy_removed_file(
-    base_dir: &Arc<Folder>,
-    state_dir: &Folder,
+    base_dir: &Arc<DirectoryHandle>,
+    state_dir: &DirectoryHandle,
     segment: &ClosedSegment,
     data: &File,
     end: u64,
 ) -> Result<PathBuf, FileFailure> {
     // The directory may have been removed as well.
-    let folder = base_dir.ensure_synced_partition(&segment.partition, usize::MAX)?;
+    let directory = base_dir.ensure_synced_partition(&segment.partition, usize::MAX)?;
     let name = open_name(&segment.stem);
     let closed_name = final_name(&segment.stem);
-    if folder.contains(&name)? {
+    if directory.contains(&name)? {
         return copy_to_orphans(
             data,
             std::slice::from_ref(&(0..end)),
@@ -92,14 +92,14 @@ fn copy_removed_file(
         );
     }
     let temporary = temporary_name(&name);
-    folder.remove(&temporary)?;
-    let copy = folder.create(&temporary)?;
+    directory.remove(&temporary)?;
+    let copy = directory.create(&temporary)?;
     let written = copy_without(data, std::iter::empty(), end, &copy)
         .and_then(|()| copy.sync_all())
-        .map_err(|cause| FileFailure::new("write", &folder.path().join(&name), cause))
-        .and_then(|()| folder.rename_new(&temporary, &folder, &name));
+        .map_err(|cause| FileFailure::new("write", &directory.path().join(&name), cause))
+        .and_then(|()| directory.rename_new(&temporary, &directory, &name));
     if written.is_err() {
-        folder.remove(&temporary)?;
+        directory.remove(&temporary)?;
     }
-    written.map(|()| folder.path().join(closed_name))
+    written.map(|()| directory.path().join(closed_name))
 }

@@ -18,7 +18,7 @@ use super::segments::SegmentStore;
 use super::settings::Compression;
 use crate::base::clock::{Clock as _, SystemClock};
 use crate::disposition::Fault;
-use crate::sinks::kit::disk::{FileFailure, Folder, parallel_map};
+use crate::sinks::kit::disk::{DirectoryHandle, FileFailure, parallel_map};
 
 /// How many segments jetsink closes before it checks the deadline again.
 const SEGMENTS_PER_DEADLINE_CHECK: usize = 256;
@@ -52,7 +52,7 @@ impl From<Segment> for ClosedSegment {
 }
 
 /// Restores the data file if somebody removed it, and marks the index as closed.
-fn seal(segment: &Segment, base_dir: &Arc<Folder>, state_dir: &Arc<Folder>) {
+fn seal(segment: &Segment, base_dir: &Arc<DirectoryHandle>, state_dir: &Arc<DirectoryHandle>) {
     if let Some(files) = &segment.files {
         let closed = ClosedSegment {
             partition: Arc::clone(&segment.partition),
@@ -66,15 +66,18 @@ fn seal(segment: &Segment, base_dir: &Arc<Folder>, state_dir: &Arc<Folder>) {
 }
 
 /// Gives a segment its final name and syncs it. A segment that was moved away is no error.
-fn rename_to_final(segment: &ClosedSegment, base_dir: &Arc<Folder>) -> Result<(), FileFailure> {
-    let folder = match base_dir.partition(&segment.partition) {
+fn rename_to_final(
+    segment: &ClosedSegment,
+    base_dir: &Arc<DirectoryHandle>,
+) -> Result<(), FileFailure> {
+    let directory = match base_dir.partition(&segment.partition) {
         Err(failure) if failure.is_gone() => return Ok(()),
         other => other?,
     };
-    match give_final_name(&folder, &segment.stem) {
+    match give_final_name(&directory, &segment.stem) {
         Err(failure) if failure.is_gone() => Ok(()),
         Err(failure) => Err(failure),
-        Ok(()) => folder.sync(),
+        Ok(()) => directory.sync(),
     }
 }
 

@@ -21,7 +21,7 @@ use super::indexed::Offsets;
 use crate::base::clock::Timestamp;
 use crate::message::envelope::Identity;
 use crate::message::record::RecordContent;
-use crate::sinks::kit::disk::{FileFailure, Folder, Job, Part};
+use crate::sinks::kit::disk::{DirectoryHandle, FileFailure, Job, Part};
 
 /// The extension of a segment with raw payloads. It is part of the stem, so that the name of an
 /// index determines the name of its data file.
@@ -49,21 +49,25 @@ pub(super) fn stem_of(final_name: &str) -> Option<&str> {
 
 /// Gives an open segment its final name. If an operator's copy has that name, it is replaced when
 /// the segment contains all of it. Any other file stays, and the segment keeps its open name.
-pub(super) fn give_final_name(folder: &Folder, stem: &str) -> Result<(), FileFailure> {
+pub(super) fn give_final_name(directory: &DirectoryHandle, stem: &str) -> Result<(), FileFailure> {
     let from = open_name(stem);
     let to = final_name(stem);
-    let name_taken = match folder.rename_new(&from, folder, &to) {
+    let name_taken = match directory.rename_new(&from, directory, &to) {
         Err(failure) if failure.errno() == Some(Errno::EXIST) => failure,
         other => return other,
     };
-    if !folder.contains_file(&to)? {
+    if !directory.contains_file(&to)? {
         return Err(name_taken);
     }
-    let (segment, existing) = (folder.open_to_read(&from)?, folder.open_to_read(&to)?);
+    let (segment, existing) = (directory.open_to_read(&from)?, directory.open_to_read(&to)?);
     match begins_with(&segment, &existing) {
-        Ok(true) => folder.rename(&from, folder, &to),
+        Ok(true) => directory.rename(&from, directory, &to),
         Ok(false) => Err(name_taken),
-        Err(cause) => Err(FileFailure::new("compare", &folder.path().join(to), cause)),
+        Err(cause) => Err(FileFailure::new(
+            "compare",
+            &directory.path().join(to),
+            cause,
+        )),
     }
 }
 
@@ -100,12 +104,12 @@ pub(super) struct SegmentFiles {
 impl SegmentFiles {
     /// Creates both files. Fails if one of them exists.
     pub(super) fn create(
-        folder: &Folder,
-        state_dir: &Folder,
+        directory: &DirectoryHandle,
+        state_dir: &DirectoryHandle,
         stem: &str,
     ) -> Result<Self, FileFailure> {
         let index = state_dir.create(&index_name(stem))?;
-        match folder.create(&open_name(stem)) {
+        match directory.create(&open_name(stem)) {
             Ok(data) => Ok(Self {
                 data: Arc::new(data),
                 index: Arc::new(index),
@@ -119,11 +123,11 @@ impl SegmentFiles {
 
     /// Opens both files again.
     pub(super) fn open(
-        folder: &Folder,
-        state_dir: &Folder,
+        directory: &DirectoryHandle,
+        state_dir: &DirectoryHandle,
         stem: &str,
     ) -> Result<Self, FileFailure> {
-        let data = Arc::new(folder.open(&open_name(stem))?);
+        let data = Arc::new(directory.open(&open_name(stem))?);
         let index = Arc::new(state_dir.open(&index_name(stem))?);
         Ok(Self { data, index })
     }
@@ -155,11 +159,11 @@ impl Segment {
     /// them since the last batch.
     pub(super) fn open_files(
         &mut self,
-        folder: &Folder,
-        state_dir: &Folder,
+        directory: &DirectoryHandle,
+        state_dir: &DirectoryHandle,
     ) -> Result<bool, FileFailure> {
         if self.files.is_none() {
-            self.files = match SegmentFiles::open(folder, state_dir, &self.stem) {
+            self.files = match SegmentFiles::open(directory, state_dir, &self.stem) {
                 Err(failure) if matches!(failure.errno(), Some(Errno::NOENT | Errno::LOOP)) => None,
                 other => Some(other?),
             };
@@ -167,15 +171,17 @@ impl Segment {
         let Some(files) = &self.files else {
             return Ok(false);
         };
-        Ok(
-            is_unchanged(&files.data, self.ends.data, folder, &open_name(&self.stem))?
-                && is_unchanged(
-                    &files.index,
-                    self.ends.index,
-                    state_dir,
-                    &index_name(&self.stem),
-                )?,
-        )
+        Ok(is_unchanged(
+            &files.data,
+            self.ends.data,
+            directory,
+            &open_name(&self.stem),
+        )? && is_unchanged(
+            &files.index,
+            self.ends.index,
+            state_dir,
+            &index_name(&self.stem),
+        )?)
     }
 
     /// The jobs that write and sync the records of `part`, and the new ends of the files. The frame
@@ -187,8 +193,8 @@ impl Segment {
         &mut self,
         part: &Part,
         record: RecordContent,
-        folder: &Arc<Folder>,
-        state_dir: &Arc<Folder>,
+        directory: &Arc<DirectoryHandle>,
+        state_dir: &Arc<DirectoryHandle>,
     ) -> Option<(Vec<Job>, Offsets)> {
         let files = self.files.clone()?;
         let data = Arc::clone(&part.data);
@@ -205,11 +211,11 @@ impl Segment {
             index: ends.index + u64::try_from(frame.len()).ok()?,
         };
         let data_location = FileLocation {
-            folder: Arc::clone(folder),
+            directory: Arc::clone(directory),
             name: open_name(&self.stem),
         };
         let index_location = FileLocation {
-            folder: Arc::clone(state_dir),
+            directory: Arc::clone(state_dir),
             name: index_name(&self.stem),
         };
         let write_data = move || data_location.write_data(&files.data, &data, ends.data);
@@ -231,7 +237,7 @@ impl Segment {
 
     /// Writes and syncs the frame that ends an index. jetsink does not touch an index that somebody
     /// changed.
-    pub(super) fn write_close(&self, state_dir: &Arc<Folder>) -> Result<(), FileFailure> {
+    pub(super) fn write_close(&self, state_dir: &Arc<DirectoryHandle>) -> Result<(), FileFailure> {
         let name = index_name(&self.stem);
         let index = match &self.files {
             Some(files) => Arc::clone(&files.index),
@@ -243,7 +249,7 @@ impl Segment {
         let mut frame = Vec::new();
         index::encode_close(&mut frame);
         let location = FileLocation {
-            folder: Arc::clone(state_dir),
+            directory: Arc::clone(state_dir),
             name,
         };
         if self.has_unsynced_frames {
@@ -268,17 +274,22 @@ impl Segment {
 }
 
 /// Whether the file still has the name and the length that jetsink gave it.
-fn is_unchanged(file: &File, end: u64, folder: &Folder, name: &str) -> Result<bool, FileFailure> {
+fn is_unchanged(
+    file: &File,
+    end: u64,
+    directory: &DirectoryHandle,
+    name: &str,
+) -> Result<bool, FileFailure> {
     let length = file
         .metadata()
-        .map_err(|cause| FileFailure::new("inspect", &folder.path().join(name), cause))?
+        .map_err(|cause| FileFailure::new("inspect", &directory.path().join(name), cause))?
         .len();
-    Ok(length == end && folder.is_same_file(name, file))
+    Ok(length == end && directory.is_same_file(name, file))
 }
 
 /// The directory and the name of a file.
 struct FileLocation {
-    folder: Arc<Folder>,
+    directory: Arc<DirectoryHandle>,
     name: String,
 }
 
@@ -299,7 +310,7 @@ impl FileLocation {
             .len();
         if usize::try_from(length.saturating_sub(offset)).is_ok_and(|written| written < data.len())
         {
-            return Err(FileFailure::moved(&self.folder.path().join(&self.name)));
+            return Err(FileFailure::moved(&self.directory.path().join(&self.name)));
         }
         self.check_not_moved(file)
     }
@@ -320,13 +331,13 @@ impl FileLocation {
     /// A file that was moved or removed during the write is a failure: nobody would look for the
     /// new records there.
     fn check_not_moved(&self, file: &File) -> Result<(), FileFailure> {
-        if self.folder.is_same_file(&self.name, file) {
+        if self.directory.is_same_file(&self.name, file) {
             return Ok(());
         }
-        Err(FileFailure::moved(&self.folder.path().join(&self.name)))
+        Err(FileFailure::moved(&self.directory.path().join(&self.name)))
     }
 
     fn failure(&self, operation: &'static str, cause: std::io::Error) -> FileFailure {
-        FileFailure::new(operation, &self.folder.path().join(&self.name), cause)
+        FileFailure::new(operation, &self.directory.path().join(&self.name), cause)
     }
 }

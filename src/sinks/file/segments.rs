@@ -33,8 +33,8 @@ use crate::disposition::Fault;
 use crate::message::envelope::Identity;
 use crate::message::record::RecordContent;
 use crate::sinks::kit::disk::{
-    EncodedBatch, FailureProbe, FileFailure, Folder, FsyncPool, Job, Lock, LockedDirectory,
-    Outcome, Part, stem, with_parents,
+    DirectoryHandle, EncodedBatch, FailureProbe, FileFailure, FsyncPool, Job, Lock,
+    LockedDirectory, Outcome, Part, stem, with_parents,
 };
 
 /// Threads that sync in parallel when a batch goes to several segments.
@@ -50,9 +50,9 @@ pub(super) struct SegmentStore {
     pub(super) settings: Arc<FileSettings>,
     stream: String,
     /// The configured directory.
-    pub(super) base_dir: Arc<Folder>,
+    pub(super) base_dir: Arc<DirectoryHandle>,
     /// Its subdirectory `.jetsink`, for the files that are not records.
-    pub(super) state_dir: Arc<Folder>,
+    pub(super) state_dir: Arc<DirectoryHandle>,
     /// The messages that the segments contain.
     pub(super) dedup: DedupIndex,
     /// Up to where old messages were dropped from `dedup`.
@@ -385,11 +385,11 @@ impl SegmentStore {
         }
         // This does not sync the name of a new directory. jetsink syncs it when it creates the
         // first segment there.
-        let folder = self
+        let directory = self
             .base_dir
-            .open_or_create_partition(partition, partitioning.max_folders());
-        let (folder, _) =
-            folder.map_err(|failure| failure.fault_opening_partition(partitioning, partition))?;
+            .open_or_create_partition(partition, partitioning.max_directories());
+        let (directory, _) = directory
+            .map_err(|failure| failure.fault_opening_partition(partitioning, partition))?;
         let first = part.lines.first().map_or(
             Identity {
                 sequence: 0,
@@ -404,7 +404,7 @@ impl SegmentStore {
         {
             self.close_least_recently_used(group);
         }
-        self.open_segment(&part.partition, &folder, first)
+        self.open_segment(&part.partition, &directory, first)
             .map_err(|failure| failure.fault_in_partition(partitioning, partition))?;
         self.use_counter += 1;
         let missing = || Fault::transient("the segment could not be opened");
@@ -412,7 +412,7 @@ impl SegmentStore {
         segment.last_use = self.use_counter;
         let is_new = segment.pending_header.is_some();
         let (jobs, ends) = segment
-            .write_jobs(part, settings.record, &folder, &self.state_dir)
+            .write_jobs(part, settings.record, &directory, &self.state_dir)
             .ok_or_else(missing)?;
         Ok((jobs, Growth { is_new, ends }))
     }
@@ -421,17 +421,17 @@ impl SegmentStore {
     fn open_segment(
         &mut self,
         partition: &Arc<str>,
-        folder: &Folder,
+        directory: &DirectoryHandle,
         first: Identity,
     ) -> Result<(), FileFailure> {
         if let Some(segment) = self.segments.get_mut(partition) {
-            if segment.open_files(folder, &self.state_dir)? {
+            if segment.open_files(directory, &self.state_dir)? {
                 return Ok(());
             }
             self.close_changed_segment(partition);
         }
-        let stem = self.unused_stem(folder, first)?;
-        let files = SegmentFiles::create(folder, &self.state_dir, &stem)?;
+        let stem = self.unused_stem(directory, first)?;
+        let files = SegmentFiles::create(directory, &self.state_dir, &stem)?;
         let created_at = SystemClock.now();
         let header = Header {
             created_at,
@@ -474,7 +474,11 @@ impl SegmentStore {
     }
 
     /// A file name without extension that no segment or index uses yet.
-    fn unused_stem(&mut self, folder: &Folder, first: Identity) -> Result<String, FileFailure> {
+    fn unused_stem(
+        &mut self,
+        directory: &DirectoryHandle,
+        first: Identity,
+    ) -> Result<String, FileFailure> {
         let mut attempt = 0;
         loop {
             let mut stem = stem(&self.stream, first, attempt);
@@ -482,9 +486,9 @@ impl SegmentStore {
                 stem.push_str(TEXT_EXTENSION);
             }
             let taken = self.state_dir.contains(&index_name(&stem))?
-                || folder.contains(&open_name(&stem))?
-                || folder.contains(&final_name(&stem))?
-                || folder.contains_any(compressed_names(&stem))?;
+                || directory.contains(&open_name(&stem))?
+                || directory.contains(&final_name(&stem))?
+                || directory.contains_any(compressed_names(&stem))?;
             if !taken {
                 return Ok(stem);
             }
@@ -522,17 +526,17 @@ impl SegmentStore {
     /// Jobs that sync the names of new segments and of their directories.
     fn directory_sync_jobs(&self, pending: &[PendingWrite]) -> Vec<Job> {
         let new = pending.iter().filter(|pending| pending.growth.is_new);
-        let folders: BTreeSet<&str> = new
+        let directories: BTreeSet<&str> = new
             .flat_map(|pending| with_parents(&pending.part.partition))
             .collect();
-        if folders.is_empty() {
+        if directories.is_empty() {
             return Vec::new();
         }
         let state_dir = Arc::clone(&self.state_dir);
         let mut jobs: Vec<Job> = vec![Box::new(move || state_dir.sync())];
-        for folder in folders {
-            let (base_dir, folder) = (Arc::clone(&self.base_dir), folder.to_owned());
-            jobs.push(Box::new(move || base_dir.partition(&folder)?.sync()));
+        for directory in directories {
+            let (base_dir, directory) = (Arc::clone(&self.base_dir), directory.to_owned());
+            jobs.push(Box::new(move || base_dir.partition(&directory)?.sync()));
         }
         jobs
     }

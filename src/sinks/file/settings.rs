@@ -14,7 +14,7 @@ use crate::delivery::{BoxFuture, Sink};
 use crate::disposition::{PartialOutages, Refusal};
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::{PayloadMode, RecordContent};
-use crate::sinks::kit::disk::{self, Directory, Layout, Partition};
+use crate::sinks::kit::disk::{self, Layout, OutputDirectory, Partition};
 use crate::sinks::{
     BatchDefaults, DestinationCheck, ExclusiveUse, OpenError, ReadBack, ReadBackError, Shorthand,
     SinkSettings,
@@ -89,8 +89,8 @@ impl Default for FileSettings {
 }
 
 impl FileSettings {
-    pub(in crate::sinks) fn as_directory(&self) -> Directory {
-        Directory {
+    pub(in crate::sinks) fn as_directory(&self) -> OutputDirectory {
+        OutputDirectory {
             path: self.directory.clone(),
             layout: Layout::Segments,
             record: self.record,

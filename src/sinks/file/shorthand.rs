@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_folder_that_is_named_like_a_file_gets_a_warning() {
+    fn a_directory_that_is_named_like_a_file_gets_a_warning() {
         for (text, remedy) in [
             ("orders.csv", "jetsink export"),
             ("out/Orders.PARQUET", "jetsink export"),

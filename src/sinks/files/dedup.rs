@@ -14,12 +14,14 @@ use super::settings::FilesSettings;
 use crate::base::clock::Timestamp;
 use crate::message::envelope::Identity;
 use crate::message::record::RecordContent;
-use crate::sinks::kit::disk::{FileFailure, Folder, Partition, message_file, stream_prefix};
+use crate::sinks::kit::disk::{
+    DirectoryHandle, FileFailure, Partition, message_file, stream_prefix,
+};
 
 /// Names the files of messages, and finds them again.
 #[derive(Debug)]
 pub(super) struct DedupIndex {
-    base_dir: Arc<Folder>,
+    base_dir: Arc<DirectoryHandle>,
     partition: Partition,
     record: RecordContent,
     /// The escaped stream name, with which each file name begins.
@@ -33,7 +35,11 @@ pub(super) struct DedupIndex {
 }
 
 impl DedupIndex {
-    pub(super) fn new(settings: &FilesSettings, base_dir: &Arc<Folder>, stream: &str) -> Self {
+    pub(super) fn new(
+        settings: &FilesSettings,
+        base_dir: &Arc<DirectoryHandle>,
+        stream: &str,
+    ) -> Self {
         Self {
             base_dir: Arc::clone(base_dir),
             partition: settings.partition.clone(),
@@ -64,14 +70,14 @@ impl DedupIndex {
         if self.unsynced_names.contains(&name) {
             return Ok(false);
         }
-        for (path, is_recursive) in self.partition.folders_at(identity.stored_at) {
+        for (path, is_recursive) in self.partition.directories_at(identity.stored_at) {
             let Some(parent) = if_readable(self.base_dir.partition(&path))? else {
                 continue;
             };
             for subpath in self.paths_in(&parent, is_recursive)? {
-                if let Some(folder) = if_readable(parent.partition(&subpath))?
-                    && folder.contains_file(&name)?
-                    && self.looks_complete(&folder, &name)?
+                if let Some(directory) = if_readable(parent.partition(&subpath))?
+                    && directory.contains_file(&name)?
+                    && self.looks_complete(&directory, &name)?
                 {
                     return Ok(true);
                 }
@@ -96,10 +102,10 @@ impl DedupIndex {
         }
         let (mut all_sequences, mut found) = (RoaringTreemap::new(), RoaringTreemap::new());
         for path in self.paths_in(&self.base_dir, !self.partition.is_none())? {
-            let Some(folder) = if_readable(self.base_dir.partition(&path))? else {
+            let Some(directory) = if_readable(self.base_dir.partition(&path))? else {
                 continue;
             };
-            for name in folder.files()? {
+            for name in directory.files()? {
                 let Some(Identity {
                     sequence,
                     stored_at,
@@ -120,11 +126,15 @@ impl DedupIndex {
         Ok(found.len())
     }
 
-    /// The relative paths to search: all subdirectories of `folder`, or only the empty path for
-    /// `folder` itself.
-    fn paths_in(&self, folder: &Folder, is_recursive: bool) -> Result<Vec<String>, FileFailure> {
+    /// The relative paths to search: all subdirectories of `directory`, or only the empty path for
+    /// `directory` itself.
+    fn paths_in(
+        &self,
+        directory: &DirectoryHandle,
+        is_recursive: bool,
+    ) -> Result<Vec<String>, FileFailure> {
         if is_recursive {
-            folder.partitions(self.partition.depth())
+            directory.partitions(self.partition.depth())
         } else {
             Ok(vec![String::new()])
         }
@@ -132,9 +142,9 @@ impl DedupIndex {
 
     /// Whether the file shows no sign of truncation: a full record must be valid JSON, and a
     /// payload must not be empty.
-    fn looks_complete(&self, folder: &Folder, name: &str) -> Result<bool, FileFailure> {
-        let file = folder.open_to_read(name)?;
-        let failure = |cause| FileFailure::new("read", &folder.path().join(name), cause);
+    fn looks_complete(&self, directory: &DirectoryHandle, name: &str) -> Result<bool, FileFailure> {
+        let file = directory.open_to_read(name)?;
+        let failure = |cause| FileFailure::new("read", &directory.path().join(name), cause);
         match self.record {
             RecordContent::Payload | RecordContent::Raw => {
                 Ok(file.metadata().map_err(failure)?.len() > 0)
@@ -178,10 +188,10 @@ pub(super) fn identity_in_name(
 
 /// `None` where the operator moved the directory away, or took jetsink's right to read it.
 pub(super) fn if_readable(
-    folder: Result<Arc<Folder>, FileFailure>,
-) -> Result<Option<Arc<Folder>>, FileFailure> {
-    match folder {
+    directory: Result<Arc<DirectoryHandle>, FileFailure>,
+) -> Result<Option<Arc<DirectoryHandle>>, FileFailure> {
+    match directory {
         Err(failure) if failure.is_gone() || failure.errno() == Some(Errno::ACCESS) => Ok(None),
-        folder => folder.map(Some),
+        directory => directory.map(Some),
     }
 }

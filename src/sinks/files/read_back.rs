@@ -13,15 +13,15 @@ use super::dedup::identity_in_name;
 use crate::delivery::BoxFuture;
 use crate::message::envelope::SourceNames;
 use crate::message::record::RecordContent;
-use crate::sinks::kit::disk::Directory;
+use crate::sinks::kit::disk::OutputDirectory;
 use crate::sinks::kit::disk::stream_prefix;
-use crate::sinks::kit::disk::walk::{cannot_read, each_file, each_folder, unless_gone};
+use crate::sinks::kit::disk::walk::{cannot_read, each_directory, each_file, unless_gone};
 use crate::sinks::{ReadBack, ReadBackError, ReadScope, RecordVisitor};
 
 /// Reads a directory with one file for every message.
 #[derive(Debug)]
 pub(super) struct FilesReader {
-    directory: Directory,
+    directory: OutputDirectory,
     source: Arc<SourceNames>,
     stream_prefix: String,
     record: RecordContent,
@@ -41,19 +41,19 @@ impl FilesReader {
         })
     }
 
-    fn read_folder(
+    fn read_directory(
         &self,
-        folder: &Path,
+        directory: &Path,
         scope: &ReadScope,
         visitor: &mut dyn RecordVisitor,
     ) -> Result<(), ReadBackError> {
-        each_file(folder, &mut |name| {
+        each_file(directory, &mut |name| {
             let identity = identity_in_name(name, &self.stream_prefix, self.record);
             let Some(identity) = identity.filter(|found| scope.sequences.contains(&found.sequence))
             else {
                 return Ok(());
             };
-            let path = folder.join(name);
+            let path = directory.join(name);
             match unless_gone(self.is_complete(&path))
                 .map_err(|cause| cannot_read(&path, &cause))?
             {
@@ -91,8 +91,8 @@ impl ReadBack for FilesReader {
     ) -> BoxFuture<'a, Result<(), ReadBackError>> {
         Box::pin(async move {
             block_in_place(|| {
-                each_folder(&self.directory, &self.source, &mut |folder| {
-                    self.read_folder(folder, scope, visitor)
+                each_directory(&self.directory, &self.source, &mut |directory| {
+                    self.read_directory(directory, scope, visitor)
                 })
             })
         })

@@ -13,7 +13,7 @@ use crate::delivery::{BoxFuture, Sink};
 use crate::disposition::{PartialOutages, Refusal};
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::{PayloadMode, RecordContent};
-use crate::sinks::kit::disk::{self, Directory, Layout, Partition};
+use crate::sinks::kit::disk::{self, Layout, OutputDirectory, Partition};
 use crate::sinks::{
     DestinationCheck, ExclusiveUse, OpenError, ReadBack, ReadBackError, SinkSettings,
 };
@@ -38,8 +38,8 @@ pub struct FilesSettings {
 }
 
 impl FilesSettings {
-    pub(in crate::sinks) fn as_directory(&self) -> Directory {
-        Directory {
+    pub(in crate::sinks) fn as_directory(&self) -> OutputDirectory {
+        OutputDirectory {
             path: self.directory.clone(),
             layout: Layout::OneFilePerMessage,
             record: self.record,

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use super::dedup::{DedupIndex, if_readable};
 use super::settings::FilesSettings;
 use crate::sinks::kit::disk::{
-    EncodedBatch, FailureProbe, FileFailure, Folder, FsyncPool, Job, Line, Lock, LockedDirectory,
-    Outcome, Part, Partition, parallel_map, temporary_name,
+    DirectoryHandle, EncodedBatch, FailureProbe, FileFailure, FsyncPool, Job, Line, Lock,
+    LockedDirectory, Outcome, Part, Partition, parallel_map, temporary_name,
 };
 
 /// Threads that write and sync files in parallel.
@@ -25,9 +25,9 @@ pub(in crate::sinks) struct FilesStore {
     /// The setting that assigns messages to subdirectories.
     partition: Partition,
     /// The configured directory.
-    base_dir: Arc<Folder>,
+    base_dir: Arc<DirectoryHandle>,
     /// Its subdirectory `.jetsink`, for the files that are not records.
-    state_dir: Arc<Folder>,
+    state_dir: Arc<DirectoryHandle>,
     /// The test write that shows whether the last failure is over. `None` after a success.
     failure_probe: Option<FailureProbe>,
     fsync_pool: FsyncPool,
@@ -89,7 +89,7 @@ impl FilesStore {
                     );
                     last_failure = Some(probe);
                 }
-                Ok(folder) => match self.commit_part(&part, &folder) {
+                Ok(directory) => match self.commit_part(&part, &directory) {
                     Ok(()) => outcome.commit(records),
                     Err(failure) => {
                         outcome.fail(
@@ -109,45 +109,52 @@ impl FilesStore {
     }
 
     /// Opens the directory of a partition, and creates it if necessary.
-    fn open_partition(&self, partition: &str) -> Result<Arc<Folder>, FileFailure> {
+    fn open_partition(&self, partition: &str) -> Result<Arc<DirectoryHandle>, FileFailure> {
         self.base_dir.check_not_moved()?;
         self.base_dir
-            .ensure_synced_partition(partition, self.partition.max_folders())
+            .ensure_synced_partition(partition, self.partition.max_directories())
     }
 
     /// The directory of this partition under the name that version 0.1.0 gave it, if that name
     /// differs and still exists. Messages in it are not written again.
-    fn legacy_folder(&self, partition: &str) -> Result<Option<Arc<Folder>>, FileFailure> {
-        let Some(legacy_dir) = self.partition.legacy_folder(partition) else {
+    fn legacy_directory(
+        &self,
+        partition: &str,
+    ) -> Result<Option<Arc<DirectoryHandle>>, FileFailure> {
+        let Some(legacy_dir) = self.partition.legacy_directory(partition) else {
             return Ok(None);
         };
         if_readable(self.base_dir.partition(&legacy_dir))
     }
 
     /// Writes the files of one partition into its directory. An error applies to all of them.
-    fn commit_part(&mut self, part: &Part, folder: &Arc<Folder>) -> Result<(), FileFailure> {
-        let files = self.missing_files(part, folder)?;
+    fn commit_part(
+        &mut self,
+        part: &Part,
+        directory: &Arc<DirectoryHandle>,
+    ) -> Result<(), FileFailure> {
+        let files = self.missing_files(part, directory)?;
         if files.is_empty() {
             return Ok(());
         }
         // A rename works only within one file system, so the temporary files must be on the same
         // one as their final directory.
-        let staging_dir = Arc::clone(if folder.is_on_same_file_system(&self.state_dir)? {
+        let staging_dir = Arc::clone(if directory.is_on_same_file_system(&self.state_dir)? {
             &self.state_dir
         } else {
-            folder
+            directory
         });
         self.write_temporary_files(&files, &part.data, &staging_dir)?;
-        self.move_into_place(files, &staging_dir, folder)
+        self.move_into_place(files, &staging_dir, directory)
     }
 
     /// The files to write: those of the records in `part` that are not durably stored yet.
     fn missing_files(
         &mut self,
         part: &Part,
-        folder: &Folder,
+        directory: &DirectoryHandle,
     ) -> Result<Vec<PendingFile>, FileFailure> {
-        let legacy_dir = self.legacy_folder(&part.partition)?;
+        let legacy_dir = self.legacy_directory(&part.partition)?;
         let mut files = Vec::new();
         let mut start = 0;
         for line in &part.lines {
@@ -159,7 +166,7 @@ impl FilesStore {
             })?;
             if !is_in_legacy_dir
                 && (self.dedup.unsynced_names.contains(&name)
-                    || !is_record_stored(folder, &name, record)?)
+                    || !is_record_stored(directory, &name, record)?)
             {
                 files.push(PendingFile {
                     name,
@@ -177,7 +184,7 @@ impl FilesStore {
         &mut self,
         files: &[PendingFile],
         data: &Arc<Vec<u8>>,
-        staging_dir: &Arc<Folder>,
+        staging_dir: &Arc<DirectoryHandle>,
     ) -> Result<(), FileFailure> {
         let files_per_job = files.len().div_ceil(THREADS + 1);
         let jobs: Vec<Job> = files
@@ -203,20 +210,20 @@ impl FilesStore {
         Ok(())
     }
 
-    /// Gives the temporary files their final names in `folder`, and syncs the names.
+    /// Gives the temporary files their final names in `directory`, and syncs the names.
     fn move_into_place(
         &mut self,
         files: Vec<PendingFile>,
-        staging_dir: &Folder,
-        folder: &Folder,
+        staging_dir: &DirectoryHandle,
+        directory: &DirectoryHandle,
     ) -> Result<(), FileFailure> {
         #[cfg(feature = "testing")]
         crate::base::failpoint::hit("file.before_rename");
         let mut renamed = files.iter().try_for_each(|file| {
-            staging_dir.rename(&temporary_name(&file.name), folder, &file.name)
+            staging_dir.rename(&temporary_name(&file.name), directory, &file.name)
         });
         if renamed.is_ok() {
-            renamed = folder.sync();
+            renamed = directory.sync();
         }
         if let Err(failure) = renamed {
             for file in files {
@@ -224,7 +231,7 @@ impl FilesStore {
                 let _removed = staging_dir.remove(&temporary_name(&file.name));
                 // If jetsink cannot remove the file either, `unsynced_names` says that the file is
                 // perhaps not on the disk.
-                if folder.remove(&file.name).is_err() {
+                if directory.remove(&file.name).is_err() {
                     tracing::warn!(
                         file = file.name,
                         "jetsink cannot sync the directory of this file, so the file may be lost in a power failure: jetsink will write it again"
@@ -251,17 +258,17 @@ impl FilesStore {
 
 /// Removes unfinished files from the directory of a partition and syncs the names in it.
 fn recover_partition(
-    base_dir: &Arc<Folder>,
-    state_dir: &Folder,
+    base_dir: &Arc<DirectoryHandle>,
+    state_dir: &DirectoryHandle,
     name: &str,
 ) -> Result<(), FileFailure> {
-    let Some(folder) = if_readable(base_dir.partition(name))? else {
+    let Some(directory) = if_readable(base_dir.partition(name))? else {
         return Ok(());
     };
-    if !folder.is_on_same_file_system(state_dir)? {
-        folder.clean_and_list_files()?;
+    if !directory.is_on_same_file_system(state_dir)? {
+        directory.clean_and_list_files()?;
     }
-    folder.sync()
+    directory.sync()
 }
 
 /// One file to write.
@@ -274,7 +281,7 @@ struct PendingFile {
 }
 
 impl PendingFile {
-    fn write(&self, data: &[u8], staging_dir: &Folder) -> Result<(), FileFailure> {
+    fn write(&self, data: &[u8], staging_dir: &DirectoryHandle) -> Result<(), FileFailure> {
         #[cfg(feature = "testing")]
         crate::base::failpoint::hit("file.before_write");
         let name = temporary_name(&self.name);
@@ -296,13 +303,17 @@ impl PendingFile {
 
 /// Whether the message is stored: the file exists and is not only the beginning of the record. A
 /// file that somebody changed counts as stored.
-fn is_record_stored(folder: &Folder, name: &str, record: &[u8]) -> Result<bool, FileFailure> {
-    if !folder.contains_file(name)? {
+fn is_record_stored(
+    directory: &DirectoryHandle,
+    name: &str,
+    record: &[u8],
+) -> Result<bool, FileFailure> {
+    if !directory.contains_file(name)? {
         return Ok(false);
     }
-    let path = folder.path().join(name);
+    let path = directory.path().join(name);
     let failure = |cause| FileFailure::new("read", &path, cause);
-    let file = folder.open_to_read(name)?;
+    let file = directory.open_to_read(name)?;
     let length = usize::try_from(file.metadata().map_err(failure)?.len()).unwrap_or(usize::MAX);
     let Some(prefix) = record
         .get(..length)

@@ -36,12 +36,12 @@ fn open(settings: &FilesSettings) -> FilesSink {
 async fn files_conform() {
     for partition in [Partition::default(), Partition::parse("subject").unwrap()] {
         conformance::run(async || {
-            let folder = TempDir::new().unwrap();
+            let directory = TempDir::new().unwrap();
             let payload_mode = PayloadMode::JsonOnly;
             let settings = FilesSettings {
                 payload_mode,
                 partition: partition.clone(),
-                ..settings(folder.path())
+                ..settings(directory.path())
             };
             Rig {
                 sink: Arc::new(open(&settings)),
@@ -51,7 +51,7 @@ async fn files_conform() {
                     ..message(3)
                 }),
                 largest: large_message(2, 9 << 20),
-                stored: Box::new(move || sequences(folder.path())),
+                stored: Box::new(move || sequences(directory.path())),
             }
         })
         .await;
@@ -62,39 +62,39 @@ async fn files_conform() {
 #[tokio::test]
 async fn half_a_file_is_no_commit() {
     for record in [RecordContent::Full, RecordContent::Payload] {
-        let folder = TempDir::new().unwrap();
+        let directory = TempDir::new().unwrap();
         let settings = FilesSettings {
             record,
-            ..settings(folder.path())
+            ..settings(directory.path())
         };
         let sink = open(&settings);
         write_ok(&sink, messages(1..=3)).await;
-        let whole = contents(folder.path());
+        let whole = contents(directory.path());
         for (name, keep) in whole.keys().zip([0, 4]) {
             fs::OpenOptions::new()
                 .write(true)
-                .open(folder.path().join(name))
+                .open(directory.path().join(name))
                 .unwrap()
                 .set_len(keep)
                 .unwrap();
         }
         write_ok(&sink, messages(1..=3)).await;
-        assert_eq!(contents(folder.path()), whole);
+        assert_eq!(contents(directory.path()), whole);
     }
 }
 
 #[tokio::test]
 async fn a_file_of_its_own_holds_the_payload_as_it_came() {
-    let folder = TempDir::new().unwrap();
+    let directory = TempDir::new().unwrap();
     let settings = FilesSettings {
         record: RecordContent::Payload,
-        ..settings(folder.path())
+        ..settings(directory.path())
     };
     let sink = open(&settings);
     let mut envelope = message(1);
     envelope.payload = Bytes::from_static(b"a\r\n{b");
     write_ok(&sink, vec![envelope.clone(), message(2)]).await;
-    let files = contents(folder.path());
+    let files = contents(directory.path());
     assert_eq!(
         files.keys().next().unwrap(),
         &format!("ORDERS-{:020}-{}.payload", 1, envelope.stored_at.0)
@@ -104,17 +104,17 @@ async fn a_file_of_its_own_holds_the_payload_as_it_came() {
     let sink = open(&settings);
     envelope.payload = Bytes::from_static(b"never written");
     write_ok(&sink, vec![envelope]).await;
-    assert_eq!(contents(folder.path()), files);
+    assert_eq!(contents(directory.path()), files);
 }
 
 #[tokio::test]
 async fn a_failed_rename_leaves_no_temporary_files() {
-    let folder = TempDir::new().unwrap();
-    let sink = open(&settings(folder.path()));
+    let directory = TempDir::new().unwrap();
+    let sink = open(&settings(directory.path()));
     let name = format!("ORDERS-{:020}-{}.json", 1, message(1).stored_at.0);
-    fs::create_dir(folder.path().join(name)).unwrap();
+    fs::create_dir(directory.path().join(name)).unwrap();
     assert_ne!(write_now(&sink, messages(1..=3)).await, []);
-    for entry in fs::read_dir(folder.path().join(".jetsink")).unwrap() {
+    for entry in fs::read_dir(directory.path().join(".jetsink")).unwrap() {
         let path = entry.unwrap().path();
         assert_ne!(path.extension().unwrap_or_default(), "tmp", "{path:?}");
     }
@@ -122,42 +122,42 @@ async fn a_failed_rename_leaves_no_temporary_files() {
 
 #[tokio::test]
 async fn a_planted_link_is_no_commit() {
-    let folder = TempDir::new().unwrap();
+    let directory = TempDir::new().unwrap();
     let target = TempDir::new().unwrap();
-    let settings = settings(folder.path());
+    let settings = settings(directory.path());
     let sink = open(&settings);
     let name = format!("ORDERS-{:020}-{}.json", 1, message(1).stored_at.0);
-    symlink(target.path().join("victim"), folder.path().join(&name)).unwrap();
+    symlink(target.path().join("victim"), directory.path().join(&name)).unwrap();
     write_ok(&sink, vec![message(1)]).await;
-    assert_eq!(sequences(folder.path()), [1]);
+    assert_eq!(sequences(directory.path()), [1]);
     assert_eq!(fs::read_dir(target.path()).unwrap().count(), 0);
 }
 
 #[tokio::test]
-async fn files_in_the_date_folders_of_version_0_1_are_recognized() {
-    let folder = TempDir::new().unwrap();
+async fn files_in_the_date_directories_of_version_0_1_are_recognized() {
+    let directory = TempDir::new().unwrap();
     let with = |template| FilesSettings {
         partition: Partition::parse(template).unwrap(),
-        ..settings(folder.path())
+        ..settings(directory.path())
     };
     // %D is a date with slashes, and it still names one directory.
     write_ok(&open(&with("{timestamp:%D}")), messages(1..=2)).await;
     write_ok(&open(&with("{timestamp:%m/%d/%y}")), messages(1..=3)).await;
-    let count = |path| fs::read_dir(folder.path().join(path)).unwrap().count();
+    let count = |path| fs::read_dir(directory.path().join(path)).unwrap().count();
     assert_eq!((count("11%2F30%2F26"), count("11/30/26")), (2, 1));
 }
 
 #[tokio::test]
-async fn stored_messages_are_found_in_every_kind_of_folder() {
+async fn stored_messages_are_found_in_every_kind_of_directory() {
     let always = || Timestamp(0)..=Timestamp(i64::MAX);
     for template in ["none", "subject", "day", "{timestamp:%Y}/{subject}"] {
         for record in [RecordContent::Full, RecordContent::Payload] {
-            let folder = TempDir::new().unwrap();
+            let directory = TempDir::new().unwrap();
             let partition = Partition::parse(template).unwrap();
             let settings = FilesSettings {
                 record,
                 partition,
-                ..settings(folder.path())
+                ..settings(directory.path())
             };
             write_ok(&open(&settings), messages(1..=3)).await;
             let sink = open(&settings);
@@ -195,8 +195,8 @@ async fn stored_messages_are_found_in_every_kind_of_folder() {
 
 #[tokio::test]
 async fn half_a_file_is_not_remembered_and_a_directory_that_is_away_gives_no_answer() {
-    let folder = TempDir::new().unwrap();
-    let directory = folder.path().join("sink");
+    let outer = TempDir::new().unwrap();
+    let directory = outer.path().join("sink");
     let sink = open(&settings(&directory));
     write_ok(&sink, messages([1])).await;
     let name = contents(&directory).into_keys().next().unwrap();
@@ -207,7 +207,7 @@ async fn half_a_file_is_not_remembered_and_a_directory_that_is_away_gives_no_ans
         .set_len(9)
         .unwrap();
     assert_eq!(sink.remembers(message(1).identity()).await, Some(false));
-    fs::rename(&directory, folder.path().join("away")).unwrap();
+    fs::rename(&directory, outer.path().join("away")).unwrap();
     assert_eq!(sink.remembers(message(1).identity()).await, None);
     assert_eq!(
         sink.count_remembered(1..=1, Timestamp(0)..=Timestamp(i64::MAX))
@@ -218,10 +218,10 @@ async fn half_a_file_is_not_remembered_and_a_directory_that_is_away_gives_no_ans
 
 #[tokio::test]
 async fn size_limit_policy_partition_and_encoder_share_one_parse() {
-    let folder = TempDir::new().unwrap();
+    let directory = TempDir::new().unwrap();
     let sink = open(&FilesSettings {
         partition: Partition::parse("{payload.region}/{payload.n}").unwrap(),
-        ..settings(folder.path())
+        ..settings(directory.path())
     });
     let mut rule = PolicyRule::new(SubjectPattern::parse(">").unwrap());
     rule.require_json = true;
@@ -252,5 +252,5 @@ async fn size_limit_policy_partition_and_encoder_share_one_parse() {
 
     assert_eq!(json::validations() - before, 1);
     assert_eq!(outcome.committed.len(), 1);
-    assert!(folder.path().join("eu/1").is_dir());
+    assert!(directory.path().join("eu/1").is_dir());
 }

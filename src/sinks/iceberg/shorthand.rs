@@ -4,7 +4,7 @@ use super::catalog::TableName;
 use crate::base::value::InvalidValue;
 use crate::sinks::{Address, Destination, Shorthand};
 
-/// The name of the embedded catalog in its folder.
+/// The name of the embedded catalog in its directory.
 const CATALOG_FILE: &str = "catalog.db";
 
 pub(super) const SHORTHAND: Shorthand = Shorthand {

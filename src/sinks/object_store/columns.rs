@@ -186,8 +186,8 @@ impl ObjectStoreSettings {
         });
         let declared = self.declared_columns();
         let mut table = outline(&with_value.chain(declared.iter().cloned()).collect());
-        let folders = self.partition.columns();
-        table.reserved.extend(folders.map(str::to_lowercase));
+        let directories = self.partition.columns();
+        table.reserved.extend(directories.map(str::to_lowercase));
         table
     }
 

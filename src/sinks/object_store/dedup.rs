@@ -72,7 +72,7 @@ pub(super) struct DedupIndex(Mutex<VecDeque<(Path, Arc<ObjectSummary>)>>);
 #[derive(Clone)]
 pub(super) struct SearchScope<'a> {
     pub(super) store: Arc<dyn ObjectStore>,
-    pub(super) folder: &'a Path,
+    pub(super) directory: &'a Path,
     /// The messages can also be in directories below this one.
     pub(super) is_recursive: bool,
     pub(super) stream: StreamTag,
@@ -122,11 +122,11 @@ impl DedupIndex {
             return Ok(Vec::new());
         };
         let mut listed = if scope.is_recursive {
-            scope.store.list(Some(scope.folder))
+            scope.store.list(Some(scope.directory))
         } else {
             scope.store.list_with_offset(
-                Some(scope.folder),
-                &scope.folder.clone().join(Name::before(first)),
+                Some(scope.directory),
+                &scope.directory.clone().join(Name::before(first)),
             )
         };
         let mut searches = Vec::new();

@@ -120,10 +120,10 @@ impl Bucket {
         if self.access() == Access::WriteOnly {
             return Ok(Vec::new());
         }
-        let folder = &self.store.folder(path);
+        let directory = &self.store.directory(path);
         let scope = SearchScope {
             store: self.store.client(),
-            folder,
+            directory,
             is_recursive,
             stream: self.stream(),
         };
@@ -139,12 +139,12 @@ impl Bucket {
         }
         let latest = SystemClock.now().min(*range.stored_at.end());
         let recent = partition
-            .folders_at(Timestamp(latest.0.saturating_sub(RECENT_NANOS)))
+            .directories_at(Timestamp(latest.0.saturating_sub(RECENT_NANOS)))
             .into_iter()
             .next();
         let recent = recent
             .filter(|(path, _)| !path.is_empty())
-            .map(|(path, _)| self.store.folder(&path));
+            .map(|(path, _)| self.store.directory(&path));
         recent.into_iter().chain([root.clone()]).collect()
     }
 }
@@ -189,7 +189,11 @@ impl Sink for Bucket {
                 identity,
                 subject: None,
             }];
-            for (path, is_recursive) in self.store.settings.partition.folders_at(identity.stored_at)
+            for (path, is_recursive) in self
+                .store
+                .settings
+                .partition
+                .directories_at(identity.stored_at)
             {
                 if !self
                     .find(&path, is_recursive, &message)

@@ -31,9 +31,9 @@ impl Provider {
             "az" => Self::Azure,
             _ => return None,
         };
-        let (bucket, folder) = rest.split_once('/').unwrap_or((rest, ""));
+        let (bucket, directory) = rest.split_once('/').unwrap_or((rest, ""));
         let is_plain = !bucket.is_empty() && !bucket.contains(['@', '?', ':']);
-        is_plain.then_some((provider, bucket, folder.trim_matches('/')))
+        is_plain.then_some((provider, bucket, directory.trim_matches('/')))
     }
 
     /// The endpoint that a setting or a variable names instead of the provider's own. It can
@@ -64,9 +64,9 @@ pub(super) fn open(
     settings: &ObjectStoreSettings,
     checksums: Checksums,
 ) -> Result<(Arc<dyn ObjectStore>, Path), String> {
-    let (provider, bucket, folder) =
+    let (provider, bucket, directory) =
         Provider::parse(settings.url.expose()).ok_or("the URL names no bucket")?;
-    let folder = Path::parse(folder).map_err(|error| error.to_string())?;
+    let directory = Path::parse(directory).map_err(|error| error.to_string())?;
     let connector = Connector::new("object_store", &settings.tls, settings.proxy.as_ref())?;
     let store = match provider {
         Provider::S3 => {
@@ -89,7 +89,7 @@ pub(super) fn open(
             bucket,
         ),
     };
-    Ok((store.map_err(|error| error.to_string())?, folder))
+    Ok((store.map_err(|error| error.to_string())?, directory))
 }
 
 #[cfg(test)]
@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_url_names_provider_bucket_and_folder() {
+    fn a_url_names_provider_bucket_and_directory() {
         for (url, expected) in [
             (
                 "s3://events/orders/2026/",

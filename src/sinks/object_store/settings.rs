@@ -152,9 +152,9 @@ impl Default for ObjectStoreSettings {
 
 impl ObjectStoreSettings {
     /// The directory of a message below the URL.
-    pub(super) fn folder_of(&self, record: &Record) -> Result<String, Refusal> {
-        let folder = self.partition.table_folder_of(record)?;
-        let bytes = self.url.expose().len() + folder.len();
+    pub(super) fn directory_of(&self, record: &Record) -> Result<String, Refusal> {
+        let directory = self.partition.table_directory_of(record)?;
+        let bytes = self.url.expose().len() + directory.len();
         if bytes > MAX_PATH_BYTES {
             let detail = format!(
                 "the URL and the directories of this message have {bytes} bytes; the limit is \
@@ -165,7 +165,7 @@ impl ObjectStoreSettings {
                 detail,
             });
         }
-        Ok(folder)
+        Ok(directory)
     }
 
     fn check_record(&self, checks: &mut Checks<'_>) {
@@ -411,8 +411,8 @@ impl SinkSettings for ObjectStoreSettings {
 
     fn refuses_record(&self, record: &Record) -> Option<Refusal> {
         let settings = self.with_current_url();
-        let folder = settings.as_ref().unwrap_or(self).folder_of(record);
-        folder
+        let directory = settings.as_ref().unwrap_or(self).directory_of(record);
+        directory
             .and_then(|_| Encoding::new(self).object([record].into_iter()).add(record))
             .err()
     }

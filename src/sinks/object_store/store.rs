@@ -63,7 +63,7 @@ impl Store {
     }
 
     /// The directory with this path below the URL.
-    pub(super) fn folder(&self, path: &str) -> Path {
+    pub(super) fn directory(&self, path: &str) -> Path {
         // The names have no characters that a path cannot have.
         Path::parse(format!("{}/{path}", self.root)).unwrap_or_else(|_| self.root.clone())
     }

@@ -54,9 +54,9 @@ pub(super) async fn changed_types(store: &Store) -> Vec<Finding> {
 /// directory of a day ago.
 async fn sample(store: &Store) -> Vec<ObjectMeta> {
     let day_ago = Timestamp(SystemClock.now().0.saturating_sub(RECENT_NANOS));
-    let folders = store.settings.partition.folders_at(day_ago).into_iter();
-    let recent = folders.take(1).filter(|(path, _)| !path.is_empty());
-    let mut offsets: Vec<_> = recent.map(|(path, _)| store.folder(&path)).collect();
+    let directories = store.settings.partition.directories_at(day_ago).into_iter();
+    let recent = directories.take(1).filter(|(path, _)| !path.is_empty());
+    let mut offsets: Vec<_> = recent.map(|(path, _)| store.directory(&path)).collect();
     offsets.push(store.root.clone());
     let mut sample = Vec::new();
     for offset in offsets {

@@ -140,7 +140,7 @@ async fn another_daemon_finds_the_messages_of_a_text_object_in_its_index() {
 }
 
 #[tokio::test]
-async fn stored_messages_are_counted_in_every_kind_of_folder() {
+async fn stored_messages_are_counted_in_every_kind_of_directory() {
     let always = || Timestamp(0)..=Timestamp(i64::MAX);
     for settings in [
         "",
@@ -171,7 +171,7 @@ async fn stored_messages_are_counted_in_every_kind_of_folder() {
 }
 
 #[tokio::test]
-async fn folders_follow_the_stored_time_and_the_subject() {
+async fn directories_follow_the_stored_time_and_the_subject() {
     let store = Arc::new(InMemory::new());
     assert_eq!(write_now(&bucket(&store, ""), messages([1])).await, []);
     let sink = bucket(&store, "partition = \"{timestamp:%Y}/{subject}\"");
@@ -235,7 +235,7 @@ fn a_column_needs_a_name_that_nothing_else_has() {
 }
 
 #[tokio::test]
-async fn messages_of_one_second_can_have_different_folders() {
+async fn messages_of_one_second_can_have_different_directories() {
     let store = Arc::new(InMemory::new());
     assert_eq!(
         write_now(
@@ -313,7 +313,7 @@ async fn another_creation_time_of_the_stream_doubles_no_message() {
 }
 
 #[tokio::test]
-async fn the_messages_of_another_stream_in_the_folder_are_not_mistaken_for_stored() {
+async fn the_messages_of_another_stream_in_the_directory_are_not_mistaken_for_stored() {
     for settings in ["format = 'ndjson.zst'", "format = 'parquet'"] {
         let store = Arc::new(InMemory::new());
         assert_eq!(
@@ -376,7 +376,7 @@ async fn an_unreadable_object_stops_only_messages_that_it_can_have() {
 }
 
 #[tokio::test]
-async fn no_message_hides_its_folder_from_readers() {
+async fn no_message_hides_its_directory_from_readers() {
     let store = Arc::new(InMemory::new());
     let sink = bucket(&store, "partition = '_raw/{subject}/s={subject}'");
     assert_eq!(
@@ -395,7 +395,7 @@ async fn no_message_hides_its_folder_from_readers() {
 }
 
 #[test]
-fn a_folder_with_the_name_of_a_column_gets_a_warning() {
+fn a_directory_with_the_name_of_a_column_gets_a_warning() {
     for (format, name, warnings) in [
         ("parquet", "Subject", 1),
         ("parquet", "stream", 0),
@@ -410,18 +410,18 @@ fn a_folder_with_the_name_of_a_column_gets_a_warning() {
             .check_values(&mut checks);
         let (mistakes, found) = checks.into_findings();
         // Variables of the machine can add others.
-        let about_folders = found
+        let about_directories = found
             .iter()
             .filter(|warning| warning.contains("has the directory"))
             .count();
-        assert_eq!((mistakes.len(), about_folders), (0, warnings), "{name}");
+        assert_eq!((mistakes.len(), about_directories), (0, warnings), "{name}");
     }
 }
 
 /// The names are those that version 0.1.0 gives these messages.
 #[tokio::test]
-async fn objects_in_the_former_folders_are_recognized() {
-    for (partition, former, folder) in [
+async fn objects_in_the_former_directories_are_recognized() {
+    for (partition, former, directory) in [
         ("{timestamp:%Y/%m/%d}", "2026%2F11%2F30", "2026/11/30"),
         ("{subject}", "_sys", "%5Fsys"),
     ] {
@@ -436,7 +436,7 @@ async fn objects_in_the_former_folders_are_recognized() {
             []
         );
         let name = objects(&store).await.remove(0).0;
-        let moved = name.replace(folder, former);
+        let moved = name.replace(directory, former);
         store
             .rename(&Path::parse(&name).unwrap(), &Path::parse(&moved).unwrap())
             .await
@@ -450,7 +450,7 @@ async fn objects_in_the_former_folders_are_recognized() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_folder_with_an_unreadable_object_stops_no_other() {
+async fn a_directory_with_an_unreadable_object_stops_no_other() {
     let store = Arc::new(InMemory::new());
     let name = "00000000000000999999-00000000000000000001-00000000-0000000000000000.parquet";
     let damaged = Path::from(format!("archive/orders.0/{name}"));
@@ -569,8 +569,8 @@ async fn a_column_with_another_type_than_in_the_stored_objects_is_named() {
 }
 
 #[tokio::test]
-async fn folders_follow_a_time_in_the_message() {
-    for (partition, folder) in [
+async fn directories_follow_a_time_in_the_message() {
+    for (partition, directory) in [
         ("dt={payload.at:%Y-%m-%d}", "dt=2026-03-01"),
         ("{payload.at:y=%Y/m=%m}", "y=2026/m=03"),
     ] {
@@ -586,7 +586,7 @@ async fn folders_follow_a_time_in_the_message() {
         }
         let objects = objects(&store).await;
         assert!(
-            matches!(&objects[..], [(name, _)] if name.starts_with(&format!("archive/{folder}/0"))),
+            matches!(&objects[..], [(name, _)] if name.starts_with(&format!("archive/{directory}/0"))),
             "{objects:?}"
         );
         let sink = bucket(&store, &settings);

@@ -14,8 +14,8 @@ use crate::message::record::Record;
 use crate::sinks::kit::format::{Entry, is_text};
 
 /// The path of the index for the object `name`. Query engines skip names that begin with a dot.
-pub(super) fn path(folder: Path, name: Name) -> Path {
-    folder.join(format!(".{name}.index"))
+pub(super) fn path(directory: Path, name: Name) -> Path {
+    directory.join(format!(".{name}.index"))
 }
 
 /// The path of an object's index. `None` if the object is no text object of jetsink.

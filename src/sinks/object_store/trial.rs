@@ -15,7 +15,7 @@ use crate::disposition::Fault;
 /// Most tools for tables ignore a name that begins with a dot, and polars ignores an empty object.
 const TEST_OBJECT: &str = ".jetsink-trial";
 /// A directory that does not exist, so listing it is cheap.
-const EMPTY_FOLDER: &str = ".jetsink-probe";
+const EMPTY_DIRECTORY: &str = ".jetsink-probe";
 
 /// What the key may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,7 +30,7 @@ impl Access {
     /// Writes, reads and removes an object. A bucket with versions keeps each test object, so
     /// jetsink does this only at the start and after a failed upload.
     pub(super) async fn test_access(store: &Store) -> Result<Self, Fault> {
-        let test_object = store.folder(TEST_OBJECT);
+        let test_object = store.directory(TEST_OBJECT);
         store.put(&test_object, PutPayload::new()).await?;
         let client = store.client();
         let read = client.get(&test_object).await;
@@ -42,7 +42,7 @@ impl Access {
             Err(Error::PermissionDenied { .. }) => return Ok(Self::WriteOnly),
             Err(error) => return Err(fault(&error)),
         }
-        match list_empty_folder(store).await {
+        match list_empty_directory(store).await {
             Ok(()) => Ok(Self::ReadAndWrite),
             Err(error) if is_denied(&error) => Err(Fault::sink_down(format!(
                 "jetsink cannot list objects: {}; check that the credentials may list the bucket",
@@ -55,7 +55,7 @@ impl Access {
     /// Checks without writing that the store still accepts a key with this access. Passes if the
     /// response does not tell.
     pub(super) async fn probe(self, store: &Store) -> Result<(), Fault> {
-        let Err(error) = list_empty_folder(store).await else {
+        let Err(error) = list_empty_directory(store).await else {
             return Ok(());
         };
         match (self, fault(&error)) {
@@ -93,10 +93,10 @@ impl Access {
     }
 }
 
-async fn list_empty_folder(store: &Store) -> Result<(), Error> {
+async fn list_empty_directory(store: &Store) -> Result<(), Error> {
     store
         .client()
-        .list(Some(&store.folder(EMPTY_FOLDER)))
+        .list(Some(&store.directory(EMPTY_DIRECTORY)))
         .next()
         .await
         .transpose()

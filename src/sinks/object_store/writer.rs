@@ -38,7 +38,7 @@ pub(super) struct BatchWriter<'a> {
 /// The messages of a batch for one directory.
 pub(super) struct Upload {
     /// The path below the URL.
-    folder: Arc<str>,
+    directory: Arc<str>,
     destination: Destination,
     /// The encoded messages in the order of the batch. The first attempt takes them.
     object: Option<Object>,
@@ -59,7 +59,7 @@ impl<'a> BatchWriter<'a> {
 
     /// Writes the messages that the directory does not have yet into one object.
     async fn write(&self, upload: &mut Upload, call: &Call<'_>) -> Result<(), Fault> {
-        let mut messages = self.missing_messages(&upload.folder, call).await?;
+        let mut messages = self.missing_messages(&upload.directory, call).await?;
         let is_unchanged = messages.len() == call.messages().len()
             && messages.is_sorted_by(|(previous, _), (next, _)| previous < next);
         let encoded = upload.object.take().filter(|_| is_unchanged);
@@ -81,17 +81,17 @@ impl<'a> BatchWriter<'a> {
             .unwrap_or_else(|error| Err(error.to_string()));
         let bytes = bytes.map_err(|error| cannot_encode(&error))?;
         let store = &self.bucket.store;
-        let folder = store.folder(&upload.folder);
+        let directory = store.directory(&upload.directory);
         let mut file_name = format!("{name}.{}", self.settings.format.extension());
         if self.settings.record == RecordContent::Raw {
             file_name = file_name.replace(".ndjson", ".txt");
             let index =
                 text_index::encode(&messages).map_err(|error| cannot_encode(&error.to_string()))?;
             store
-                .put(&text_index::path(folder.clone(), name), index.into())
+                .put(&text_index::path(directory.clone(), name), index.into())
                 .await?;
         }
-        let path = folder.join(file_name);
+        let path = directory.join(file_name);
         #[cfg(feature = "testing")]
         crate::base::failpoint::hit("object_store.before_upload");
         store.put(&path, bytes.into()).await?;
@@ -104,7 +104,7 @@ impl<'a> BatchWriter<'a> {
     /// Reports the messages that the bucket has as stored, and returns the others.
     async fn missing_messages<'m>(
         &self,
-        folder: &str,
+        directory: &str,
         call: &Call<'m>,
     ) -> Result<Vec<(Identity, &'m Record)>, Fault> {
         let messages = call.messages();
@@ -113,11 +113,11 @@ impl<'a> BatchWriter<'a> {
             subject: Some(&message.subject),
         });
         let wanted: Vec<_> = wanted.collect();
-        let mut found = self.bucket.find(folder, false, &wanted).await?;
+        let mut found = self.bucket.find(directory, false, &wanted).await?;
         let legacy = messages
             .first()
-            .and_then(|first| self.settings.partition.legacy_table_folder_of(first));
-        if let Some(legacy) = legacy.filter(|legacy| legacy != folder) {
+            .and_then(|first| self.settings.partition.legacy_table_directory_of(first));
+        if let Some(legacy) = legacy.filter(|legacy| legacy != directory) {
             found.extend(self.bucket.find(&legacy, false, &wanted).await?);
         }
         found.sort_unstable();
@@ -148,7 +148,7 @@ impl<'a> BatchWriter<'a> {
 
     /// Attributes a failure to the directory or to the whole sink. A store does not parse objects,
     /// so no message can be the cause: if a test upload works, only the directory is down.
-    async fn diagnose(&self, folder: &str, fault: Fault) -> Fault {
+    async fn diagnose(&self, directory: &str, fault: Fault) -> Fault {
         if fault.is_throttling() {
             return fault;
         }
@@ -157,7 +157,7 @@ impl<'a> BatchWriter<'a> {
             .get_or_init(|| self.bucket.test_access())
             .await
         {
-            Ok(()) => folder_down(folder, fault.detail()),
+            Ok(()) => directory_down(directory, fault.detail()),
             Err(busy) if busy.is_throttling() => busy.clone(),
             Err(down) => {
                 self.bucket.has_failed.store(true, Ordering::Relaxed);
@@ -179,7 +179,7 @@ impl Writer for BatchWriter<'_> {
     }
 
     fn partition(&self, record: &Record) -> Result<Arc<str>, Refusal> {
-        self.settings.folder_of(record).map(Arc::from)
+        self.settings.directory_of(record).map(Arc::from)
     }
 
     fn have_same_partition(&self, previous: &Record, next: &Record) -> bool {
@@ -188,14 +188,14 @@ impl Writer for BatchWriter<'_> {
     }
 
     fn begin(&self, messages: &[&Record]) -> Upload {
-        let folder = messages
+        let directory = messages
             .first()
             .and_then(|first| self.partition(first).ok())
             .unwrap_or_default();
         let object = Some(self.bucket.encoding.object(messages.iter().copied()));
         Upload {
-            destination: Destination::named(&folder),
-            folder,
+            destination: Destination::named(&directory),
+            directory,
             object,
         }
     }
@@ -216,16 +216,16 @@ impl Writer for BatchWriter<'_> {
         call: &'a Call<'a>,
     ) -> BoxFuture<'a, Result<(), Fault>> {
         Box::pin(async move {
-            let folder = Arc::clone(&upload.folder);
+            let directory = Arc::clone(&upload.directory);
             let stored = async {
                 let Err(fault) = self.write(upload, call).await else {
                     return Ok(());
                 };
-                Err(self.diagnose(&folder, fault).await)
+                Err(self.diagnose(&directory, fault).await)
             };
             timeout(self.timeout, stored).await.unwrap_or_else(|_| {
-                Err(folder_down(
-                    &folder,
+                Err(directory_down(
+                    &directory,
                     &format!("the upload did not finish within {:.0?}", self.timeout),
                 ))
             })
@@ -233,9 +233,9 @@ impl Writer for BatchWriter<'_> {
     }
 }
 
-fn folder_down(folder: &str, detail: &str) -> Fault {
+fn directory_down(directory: &str, detail: &str) -> Fault {
     Fault::PlaceDown {
-        place: format!("directory /{folder}"),
+        place: format!("directory /{directory}"),
         detail: detail.into(),
     }
 }

@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_missing_temporary_folder_names_the_variable() {
+    fn a_missing_temporary_directory_names_the_variable() {
         let error = Error::SqliteFailure(ffi::Error::new(ffi::SQLITE_IOERR_GETTEMPPATH), None);
         assert!(describe(&error).contains("SQLITE_TMPDIR"));
     }

@@ -10,8 +10,8 @@ use crate::sinks::{OpenError, SinkSettings as _};
 use crate::testing::conformance::blame::{self, Behaviour, Misbehave};
 use crate::testing::conformance::{self, Rig, large_message, message, messages, write_now};
 
-fn settings(folder: &TempDir, lines: &str) -> SqliteSettings {
-    let path = folder.path().join("orders.db");
+fn settings(directory: &TempDir, lines: &str) -> SqliteSettings {
+    let path = directory.path().join("orders.db");
     toml::from_str(&format!(
         "path = {:?}\ntable = \"orders\"\n{lines}",
         path.display().to_string()
@@ -27,8 +27,8 @@ async fn open(settings: &SqliteSettings) -> Arc<dyn Sink> {
 }
 
 /// The response of SQL, a line for each row.
-fn ask(folder: &TempDir, sql: &str) -> Vec<String> {
-    let connection = Connection::open(folder.path().join("orders.db")).unwrap();
+fn ask(directory: &TempDir, sql: &str) -> Vec<String> {
+    let connection = Connection::open(directory.path().join("orders.db")).unwrap();
     let mut statement = connection
         .prepare(&format!("SELECT json_array({sql}"))
         .unwrap();
@@ -36,8 +36,8 @@ fn ask(folder: &TempDir, sql: &str) -> Vec<String> {
     rows.map(Result::unwrap).collect()
 }
 
-fn make(folder: &TempDir, sql: &str) {
-    Connection::open(folder.path().join("orders.db"))
+fn make(directory: &TempDir, sql: &str) {
+    Connection::open(directory.path().join("orders.db"))
         .unwrap()
         .execute_batch(sql)
         .unwrap();
@@ -46,12 +46,12 @@ fn make(folder: &TempDir, sql: &str) {
 #[tokio::test]
 async fn sqlite_conforms() {
     conformance::run(async || {
-        let folder = tempfile::tempdir().unwrap();
-        let settings = settings(&folder, "payload_mode = \"json_only\"");
+        let directory = tempfile::tempdir().unwrap();
+        let settings = settings(&directory, "payload_mode = \"json_only\"");
         Rig {
             sink: open(&settings).await,
             stored: Box::new(move || {
-                let rows = ask(&folder, "stream_sequence) FROM orders ORDER BY rowid");
+                let rows = ask(&directory, "stream_sequence) FROM orders ORDER BY rowid");
                 rows.iter()
                     .map(|row| row.trim_matches(['[', ']']).parse().unwrap())
                     .collect()
@@ -69,13 +69,13 @@ async fn sqlite_conforms() {
 
 #[tokio::test]
 async fn a_table_of_the_operator_gets_typed_columns_and_refuses_single_rows() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let settings = settings(
-        &folder,
+        &directory,
         "[columns]\nid = \"payload.id\"\ntotal = \"payload.total\"\npaid = \"payload.paid\"\nregion = \"tokens[1]\"",
     );
     make(
-        &folder,
+        &directory,
         "CREATE TABLE orders (id INTEGER NOT NULL UNIQUE, total REAL CHECK (total > 0), paid INTEGER, region TEXT, note TEXT DEFAULT 'none') STRICT",
     );
     let Err(OpenError::Down(why)) = settings.open(&SourceNames::shared("ORDERS", "sink")).await
@@ -89,7 +89,7 @@ async fn a_table_of_the_operator_gets_typed_columns_and_refuses_single_rows() {
         .split_once(": ")
         .unwrap()
         .1;
-    make(&folder, sql);
+    make(&directory, sql);
     let sink = open(&settings).await;
     let order = |sequence, body: &str| Envelope {
         payload: body.to_owned().into(),
@@ -124,7 +124,7 @@ async fn a_table_of_the_operator_gets_typed_columns_and_refuses_single_rows() {
     );
     assert_eq!(
         ask(
-            &folder,
+            &directory,
             "id, total, paid, region, note, stream_sequence) FROM orders"
         ),
         [r#"[7,1.5,1,"1","none",1]"#, r#"[9,null,null,"0","none",6]"#]
@@ -133,8 +133,8 @@ async fn a_table_of_the_operator_gets_typed_columns_and_refuses_single_rows() {
 
 #[tokio::test]
 async fn the_newest_message_of_a_key_wins() {
-    let folder = tempfile::tempdir().unwrap();
-    let sink = open(&settings(&folder, "key = [\"subject\"]")).await;
+    let directory = tempfile::tempdir().unwrap();
+    let sink = open(&settings(&directory, "key = [\"subject\"]")).await;
     sink.note_stream(1).await;
     assert_eq!(write_now(&*sink, messages(1..7)).await, []);
     assert_eq!(
@@ -144,7 +144,7 @@ async fn the_newest_message_of_a_key_wins() {
     );
     let rows = "subject, stream_sequence) FROM orders ORDER BY subject";
     assert_eq!(
-        ask(&folder, rows),
+        ask(&directory, rows),
         [
             r#"["orders.0",6]"#,
             r#"["orders.1",4]"#,
@@ -157,14 +157,14 @@ async fn the_newest_message_of_a_key_wins() {
         [],
         "a stream that was created again"
     );
-    assert_eq!(ask(&folder, rows)[1], r#"["orders.1",1]"#);
+    assert_eq!(ask(&directory, rows)[1], r#"["orders.1",1]"#);
 }
 
 /// Otherwise old values would replace newer ones, or newer ones would be dropped.
 #[tokio::test]
 async fn a_message_whose_age_nobody_knows_replaces_no_row() {
-    let folder = tempfile::tempdir().unwrap();
-    let settings = settings(&folder, "key = [\"subject\"]");
+    let directory = tempfile::tempdir().unwrap();
+    let settings = settings(&directory, "key = [\"subject\"]");
     let sink = open(&settings).await;
     let failed = write_now(&*sink, messages([1])).await;
     assert!(
@@ -182,7 +182,7 @@ async fn a_message_whose_age_nobody_knows_replaces_no_row() {
         "{failed:?}"
     );
     make(
-        &folder,
+        &directory,
         "DROP TABLE orders; CREATE TABLE orders (subject PRIMARY KEY, stream_sequence text, stream_created, stream, timestamp, message_id, headers, payload)",
     );
     let why = super::connection::Connection::open(&settings)
@@ -197,11 +197,11 @@ async fn a_message_whose_age_nobody_knows_replaces_no_row() {
 
 #[tokio::test]
 async fn a_dropped_table_is_a_sink_that_is_down_until_it_is_back() {
-    let folder = tempfile::tempdir().unwrap();
-    let sink = open(&settings(&folder, "")).await;
+    let directory = tempfile::tempdir().unwrap();
+    let sink = open(&settings(&directory, "")).await;
     assert_eq!(write_now(&*sink, messages([1])).await, []);
-    make(&folder, "ALTER TABLE orders RENAME TO away");
-    make(&folder, "CREATE TABLE orders (id)");
+    make(&directory, "ALTER TABLE orders RENAME TO away");
+    make(&directory, "CREATE TABLE orders (id)");
     let failed = write_now(&*sink, messages([2])).await;
     assert!(
         matches!(failed[..], [(2, Fault::SinkDown { .. })]),
@@ -209,7 +209,7 @@ async fn a_dropped_table_is_a_sink_that_is_down_until_it_is_back() {
     );
     assert!(sink.probe().await.is_err());
     make(
-        &folder,
+        &directory,
         "DROP TABLE orders; ALTER TABLE away RENAME TO orders",
     );
     sink.probe().await.unwrap();
@@ -220,32 +220,35 @@ async fn a_dropped_table_is_a_sink_that_is_down_until_it_is_back() {
 
 #[tokio::test]
 async fn a_file_that_was_removed_or_replaced_is_noticed() {
-    let folder = tempfile::tempdir().unwrap();
-    let sink = open(&settings(&folder, "")).await;
+    let directory = tempfile::tempdir().unwrap();
+    let sink = open(&settings(&directory, "")).await;
     assert_eq!(write_now(&*sink, messages([1])).await, []);
-    let path = folder.path().join("orders.db");
-    std::fs::rename(&path, folder.path().join("moved.db")).unwrap();
+    let path = directory.path().join("orders.db");
+    std::fs::rename(&path, directory.path().join("moved.db")).unwrap();
     let failed = write_now(&*sink, messages([2])).await;
     assert!(
         matches!(failed[..], [(2, Fault::SinkDown { .. })]),
         "{failed:?}"
     );
     assert!(sink.probe().await.is_err());
-    std::fs::rename(folder.path().join("moved.db"), path).unwrap();
+    std::fs::rename(directory.path().join("moved.db"), path).unwrap();
     sink.probe().await.unwrap();
     assert_eq!(write_now(&*sink, messages([2])).await, []);
-    assert_eq!(ask(&folder, "stream_sequence) FROM orders"), ["[1]", "[2]"]);
+    assert_eq!(
+        ask(&directory, "stream_sequence) FROM orders"),
+        ["[1]", "[2]"]
+    );
 }
 
 /// SQLite deletes the log of a file that is not there, and with it rows that jetsink has
 /// acknowledged.
 #[tokio::test]
 async fn no_new_file_begins_beside_the_log_of_an_old_one() {
-    let folder = tempfile::tempdir().unwrap();
-    let settings = settings(&folder, "");
+    let directory = tempfile::tempdir().unwrap();
+    let settings = settings(&directory, "");
     let sink = open(&settings).await;
     assert_eq!(write_now(&*sink, messages([1])).await, []);
-    let place = |name: &str| folder.path().join(name);
+    let place = |name: &str| directory.path().join(name);
     // As after a crash: the log has the row, and somebody moves only the file.
     std::fs::copy(place("orders.db-wal"), place("kept")).unwrap();
     std::fs::rename(place("orders.db"), place("moved.db")).unwrap();
@@ -297,11 +300,11 @@ impl Misbehave for Triggered {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sqlite_follows_the_rule_of_blame() {
-    let folder = tempfile::tempdir().unwrap();
-    let sink = open(&settings(&folder, "")).await;
-    let other_program = Mutex::new(Connection::open(folder.path().join("orders.db")).unwrap());
+    let directory = tempfile::tempdir().unwrap();
+    let sink = open(&settings(&directory, "")).await;
+    let other_program = Mutex::new(Connection::open(directory.path().join("orders.db")).unwrap());
     let stored = move || {
-        let rows = ask(&folder, "stream_sequence) FROM orders");
+        let rows = ask(&directory, "stream_sequence) FROM orders");
         rows.iter()
             .map(|row| row.trim_matches(['[', ']']).parse().unwrap())
             .collect()
@@ -318,14 +321,14 @@ async fn sqlite_follows_the_rule_of_blame() {
 
 #[tokio::test]
 async fn a_rehearsal_takes_the_whole_way_of_a_new_row_and_leaves_nothing() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     make(
-        &folder,
+        &directory,
         "CREATE TABLE parents (id integer PRIMARY KEY); INSERT INTO parents VALUES (1);
          CREATE TABLE orders (n integer REFERENCES parents DEFERRABLE INITIALLY DEFERRED,
              stream text, stream_sequence integer, timestamp text, PRIMARY KEY (stream, stream_sequence, timestamp))",
     );
-    let sink = open(&settings(&folder, "columns = { n = \"payload.n\" }")).await;
+    let sink = open(&settings(&directory, "columns = { n = \"payload.n\" }")).await;
     assert_eq!(
         sink.rehearse().await,
         None,
@@ -338,14 +341,14 @@ async fn a_rehearsal_takes_the_whole_way_of_a_new_row_and_leaves_nothing() {
         matches!(failed[..], [(2, Fault::MissingReference { .. })]),
         "{failed:?}"
     );
-    make(&folder, "PRAGMA foreign_keys = off; DELETE FROM parents");
+    make(&directory, "PRAGMA foreign_keys = off; DELETE FROM parents");
     assert_eq!(
         sink.rehearse().await,
         Some(false),
         "a deferred constraint counts"
     );
     make(
-        &folder,
+        &directory,
         "INSERT INTO parents VALUES (1), (2); CREATE UNIQUE INDEX one_each ON orders (n)",
     );
     assert_eq!(
@@ -354,30 +357,33 @@ async fn a_rehearsal_takes_the_whole_way_of_a_new_row_and_leaves_nothing() {
         "a unique conflict proves nothing"
     );
     assert_eq!(write_now(&*sink, messages([2])).await, []);
-    assert_eq!(ask(&folder, "stream_sequence) FROM orders"), ["[1]", "[2]"]);
+    assert_eq!(
+        ask(&directory, "stream_sequence) FROM orders"),
+        ["[1]", "[2]"]
+    );
 }
 
 #[tokio::test]
 async fn a_row_that_ends_the_transaction_takes_no_other_with_it() {
-    let folder = tempfile::tempdir().unwrap();
-    let sink = open(&settings(&folder, "")).await;
+    let directory = tempfile::tempdir().unwrap();
+    let sink = open(&settings(&directory, "")).await;
     make(
-        &folder,
+        &directory,
         "CREATE TRIGGER t BEFORE INSERT ON orders WHEN NEW.stream_sequence = 3 BEGIN SELECT RAISE(ROLLBACK, 'no'); END",
     );
     let failed = write_now(&*sink, messages(1..=5)).await;
     assert!(matches!(failed[..], [(3, Fault::Refused(_))]), "{failed:?}");
     assert_eq!(
-        ask(&folder, "stream_sequence) FROM orders ORDER BY rowid"),
+        ask(&directory, "stream_sequence) FROM orders ORDER BY rowid"),
         ["[1]", "[2]", "[4]", "[5]"]
     );
 }
 
 #[test]
 fn field_paths_and_the_conversion_of_the_body_share_one_parse() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let columns = "columns = { body = { from = 'payload', type = 'json' }, id = 'payload.id' }";
-    let settings = settings(&folder, columns);
+    let settings = settings(&directory, columns);
     let record = Record::new(Envelope {
         payload: r#"{"id":7}"#.into(),
         ..message(1)
@@ -397,17 +403,17 @@ fn field_paths_and_the_conversion_of_the_body_share_one_parse() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_table_that_is_missing_stops_no_other() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut settings = settings(&folder, "tables = ['orders_0', 'orders_1', 'orders_2']");
+    let directory = tempfile::tempdir().unwrap();
+    let mut settings = settings(&directory, "tables = ['orders_0', 'orders_1', 'orders_2']");
     settings.table.table = "orders_{tokens[1]}".into();
     let sink = open(&settings).await;
-    make(&folder, "ALTER TABLE orders_0 RENAME TO gone");
-    let repair = async || make(&folder, "ALTER TABLE gone RENAME TO orders_0");
+    make(&directory, "ALTER TABLE orders_0 RENAME TO gone");
+    let repair = async || make(&directory, "ALTER TABLE gone RENAME TO orders_0");
     let expected = conformance::destinations::run(sink, repair).await;
     let all =
         "SELECT * FROM orders_0 UNION ALL SELECT * FROM orders_1 UNION ALL SELECT * FROM orders_2";
     let stored = ask(
-        &folder,
+        &directory,
         &format!("stream_sequence) FROM ({all}) ORDER BY stream_sequence"),
     );
     let expected: Vec<_> = expected

@@ -27,7 +27,7 @@ use super::recovery::segment::{RecoveredSegment, UnfinishedSegment};
 use super::recovery::unindexed::Indexes;
 use super::segment::{final_name, open_name};
 use crate::base::clock::Timestamp;
-use crate::sinks::kit::disk::{FileFailure, Folder, parallel_map, with_parents};
+use crate::sinks::kit::disk::{DirectoryHandle, FileFailure, parallel_map, with_parents};
 
 /// What was found and repaired.
 #[derive(Debug, Default)]
@@ -53,8 +53,8 @@ pub(super) struct OpenSegment {
 
 /// Repairs a directory and loads the identities of its messages.
 pub(super) struct Repair<'a> {
-    pub(super) base_dir: &'a Arc<Folder>,
-    pub(super) state_dir: &'a Folder,
+    pub(super) base_dir: &'a Arc<DirectoryHandle>,
+    pub(super) state_dir: &'a DirectoryHandle,
     /// The name of the stream if the segments contain full records; `None` for bare payloads.
     pub(super) full_record_stream: Option<&'a str>,
     /// How many levels of directories hold segments.
@@ -81,8 +81,8 @@ enum SegmentState {
 
 impl<'a> Repair<'a> {
     pub(super) fn new(
-        base_dir: &'a Arc<Folder>,
-        state_dir: &'a Folder,
+        base_dir: &'a Arc<DirectoryHandle>,
+        state_dir: &'a DirectoryHandle,
         full_record_stream: Option<&'a str>,
         depth: usize,
     ) -> Self {
@@ -143,10 +143,10 @@ impl<'a> Repair<'a> {
         cut: Option<&Cut>,
     ) -> Result<SegmentState, FileFailure> {
         let indexed = LoadedIndex::read(self.state_dir, stem, cut.map(|cut| cut.index_end))?;
-        let Some(folder) = self.open_partition(&header.partition, indexed.closed)? else {
+        let Some(directory) = self.open_partition(&header.partition, indexed.closed)? else {
             return self.handle_missing_file(stem, indexed, cut.is_some());
         };
-        let Some(is_final) = self.has_final_name(&folder, stem, &indexed)? else {
+        let Some(is_final) = self.has_final_name(&directory, stem, &indexed)? else {
             return self.handle_missing_file(stem, indexed, cut.is_some());
         };
         if indexed.closed {
@@ -164,7 +164,7 @@ impl<'a> Repair<'a> {
         let (state_dir, full_record_stream) = (self.state_dir, self.full_record_stream);
         let unfinished = UnfinishedSegment {
             state_dir,
-            folder: &folder,
+            directory: &directory,
             stem,
             is_final,
             cut,
@@ -248,9 +248,9 @@ impl<'a> Repair<'a> {
         &self,
         partition: &str,
         may_skip_unreadable: bool,
-    ) -> Result<Option<Arc<Folder>>, FileFailure> {
+    ) -> Result<Option<Arc<DirectoryHandle>>, FileFailure> {
         match self.base_dir.partition(partition) {
-            Ok(folder) => Ok(Some(folder)),
+            Ok(directory) => Ok(Some(directory)),
             Err(failure) if failure.is_gone() => Ok(None),
             Err(failure) if may_skip_unreadable && failure.errno() == Some(Errno::ACCESS) => {
                 Ok(None)
@@ -263,22 +263,22 @@ impl<'a> Repair<'a> {
     /// an operator made a copy.
     fn has_final_name(
         &self,
-        folder: &Folder,
+        directory: &DirectoryHandle,
         stem: &str,
         indexed: &LoadedIndex,
     ) -> Result<Option<bool>, FileFailure> {
         let open_name = open_name(stem);
         let final_name = final_name(stem);
-        let is_open = folder.contains_file(&open_name)?;
-        let is_final = folder.contains_file(&final_name)?;
+        let is_open = directory.contains_file(&open_name)?;
+        let is_final = directory.contains_file(&final_name)?;
         if !(is_open && is_final) {
             return Ok((is_open || is_final).then_some(is_final));
         }
         let fits = |name: &str| {
-            let file = folder.open_to_read(name)?;
+            let file = directory.open_to_read(name)?;
             indexed
                 .fits(&file)
-                .map_err(|cause| FileFailure::new("read", &folder.path().join(name), cause))
+                .map_err(|cause| FileFailure::new("read", &directory.path().join(name), cause))
         };
         // A file fits if it has the index's last batch, with the right checksum. If both or neither
         // fit, the index decides: a closed segment has the final name.
@@ -288,7 +288,7 @@ impl<'a> Repair<'a> {
             !fits(&open_name)? && fits(&final_name)?
         };
         if is_final {
-            let path = move_to_orphans(folder, &open_name, self.state_dir)?;
+            let path = move_to_orphans(directory, &open_name, self.state_dir)?;
             tracing::warn!(file = %path.display(), "an open segment was a copy of a closed one. jetsink moved the copy to the path that this line names; you can delete it");
         }
         Ok(Some(is_final))

@@ -10,27 +10,27 @@ use rustix::io::Errno;
 
 use crate::sinks::file::compare::has_same_content;
 use crate::sinks::file::settings::Compression;
-use crate::sinks::kit::disk::{FileFailure, Folder, temporary_name};
+use crate::sinks::kit::disk::{DirectoryHandle, FileFailure, temporary_name};
 
-const FOLDER: &str = "orphans";
+const ORPHANS_DIRECTORY: &str = "orphans";
 /// How many files with the same name are kept.
 const MAX_COPIES: u32 = 10_000;
 
 /// Moves a file to `.jetsink/orphans/`, syncs the directory and returns the new path.
 pub(in crate::sinks::file) fn move_to_orphans(
-    folder: &Folder,
+    directory: &DirectoryHandle,
     name: &str,
-    state_dir: &Folder,
+    state_dir: &DirectoryHandle,
 ) -> Result<PathBuf, FileFailure> {
-    let (orphans, _) = state_dir.open_or_create_folder(FOLDER)?;
+    let (orphans, _) = state_dir.open_or_create_subdirectory(ORPHANS_DIRECTORY)?;
     for candidate in candidate_names(name) {
-        match folder.rename_new(name, &orphans, &candidate) {
+        match directory.rename_new(name, &orphans, &candidate) {
             Err(failure) if failure.errno() == Some(Errno::EXIST) => {}
             Err(failure) if failure.errno() == Some(Errno::XDEV) => {
-                let file = folder.open_to_read(name)?;
+                let file = directory.open_to_read(name)?;
                 let copy =
                     copy_to_orphans(&file, std::slice::from_ref(&(0..u64::MAX)), name, state_dir)?;
-                folder.remove(name)?;
+                directory.remove(name)?;
                 return Ok(copy);
             }
             other => {
@@ -54,9 +54,9 @@ pub(in crate::sinks::file) fn copy_to_orphans(
     mut file: &File,
     ranges: &[Range<u64>],
     name: &str,
-    state_dir: &Folder,
+    state_dir: &DirectoryHandle,
 ) -> Result<PathBuf, FileFailure> {
-    let (orphans, _) = state_dir.open_or_create_folder(FOLDER)?;
+    let (orphans, _) = state_dir.open_or_create_subdirectory(ORPHANS_DIRECTORY)?;
     let temporary = temporary_name(name);
     orphans.remove(&temporary)?;
     let mut copy = orphans.create(&temporary)?;

@@ -26,13 +26,13 @@ use crate::sinks::file::indexed::{LoadedIndex, Offsets, rewrite_in_place};
 use crate::sinks::file::lines::{Lines, copy_without, whole_lines_end};
 use crate::sinks::file::recovery::orphans::copy_to_orphans;
 use crate::sinks::file::segment::{final_name, open_name};
-use crate::sinks::kit::disk::{FileFailure, Folder, temporary_name};
+use crate::sinks::kit::disk::{DirectoryHandle, FileFailure, temporary_name};
 
 /// A segment to repair.
 pub(in crate::sinks::file) struct UnfinishedSegment<'a> {
-    pub(in crate::sinks::file) state_dir: &'a Folder,
+    pub(in crate::sinks::file) state_dir: &'a DirectoryHandle,
     /// The directory of the data file.
-    pub(in crate::sinks::file) folder: &'a Folder,
+    pub(in crate::sinks::file) directory: &'a DirectoryHandle,
     /// The file name without its extension.
     pub(in crate::sinks::file) stem: &'a str,
     /// The segment has its final name. jetsink no longer changes its data, except to repeat a cut.
@@ -71,9 +71,9 @@ impl UnfinishedSegment<'_> {
         let path = self.path();
         let failure = |cause| FileFailure::new("repair", &path, cause);
         let mut data = if self.may_change_data() {
-            self.folder.open(&self.name())?
+            self.directory.open(&self.name())?
         } else {
-            self.folder.open_to_read(&self.name())?
+            self.directory.open_to_read(&self.name())?
         };
         let length = data.metadata().map_err(failure)?.len();
         let limit = self.cut.map_or(length, |cut| cut.data_end.min(length));
@@ -119,7 +119,7 @@ impl UnfinishedSegment<'_> {
         let closed = plan.closed || self.is_final || self.cut.is_some();
         if self.may_change_data() {
             if plan.keep.data == 0 {
-                self.folder.remove(&self.name())?;
+                self.directory.remove(&self.name())?;
                 self.state_dir.remove(&index_name(self.stem))?;
                 return Ok(None);
             }
@@ -228,20 +228,21 @@ impl UnfinishedSegment<'_> {
         // jetsink writes a new file, so that after a crash the old or the new file contains all
         // records.
         let temporary = temporary_name(&self.name());
-        self.folder.remove(&temporary)?;
-        let copy = self.folder.create(&temporary)?;
+        self.directory.remove(&temporary)?;
+        let copy = self.directory.create(&temporary)?;
         let copied =
             copy_without(data, lines.gaps(), lines.end, &copy).and_then(|()| copy.sync_all());
         if let Err(cause) = copied {
-            self.folder.remove(&temporary)?;
+            self.directory.remove(&temporary)?;
             return Err(FileFailure::new(
                 "write again without damaged lines",
                 &path,
                 cause,
             ));
         }
-        self.folder.rename(&temporary, self.folder, &self.name())?;
-        self.folder.sync()?;
+        self.directory
+            .rename(&temporary, self.directory, &self.name())?;
+        self.directory.sync()?;
         *data = copy;
         Ok(())
     }
@@ -280,6 +281,6 @@ impl UnfinishedSegment<'_> {
     }
 
     fn path(&self) -> PathBuf {
-        self.folder.path().join(self.name())
+        self.directory.path().join(self.name())
     }
 }

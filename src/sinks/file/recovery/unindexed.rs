@@ -14,7 +14,7 @@ use crate::sinks::file::lines::{Lines, whole_lines_end};
 use crate::sinks::file::recovery::Repair;
 use crate::sinks::file::recovery::orphans::move_to_orphans;
 use crate::sinks::file::segment::{give_final_name, stem_of};
-use crate::sinks::kit::disk::{FileFailure, Folder};
+use crate::sinks::kit::disk::{DirectoryHandle, FileFailure};
 
 /// The indexes of a directory.
 #[derive(Debug, Default)]
@@ -35,8 +35,8 @@ impl Repair<'_> {
     ) -> Result<(), FileFailure> {
         self.repair_unindexed_in(self.base_dir, "", indexes, was_state_deleted)?;
         for partition in self.base_dir.partitions(self.depth)? {
-            if let Some(folder) = self.open_partition(&partition, true)? {
-                self.repair_unindexed_in(&folder, &partition, indexes, was_state_deleted)?;
+            if let Some(directory) = self.open_partition(&partition, true)? {
+                self.repair_unindexed_in(&directory, &partition, indexes, was_state_deleted)?;
             }
         }
         for stem in std::mem::take(&mut indexes.headerless) {
@@ -47,12 +47,12 @@ impl Repair<'_> {
 
     fn repair_unindexed_in(
         &self,
-        folder: &Folder,
+        directory: &DirectoryHandle,
         partition: &str,
         indexes: &mut Indexes,
         was_state_deleted: bool,
     ) -> Result<(), FileFailure> {
-        for name in folder.clean_and_list_files()? {
+        for name in directory.clean_and_list_files()? {
             let stem = match (name.strip_suffix(".open").and_then(stem_of), stem_of(&name)) {
                 (Some(stem), _) => stem,
                 // A closed segment needs repair only if its index is damaged. Without any index it
@@ -64,8 +64,8 @@ impl Repair<'_> {
                 continue;
             }
             if was_state_deleted {
-                close_at_last_line(folder, &name, stem)?;
-            } else if self.can_rebuild_index(folder, &name, indexes.headerless.contains(stem))? {
+                close_at_last_line(directory, &name, stem)?;
+            } else if self.can_rebuild_index(directory, &name, indexes.headerless.contains(stem))? {
                 // Each full record names its message, so `repair` can fill a new index.
                 let header = Header {
                     created_at: Timestamp(0),
@@ -75,8 +75,8 @@ impl Repair<'_> {
                 self.create_index(stem, &header)?;
                 indexes.headerless.remove(stem);
                 indexes.headers.insert(stem.into(), header);
-            } else if name.ends_with(".open") && !remove_if_empty(folder, &name)? {
-                let file = move_to_orphans(folder, &name, self.state_dir)?;
+            } else if name.ends_with(".open") && !remove_if_empty(directory, &name)? {
+                let file = move_to_orphans(directory, &name, self.state_dir)?;
                 tracing::warn!(
                     file = %file.display(),
                     "an open segment had no index, and jetsink moved it to the path that this line \
@@ -93,15 +93,15 @@ impl Repair<'_> {
     /// exists, the file can be empty after an early crash.
     fn can_rebuild_index(
         &self,
-        folder: &Folder,
+        directory: &DirectoryHandle,
         name: &str,
         has_partial_index: bool,
     ) -> Result<bool, FileFailure> {
         let Some(stream) = self.full_record_stream else {
             return Ok(false);
         };
-        let file = folder.open_to_read(name)?;
-        let failure = |cause| FileFailure::new("read", &folder.path().join(name), cause);
+        let file = directory.open_to_read(name)?;
+        let failure = |cause| FileFailure::new("read", &directory.path().join(name), cause);
         let length = file.metadata().map_err(failure)?.len();
         Ok(has_partial_index
             || Lines::read(&file, 0..length, stream)
@@ -137,32 +137,36 @@ impl Repair<'_> {
 }
 
 /// Removes an empty file. Returns whether it was empty.
-fn remove_if_empty(folder: &Folder, name: &str) -> Result<bool, FileFailure> {
-    let file = folder.open_to_read(name)?;
+fn remove_if_empty(directory: &DirectoryHandle, name: &str) -> Result<bool, FileFailure> {
+    let file = directory.open_to_read(name)?;
     let length = file
         .metadata()
-        .map_err(|cause| FileFailure::new("inspect", &folder.path().join(name), cause))?
+        .map_err(|cause| FileFailure::new("inspect", &directory.path().join(name), cause))?
         .len();
     if length == 0 {
-        folder.remove(name)?;
+        directory.remove(name)?;
     }
     Ok(length == 0)
 }
 
 /// Closes a segment after `.jetsink/` was deleted. Its whole lines are kept.
-fn close_at_last_line(folder: &Folder, name: &str, stem: &str) -> Result<(), FileFailure> {
-    let path = folder.path().join(name);
+fn close_at_last_line(
+    directory: &DirectoryHandle,
+    name: &str,
+    stem: &str,
+) -> Result<(), FileFailure> {
+    let path = directory.path().join(name);
     let failure = |cause| FileFailure::new("repair", &path, cause);
-    let file = folder.open(name)?;
+    let file = directory.open(name)?;
     let length = file.metadata().map_err(failure)?.len();
     let end = whole_lines_end(&file).map_err(failure)?;
     tracing::warn!(segment = %path.display(), bytes = length - end, "a segment has no index any more: jetsink cuts off its last line if that is incomplete, and closes the segment");
     if end == 0 {
-        return folder.remove(name);
+        return directory.remove(name);
     }
     file.set_len(end).map_err(failure)?;
     file.sync_all().map_err(failure)?;
-    match give_final_name(folder, stem) {
+    match give_final_name(directory, stem) {
         Err(failure) if failure.errno() == Some(Errno::EXIST) => {
             tracing::warn!(%failure, "another file has the final name of a segment, so the segment stays `.open`. Move the other file away and rename the segment before the next start");
             Ok(())

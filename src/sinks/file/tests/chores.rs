@@ -67,7 +67,7 @@ fn chores() -> impl Strategy<Value = Vec<Chore>> {
 /// The directory of a daemon, the archive of its operator, and what the test knows about them.
 struct Scene {
     settings: FileSettings,
-    folder: TempDir,
+    directory: TempDir,
     archive: TempDir,
     older_indexes: Vec<(PathBuf, Vec<u8>)>,
     last: u64,
@@ -79,7 +79,7 @@ struct Scene {
 
 impl Scene {
     fn new(record: RecordContent, compression: Compression) -> Self {
-        let folder = TempDir::new().unwrap();
+        let directory = TempDir::new().unwrap();
         let rotate_bytes = ByteSize(if record == RecordContent::Full {
             6_000
         } else {
@@ -89,12 +89,12 @@ impl Scene {
             rotate_bytes,
             record,
             compression,
-            ..settings(folder.path())
+            ..settings(directory.path())
         };
         let archive = TempDir::new().unwrap();
         Self {
             settings,
-            folder,
+            directory,
             archive,
             older_indexes: Vec::new(),
             last: 0,
@@ -105,10 +105,10 @@ impl Scene {
     }
 
     fn segments(&self, ending: &str) -> Vec<PathBuf> {
-        let names = record_files(self.folder.path())
+        let names = record_files(self.directory.path())
             .into_iter()
             .filter(|name| name.ends_with(ending));
-        names.map(|name| self.folder.path().join(name)).collect()
+        names.map(|name| self.directory.path().join(name)).collect()
     }
 
     fn write(&mut self, sink: &FileSink, new: u64, again: u64) {
@@ -163,8 +163,8 @@ impl Scene {
     }
 
     fn happens(&mut self, what: Meanwhile) {
-        let state = self.folder.path().join(".jetsink");
-        let all = indexes(self.folder.path());
+        let state = self.directory.path().join(".jetsink");
+        let all = indexes(self.directory.path());
         match what {
             Meanwhile::Nothing => {}
             Meanwhile::Flip(at) => {
@@ -181,7 +181,7 @@ impl Scene {
                 // and can write them twice.
                 let stem = index.file_stem().unwrap().to_str().unwrap();
                 let is_open = self
-                    .folder
+                    .directory
                     .path()
                     .join(format!("{stem}.ndjson.open"))
                     .exists();
@@ -208,8 +208,12 @@ impl Scene {
                     // jetsink reads the newest messages from the data again, but not from payloads,
                     // nor from segments that were moved away or compressed.
                     let stem = Path::new(name).file_stem().unwrap().to_str().unwrap();
-                    let is_there =
-                        |ending| self.folder.path().join(format!("{stem}.{ending}")).exists();
+                    let is_there = |ending| {
+                        self.directory
+                            .path()
+                            .join(format!("{stem}.{ending}"))
+                            .exists()
+                    };
                     self.may_double |= self.settings.record == RecordContent::Payload
                         || !(is_there("ndjson") || is_there("ndjson.open"));
                 }
@@ -251,8 +255,8 @@ impl Scene {
 
 /// Waits for the lock. Threads of the dropped sink keep the lock until they end.
 fn until_free(directory: &Path) {
-    let folder = fs::File::open(directory).unwrap();
-    rustix::fs::flock(folder, rustix::fs::FlockOperation::LockExclusive).unwrap();
+    let handle = fs::File::open(directory).unwrap();
+    rustix::fs::flock(handle, rustix::fs::FlockOperation::LockExclusive).unwrap();
 }
 
 proptest! {
@@ -271,7 +275,7 @@ proptest! {
                         let _done = runtime().block_on(sink.close(Duration::from_secs(10)));
                     }
                     drop(sink);
-                    until_free(scene.folder.path());
+                    until_free(scene.directory.path());
                     scene.happens(meanwhile);
                     sink = reopen(&scene.settings);
                 }
@@ -288,21 +292,21 @@ proptest! {
                     }
                 }
                 Chore::RemoveLock => {
-                    let _there = fs::remove_file(scene.folder.path().join(".jetsink/lock"));
+                    let _there = fs::remove_file(scene.directory.path().join(".jetsink/lock"));
                     prop_assert!(try_open(&scene.settings, "ORDERS", "sink").is_err());
                 }
             }
         }
         let _done = runtime().block_on(sink.close(Duration::from_secs(10)));
-        let own = Scene::found(scene.folder.path());
+        let own = Scene::found(scene.directory.path());
         let mut all: BTreeSet<u64> = own.iter().copied().collect();
         let count = all.len();
         all.extend(Scene::found(scene.archive.path()));
-        if scene.folder.path().join(".jetsink/orphans").exists() {
-            all.extend(Scene::found(&scene.folder.path().join(".jetsink/orphans")));
+        if scene.directory.path().join(".jetsink/orphans").exists() {
+            all.extend(Scene::found(&scene.directory.path().join(".jetsink/orphans")));
         }
         let expected: BTreeSet<u64> = (1..=scene.last).collect();
         prop_assert!(all == expected, "lost: {:?}", expected.difference(&all).collect::<Vec<_>>());
-        prop_assert!(own.len() == count || scene.may_double, "twice: {:?} in {:?}", own, record_files(scene.folder.path()));
+        prop_assert!(own.len() == count || scene.may_double, "twice: {:?} in {:?}", own, record_files(scene.directory.path()));
     }
 }

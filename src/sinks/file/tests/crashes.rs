@@ -72,19 +72,19 @@ async fn a_crash_at_any_point_loses_nothing_and_doubles_nothing() {
         "sinks::file::tests::crashes::a_crash_at_any_point_loses_nothing_and_doubles_nothing";
     let mut crashes = 0;
     for variant in 0..4_usize {
-        let folder = TempDir::new().unwrap();
-        fs::write(folder.path().join("variant"), variant.to_string()).unwrap();
+        let directory = TempDir::new().unwrap();
+        fs::write(directory.path().join("variant"), variant.to_string()).unwrap();
         for count in [1, 2, 4] {
             for point in POINTS {
                 let ended = Command::new(std::env::current_exe().unwrap())
                     .args([name, "--exact"])
-                    .env(DIRECTORY, folder.path())
+                    .env(DIRECTORY, directory.path())
                     .env("JETSINK_FAILPOINT", format!("{point}:{count}"))
                     .output()
                     .unwrap();
                 crashes += usize::from(!ended.status.success());
-                let reported = reported(folder.path());
-                let records = folder.path().join("records");
+                let reported = reported(directory.path());
+                let records = directory.path().join("records");
                 let sink = reopen_any(&crash_settings(&records, variant));
                 // While jetsink compresses a segment, both files exist. `close` waits for the end.
                 if variant == 1 {
@@ -105,8 +105,8 @@ async fn a_crash_at_any_point_loses_nothing_and_doubles_nothing() {
                 );
             }
         }
-        let last = live(folder.path(), variant).await;
-        let mut found = sequences(&folder.path().join("records"));
+        let last = live(directory.path(), variant).await;
+        let mut found = sequences(&directory.path().join("records"));
         found.sort_unstable();
         assert_eq!(found, (1..=last).collect::<Vec<_>>());
     }

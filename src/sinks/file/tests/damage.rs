@@ -24,13 +24,13 @@ fn lines_anywhere(directory: &Path) -> Vec<String> {
 
 /// A copy of the scene with one bit of a file flipped.
 fn flipped(scene: &Scene, name: &Path, at: usize) -> TempDir {
-    let folder = TempDir::new().unwrap();
-    copy(scene.folder.path(), folder.path());
-    let path = folder.path().join(name);
+    let directory = TempDir::new().unwrap();
+    copy(scene.directory.path(), directory.path());
+    let path = directory.path().join(name);
     let mut bytes = fs::read(&path).unwrap();
     bytes[at] ^= 1 << (at % 8);
     fs::write(path, bytes).unwrap();
-    folder
+    directory
 }
 
 fn each_once(directory: &Path, expected: std::ops::RangeInclusive<u64>) -> Result<(), String> {
@@ -47,20 +47,20 @@ fn each_once(directory: &Path, expected: std::ops::RangeInclusive<u64>) -> Resul
 fn a_flipped_bit_in_an_index_costs_no_record() {
     for closed in [false, true] {
         let scene = scene_of(&settings(Path::new("")), closed);
-        let length = fs::metadata(scene.folder.path().join(&scene.index))
+        let length = fs::metadata(scene.directory.path().join(&scene.index))
             .unwrap()
             .len();
         for at in 0..usize::try_from(length).unwrap() {
-            let folder = flipped(&scene, &scene.index, at);
-            let settings = settings(folder.path());
+            let directory = flipped(&scene, &scene.index, at);
+            let settings = settings(directory.path());
             let sink = open(&settings);
-            each_once(folder.path(), 1..=8)
+            each_once(directory.path(), 1..=8)
                 .unwrap_or_else(|found| panic!("bit {at}, closed: {closed}: {found}"));
             runtime().block_on(write_ok(&sink, messages(9..=10)));
             drop(sink);
             let sink = reopen(&settings);
             runtime().block_on(write_ok(&sink, messages(9..=11)));
-            each_once(folder.path(), 1..=11)
+            each_once(directory.path(), 1..=11)
                 .unwrap_or_else(|found| panic!("bit {at}, closed: {closed}: {found}"));
         }
     }
@@ -69,14 +69,14 @@ fn a_flipped_bit_in_an_index_costs_no_record() {
 #[test]
 fn a_flipped_bit_in_the_index_of_an_open_segment_doubles_nothing() {
     let scene = scene_of(&settings(Path::new("")), false);
-    let length = fs::metadata(scene.folder.path().join(&scene.index))
+    let length = fs::metadata(scene.directory.path().join(&scene.index))
         .unwrap()
         .len();
     for at in 0..usize::try_from(length).unwrap() {
-        let folder = flipped(&scene, &scene.index, at);
-        let sink = open(&settings(folder.path()));
+        let directory = flipped(&scene, &scene.index, at);
+        let sink = open(&settings(directory.path()));
         runtime().block_on(write_ok(&sink, messages(1..=9)));
-        each_once(folder.path(), 1..=9).unwrap_or_else(|found| panic!("bit {at}: {found}"));
+        each_once(directory.path(), 1..=9).unwrap_or_else(|found| panic!("bit {at}: {found}"));
     }
 }
 
@@ -89,14 +89,16 @@ fn payloads_that_an_index_does_not_vouch_for_are_put_aside_and_not_destroyed() {
         };
         let scene = scene_of(&payload, closed);
         for name in [&scene.index, &scene.data] {
-            let length = fs::metadata(scene.folder.path().join(name)).unwrap().len();
+            let length = fs::metadata(scene.directory.path().join(name))
+                .unwrap()
+                .len();
             for at in 0..usize::try_from(length).unwrap() {
-                let folder = flipped(&scene, name, at);
+                let directory = flipped(&scene, name, at);
                 let _sink = open(&FileSettings {
-                    directory: folder.path().into(),
+                    directory: directory.path().into(),
                     ..payload.clone()
                 });
-                let found = lines_anywhere(folder.path());
+                let found = lines_anywhere(directory.path());
                 let whole = (1..=8)
                     .filter(|n| found.contains(&format!("{{\"n\":{n}}}")))
                     .count();
@@ -117,12 +119,12 @@ fn payloads_that_an_index_does_not_vouch_for_are_put_aside_and_not_destroyed() {
 fn an_index_of_a_newer_format_is_named_and_nothing_is_changed() {
     let scene = scene_of(&settings(Path::new("")), false);
     let copied = TempDir::new().unwrap();
-    let (folder, index) = (copied.path(), copied.path().join(&scene.index));
-    copy(scene.folder.path(), folder);
+    let (directory, index) = (copied.path(), copied.path().join(&scene.index));
+    copy(scene.directory.path(), directory);
     let newer = b"JSINDEX2 and what a later version writes";
     fs::write(&index, newer).unwrap();
-    let before = contents(folder);
-    let error = try_open(&settings(folder), "ORDERS", "sink")
+    let before = contents(directory);
+    let error = try_open(&settings(directory), "ORDERS", "sink")
         .err()
         .unwrap()
         .to_string();
@@ -131,7 +133,7 @@ fn an_index_of_a_newer_format_is_named_and_nothing_is_changed() {
         "{error}"
     );
     assert_eq!(
-        (fs::read(&index).unwrap(), contents(folder)),
+        (fs::read(&index).unwrap(), contents(directory)),
         (newer.to_vec(), before)
     );
 }
@@ -139,13 +141,13 @@ fn an_index_of_a_newer_format_is_named_and_nothing_is_changed() {
 #[test]
 fn a_flipped_bit_in_the_data_costs_its_own_record() {
     let scene = scene_of(&settings(Path::new("")), false);
-    let length = fs::metadata(scene.folder.path().join(&scene.data))
+    let length = fs::metadata(scene.directory.path().join(&scene.data))
         .unwrap()
         .len();
     for at in (0..usize::try_from(length).unwrap()).step_by(3) {
-        let folder = flipped(&scene, &scene.data, at);
-        let _sink = open(&settings(folder.path()));
-        let lines = lines_anywhere(folder.path());
+        let directory = flipped(&scene, &scene.data, at);
+        let _sink = open(&settings(directory.path()));
+        let lines = lines_anywhere(directory.path());
         let whole = messages(1..=8)
             .iter()
             .filter(|envelope| {
@@ -167,16 +169,16 @@ fn a_flipped_bit_in_the_data_costs_its_own_record() {
 /// data.
 #[tokio::test]
 async fn records_that_an_older_index_does_not_know_are_taken_over() {
-    let folder = TempDir::new().unwrap();
+    let directory = TempDir::new().unwrap();
     let restored = TempDir::new().unwrap();
-    let settings = settings(folder.path());
+    let settings = settings(directory.path());
     let sink = open(&settings);
     write_ok(&sink, messages(1..=3)).await;
-    copy(folder.path(), restored.path());
+    copy(directory.path(), restored.path());
     for start in (4..=5_000).step_by(100) {
         write_ok(&sink, messages(start..start + 100)).await;
     }
-    let data = open_segment(folder.path());
+    let data = open_segment(directory.path());
     fs::copy(&data, restored.path().join(data.file_name().unwrap())).unwrap();
     let restored_settings = FileSettings {
         directory: restored.path().into(),
@@ -201,11 +203,11 @@ fn of_a_segment_cut_short_every_whole_record_stays() {
             ..settings(Path::new(""))
         };
         let scene = scene_of(&settings, false);
-        let folder = TempDir::new().unwrap();
-        copy(scene.folder.path(), folder.path());
+        let directory = TempDir::new().unwrap();
+        copy(scene.directory.path(), directory.path());
         // The file keeps two of the three lines of the first batch, and a few bytes of the third
         // line.
-        let text = fs::read(folder.path().join(&scene.data)).unwrap();
+        let text = fs::read(directory.path().join(&scene.data)).unwrap();
         let second = text
             .iter()
             .enumerate()
@@ -213,11 +215,11 @@ fn of_a_segment_cut_short_every_whole_record_stays() {
             .nth(1)
             .unwrap()
             .0;
-        fs::write(folder.path().join(&scene.data), &text[..second + 5]).unwrap();
+        fs::write(directory.path().join(&scene.data), &text[..second + 5]).unwrap();
         let _sink = open(&FileSettings {
-            directory: folder.path().into(),
+            directory: directory.path().into(),
             ..settings
         });
-        assert_eq!(lines_anywhere(folder.path()).len(), 2);
+        assert_eq!(lines_anywhere(directory.path()).len(), 2);
     }
 }

@@ -14,14 +14,14 @@ struct SmallDisk(TempDir);
 
 impl SmallDisk {
     fn new(size: &str) -> Self {
-        let folder = TempDir::new().unwrap();
+        let directory = TempDir::new().unwrap();
         let mounted = Command::new("mount")
             .args(["-t", "tmpfs", "-o", &format!("size={size}"), "tmpfs"])
-            .arg(folder.path())
+            .arg(directory.path())
             .output()
             .is_ok_and(|output| output.status.success());
         assert!(mounted, "this test needs the right to mount");
-        Self(folder)
+        Self(directory)
     }
 
     fn remount(&self, options: &str) {
@@ -211,7 +211,7 @@ async fn a_partition_may_be_on_another_disk() {
 /// The directory of one subject is on a disk of its own. This disk is first read-only and then
 /// full.
 #[tokio::test]
-async fn a_subject_whose_folder_cannot_be_written_stops_no_other() {
+async fn a_subject_whose_directory_cannot_be_written_stops_no_other() {
     for layout in [Layout::Segments, Layout::OneFilePerMessage] {
         let outer = TempDir::new().unwrap();
         let disk = SmallDisk::new("64k");
@@ -257,15 +257,15 @@ async fn a_subject_whose_folder_cannot_be_written_stops_no_other() {
 
 #[tokio::test]
 async fn a_disk_that_is_mounted_over_the_directory_hides_nothing_unsaid() {
-    let folder = TempDir::new().unwrap();
-    let sink = open(&settings(folder.path()));
+    let directory = TempDir::new().unwrap();
+    let sink = open(&settings(directory.path()));
     write_ok(&sink, messages(1..=3)).await;
     let mounted = Command::new("mount")
         .args(["-t", "tmpfs", "tmpfs"])
-        .arg(folder.path())
+        .arg(directory.path())
         .status();
     assert!(mounted.unwrap().success());
-    let disk = Bound(folder.path().into());
+    let disk = Bound(directory.path().into());
     let failed = write_now(&sink, messages(4..=6)).await;
     assert!(
         is_down(&failed, "cannot find the same disk at"),
@@ -274,7 +274,7 @@ async fn a_disk_that_is_mounted_over_the_directory_hides_nothing_unsaid() {
     drop(disk);
     assert_eq!(sink.probe().await, Ok(()));
     write_ok(&sink, messages(4..=6)).await;
-    assert_eq!(sequences(folder.path()), [1, 2, 3, 4, 5, 6]);
+    assert_eq!(sequences(directory.path()), [1, 2, 3, 4, 5, 6]);
 }
 
 #[tokio::test]
@@ -298,7 +298,7 @@ async fn a_read_only_disk_is_down_for_everybody() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_read_only_folder_stops_no_other() {
+async fn a_read_only_directory_stops_no_other() {
     for layout in [Layout::Segments, Layout::OneFilePerMessage] {
         let outer = TempDir::new().unwrap();
         let disk = SmallDisk::new("8m");

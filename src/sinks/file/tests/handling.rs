@@ -32,8 +32,8 @@ fn with_ending(path: &Path, ending: &str) -> PathBuf {
 #[tokio::test]
 async fn a_compressed_file_that_holds_less_costs_no_record() {
     for compression in [Compression::None, Compression::Gzip, Compression::Zstd] {
-        let folder = TempDir::new().unwrap();
-        let settings = settings(folder.path());
+        let directory = TempDir::new().unwrap();
+        let settings = settings(directory.path());
         let raw = closed_segment(&settings).await;
         let text = fs::read(&raw).unwrap();
         let compressed = gzip(&text);
@@ -73,24 +73,24 @@ async fn a_compressed_file_that_holds_less_costs_no_record() {
 
 #[tokio::test]
 async fn a_compressed_file_that_came_while_the_daemon_ran_costs_no_record() {
-    let folder = TempDir::new().unwrap();
+    let directory = TempDir::new().unwrap();
     let settings = FileSettings {
         compression: Compression::Gzip,
-        ..settings(folder.path())
+        ..settings(directory.path())
     };
     let sink = open(&settings);
     write_ok(&sink, messages(1..=3)).await;
-    let target = with_ending(&open_segment(folder.path()).with_extension(""), ".gz");
+    let target = with_ending(&open_segment(directory.path()).with_extension(""), ".gz");
     fs::write(&target, b"torn").unwrap();
     assert_eq!(sink.close(DEADLINE).await, Ok(()));
     fs::remove_file(target).unwrap();
-    assert_eq!(sequences(folder.path()), [1, 2, 3]);
+    assert_eq!(sequences(directory.path()), [1, 2, 3]);
 }
 
 #[tokio::test]
 async fn who_keeps_both_files_keeps_both() {
-    let folder = TempDir::new().unwrap();
-    let settings = settings(folder.path());
+    let directory = TempDir::new().unwrap();
+    let settings = settings(directory.path());
     let raw = closed_segment(&settings).await;
     fs::write(with_ending(&raw, ".gz"), gzip(&fs::read(&raw).unwrap())).unwrap();
     let sink = reopen(&settings);
@@ -104,14 +104,14 @@ async fn a_copy_of_the_open_segment_does_not_take_its_place() {
     for crash in [true, false] {
         for record in [RecordContent::Full, RecordContent::Payload] {
             for ending in ["", ".gz"] {
-                let folder = TempDir::new().unwrap();
+                let directory = TempDir::new().unwrap();
                 let settings = FileSettings {
                     record,
-                    ..settings(folder.path())
+                    ..settings(directory.path())
                 };
                 let sink = open(&settings);
                 write_ok(&sink, messages(1..=3)).await;
-                let open = open_segment(folder.path());
+                let open = open_segment(directory.path());
                 let copy = with_ending(&open.with_extension(""), ending);
                 let text = fs::read(&open).unwrap();
                 fs::write(&copy, if ending.is_empty() { text } else { gzip(&text) }).unwrap();
@@ -126,7 +126,7 @@ async fn a_copy_of_the_open_segment_does_not_take_its_place() {
                     fs::remove_file(copy).unwrap();
                 }
                 assert_eq!(sink.close(DEADLINE).await, Ok(()));
-                let lines: Vec<_> = contents(folder.path()).into_values().collect();
+                let lines: Vec<_> = contents(directory.path()).into_values().collect();
                 assert_eq!(
                     lines.concat().lines().count(),
                     7,
@@ -141,18 +141,18 @@ async fn a_copy_of_the_open_segment_does_not_take_its_place() {
 #[tokio::test(start_paused = true)]
 async fn a_segment_whose_final_name_is_taken_stays_where_it_is() {
     for record in [RecordContent::Full, RecordContent::Payload] {
-        let folder = TempDir::new().unwrap();
+        let directory = TempDir::new().unwrap();
         let settings = FileSettings {
             rotate_bytes: ByteSize(1),
             record,
-            ..settings(folder.path())
+            ..settings(directory.path())
         };
         let sink = open(&FileSettings {
             rotate_bytes: ByteSize(1 << 20),
             ..settings.clone()
         });
         write_ok(&sink, messages(1..=3)).await;
-        let open = open_segment(folder.path());
+        let open = open_segment(directory.path());
         let text = fs::read(&open).unwrap();
         let other = open.with_extension("");
         fs::write(&other, "notes\n").unwrap();
@@ -180,26 +180,26 @@ async fn a_segment_whose_final_name_is_taken_stays_where_it_is() {
 #[tokio::test]
 async fn an_open_segment_that_was_moved_gets_no_more_records() {
     for record in [RecordContent::Full, RecordContent::Payload] {
-        let folder = TempDir::new().unwrap();
-        let elsewhere = TempDir::new_in(folder.path().parent().unwrap()).unwrap();
+        let directory = TempDir::new().unwrap();
+        let elsewhere = TempDir::new_in(directory.path().parent().unwrap()).unwrap();
         let settings = FileSettings {
             record,
-            ..settings(folder.path())
+            ..settings(directory.path())
         };
         let sink = open(&settings);
         write_ok(&sink, messages(1..=3)).await;
         fs::rename(
-            open_segment(folder.path()),
+            open_segment(directory.path()),
             elsewhere.path().join("rotated"),
         )
         .unwrap();
         write_ok(&sink, messages(4..=6)).await;
-        let now = open_segment(folder.path());
+        let now = open_segment(directory.path());
         fs::hard_link(&now, elsewhere.path().join("backup")).unwrap();
         fs::remove_file(&now).unwrap();
         write_ok(&sink, messages(1..=9)).await;
         assert_eq!(
-            contents(folder.path())
+            contents(directory.path())
                 .into_values()
                 .collect::<String>()
                 .lines()
@@ -224,7 +224,7 @@ async fn an_open_segment_that_was_moved_gets_no_more_records() {
         let sink = reopen(&settings);
         write_ok(&sink, messages(1..=10)).await;
         assert_eq!(
-            contents(folder.path())
+            contents(directory.path())
                 .into_values()
                 .collect::<String>()
                 .lines()
@@ -238,11 +238,11 @@ async fn an_open_segment_that_was_moved_gets_no_more_records() {
 #[tokio::test]
 async fn an_open_segment_that_was_changed_is_left_as_it_is() {
     for (change, left) in [("", 0), ("{\"a\":", 0), ("whole", 4)] {
-        let folder = TempDir::new().unwrap();
-        let settings = settings(folder.path());
+        let directory = TempDir::new().unwrap();
+        let settings = settings(directory.path());
         let sink = open(&settings);
         write_ok(&sink, messages(1..=3)).await;
-        let open = open_segment(folder.path());
+        let open = open_segment(directory.path());
         let text = if change == "whole" {
             fs::read_to_string(&open).unwrap() + "{}\n"
         } else {
@@ -251,14 +251,14 @@ async fn an_open_segment_that_was_changed_is_left_as_it_is() {
         fs::write(&open, &text).unwrap();
         write_ok(&sink, messages(4..=6)).await;
         let found = |directory| contents(directory).into_values().collect::<Vec<_>>();
-        assert_eq!(found(folder.path())[0], text);
-        assert_eq!(found(folder.path())[1].lines().count(), 3);
+        assert_eq!(found(directory.path())[0], text);
+        assert_eq!(found(directory.path())[1].lines().count(), 3);
         drop(sink);
         let sink = reopen(&settings);
         write_ok(&sink, messages(1..=7)).await;
-        assert_eq!(found(folder.path())[0], text);
+        assert_eq!(found(directory.path())[0], text);
         assert_eq!(
-            found(folder.path()).concat().matches('\n').count(),
+            found(directory.path()).concat().matches('\n').count(),
             left + 4
         );
     }
@@ -272,11 +272,11 @@ async fn a_partition_that_was_moved_behind_a_link_does_not_keep_the_daemon_from_
         Partition::parse("subject").unwrap(),
     ] {
         for crash in [true, false] {
-            let folder = TempDir::new().unwrap();
+            let directory = TempDir::new().unwrap();
             let archive = TempDir::new().unwrap();
             let settings = FileSettings {
                 partition: partition.clone(),
-                ..settings(folder.path())
+                ..settings(directory.path())
             };
             let sink = open(&settings);
             write_ok(&sink, vec![message(3)]).await;
@@ -290,8 +290,8 @@ async fn a_partition_that_was_moved_behind_a_link_does_not_keep_the_daemon_from_
                 "orders.0"
             };
             let moved = archive.path().join(name);
-            fs::rename(folder.path().join(name), &moved).unwrap();
-            symlink(&moved, folder.path().join(name)).unwrap();
+            fs::rename(directory.path().join(name), &moved).unwrap();
+            symlink(&moved, directory.path().join(name)).unwrap();
             let sink = reopen(&settings);
             let mut later = message(4);
             later.stored_at = later.stored_at.plus(Duration::from_secs(86_400));
@@ -306,21 +306,21 @@ async fn a_partition_that_was_moved_behind_a_link_does_not_keep_the_daemon_from_
 #[tokio::test]
 async fn a_day_behind_a_link_is_nobodys_fault() {
     for layout in [Layout::Segments, Layout::OneFilePerMessage] {
-        let folder = TempDir::new().unwrap();
+        let directory = TempDir::new().unwrap();
         let archive = TempDir::new().unwrap();
         let sink = open_any(&FileSettings {
             layout: Some(layout),
             partition: Partition::parse("day").unwrap(),
-            ..settings(folder.path())
+            ..settings(directory.path())
         });
-        symlink(archive.path(), folder.path().join("2026-11-30")).unwrap();
+        symlink(archive.path(), directory.path().join("2026-11-30")).unwrap();
         let failed = write_now(&*sink, vec![message(3)]).await;
         assert!(
             matches!(failed[..], [(3, Fault::SinkDown { .. })]),
             "{failed:?}"
         );
         assert!(matches!(sink.probe().await, Err(Fault::SinkDown { .. })));
-        fs::remove_file(folder.path().join("2026-11-30")).unwrap();
+        fs::remove_file(directory.path().join("2026-11-30")).unwrap();
         assert_eq!(sink.probe().await, Ok(()));
         write_ok(&*sink, vec![message(3)]).await;
     }
@@ -329,15 +329,15 @@ async fn a_day_behind_a_link_is_nobodys_fault() {
 #[tokio::test]
 async fn a_removed_lock_lets_no_second_writer_in() {
     for layout in [Layout::Segments, Layout::OneFilePerMessage] {
-        let folder = TempDir::new().unwrap();
+        let directory = TempDir::new().unwrap();
         let settings = FileSettings {
             layout: Some(layout),
-            ..settings(folder.path())
+            ..settings(directory.path())
         };
         let sink = open_any(&settings);
         write_ok(&*sink, messages(1..=3)).await;
         for name in [".jetsink/lock", ".jetsink"] {
-            let path = folder.path().join(name);
+            let path = directory.path().join(name);
             if path.is_dir() {
                 fs::remove_dir_all(path).unwrap()
             } else {
@@ -355,19 +355,19 @@ async fn a_removed_lock_lets_no_second_writer_in() {
 #[tokio::test]
 async fn a_removed_index_costs_no_record() {
     for record in [RecordContent::Full, RecordContent::Payload] {
-        let folder = TempDir::new().unwrap();
+        let directory = TempDir::new().unwrap();
         let settings = FileSettings {
             record,
-            ..settings(folder.path())
+            ..settings(directory.path())
         };
         let sink = open(&settings);
         write_ok(&sink, messages(1..=3)).await;
-        fs::remove_file(&indexes(folder.path())[0]).unwrap();
+        fs::remove_file(&indexes(directory.path())[0]).unwrap();
         write_ok(&sink, messages(4..=6)).await;
         drop(sink);
         let _sink = reopen(&settings);
         assert_eq!(
-            contents(folder.path())
+            contents(directory.path())
                 .into_values()
                 .collect::<String>()
                 .lines()
@@ -420,8 +420,8 @@ async fn data_that_awaits_truncation_is_not_remembered() {
 /// jetsink asks this way when it knows the sequences and not when the stream stored them.
 #[tokio::test]
 async fn messages_of_an_earlier_stream_are_not_counted_as_remembered() {
-    let folder = TempDir::new().unwrap();
-    let sink = open(&settings(folder.path()));
+    let directory = TempDir::new().unwrap();
+    let sink = open(&settings(directory.path()));
     let again = message(2).stored_at.plus(Duration::from_secs(60));
     let mut recreated = message(2);
     recreated.stored_at = again;
@@ -443,16 +443,16 @@ async fn messages_of_an_earlier_stream_are_not_counted_as_remembered() {
 async fn a_file_of_somebody_else_is_not_destroyed() {
     for record in [RecordContent::Full, RecordContent::Payload] {
         for text in ["notes", "notes\n", "{\"a\":1}\nnotes"] {
-            let folder = TempDir::new().unwrap();
+            let directory = TempDir::new().unwrap();
             let settings = FileSettings {
                 record,
-                ..settings(folder.path())
+                ..settings(directory.path())
             };
             closed_segment(&settings).await;
-            fs::write(folder.path().join("mine.ndjson.open"), text).unwrap();
+            fs::write(directory.path().join("mine.ndjson.open"), text).unwrap();
             drop(reopen(&settings));
             assert_eq!(
-                fs::read_to_string(folder.path().join(".jetsink/orphans/mine.ndjson.open"))
+                fs::read_to_string(directory.path().join(".jetsink/orphans/mine.ndjson.open"))
                     .unwrap(),
                 text
             );

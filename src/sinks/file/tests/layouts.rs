@@ -8,7 +8,7 @@ use sha2::{Digest as _, Sha256};
 use super::*;
 use crate::base::reason::ReasonCode;
 use crate::message::envelope::{Body, Headers};
-use crate::sinks::kit::disk::Folder;
+use crate::sinks::kit::disk::DirectoryHandle;
 use crate::testing::conformance::DEADLINE;
 
 #[tokio::test]
@@ -17,54 +17,56 @@ async fn segments_rotate_and_are_compressed() {
         (Compression::Gzip, "ndjson.gz"),
         (Compression::Zstd, "ndjson.zst"),
     ] {
-        let folder = TempDir::new().unwrap();
+        let directory = TempDir::new().unwrap();
         let settings = FileSettings {
             rotate_bytes: ByteSize(2_000),
             compression,
-            ..settings(folder.path())
+            ..settings(directory.path())
         };
         let sink = open(&settings);
         for start in (0..100).step_by(10) {
             write_ok(&sink, messages(start..start + 10)).await;
         }
         assert_eq!(sink.close(DEADLINE).await, Ok(()));
-        let files = contents(folder.path());
+        let files = contents(directory.path());
         assert!(
             files.len() >= 5 && files.keys().all(|name| name.ends_with(ending)),
             "{:?}",
             files.keys()
         );
-        assert_eq!(sequences(folder.path()), (0..100).collect::<Vec<_>>());
+        assert_eq!(sequences(directory.path()), (0..100).collect::<Vec<_>>());
         drop(sink);
         let sink = reopen(&settings);
         write_ok(&sink, messages(0..101)).await;
-        assert_eq!(sequences(folder.path()), (0..=100).collect::<Vec<_>>());
+        assert_eq!(sequences(directory.path()), (0..=100).collect::<Vec<_>>());
     }
 }
 
 #[tokio::test]
 async fn compression_goes_on_after_a_start_and_a_final_file_wins() {
-    let folder = TempDir::new().unwrap();
+    let directory = TempDir::new().unwrap();
     let raw = FileSettings {
         rotate_bytes: ByteSize(1),
-        ..settings(folder.path())
+        ..settings(directory.path())
     };
     let sink = open(&raw);
     write_ok(&sink, messages(1..=3)).await;
     write_ok(&sink, messages(4..=6)).await;
     assert_eq!(sink.close(DEADLINE).await, Ok(()));
     drop(sink);
-    let names: Vec<_> = contents(folder.path()).into_keys().collect();
+    let names: Vec<_> = contents(directory.path()).into_keys().collect();
     // The daemon died after it had compressed the first segment, and before it removed the raw
     // file. The second segment is half compressed.
-    let text = fs::read(folder.path().join(&names[0])).unwrap();
+    let text = fs::read(directory.path().join(&names[0])).unwrap();
     fs::write(
-        folder.path().join(format!("{}.zst", names[0])),
+        directory.path().join(format!("{}.zst", names[0])),
         zstd::encode_all(text.as_slice(), 1).unwrap(),
     )
     .unwrap();
     fs::write(
-        folder.path().join(format!(".jetsink/{}.zst.tmp", names[1])),
+        directory
+            .path()
+            .join(format!(".jetsink/{}.zst.tmp", names[1])),
         b"half",
     )
     .unwrap();
@@ -73,24 +75,24 @@ async fn compression_goes_on_after_a_start_and_a_final_file_wins() {
         ..raw
     });
     assert_eq!(sink.close(DEADLINE).await, Ok(()));
-    let files = contents(folder.path());
+    let files = contents(directory.path());
     assert_eq!(
         files.keys().cloned().collect::<Vec<_>>(),
         [format!("{}.zst", names[0]), format!("{}.zst", names[1])]
     );
-    assert_eq!(sequences(folder.path()), (1..=6).collect::<Vec<_>>());
+    assert_eq!(sequences(directory.path()), (1..=6).collect::<Vec<_>>());
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_old_segment_is_closed_without_traffic() {
-    let folder = TempDir::new().unwrap();
-    let settings = settings(folder.path());
+    let directory = TempDir::new().unwrap();
+    let settings = settings(directory.path());
     let sink = open(&settings);
     write_ok(&sink, messages(1..=3)).await;
     tokio::time::advance(settings.rotate_age.0).await;
     sink.note_ack_floor(0).await;
     assert!(
-        contents(folder.path())
+        contents(directory.path())
             .into_keys()
             .all(|name| name.ends_with(".ndjson"))
     );
@@ -99,12 +101,12 @@ async fn an_old_segment_is_closed_without_traffic() {
 #[tokio::test]
 async fn many_partitions_share_a_few_open_files() {
     for layout in [Layout::Segments, Layout::OneFilePerMessage] {
-        let folder = TempDir::new().unwrap();
+        let directory = TempDir::new().unwrap();
         let settings = FileSettings {
             layout: Some(layout),
             partition: Partition::parse("subject").unwrap(),
             max_open_files: 8,
-            ..settings(folder.path())
+            ..settings(directory.path())
         };
         let sink = open_any(&settings);
         let batch = || {
@@ -122,7 +124,7 @@ async fn many_partitions_share_a_few_open_files() {
                 .unwrap()
                 .filter_map(|entry| fs::read_link(entry.unwrap().path()).ok())
                 .filter(|path| {
-                    path.starts_with(folder.path()) && path.to_str().unwrap().contains("ORDERS-")
+                    path.starts_with(directory.path()) && path.to_str().unwrap().contains("ORDERS-")
                 })
                 .count();
             assert!((2..=8).contains(&held), "{held} files are open");
@@ -131,50 +133,53 @@ async fn many_partitions_share_a_few_open_files() {
         drop(sink);
         let sink = reopen_any(&settings);
         write_ok(&*sink, batch()).await;
-        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 301);
-        let mut found = sequences(folder.path());
+        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 301);
+        let mut found = sequences(directory.path());
         found.sort_unstable();
         assert_eq!(found, (0..600).collect::<Vec<_>>());
-        let of_7: Vec<_> = sequences(&folder.path().join("tenant.7"));
+        let of_7: Vec<_> = sequences(&directory.path().join("tenant.7"));
         assert_eq!(of_7, [7, 307]);
     }
 }
 
 #[tokio::test]
 async fn messages_are_partitioned_by_the_day_they_were_stored_on() {
-    let folder = TempDir::new().unwrap();
+    let directory = TempDir::new().unwrap();
     let sink = open(&FileSettings {
         partition: Partition::parse("day").unwrap(),
-        ..settings(folder.path())
+        ..settings(directory.path())
     });
     let mut late = message(2);
     late.stored_at = late.stored_at.plus(Duration::from_secs(86_400));
     write_ok(&sink, vec![message(1), late, message(3)]).await;
-    assert_eq!(sequences(&folder.path().join("2026-11-30")), [1, 3]);
-    assert_eq!(sequences(&folder.path().join("2026-12-01")), [2]);
+    assert_eq!(sequences(&directory.path().join("2026-11-30")), [1, 3]);
+    assert_eq!(sequences(&directory.path().join("2026-12-01")), [2]);
 }
 
 #[tokio::test]
-async fn folders_of_a_template_are_found_again() {
+async fn directories_of_a_template_are_found_again() {
     for layout in [Layout::Segments, Layout::OneFilePerMessage] {
-        let folder = TempDir::new().unwrap();
+        let directory = TempDir::new().unwrap();
         let settings = FileSettings {
             layout: Some(layout),
             partition: Partition::parse("{tokens[0]}/hour={timestamp:%H}").unwrap(),
-            ..settings(folder.path())
+            ..settings(directory.path())
         };
         for _ in 0..2 {
             let sink = reopen_any(&settings);
             write_ok(&*sink, messages(1..=3)).await;
-            assert_eq!(sequences(&folder.path().join("orders/hour=22")), [1, 2, 3]);
+            assert_eq!(
+                sequences(&directory.path().join("orders/hour=22")),
+                [1, 2, 3]
+            );
         }
     }
 }
 
 #[test]
-fn a_template_makes_a_bounded_number_of_folders() {
-    let folder = TempDir::new().unwrap();
-    let base = Arc::new(Folder::open_base(folder.path()).unwrap());
+fn a_template_makes_a_bounded_number_of_directories() {
+    let directory = TempDir::new().unwrap();
+    let base = Arc::new(DirectoryHandle::open_base(directory.path()).unwrap());
     for path in ["a/x", "b/y", "a/x"] {
         assert!(base.open_or_create_partition(path, 2).is_ok(), "{path}");
     }
@@ -190,14 +195,14 @@ fn a_template_makes_a_bounded_number_of_folders() {
 async fn no_subject_leaves_the_directory() {
     for layout in [Layout::Segments, Layout::OneFilePerMessage] {
         let outside = TempDir::new().unwrap();
-        let folder = TempDir::new_in(outside.path()).unwrap();
+        let directory = TempDir::new_in(outside.path()).unwrap();
         let target = TempDir::new().unwrap();
-        symlink(target.path(), folder.path().join("linked")).unwrap();
-        fs::write(folder.path().join("a-file"), "").unwrap();
+        symlink(target.path(), directory.path().join("linked")).unwrap();
+        fs::write(directory.path().join("a-file"), "").unwrap();
         let settings = FileSettings {
             layout: Some(layout),
             partition: Partition::parse("subject").unwrap(),
-            ..settings(folder.path())
+            ..settings(directory.path())
         };
         let sink = open_any(&settings);
         let subjects = [
@@ -234,24 +239,24 @@ async fn no_subject_leaves_the_directory() {
         );
         assert_eq!(fs::read_dir(target.path()).unwrap().count(), 0);
         assert_eq!(fs::read_dir(outside.path()).unwrap().count(), 1);
-        assert_eq!(sequences(folder.path()).len(), 9);
+        assert_eq!(sequences(directory.path()).len(), 9);
     }
 }
 
 #[tokio::test]
 async fn the_memory_is_not_reached_through_a_link() {
-    let folder = TempDir::new().unwrap();
+    let directory = TempDir::new().unwrap();
     let target = TempDir::new().unwrap();
-    symlink(target.path(), folder.path().join(".jetsink")).unwrap();
-    let error = try_open(&settings(folder.path()), "ORDERS", "sink").unwrap_err();
+    symlink(target.path(), directory.path().join(".jetsink")).unwrap();
+    let error = try_open(&settings(directory.path()), "ORDERS", "sink").unwrap_err();
     assert!(matches!(error, OpenError::Down(_)), "{error}");
     assert_eq!(fs::read_dir(target.path()).unwrap().count(), 0);
 }
 
 #[tokio::test]
 async fn a_full_record_says_everything_about_a_message() {
-    let folder = TempDir::new().unwrap();
-    let sink = open(&settings(folder.path()));
+    let directory = TempDir::new().unwrap();
+    let sink = open(&settings(directory.path()));
     let mut envelope = message(7);
     let mut headers = Headers::new();
     headers.append("Nats-Msg-Id", "id \"7\"");
@@ -267,7 +272,7 @@ async fn a_full_record_says_everything_about_a_message() {
     };
     omitted.payload = Bytes::new();
     write_ok(&sink, vec![envelope, omitted]).await;
-    let files = contents(folder.path());
+    let files = contents(directory.path());
     let lines: Vec<_> = files.values().next().unwrap().lines().collect();
     assert_eq!(
         lines,
@@ -307,18 +312,18 @@ async fn any_payload_is_one_line_that_parses_alone() {
         (RecordContent::Payload, PayloadMode::TextEnvelope),
         (RecordContent::Full, PayloadMode::BytesEnvelope),
     ] {
-        let folder = TempDir::new().unwrap();
+        let directory = TempDir::new().unwrap();
         let sink = open(&FileSettings {
             record,
             payload_mode: mode,
-            ..settings(folder.path())
+            ..settings(directory.path())
         });
         let mut batch = messages(0..10);
         for (envelope, payload) in batch.iter_mut().zip(payloads) {
             envelope.payload = Bytes::copy_from_slice(payload);
         }
         write_ok(&sink, batch).await;
-        let files = contents(folder.path());
+        let files = contents(directory.path());
         let text = files.values().next().unwrap();
         assert!(!text.contains(['\r', '\u{85}', '\u{2028}', '\u{2029}', '\0']));
         assert_eq!(text.matches('\n').count(), 10);

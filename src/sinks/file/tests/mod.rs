@@ -78,15 +78,15 @@ pub(in crate::sinks) fn contents(directory: &Path) -> BTreeMap<String, String> {
 
 fn record_files(directory: &Path) -> Vec<String> {
     let mut names = Vec::new();
-    let mut folders = vec![directory.to_path_buf()];
-    while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(&folder).unwrap() {
+    let mut directories = vec![directory.to_path_buf()];
+    while let Some(current) = directories.pop() {
+        for entry in fs::read_dir(&current).unwrap() {
             let path = entry.unwrap().path();
             if path.file_name().unwrap().to_str().unwrap().starts_with('.') || path.is_symlink() {
                 continue;
             }
             if path.is_dir() {
-                folders.push(path);
+                directories.push(path);
             } else {
                 names.push(
                     path.strip_prefix(directory)
@@ -160,8 +160,8 @@ pub(super) fn open_segment(directory: &Path) -> PathBuf {
 
 async fn conforms(change: impl Fn(&mut FileSettings) + Send + Sync) {
     conformance::run(async || {
-        let folder = TempDir::new().unwrap();
-        let mut settings = settings(folder.path());
+        let directory = TempDir::new().unwrap();
+        let mut settings = settings(directory.path());
         settings.payload_mode = PayloadMode::JsonOnly;
         change(&mut settings);
         Rig {
@@ -172,7 +172,7 @@ async fn conforms(change: impl Fn(&mut FileSettings) + Send + Sync) {
                 ..message(3)
             }),
             largest: large_message(2, 9 << 20),
-            stored: Box::new(move || sequences(folder.path())),
+            stored: Box::new(move || sequences(directory.path())),
         }
     })
     .await;
@@ -195,8 +195,8 @@ async fn small_segments_conform() {
 
 #[tokio::test]
 async fn a_second_daemon_waits_and_another_pipeline_is_refused() {
-    let folder = TempDir::new().unwrap();
-    let settings = settings(folder.path());
+    let directory = TempDir::new().unwrap();
+    let settings = settings(directory.path());
     let first = open(&settings);
     let again = |settings: &FileSettings, stream, consumer| try_open(settings, stream, consumer);
     assert!(matches!(
@@ -234,8 +234,8 @@ async fn a_second_daemon_waits_and_another_pipeline_is_refused() {
 /// After a start with a mistyped stream name, the right pipeline can still use the directory.
 #[tokio::test]
 async fn a_directory_that_was_only_claimed_is_taken_over() {
-    let folder = TempDir::new().unwrap();
-    let settings = settings(folder.path());
+    let directory = TempDir::new().unwrap();
+    let settings = settings(directory.path());
     drop(try_open(&settings, "ORDRES", "sink").unwrap());
     let until = tokio::time::Instant::now() + Duration::from_secs(10);
     let sink = loop {
@@ -285,10 +285,10 @@ pub(in crate::sinks) async fn write_ok(sink: &dyn Sink, envelopes: Vec<Envelope>
 #[tokio::test]
 async fn written_messages_are_known_after_a_restart() {
     for record in [RecordContent::Full, RecordContent::Payload] {
-        let folder = TempDir::new().unwrap();
+        let directory = TempDir::new().unwrap();
         let settings = FileSettings {
             record,
-            ..settings(folder.path())
+            ..settings(directory.path())
         };
         let sink = open(&settings);
         write_ok(&sink, messages(1..=100)).await;
@@ -299,7 +299,7 @@ async fn written_messages_are_known_after_a_restart() {
         drop(sink);
         let sink = reopen(&settings);
         write_ok(&sink, messages(1..=150)).await;
-        let files = contents(folder.path());
+        let files = contents(directory.path());
         assert_eq!(files.len(), 1);
         let lines: Vec<_> = files.values().next().unwrap().lines().collect();
         assert_eq!(lines.len(), 150);
@@ -311,8 +311,8 @@ async fn written_messages_are_known_after_a_restart() {
 
 #[tokio::test]
 async fn an_old_sequence_of_a_recreated_stream_is_a_new_message() {
-    let folder = TempDir::new().unwrap();
-    let settings = settings(folder.path());
+    let directory = TempDir::new().unwrap();
+    let settings = settings(directory.path());
     let recreated = || {
         let mut batch = messages(1..=10);
         batch.iter_mut().for_each(|envelope| {
@@ -325,20 +325,20 @@ async fn an_old_sequence_of_a_recreated_stream_is_a_new_message() {
     write_ok(&sink, recreated()).await;
     write_ok(&sink, recreated()).await;
     write_ok(&sink, messages(1..=20)).await;
-    assert_eq!(sequences(folder.path()).len(), 30);
+    assert_eq!(sequences(directory.path()).len(), 30);
     drop(sink);
     let sink = reopen(&settings);
     write_ok(&sink, recreated()).await;
     write_ok(&sink, messages(1..=20)).await;
-    assert_eq!(sequences(folder.path()).len(), 30);
+    assert_eq!(sequences(directory.path()).len(), 30);
 }
 
 #[tokio::test(start_paused = true)]
 async fn identities_age_out_after_the_ack_floor_passed_them() {
-    let folder = TempDir::new().unwrap();
+    let directory = TempDir::new().unwrap();
     let settings = FileSettings {
         rotate_bytes: ByteSize(1),
-        ..settings(folder.path())
+        ..settings(directory.path())
     };
     let sink = open(&settings);
     write_ok(&sink, messages(1..=10)).await;
@@ -348,18 +348,18 @@ async fn identities_age_out_after_the_ack_floor_passed_them() {
     let mut again = message(5);
     again.stored_at = again.stored_at.plus(Duration::from_secs(3600));
     write_ok(&sink, vec![message(30), again.clone()]).await;
-    assert_eq!(indexes(folder.path()).len(), 3);
+    assert_eq!(indexes(directory.path()).len(), 3);
     sink.note_ack_floor(15).await;
     tokio::time::advance(settings.dedup_horizon.0 - Duration::from_secs(1)).await;
     sink.note_ack_floor(15).await;
-    assert_eq!(indexes(folder.path()).len(), 3);
+    assert_eq!(indexes(directory.path()).len(), 3);
     tokio::time::advance(Duration::from_secs(1)).await;
     sink.note_ack_floor(15).await;
-    assert_eq!(indexes(folder.path()).len(), 2);
+    assert_eq!(indexes(directory.path()).len(), 2);
     // jetsink has forgotten message 1 and writes it again. It still knows the two others.
     write_ok(&sink, vec![message(1), again, message(11)]).await;
     assert_eq!(sink.close(Duration::from_secs(10)).await, Ok(()));
-    let mut found = sequences(folder.path());
+    let mut found = sequences(directory.path());
     found.sort_unstable();
     let mut expected: Vec<u64> = (1..=20).chain([1, 5, 30]).collect();
     expected.sort_unstable();
@@ -368,14 +368,14 @@ async fn identities_age_out_after_the_ack_floor_passed_them() {
 
 #[tokio::test]
 async fn memory_does_not_grow_with_the_number_of_messages() {
-    let folder = TempDir::new().unwrap();
-    let sink = open(&settings(folder.path()));
+    let directory = TempDir::new().unwrap();
+    let sink = open(&settings(directory.path()));
     for start in (0..20_000_u64).step_by(5_000) {
         write_ok(&sink, messages(start..start + 5_000)).await;
     }
     let store = sink.store.lock().await;
     assert_eq!(store.dedup.sequence_count(), 20_000);
     assert_eq!(store.dedup.segments().count(), 1);
-    let index = fs::metadata(&indexes(folder.path())[0]).unwrap().len();
+    let index = fs::metadata(&indexes(directory.path())[0]).unwrap().len();
     assert!(index < 20_000 * 5, "{index}");
 }

@@ -32,7 +32,7 @@ pub(super) fn runtime() -> tokio::runtime::Runtime {
 /// A directory with one segment of three batches: 3, 1 and 4 messages. `ends` has the sizes of data
 /// and index and the last sequence after each batch.
 pub(super) struct Scene {
-    pub(super) folder: TempDir,
+    pub(super) directory: TempDir,
     pub(super) data: PathBuf,
     pub(super) index: PathBuf,
     ends: Vec<(u64, u64, u64)>,
@@ -44,9 +44,9 @@ fn scene() -> Scene {
 
 /// A scene with these settings, in a new directory. With `closed` the sink was closed normally.
 pub(super) fn scene_of(settings: &FileSettings, closed: bool) -> Scene {
-    let folder = TempDir::new().unwrap();
+    let directory = TempDir::new().unwrap();
     let sink = open(&FileSettings {
-        directory: folder.path().into(),
+        directory: directory.path().into(),
         ..settings.clone()
     });
     let mut ends = vec![(0, 0, 0)];
@@ -54,8 +54,8 @@ pub(super) fn scene_of(settings: &FileSettings, closed: bool) -> Scene {
     for batch in [1..=3, 4..=4, 5..=8] {
         last = *batch.end();
         runtime().block_on(write_ok(&sink, messages(batch)));
-        let data = fs::metadata(open_segment(folder.path())).unwrap().len();
-        let index = fs::metadata(&indexes(folder.path())[0]).unwrap().len();
+        let data = fs::metadata(open_segment(directory.path())).unwrap().len();
+        let index = fs::metadata(&indexes(directory.path())[0]).unwrap().len();
         ends.push((data, index, last));
     }
     assert_eq!(last, 8);
@@ -65,14 +65,14 @@ pub(super) fn scene_of(settings: &FileSettings, closed: bool) -> Scene {
             Ok(())
         );
     }
-    let data = PathBuf::from(contents(folder.path()).into_keys().next().unwrap());
-    let index = indexes(folder.path())[0]
-        .strip_prefix(folder.path())
+    let data = PathBuf::from(contents(directory.path()).into_keys().next().unwrap());
+    let index = indexes(directory.path())[0]
+        .strip_prefix(directory.path())
         .unwrap()
         .to_path_buf();
     drop(sink);
     Scene {
-        folder,
+        directory,
         data,
         index,
         ends,
@@ -82,31 +82,34 @@ pub(super) fn scene_of(settings: &FileSettings, closed: bool) -> Scene {
 /// Opens a damaged copy of the scene. The first `complete` records must be left, and the others can
 /// be written again.
 fn check(scene: &Scene, damage: impl Fn(&fs::File, &fs::File), complete: u64) {
-    let folder = TempDir::new().unwrap();
-    copy(scene.folder.path(), folder.path());
+    let directory = TempDir::new().unwrap();
+    copy(scene.directory.path(), directory.path());
     let file = |name: &Path| {
         fs::OpenOptions::new()
             .write(true)
-            .open(folder.path().join(name))
+            .open(directory.path().join(name))
             .unwrap()
     };
     damage(&file(&scene.data), &file(&scene.index));
-    let settings = settings(folder.path());
+    let settings = settings(directory.path());
     let sink = open(&settings);
-    assert_eq!(sequences(folder.path()), (1..=complete).collect::<Vec<_>>());
+    assert_eq!(
+        sequences(directory.path()),
+        (1..=complete).collect::<Vec<_>>()
+    );
     runtime().block_on(write_ok(&sink, messages(1..=9)));
-    assert_eq!(sequences(folder.path()), (1..=9).collect::<Vec<_>>());
+    assert_eq!(sequences(directory.path()), (1..=9).collect::<Vec<_>>());
     drop(sink);
     let sink = reopen(&settings);
     runtime().block_on(write_ok(&sink, messages(1..=10)));
-    assert_eq!(sequences(folder.path()), (1..=10).collect::<Vec<_>>());
+    assert_eq!(sequences(directory.path()), (1..=10).collect::<Vec<_>>());
 }
 
 #[test]
 fn every_cut_of_data_or_index_leaves_the_whole_records() {
     let scene = scene();
     let (data_end, index_end, _) = *scene.ends.last().unwrap();
-    let text = fs::read(scene.folder.path().join(&scene.data)).unwrap();
+    let text = fs::read(scene.directory.path().join(&scene.data)).unwrap();
     for cut in (0..=data_end).step_by(7) {
         let kept = &text[..usize::try_from(cut).unwrap()];
         let whole = kept.iter().filter(|byte| **byte == b'\n').count();
@@ -131,20 +134,20 @@ fn of_payloads_every_cut_of_the_data_leaves_the_complete_batches() {
     };
     let scene = scene_of(&settings, false);
     for cut in (0..=scene.ends.last().unwrap().0).step_by(3) {
-        let folder = TempDir::new().unwrap();
-        copy(scene.folder.path(), folder.path());
+        let directory = TempDir::new().unwrap();
+        copy(scene.directory.path(), directory.path());
         let data = fs::OpenOptions::new()
             .write(true)
-            .open(folder.path().join(&scene.data))
+            .open(directory.path().join(&scene.data))
             .unwrap();
         data.set_len(cut).unwrap();
         let lost = scene.ends.iter().filter(|end| end.0 > cut).count();
         let sink = open(&FileSettings {
-            directory: folder.path().into(),
+            directory: directory.path().into(),
             ..settings.clone()
         });
         runtime().block_on(write_ok(&sink, messages(1..=9)));
-        let lines = contents(folder.path()).into_values().collect::<String>();
+        let lines = contents(directory.path()).into_values().collect::<String>();
         for n in 1..=9 {
             let count = lines
                 .lines()
@@ -200,9 +203,9 @@ proptest! {
             1 => (share(data_synced, data_end, sizes.0), index_end),
             _ => (share(data_synced, data_end, sizes.0), share(index_synced, index_end, sizes.1)),
         };
-        let folder = TempDir::new().unwrap();
-        copy(scene.folder.path(), folder.path());
-        let path = |name: &Path| folder.path().join(name);
+        let directory = TempDir::new().unwrap();
+        copy(scene.directory.path(), directory.path());
+        let path = |name: &Path| directory.path().join(name);
         for (name, size, synced, end, which) in
             [(&scene.data, size.0, data_synced, data_end, true), (&scene.index, size.1, index_synced, index_end, false)]
         {
@@ -216,11 +219,11 @@ proptest! {
             }
             fs::write(path(name), bytes).unwrap();
         }
-        let sink = open(&settings(folder.path()));
-        let found = sequences(folder.path());
+        let sink = open(&settings(directory.path()));
+        let found = sequences(directory.path());
         prop_assert!(found.is_sorted() && found.starts_with(&(1..=before).collect::<Vec<_>>()), "{:?}", found);
         runtime().block_on(write_ok(&sink, messages(1..=8)));
-        let mut found = sequences(folder.path());
+        let mut found = sequences(directory.path());
         found.sort_unstable();
         prop_assert_eq!(found, (1..=8).collect::<Vec<_>>());
     }
@@ -228,13 +231,13 @@ proptest! {
 
 #[tokio::test]
 async fn a_batch_that_was_cut_after_a_failed_sync_does_not_come_back() {
-    let folder = TempDir::new().unwrap();
-    let settings = settings(folder.path());
+    let directory = TempDir::new().unwrap();
+    let settings = settings(directory.path());
     let sink = open(&settings);
     write_ok(&sink, messages(1..=3)).await;
     let (segment, index) = (
-        open_segment(folder.path()),
-        indexes(folder.path())[0].clone(),
+        open_segment(directory.path()),
+        indexes(directory.path())[0].clone(),
     );
     write_ok(&sink, messages(4..=6)).await;
     let whole = (fs::read(&segment).unwrap(), fs::read(&index).unwrap());
@@ -259,26 +262,26 @@ async fn a_batch_that_was_cut_after_a_failed_sync_does_not_come_back() {
     };
     assert_eq!(files.data.metadata().unwrap().len(), cut.data_end);
     write_ok(&sink, messages(4..=6)).await;
-    assert_eq!(sequences(folder.path()), [1, 2, 3, 4, 5, 6]);
+    assert_eq!(sequences(directory.path()), [1, 2, 3, 4, 5, 6]);
     drop(sink);
     let closed = segment.with_extension("");
     fs::write(&closed, &whole.0).unwrap();
     fs::write(&index, &whole.1).unwrap();
     let sink = reopen(&settings);
-    assert_eq!(sequences(folder.path()), [1, 2, 3, 4, 5, 6]);
+    assert_eq!(sequences(directory.path()), [1, 2, 3, 4, 5, 6]);
     write_ok(&sink, messages(1..=6)).await;
-    assert_eq!(sequences(folder.path()), [1, 2, 3, 4, 5, 6]);
+    assert_eq!(sequences(directory.path()), [1, 2, 3, 4, 5, 6]);
 }
 
 /// A power cut can undo the rename of a segment that was cut. If jetsink added records to this
 /// segment, the next start would cut them off.
 #[tokio::test]
 async fn a_segment_that_was_cut_never_grows_again() {
-    let folder = TempDir::new().unwrap();
-    let settings = settings(folder.path());
+    let directory = TempDir::new().unwrap();
+    let settings = settings(directory.path());
     let sink = open(&settings);
     write_ok(&sink, messages(1..=3)).await;
-    let first = open_segment(folder.path());
+    let first = open_segment(directory.path());
     {
         let mut store = sink.store.lock().await;
         store.abandon_damaged_segment(&"".into());
@@ -288,7 +291,7 @@ async fn a_segment_that_was_cut_never_grows_again() {
     fs::rename(first.with_extension(""), &first).unwrap();
     for last in 7..=10 {
         let sink = reopen(&settings);
-        let mut found = sequences(folder.path());
+        let mut found = sequences(directory.path());
         found.sort_unstable();
         assert_eq!(found, (1..last).collect::<Vec<_>>());
         write_ok(&sink, messages(1..=last)).await;
@@ -297,29 +300,29 @@ async fn a_segment_that_was_cut_never_grows_again() {
 
 #[tokio::test]
 async fn a_closed_segment_may_be_moved_away_and_its_messages_stay_known() {
-    let folder = TempDir::new().unwrap();
-    let settings = settings(folder.path());
+    let directory = TempDir::new().unwrap();
+    let settings = settings(directory.path());
     let sink = open(&settings);
     write_ok(&sink, messages(1..=3)).await;
     assert_eq!(sink.close(Duration::from_secs(10)).await, Ok(()));
     drop(sink);
-    for name in contents(folder.path()).into_keys() {
-        fs::remove_file(folder.path().join(name)).unwrap();
+    for name in contents(directory.path()).into_keys() {
+        fs::remove_file(directory.path().join(name)).unwrap();
     }
     let sink = reopen(&settings);
     write_ok(&sink, messages(2..=4)).await;
-    assert_eq!(sequences(folder.path()), [4]);
+    assert_eq!(sequences(directory.path()), [4]);
 }
 
 #[tokio::test]
 async fn without_its_memory_a_directory_keeps_every_whole_line() {
-    let folder = TempDir::new().unwrap();
-    let settings = settings(folder.path());
+    let directory = TempDir::new().unwrap();
+    let settings = settings(directory.path());
     let sink = open(&settings);
     write_ok(&sink, messages(1..=3)).await;
     drop(sink);
     drop(reopen(&settings));
-    let segment = open_segment(folder.path());
+    let segment = open_segment(directory.path());
     let length = fs::metadata(&segment).unwrap().len();
     fs::OpenOptions::new()
         .write(true)
@@ -327,11 +330,11 @@ async fn without_its_memory_a_directory_keeps_every_whole_line() {
         .unwrap()
         .set_len(length - 4)
         .unwrap();
-    fs::remove_dir_all(folder.path().join(".jetsink")).unwrap();
+    fs::remove_dir_all(directory.path().join(".jetsink")).unwrap();
     let _sink = reopen(&settings);
-    assert_eq!(sequences(folder.path()), [1, 2]);
+    assert_eq!(sequences(directory.path()), [1, 2]);
     assert!(
-        contents(folder.path())
+        contents(directory.path())
             .into_keys()
             .all(|name| name.ends_with(".ndjson"))
     );
@@ -339,46 +342,46 @@ async fn without_its_memory_a_directory_keeps_every_whole_line() {
 
 #[tokio::test]
 async fn a_segment_of_which_one_name_is_missing_costs_and_doubles_no_record() {
-    let folder = TempDir::new().unwrap();
-    let settings = settings(folder.path());
+    let directory = TempDir::new().unwrap();
+    let settings = settings(directory.path());
     let sink = open(&settings);
     write_ok(&sink, messages(1..=3)).await;
     drop(sink);
     drop(reopen(&settings));
     // A power cut during the first batch can lose the name of the data file, and later the name of
     // the index.
-    fs::remove_file(open_segment(folder.path())).unwrap();
+    fs::remove_file(open_segment(directory.path())).unwrap();
     let sink = reopen(&settings);
     write_ok(&sink, messages(1..=3)).await;
-    assert_eq!(sequences(folder.path()), [1, 2, 3]);
+    assert_eq!(sequences(directory.path()), [1, 2, 3]);
     drop(sink);
-    fs::remove_file(&indexes(folder.path())[0]).unwrap();
+    fs::remove_file(&indexes(directory.path())[0]).unwrap();
     let sink = reopen(&settings);
     write_ok(&sink, messages(1..=4)).await;
-    assert_eq!(sequences(folder.path()), [1, 2, 3, 4]);
+    assert_eq!(sequences(directory.path()), [1, 2, 3, 4]);
 }
 
 #[tokio::test]
 async fn payloads_without_an_index_are_put_aside() {
-    let folder = TempDir::new().unwrap();
+    let directory = TempDir::new().unwrap();
     let settings = FileSettings {
         record: RecordContent::Payload,
-        ..settings(folder.path())
+        ..settings(directory.path())
     };
     for number in 0..3 {
         let sink = reopen(&settings);
         write_ok(&sink, messages(1..=3)).await;
         drop(sink);
-        let segment = open_segment(folder.path());
+        let segment = open_segment(directory.path());
         let data = fs::read(&segment).unwrap();
-        fs::remove_file(&indexes(folder.path())[0]).unwrap();
+        fs::remove_file(&indexes(directory.path())[0]).unwrap();
         drop(reopen(&settings));
         let mut name = segment.file_name().unwrap().to_str().unwrap().to_owned();
         if number > 0 {
             name = format!("{name}.{number}");
         }
         assert_eq!(
-            fs::read(folder.path().join(".jetsink/orphans").join(name)).unwrap(),
+            fs::read(directory.path().join(".jetsink/orphans").join(name)).unwrap(),
             data
         );
     }

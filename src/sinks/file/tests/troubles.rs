@@ -61,28 +61,28 @@ async fn a_directory_that_is_replaced_is_no_place_to_write_to() {
 #[tokio::test]
 async fn an_open_segment_that_is_removed_is_written_again() {
     for record in [RecordContent::Full, RecordContent::Payload] {
-        let folder = TempDir::new().unwrap();
+        let directory = TempDir::new().unwrap();
         let settings = FileSettings {
             record,
-            ..settings(folder.path())
+            ..settings(directory.path())
         };
         let sink = open(&settings);
         write_ok(&sink, messages(1..=3)).await;
-        let first = open_segment(folder.path());
+        let first = open_segment(directory.path());
         let text = fs::read(&first).unwrap();
         fs::remove_file(&first).unwrap();
         sink.note_ack_floor(0).await;
         assert_eq!(fs::read(first.with_extension("")).unwrap(), text);
         write_ok(&sink, messages(3..=6)).await;
-        fs::remove_file(open_segment(folder.path())).unwrap();
+        fs::remove_file(open_segment(directory.path())).unwrap();
         write_ok(&sink, messages(6..=9)).await;
-        fs::remove_file(open_segment(folder.path())).unwrap();
+        fs::remove_file(open_segment(directory.path())).unwrap();
         assert_eq!(sink.close(Duration::from_secs(10)).await, Ok(()));
         drop(sink);
         let sink = reopen(&settings);
         write_ok(&sink, messages(1..=10)).await;
         assert_eq!(
-            contents(folder.path())
+            contents(directory.path())
                 .into_values()
                 .collect::<String>()
                 .lines()
@@ -97,35 +97,35 @@ async fn an_open_segment_that_is_removed_is_written_again() {
 /// does not write them again.
 #[tokio::test]
 async fn a_segment_that_is_renamed_and_then_removed_is_not_written_again() {
-    let folder = TempDir::new().unwrap();
-    let sink = open(&settings(folder.path()));
+    let directory = TempDir::new().unwrap();
+    let sink = open(&settings(directory.path()));
     for start in [1, 4] {
         write_ok(&sink, messages(start..=start + 2)).await;
-        let rotated = folder.path().join("rotated");
-        fs::rename(open_segment(folder.path()), &rotated).unwrap();
+        let rotated = directory.path().join("rotated");
+        fs::rename(open_segment(directory.path()), &rotated).unwrap();
         fs::remove_file(rotated).unwrap();
         if start == 1 {
             sink.note_ack_floor(0).await;
         }
     }
     write_ok(&sink, messages(7..=9)).await;
-    assert_eq!(sequences(folder.path()), [7, 8, 9]);
+    assert_eq!(sequences(directory.path()), [7, 8, 9]);
 }
 
 /// An editor, `sed -i` or a restored backup puts another file in the place of the open segment.
 #[tokio::test]
 async fn a_segment_that_is_replaced_is_kept_aside() {
-    let folder = TempDir::new().unwrap();
-    let sink = open(&settings(folder.path()));
+    let directory = TempDir::new().unwrap();
+    let sink = open(&settings(directory.path()));
     write_ok(&sink, messages(1..=3)).await;
-    let open = open_segment(folder.path());
+    let open = open_segment(directory.path());
     let text = fs::read(&open).unwrap();
-    let edited = folder.path().join(".edited");
+    let edited = directory.path().join(".edited");
     fs::write(&edited, "{}\n").unwrap();
     fs::rename(edited, &open).unwrap();
     write_ok(&sink, messages(4..=6)).await;
     assert_eq!(fs::read(open.with_extension("")).unwrap(), b"{}\n");
-    let aside = folder
+    let aside = directory
         .path()
         .join(".jetsink/orphans")
         .join(open.with_extension("").file_name().unwrap());
@@ -133,24 +133,24 @@ async fn a_segment_that_is_replaced_is_kept_aside() {
 }
 
 #[tokio::test]
-async fn a_removed_partition_folder_is_made_again() {
-    let folder = TempDir::new().unwrap();
+async fn a_removed_partition_directory_is_made_again() {
+    let directory = TempDir::new().unwrap();
     let sink = open(&FileSettings {
         partition: Partition::parse("subject").unwrap(),
         max_open_files: 2,
-        ..settings(folder.path())
+        ..settings(directory.path())
     });
     write_ok(&sink, messages(0..=5)).await;
     // jetsink still has the segment of `orders.2` open, but not the segment of `orders.0`.
     for name in ["orders.0", "orders.2"] {
-        fs::remove_dir_all(folder.path().join(name)).unwrap();
+        fs::remove_dir_all(directory.path().join(name)).unwrap();
     }
     let again = write_now(&sink, messages(6..=11)).await;
     if !again.is_empty() {
         assert_eq!(sink.probe().await, Ok(()));
         write_ok(&sink, messages(6..=11)).await;
     }
-    let mut found = sequences(folder.path());
+    let mut found = sequences(directory.path());
     found.sort_unstable();
     assert_eq!(found, [1, 2, 4, 5, 6, 7, 8, 9, 10, 11]);
 }
@@ -158,13 +158,13 @@ async fn a_removed_partition_folder_is_made_again() {
 #[tokio::test]
 async fn a_failed_partition_is_probed_although_a_later_group_was_written() {
     for blocked_year in ["2026", "2027"] {
-        let folder = TempDir::new().unwrap();
+        let directory = TempDir::new().unwrap();
         let sink = open(&FileSettings {
             partition: Partition::parse("{timestamp:%Y}").unwrap(),
             max_open_files: 2,
-            ..settings(folder.path())
+            ..settings(directory.path())
         });
-        let obstacle = folder.path().join(blocked_year);
+        let obstacle = directory.path().join(blocked_year);
         fs::write(&obstacle, "").unwrap();
         let mut next_year = message(2);
         next_year.stored_at = next_year.stored_at.plus(Duration::from_secs(365 * 86_400));
@@ -222,15 +222,15 @@ async fn hundreds_of_tenants_need_few_files() {
         }
         return;
     }
-    let folder = TempDir::new().unwrap();
+    let directory = TempDir::new().unwrap();
     // In the second run the directories exist already.
     for _ in 0..2 {
         assert!(passes_with(
             "-n 128",
             "hundreds_of_tenants_need_few_files",
-            folder.path()
+            directory.path()
         ));
-        assert_eq!(sequences(folder.path()).len(), 600);
+        assert_eq!(sequences(directory.path()).len(), 600);
     }
 }
 
@@ -245,18 +245,18 @@ async fn few_open_files_cost_time_and_nothing_else() {
         write_ok(&sink, tenants(100)).await;
         return;
     }
-    let folder = TempDir::new().unwrap();
+    let directory = TempDir::new().unwrap();
     assert!(passes_with(
         "-n 40",
         "few_open_files_cost_time_and_nothing_else",
-        folder.path()
+        directory.path()
     ));
     let sink = reopen(&FileSettings {
         partition: Partition::parse("subject").unwrap(),
-        ..settings(folder.path())
+        ..settings(directory.path())
     });
     write_ok(&sink, tenants(100)).await;
-    let mut found = sequences(folder.path());
+    let mut found = sequences(directory.path());
     found.sort_unstable();
     assert_eq!(found, (0..100).collect::<Vec<_>>());
 }
@@ -281,14 +281,14 @@ async fn a_short_write_is_cut_back_and_its_batch_goes_to_a_new_segment() {
         assert!(down >= 3);
         return;
     }
-    let folder = TempDir::new().unwrap();
+    let directory = TempDir::new().unwrap();
     // The limit is 100 blocks of 512 or 1024 bytes. This is room for two or three batches.
     assert!(passes_with(
         "-f 100",
         "a_short_write_is_cut_back_and_its_batch_goes_to_a_new_segment",
-        folder.path()
+        directory.path()
     ));
-    let sink = reopen(&settings(folder.path()));
+    let sink = reopen(&settings(directory.path()));
     write_ok(&sink, large(0..201)).await;
-    assert_eq!(sequences(folder.path()), (0..201).collect::<Vec<_>>());
+    assert_eq!(sequences(directory.path()), (0..201).collect::<Vec<_>>());
 }

@@ -79,9 +79,9 @@ pub(super) struct AwsSettings {
 impl CatalogSettings {
     /// A SQLite catalog in this directory.
     #[cfg(test)]
-    pub(in crate::sinks::iceberg) fn in_folder(folder: &Path, table: &str) -> Self {
+    pub(in crate::sinks::iceberg) fn in_directory(directory: &Path, table: &str) -> Self {
         Self {
-            catalog: format!("{SQLITE_SCHEME}{}/catalog.db", folder.display()).into(),
+            catalog: format!("{SQLITE_SCHEME}{}/catalog.db", directory.display()).into(),
             table: table.to_owned(),
             ..Self::default()
         }
@@ -145,8 +145,8 @@ impl CatalogSettings {
             Some(relative) => file_location(Path::new(relative))?,
             None => file_location(std::path::absolute(file).ok()?.parent()?)?,
         };
-        let folder = TableName::parse(&self.table)?.folder();
-        Some(format!("{}/{folder}", warehouse.trim_end_matches('/')))
+        let directory = TableName::parse(&self.table)?.directory();
+        Some(format!("{}/{directory}", warehouse.trim_end_matches('/')))
     }
 
     pub(in crate::sinks::iceberg) fn check(&mut self, checks: &mut Checks<'_>) {
@@ -188,9 +188,9 @@ impl CatalogSettings {
                 checks.replace_instance("warehouse", warehouse);
                 check_location("warehouse", warehouse, checks);
             } else {
-                let mut folder = PathBuf::from(warehouse.as_str());
-                checks.path("warehouse", &mut folder, "name a directory or a bucket");
-                *warehouse = folder.display().to_string();
+                let mut directory = PathBuf::from(warehouse.as_str());
+                checks.path("warehouse", &mut directory, "name a directory or a bucket");
+                *warehouse = directory.display().to_string();
             }
         }
         let headers = (!self.headers.is_empty()).then_some("headers");
@@ -273,8 +273,8 @@ fn sqlite_file(catalog: &Url) -> Option<&Path> {
 }
 
 /// The metadata of a table has only absolute locations.
-fn file_location(folder: &Path) -> Option<String> {
-    let absolute = std::path::absolute(folder).ok()?;
+fn file_location(directory: &Path) -> Option<String> {
+    let absolute = std::path::absolute(directory).ok()?;
     Some(format!("file://{}", absolute.to_str()?))
 }
 

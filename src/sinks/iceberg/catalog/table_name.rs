@@ -14,7 +14,7 @@ pub(in crate::sinks::iceberg) struct TableName {
 }
 
 impl TableName {
-    /// `None` if a part is empty or cannot be the name of a folder, which it becomes in most
+    /// `None` if a part is empty or cannot be the name of a directory, which it becomes in most
     /// catalogs.
     pub(in crate::sinks::iceberg) fn parse(text: &str) -> Option<Self> {
         let is_allowed = |sign: char| sign.is_alphanumeric() || "_-".contains(sign);
@@ -29,8 +29,8 @@ impl TableName {
         })
     }
 
-    /// The folder of the table below a warehouse.
-    pub(super) fn folder(&self) -> String {
+    /// The directory of the table below a warehouse.
+    pub(super) fn directory(&self) -> String {
         format!("{}/{}", self.namespace.join("/"), self.name)
     }
 }
@@ -46,12 +46,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_has_a_namespace_and_stays_within_its_folder() {
-        let folder = |text: &str| TableName::parse(text).map(|name| name.folder());
-        assert_eq!(folder("orders").unwrap(), "default/orders");
-        assert_eq!(folder("eu.shop.aufträge").unwrap(), "eu/shop/aufträge");
+    fn a_name_has_a_namespace_and_stays_within_its_directory() {
+        let directory = |text: &str| TableName::parse(text).map(|name| name.directory());
+        assert_eq!(directory("orders").unwrap(), "default/orders");
+        assert_eq!(directory("eu.shop.aufträge").unwrap(), "eu/shop/aufträge");
         for wrong in ["", ".orders", "shop.", "a..b", "../a", "a/b", "a.{subject}"] {
-            assert_eq!(folder(wrong), None, "{wrong}");
+            assert_eq!(directory(wrong), None, "{wrong}");
         }
     }
 }

@@ -11,7 +11,7 @@ use rustix::fs::Access;
 use rustix::io::Errno;
 use uuid::Uuid;
 
-use crate::sinks::kit::disk::{FileFailure, Folder, temporary_name};
+use crate::sinks::kit::disk::{DirectoryHandle, FileFailure, temporary_name};
 
 pub(super) fn get(path: &Path) -> Result<Bytes, FileFailure> {
     let content = fs::read(path).map_err(|cause| FileFailure::new("read", path, cause))?;
@@ -23,16 +23,16 @@ pub(super) fn size(path: &Path) -> Result<u64, FileFailure> {
     Ok(file.len())
 }
 
-pub(super) fn has_files(folder: &Path, mut endings: Vec<&str>) -> Result<bool, FileFailure> {
-    let failure = |cause: io::Error| FileFailure::new("list", folder, cause);
-    for entry in fs::read_dir(folder).map_err(failure)? {
+pub(super) fn has_files(directory: &Path, mut endings: Vec<&str>) -> Result<bool, FileFailure> {
+    let failure = |cause: io::Error| FileFailure::new("list", directory, cause);
+    for entry in fs::read_dir(directory).map_err(failure)? {
         let name = entry.map_err(failure)?.file_name();
         endings.retain(|ending| !name.to_string_lossy().ends_with(ending));
     }
     Ok(endings.is_empty())
 }
 
-/// Whether both paths lead to one folder.
+/// Whether both paths lead to one directory.
 pub(super) fn is_same(first: &Path, second: &Path) -> bool {
     let identity = |path: &Path| fs::metadata(path).ok().map(|one| (one.dev(), one.ino()));
     identity(first) == identity(second)
@@ -63,31 +63,31 @@ pub(super) fn put(path: &Path, content: &[u8]) -> Result<(), FileFailure> {
     let Some((parent, name)) = path.parent().zip(name) else {
         return Err(FileFailure::new("create", path, Errno::INVAL));
     };
-    let folder = Folder::open_base(parent)?;
+    let directory = DirectoryHandle::open_base(parent)?;
     // Several daemons can replace the same file at once.
     let temporary = temporary_name(&Uuid::new_v4().to_string());
-    let mut file = folder.create(&temporary)?;
+    let mut file = directory.create(&temporary)?;
     let written = file
         .write_all(content)
         .and_then(|()| file.sync_all())
         .map_err(|cause| FileFailure::new("write", path, cause))
-        .and_then(|()| folder.rename(&temporary, &folder, name));
+        .and_then(|()| directory.rename(&temporary, &directory, name));
     if let Err(failure) = written {
         // The first failure is the one that explains.
-        let _removed = folder.remove(&temporary);
+        let _removed = directory.remove(&temporary);
         return Err(failure);
     }
-    folder.sync()
+    directory.sync()
 }
 
 pub(super) fn delete(path: &Path) -> Result<(), FileFailure> {
     fs::remove_file(path).map_err(|cause| FileFailure::new("remove", path, cause))
 }
 
-/// Checks that jetsink may write into this folder, or may create it.
-pub(super) fn check_access(folder: &Path) -> Result<(), FileFailure> {
-    let existing = folder.ancestors().find(|ancestor| ancestor.exists());
-    let existing = existing.unwrap_or(folder);
+/// Checks that jetsink may write into this directory, or may create it.
+pub(super) fn check_access(directory: &Path) -> Result<(), FileFailure> {
+    let existing = directory.ancestors().find(|ancestor| ancestor.exists());
+    let existing = existing.unwrap_or(directory);
     let access = if existing.is_dir() {
         rustix::fs::access(existing, Access::WRITE_OK | Access::EXEC_OK)
     } else {

@@ -6,7 +6,7 @@ use object_store::path::Path;
 
 use super::StorageError;
 
-/// Where a file or a folder is.
+/// Where a file or a directory is.
 #[derive(Debug, PartialEq, Eq)]
 pub(in crate::sinks::iceberg) enum Location {
     Local(PathBuf),

@@ -57,7 +57,7 @@ impl StorageError {
     }
 }
 
-/// Reads and writes files in local folders and in buckets. Clones share their connections.
+/// Reads and writes files in local directories and in buckets. Clones share their connections.
 #[derive(Clone)]
 pub(super) struct Storage {
     buckets: Arc<Buckets>,
@@ -95,10 +95,10 @@ impl Storage {
         }
     }
 
-    /// Whether the folder has a file for each of these endings.
+    /// Whether the directory has a file for each of these endings.
     pub(super) async fn has_files(
         &self,
-        folder: &str,
+        directory: &str,
         endings: &[&'static str],
     ) -> Result<bool, StorageError> {
         let wanted = endings.to_vec();
@@ -115,22 +115,22 @@ impl Storage {
                 Ok(wanted.is_empty())
             }
         };
-        match self.call(folder, on_disk, in_bucket).await {
+        match self.call(directory, on_disk, in_bucket).await {
             Err(StorageError::NotFound(_)) => Ok(false),
             result => result,
         }
     }
 
-    /// Whether `other` is a different folder than `folder`, and also has the file `name`. A local
-    /// folder can have several paths.
+    /// Whether `other` is a different directory than `directory`, and also has the file `name`. A
+    /// local directory can have several paths.
     pub(super) async fn has_copy(
         &self,
         name: &str,
-        folder: &str,
+        directory: &str,
         other: &str,
     ) -> Result<bool, StorageError> {
         let copy = format!("{other}/{name}");
-        let is_same = match (Location::parse(folder)?, Location::parse(other)?) {
+        let is_same = match (Location::parse(directory)?, Location::parse(other)?) {
             (first, second) if first == second => true,
             (Location::Local(first), Location::Local(second)) => {
                 on_blocking_pool(other, move || Ok(local::is_same(&first, &second))).await?
@@ -201,12 +201,13 @@ impl Storage {
         }
     }
 
-    /// Checks that jetsink can write and read files in this folder. It creates no local folder.
-    pub(super) async fn probe_directory(&self, folder: &str) -> Result<(), StorageError> {
-        if let Location::Local(path) = Location::parse(folder)? {
-            return on_blocking_pool(folder, move || local::check_access(&path)).await;
+    /// Checks that jetsink can write and read files in this directory. It creates no local
+    /// directory.
+    pub(super) async fn probe_directory(&self, directory: &str) -> Result<(), StorageError> {
+        if let Location::Local(path) = Location::parse(directory)? {
+            return on_blocking_pool(directory, move || local::check_access(&path)).await;
         }
-        let trial = format!("{}/{TRIAL_OBJECT}", folder.trim_end_matches('/'));
+        let trial = format!("{}/{TRIAL_OBJECT}", directory.trim_end_matches('/'));
         self.put(&trial, Bytes::new()).await?;
         let read = self.get(&trial).await;
         // Only the upkeep deletes, and the sink works without it.
@@ -272,7 +273,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_local_file_is_written_whole_and_read_exactly() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let settings = StorageSettings::default();
         let storage = Storage::new(Buckets::new(
             &settings,
@@ -281,14 +282,14 @@ mod tests {
             None,
             None,
         ));
-        let table = format!("file://{}/a b/100%", folder.path().display());
+        let table = format!("file://{}/a b/100%", directory.path().display());
         storage.probe_directory(&table).await.unwrap();
-        assert!(!folder.path().join("a b").exists());
+        assert!(!directory.path().join("a b").exists());
 
         let file = format!("{table}/data");
         storage.put(&file, Bytes::from("old")).await.unwrap();
         storage.put(&file, Bytes::from("0123456789")).await.unwrap();
-        let names = std::fs::read_dir(folder.path().join("a b/100%")).unwrap();
+        let names = std::fs::read_dir(directory.path().join("a b/100%")).unwrap();
         assert_eq!(names.count(), 1);
         assert_eq!(storage.get(&file).await.unwrap(), "0123456789");
         assert_eq!(storage.size(&file).await.unwrap(), 10);

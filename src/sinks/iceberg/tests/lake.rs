@@ -1,4 +1,5 @@
-//! A table in a temporary folder, read without the sink's lookup, and changed as other engines do.
+//! A table in a temporary directory, read without the sink's lookup, and changed as other engines
+//! do.
 
 use std::collections::{BTreeSet, HashMap};
 use std::fs;
@@ -33,7 +34,7 @@ use crate::sinks::iceberg::{IcebergSettings, IcebergSink, manifests};
 use crate::testing::conformance::{message, messages, write_now};
 
 pub(super) struct Lake {
-    folder: TempDir,
+    directory: TempDir,
 }
 
 pub(super) struct Daemon {
@@ -117,13 +118,13 @@ pub(super) fn reference(name: &str, id: i64, retention: SnapshotRetention) -> Ta
 impl Lake {
     pub(super) fn new() -> Self {
         Self {
-            folder: tempfile::tempdir().unwrap(),
+            directory: tempfile::tempdir().unwrap(),
         }
     }
 
     pub(super) fn settings(&self, text: &str) -> IcebergSettings {
         let mut settings: IcebergSettings = toml::from_str(text).unwrap();
-        settings.catalog = CatalogSettings::in_folder(self.folder.path(), "shop.orders");
+        settings.catalog = CatalogSettings::in_directory(self.directory.path(), "shop.orders");
         settings
     }
 
@@ -185,10 +186,12 @@ impl Lake {
         assert_eq!(self.sequences(), sequences.collect::<Vec<_>>());
     }
 
-    /// The files in this folder of the table whose names end so.
-    pub(super) fn files(&self, folder: &str, ending: &str) -> BTreeSet<PathBuf> {
-        let folder = self.folder.path().join("shop/orders").join(folder);
-        let paths = fs::read_dir(folder).unwrap().map(|one| one.unwrap().path());
+    /// The files in this directory of the table whose names end so.
+    pub(super) fn files(&self, directory: &str, ending: &str) -> BTreeSet<PathBuf> {
+        let directory = self.directory.path().join("shop/orders").join(directory);
+        let paths = fs::read_dir(directory)
+            .unwrap()
+            .map(|one| one.unwrap().path());
         let paths = paths.filter(|path| path.to_str().unwrap().ends_with(ending));
         paths.collect()
     }
@@ -263,8 +266,8 @@ impl Lake {
     pub(super) async fn replace_files(&self, name: &str, files: Vec<DataFile>) {
         let metadata = self.metadata();
         let id = metadata.next_sequence_number();
-        let folder = format!("{}/metadata", metadata.location());
-        let location = format!("{folder}/{}-m0.avro", Uuid::new_v4());
+        let directory = format!("{}/metadata", metadata.location());
+        let location = format!("{directory}/{}-m0.avro", Uuid::new_v4());
         let output = FileIO::new_with_fs().new_output(location).unwrap();
         let schema = Arc::clone(metadata.current_schema());
         let spec = (**metadata.default_partition_spec()).clone();
@@ -278,7 +281,7 @@ impl Lake {
             .with_parent_snapshot_id(metadata.current_snapshot_id())
             .with_sequence_number(id)
             .with_timestamp_ms(metadata.last_updated_ms())
-            .with_manifest_list(format!("{folder}/snap-{id}.avro"))
+            .with_manifest_list(format!("{directory}/snap-{id}.avro"))
             .with_summary(Summary {
                 operation: Operation::Replace,
                 additional_properties: HashMap::new(),

@@ -1,4 +1,5 @@
-//! The sink with the SQLite catalog in a folder. tests/integration has a REST catalog and a bucket.
+//! The sink with the SQLite catalog in a directory. tests/integration has a REST catalog and a
+//! bucket.
 
 mod commits;
 mod faulty;

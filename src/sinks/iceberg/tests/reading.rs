@@ -48,7 +48,7 @@ async fn the_audit_reads_what_a_query_would_read() {
     daemon.write(3..=4).await;
     assert_eq!(read(&lake, 2..=9).await.unwrap(), [2, 3, 4]);
 
-    // The other file stays in the folder, and is no part of the table.
+    // The other file stays in the directory, and is no part of the table.
     let newest = lake.data_files().remove(0);
     lake.replace_files("main", vec![newest.clone(); 2]).await;
     assert_eq!(read(&lake, 1..=9).await.unwrap(), [3, 3, 4, 4]);

@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use super::{Directory, Layout};
+use super::{Layout, OutputDirectory};
 use crate::disposition::{Destination, Refusal};
 use crate::message::envelope::Identity;
 use crate::message::record::{BYTES_PER_RECORD, Record, RecordEncoder};
@@ -69,7 +69,7 @@ impl Part {
 
 #[derive(Debug)]
 pub(in crate::sinks) struct BatchEncoder<'a> {
-    directory: &'a Directory,
+    directory: &'a OutputDirectory,
     encoder: RecordEncoder,
     batch: EncodedBatch,
     /// The index of each part by its partition.
@@ -87,7 +87,7 @@ pub(in crate::sinks) struct BatchEncoder<'a> {
 
 impl<'a> BatchEncoder<'a> {
     /// An encoder for these messages.
-    pub(in crate::sinks) fn new(directory: &'a Directory, messages: &[&Record]) -> Self {
+    pub(in crate::sinks) fn new(directory: &'a OutputDirectory, messages: &[&Record]) -> Self {
         let is_ascending =
             messages.is_sorted_by(|previous, next| previous.stream_sequence < next.stream_sequence);
         let sizes = messages
@@ -159,7 +159,7 @@ impl<'a> BatchEncoder<'a> {
         if self.directory.partition.is_none() && !self.batch.parts.is_empty() {
             return Ok(0);
         }
-        let partition = self.directory.partition.folder_of(message)?;
+        let partition = self.directory.partition.directory_of(message)?;
         if let Some(index) = self.part_indexes.get(&*partition) {
             return Ok(*index);
         }

@@ -10,8 +10,8 @@ use rustix::fs::{Access, access, statvfs};
 use super::Partition;
 use super::encode::Part;
 use super::error::FileFailure;
-use super::folder::Folder;
-use super::name::STATE_FOLDER;
+use super::handle::DirectoryHandle;
+use super::name::STATE_DIRECTORY;
 use crate::base::backoff::Rng;
 
 const PROBE_NAME: &str = "probe.tmp";
@@ -68,8 +68,8 @@ impl FailureProbe {
     /// that failed.
     pub(in crate::sinks) fn probe(
         &self,
-        base_dir: &Arc<Folder>,
-        state_dir: &Folder,
+        base_dir: &Arc<DirectoryHandle>,
+        state_dir: &DirectoryHandle,
     ) -> Result<(), FileFailure> {
         base_dir.check_not_moved()?;
         try_write(state_dir, PROBE_NAME, self.bytes + PROBE_SLACK_BYTES)?;
@@ -88,7 +88,7 @@ impl FailureProbe {
 }
 
 /// Whether the directory is in place, may be written and has room. Writes nothing.
-pub(super) fn looks_writable(base_dir: &Folder) -> bool {
+pub(super) fn looks_writable(base_dir: &DirectoryHandle) -> bool {
     let may_write = |path: &Path| access(path, Access::WRITE_OK | Access::EXEC_OK).is_ok();
     let has_room = statvfs(base_dir.path()).is_ok_and(|disk| {
         // Some file systems do not count inodes.
@@ -98,13 +98,13 @@ pub(super) fn looks_writable(base_dir: &Folder) -> bool {
     has_room
         && base_dir.check_not_moved().is_ok()
         && may_write(base_dir.path())
-        && may_write(&base_dir.path().join(STATE_FOLDER))
+        && may_write(&base_dir.path().join(STATE_DIRECTORY))
 }
 
-fn try_write(folder: &Folder, name: &str, bytes: u64) -> Result<(), FileFailure> {
-    folder.remove(name)?;
-    let file = folder.create(name)?;
-    let path = folder.path().join(name);
+fn try_write(directory: &DirectoryHandle, name: &str, bytes: u64) -> Result<(), FileFailure> {
+    directory.remove(name)?;
+    let file = directory.create(name)?;
+    let path = directory.path().join(name);
     // Random bytes, since some file systems need no room for zeros.
     let mut random = Rng::seeded(bytes);
     let chunk: Vec<u8> = std::iter::repeat_with(|| random.next_u64().to_le_bytes())
@@ -126,6 +126,6 @@ fn try_write(folder: &Folder, name: &str, bytes: u64) -> Result<(), FileFailure>
             file.sync_data()
                 .map_err(|cause| FileFailure::new("sync", &path, cause))
         });
-    folder.remove(name)?;
+    directory.remove(name)?;
     result
 }

@@ -17,9 +17,9 @@ use rustix::process::geteuid;
 use serde::{Deserialize, Serialize};
 
 use super::error::FileFailure;
-use super::folder::Folder;
-use super::name::STATE_FOLDER;
-use super::{Directory, Layout};
+use super::handle::DirectoryHandle;
+use super::name::STATE_DIRECTORY;
+use super::{Layout, OutputDirectory};
 use crate::message::envelope::SourceNames;
 use crate::sinks::OpenError;
 
@@ -46,7 +46,7 @@ pub(in crate::sinks) struct Owner {
 }
 
 impl Owner {
-    pub(in crate::sinks) fn new(source: &SourceNames, directory: &Directory) -> Self {
+    pub(in crate::sinks) fn new(source: &SourceNames, directory: &OutputDirectory) -> Self {
         let layout = match directory.layout {
             Layout::Segments => "segments",
             Layout::OneFilePerMessage => "one_file_per_message",
@@ -60,7 +60,7 @@ impl Owner {
     }
 
     /// The error for a pipeline that wants the directory of this owner.
-    fn conflict_error(&self, this_pipeline: &Self, base_dir: &Folder) -> OpenError {
+    fn conflict_error(&self, this_pipeline: &Self, base_dir: &DirectoryHandle) -> OpenError {
         let hint = if self.record == this_pipeline.record || self.record == "full" {
             ""
         } else {
@@ -90,14 +90,14 @@ impl Owner {
 
 /// The error if the directory belongs to another pipeline. Takes no lock and changes nothing.
 pub(in crate::sinks) fn belongs_to_another(
-    directory: &Directory,
+    directory: &OutputDirectory,
     source: &SourceNames,
 ) -> Option<OpenError> {
-    if !directory.path.join(STATE_FOLDER).is_dir() {
+    if !directory.path.join(STATE_DIRECTORY).is_dir() {
         return None;
     }
-    let base_dir = Folder::open_base(&directory.path).ok()?;
-    let state_dir = base_dir.folder(STATE_FOLDER).ok()?;
+    let base_dir = DirectoryHandle::open_base(&directory.path).ok()?;
+    let state_dir = base_dir.subdirectory(STATE_DIRECTORY).ok()?;
     let owner: Owner = serde_json::from_reader(
         state_dir
             .open_to_read(LOCK_FILE)
@@ -113,8 +113,8 @@ pub(in crate::sinks) fn belongs_to_another(
 impl Lock {
     /// Takes the lock in `state_dir`, the `.jetsink` directory of `base_dir`.
     pub(in crate::sinks) fn take(
-        base_dir: &Folder,
-        state_dir: &Folder,
+        base_dir: &DirectoryHandle,
+        state_dir: &DirectoryHandle,
         this_pipeline: &Owner,
     ) -> Result<Self, OpenError> {
         refuse_root(base_dir, state_dir)?;
@@ -164,7 +164,7 @@ impl Lock {
 
 /// Refuses a command that root runs in the directory of another user: the daemon could not open the
 /// files that it leaves there.
-fn refuse_root(base_dir: &Folder, state_dir: &Folder) -> Result<(), OpenError> {
+fn refuse_root(base_dir: &DirectoryHandle, state_dir: &DirectoryHandle) -> Result<(), OpenError> {
     let lock = state_dir
         .open_to_read(LOCK_FILE)
         .ok()
@@ -182,9 +182,9 @@ fn refuse_root(base_dir: &Folder, state_dir: &Folder) -> Result<(), OpenError> {
 
 /// Whether the directory contains nothing but the lock, as after a start with a mistyped stream or
 /// consumer.
-fn has_only_lock(base_dir: &Folder, state_dir: &Folder) -> bool {
-    let contains_only = |folder: &Folder, only: &str| {
-        std::fs::read_dir(folder.path())
+fn has_only_lock(base_dir: &DirectoryHandle, state_dir: &DirectoryHandle) -> bool {
+    let contains_only = |directory: &DirectoryHandle, only: &str| {
+        std::fs::read_dir(directory.path())
             .and_then(|entries| {
                 entries
                     .map(|entry| Ok(entry?.file_name() == only))
@@ -192,7 +192,7 @@ fn has_only_lock(base_dir: &Folder, state_dir: &Folder) -> bool {
             })
             .is_ok_and(|entries| entries.into_iter().all(|is_match| is_match))
     };
-    contains_only(base_dir, STATE_FOLDER) && contains_only(state_dir, LOCK_FILE)
+    contains_only(base_dir, STATE_DIRECTORY) && contains_only(state_dir, LOCK_FILE)
 }
 
 fn write_owner(file: &File, this_pipeline: &Owner) -> std::io::Result<()> {

@@ -13,8 +13,8 @@
 mod encode;
 mod error;
 mod failure_probe;
-mod folder;
 mod fsync_pool;
+mod handle;
 mod lock;
 mod name;
 mod origin;
@@ -32,8 +32,8 @@ use serde::{Deserialize, Serialize};
 pub(in crate::sinks) use encode::{EncodedBatch, Line, Part};
 pub(in crate::sinks) use error::FileFailure;
 pub(in crate::sinks) use failure_probe::FailureProbe;
-pub(in crate::sinks) use folder::{Folder, temporary_name, with_parents};
 pub(in crate::sinks) use fsync_pool::{FsyncPool, Job, parallel_map};
+pub(in crate::sinks) use handle::{DirectoryHandle, temporary_name, with_parents};
 pub(in crate::sinks) use lock::Lock;
 pub(in crate::sinks) use name::{message_file, stem, stream_prefix};
 pub(in crate::sinks) use outcome::Outcome;
@@ -46,7 +46,7 @@ use crate::message::record::{PayloadMode, Record, RecordContent};
 
 /// A directory and what is written there.
 #[derive(Clone, Debug)]
-pub(in crate::sinks) struct Directory {
+pub(in crate::sinks) struct OutputDirectory {
     pub(in crate::sinks) path: PathBuf,
     pub(in crate::sinks) layout: Layout,
     pub(in crate::sinks) record: RecordContent,
@@ -54,7 +54,7 @@ pub(in crate::sinks) struct Directory {
     pub(in crate::sinks) partition: Partition,
 }
 
-impl Directory {
+impl OutputDirectory {
     /// Why the sink would refuse a message: it lacks a value that its directory needs, or cannot
     /// become a record.
     pub(in crate::sinks) fn refuses(&self, envelope: &Envelope) -> Option<Refusal> {

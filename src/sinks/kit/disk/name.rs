@@ -10,7 +10,7 @@ use crate::message::envelope::Identity;
 pub(in crate::sinks) const MAX_NAME_BYTES: usize = 255;
 /// The directory of the lock and the indexes. No escaped name begins with a dot, so no subject can
 /// name it.
-pub(in crate::sinks) const STATE_FOLDER: &str = ".jetsink";
+pub(in crate::sinks) const STATE_DIRECTORY: &str = ".jetsink";
 /// Longest part of the stream's name in a file name; the rest of the name needs about 80 bytes.
 const MAX_STREAM_BYTES: usize = 120;
 

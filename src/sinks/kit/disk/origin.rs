@@ -10,8 +10,8 @@ use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
 use super::error::FileFailure;
-use super::folder::Folder;
-use super::name::STATE_FOLDER;
+use super::handle::DirectoryHandle;
+use super::name::STATE_DIRECTORY;
 
 const NAME: &str = "stream";
 /// jetsink reads no more than this. The number is much shorter.
@@ -21,12 +21,12 @@ const MAX_BYTES: u64 = 64;
 /// stream has fed the directory, or the file cannot be read.
 #[must_use]
 pub(in crate::sinks) fn stream_created_at(directory: &Path) -> Option<i64> {
-    if !directory.join(STATE_FOLDER).is_dir() {
+    if !directory.join(STATE_DIRECTORY).is_dir() {
         return None;
     }
-    let state_dir = Folder::open_base(directory)
+    let state_dir = DirectoryHandle::open_base(directory)
         .ok()?
-        .folder(STATE_FOLDER)
+        .subdirectory(STATE_DIRECTORY)
         .ok()?;
     let mut text = String::new();
     state_dir
@@ -53,7 +53,7 @@ pub(in crate::sinks) fn note_stream(directory: &Path, created: i64) -> Result<()
     if stream_created_at(directory) == Some(created) {
         return Ok(());
     }
-    let state_dir = Folder::open_base(directory)?.folder(STATE_FOLDER)?;
+    let state_dir = DirectoryHandle::open_base(directory)?.subdirectory(STATE_DIRECTORY)?;
     drop(state_dir.open_or_create(NAME)?);
     let file = state_dir.open(NAME)?;
     let path = state_dir.path().join(NAME);

@@ -26,7 +26,7 @@ const SHORT_NAMES: [(&str, &str); 3] = [
 
 /// How many directories a template can create in one directory. Without this limit, a template with
 /// a new value for each message would fill the file system.
-const MAX_FOLDERS: usize = 10_000;
+const MAX_DIRECTORIES: usize = 10_000;
 
 /// How records are spread over directories: by a template with `/` between directories. `none`,
 /// `subject` and `day` are short names.
@@ -109,11 +109,11 @@ impl Partition {
 
     /// How many directories jetsink can create in one directory. The limit guards against values
     /// that producers choose, so it does not apply to a template that uses only the time.
-    pub(in crate::sinks) fn max_folders(&self) -> usize {
+    pub(in crate::sinks) fn max_directories(&self) -> usize {
         if SHORT_NAMES.iter().any(|(name, _)| *name == self.text) || !self.separates_messages() {
             usize::MAX
         } else {
-            MAX_FOLDERS
+            MAX_DIRECTORIES
         }
     }
 
@@ -121,13 +121,13 @@ impl Partition {
     ///
     /// # Errors
     /// The message lacks a value of the template, or a name would be too long.
-    pub(in crate::sinks) fn folder_of(&self, record: &Record) -> Result<String, Refusal> {
+    pub(in crate::sinks) fn directory_of(&self, record: &Record) -> Result<String, Refusal> {
         self.path_of(&self.levels, record, |_, text| escape(text))
     }
 
     /// The legacy path of the partition at `path`. `None` if it is the same, or was too long to
     /// exist.
-    pub(in crate::sinks) fn legacy_folder(&self, path: &str) -> Option<String> {
+    pub(in crate::sinks) fn legacy_directory(&self, path: &str) -> Option<String> {
         if self.levels.len() == self.legacy_levels.len() {
             return None;
         }
@@ -147,13 +147,13 @@ impl Partition {
 
     /// The current and the legacy directory for messages with this timestamp, as far as the time
     /// determines them. The flag is true if more levels follow, so that a search must be recursive.
-    pub(in crate::sinks) fn folders_at(&self, stored_at: Timestamp) -> Vec<(String, bool)> {
-        let mut folders = vec![
-            folder_at(&self.levels, stored_at),
-            folder_at(&self.legacy_levels, stored_at),
+    pub(in crate::sinks) fn directories_at(&self, stored_at: Timestamp) -> Vec<(String, bool)> {
+        let mut directories = vec![
+            directory_at(&self.levels, stored_at),
+            directory_at(&self.legacy_levels, stored_at),
         ];
-        folders.dedup();
-        folders
+        directories.dedup();
+        directories
     }
 
     /// Joins the levels. `name_of` turns the text of a level into the name of its directory.
@@ -223,7 +223,7 @@ fn escape_for_table(level: &Template, text: &str) -> String {
 
 /// The directories for messages of this time, up to the first one that needs more than the time.
 /// Says whether others follow.
-fn folder_at(levels: &[Template], stored_at: Timestamp) -> (String, bool) {
+fn directory_at(levels: &[Template], stored_at: Timestamp) -> (String, bool) {
     let names: Vec<_> = levels
         .iter()
         .map_while(|level| level.at(stored_at))
@@ -234,10 +234,10 @@ fn folder_at(levels: &[Template], stored_at: Timestamp) -> (String, bool) {
 
 #[cfg(feature = "object_store")]
 impl Partition {
-    /// As [`folder_of`](Self::folder_of), for directories that tools read as a table. They take
-    /// `name=value` for a column, and skip a directory that begins with `_`. So a message can cause
-    /// neither.
-    pub(in crate::sinks) fn table_folder_of(&self, record: &Record) -> Result<String, Refusal> {
+    /// As [`directory_of`](Self::directory_of), for directories that tools read as a table. They
+    /// take `name=value` for a column, and skip a directory that begins with `_`. So a message can
+    /// cause neither.
+    pub(in crate::sinks) fn table_directory_of(&self, record: &Record) -> Result<String, Refusal> {
         self.path_of(&self.levels, record, |level, text| {
             let name = escape_for_table(level, text);
             match name.strip_prefix('_') {
@@ -249,9 +249,9 @@ impl Partition {
         })
     }
 
-    /// As [`table_folder_of`](Self::table_folder_of), for the legacy directory, which is usually
-    /// the same.
-    pub(in crate::sinks) fn legacy_table_folder_of(&self, record: &Record) -> Option<String> {
+    /// As [`table_directory_of`](Self::table_directory_of), for the legacy directory, which is
+    /// usually the same.
+    pub(in crate::sinks) fn legacy_table_directory_of(&self, record: &Record) -> Option<String> {
         self.path_of(&self.legacy_levels, record, escape_for_table)
             .ok()
     }
@@ -266,7 +266,7 @@ impl Partition {
     /// Whether all messages of one second have the same directory.
     pub(in crate::sinks) fn keeps_seconds_together(&self) -> bool {
         !self.separates_messages()
-            && self.folders_at(Timestamp(0)) == self.folders_at(Timestamp(999_999_999))
+            && self.directories_at(Timestamp(0)) == self.directories_at(Timestamp(999_999_999))
     }
 }
 
@@ -302,44 +302,47 @@ mod tests {
     use crate::testing::builders::envelope;
 
     #[test]
-    fn only_folders_that_producers_name_are_limited() {
-        let limit = |text| Partition::parse(text).unwrap().max_folders();
+    fn only_directories_that_producers_name_are_limited() {
+        let limit = |text| Partition::parse(text).unwrap().max_directories();
         assert_eq!(limit("{timestamp:%Y-%m-%dT%H}"), usize::MAX);
-        assert_eq!(limit("{tokens[1]}/{timestamp:%Y}"), MAX_FOLDERS);
+        assert_eq!(limit("{tokens[1]}/{timestamp:%Y}"), MAX_DIRECTORIES);
     }
 
     #[test]
-    fn no_message_chooses_a_folder_outside() {
-        let folder = |partition: &str, subject: &str| {
+    fn no_message_chooses_a_directory_outside() {
+        let directory = |partition: &str, subject: &str| {
             let message = envelope(1)
                 .subject(subject)
                 .payload(r#"{"region":"../../etc"}"#)
                 .build();
             Partition::parse(partition)
                 .unwrap()
-                .folder_of(&Record::new(message))
+                .directory_of(&Record::new(message))
                 .map_err(|refusal| refusal.reason)
         };
-        assert_eq!(folder("none", "a"), Ok(String::new()));
-        assert_eq!(folder("subject", "a/b.c"), Ok("a%2Fb.c".into()));
+        assert_eq!(directory("none", "a"), Ok(String::new()));
+        assert_eq!(directory("subject", "a/b.c"), Ok("a%2Fb.c".into()));
         assert_eq!(
-            folder("{tokens[0]}/region={payload.region}", ".a"),
+            directory("{tokens[0]}/region={payload.region}", ".a"),
             Ok("%/region=..%2F..%2Fetc".into())
         );
-        assert_eq!(folder("{payload.zone}", "a"), Err(ReasonCode::SinkRefused));
         assert_eq!(
-            folder("{subject}", &"a".repeat(300)),
+            directory("{payload.zone}", "a"),
+            Err(ReasonCode::SinkRefused)
+        );
+        assert_eq!(
+            directory("{subject}", &"a".repeat(300)),
             Err(ReasonCode::NameTooLong)
         );
     }
 
     #[test]
-    fn a_slash_in_the_format_of_a_time_separates_folders() {
+    fn a_slash_in_the_format_of_a_time_separates_directories() {
         let mut message = envelope(1).subject(".a/b").build();
         message.stored_at =
             crate::base::clock::Timestamp::from_rfc3339("2026-12-26T04:00:00Z").unwrap();
         let message = Record::new(message);
-        for (template, folder, former) in [
+        for (template, directory, former) in [
             ("{timestamp:%Y/%m/%d}", "2026/12/26", Some("2026%2F12%2F26")),
             (
                 "{subject}/{timestamp:%Y/.%m}{subject}",
@@ -361,9 +364,9 @@ mod tests {
             ("{timestamp:%Y}/{timestamp:%m}", "2026/12", None),
         ] {
             let partition = Partition::parse(template).unwrap();
-            assert_eq!(partition.folder_of(&message).unwrap(), folder);
+            assert_eq!(partition.directory_of(&message).unwrap(), directory);
             assert_eq!(
-                partition.legacy_folder(folder).as_deref(),
+                partition.legacy_directory(directory).as_deref(),
                 former,
                 "{template}"
             );
@@ -374,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_that_names_no_folders_is_refused() {
+    fn a_text_that_names_no_directories_is_refused() {
         for (text, mistakes) in [
             ("none", 0),
             ("day", 0),

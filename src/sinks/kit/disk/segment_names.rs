@@ -25,19 +25,19 @@ const MAX_LISTINGS: usize = 5;
 /// The names of a directory's segments, without their extensions. A listing can miss a file that is
 /// renamed meanwhile, so it is repeated until it shows nothing new.
 pub(in crate::sinks) fn stems(
-    folder: &Path,
+    directory: &Path,
     warn: &mut dyn FnMut(String),
 ) -> Result<BTreeSet<String>, ReadBackError> {
     let mut stems = BTreeSet::new();
     for listing in 0..MAX_LISTINGS {
         let previous_count = stems.len();
-        each_file(folder, &mut |name| {
+        each_file(directory, &mut |name| {
             let mut extensions = EXTENSIONS.iter();
             match extensions.find_map(|(extension, _)| name.strip_suffix(extension)) {
                 Some(stem) => drop(stems.insert(stem.to_owned())),
                 None if listing == 0 && name.contains(".ndjson.") => warn(format!(
                     "{} was not read: its name does not end in .ndjson, .ndjson.gz or .ndjson.zst",
-                    folder.join(name).display()
+                    directory.join(name).display()
                 )),
                 None => {}
             }

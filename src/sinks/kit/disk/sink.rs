@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use tokio::sync::{Mutex, oneshot};
 
-use super::Directory;
+use super::OutputDirectory;
 use super::encode::{BatchEncoder, EncodedBatch};
 use super::error::FileFailure;
 use super::failure_probe::looks_writable;
-use super::folder::Folder;
+use super::handle::DirectoryHandle;
 use super::lock::{Lock, Owner, belongs_to_another};
-use super::name::STATE_FOLDER;
+use super::name::STATE_DIRECTORY;
 use super::origin::{is_unused, note_stream, stream_created_at};
 use super::outcome::Outcome;
 use crate::base::clock::Timestamp;
@@ -79,9 +79,9 @@ pub(in crate::sinks) trait Store: Debug + Send + 'static {
 #[derive(Debug)]
 pub(in crate::sinks) struct LockedDirectory {
     /// The configured directory.
-    pub(in crate::sinks) base_dir: Arc<Folder>,
+    pub(in crate::sinks) base_dir: Arc<DirectoryHandle>,
     /// Its subdirectory `.jetsink`, for the files that are not records.
-    pub(in crate::sinks) state_dir: Arc<Folder>,
+    pub(in crate::sinks) state_dir: Arc<DirectoryHandle>,
     pub(in crate::sinks) lock: Lock,
     /// The name of the stream.
     pub(in crate::sinks) stream: String,
@@ -90,8 +90,8 @@ pub(in crate::sinks) struct LockedDirectory {
 /// Writes records to the files of one directory.
 #[derive(Debug)]
 pub(in crate::sinks) struct DiskSink<S> {
-    directory: Directory,
-    base_dir: Arc<Folder>,
+    directory: OutputDirectory,
+    base_dir: Arc<DirectoryHandle>,
     /// Whether a probe has written to the disk and nothing has failed since. Further probes then
     /// only check permissions and free space, so that an idle daemon writes nothing.
     is_known_writable: AtomicBool,
@@ -101,7 +101,7 @@ pub(in crate::sinks) struct DiskSink<S> {
 
 /// Checks the directory without taking its lock.
 pub(in crate::sinks) fn check_directory(
-    directory: &Directory,
+    directory: &OutputDirectory,
     source: &SourceNames,
 ) -> DestinationCheck {
     let path = &directory.path;
@@ -133,12 +133,12 @@ pub(in crate::sinks) async fn open<S: Store>(
 impl<S: Store> DiskSink<S> {
     /// Takes the lock of the directory, then opens the store. Blocks.
     pub(in crate::sinks) fn new(
-        directory: Directory,
+        directory: OutputDirectory,
         source: &SourceNames,
         store: impl FnOnce(LockedDirectory) -> Result<S, FileFailure>,
     ) -> Result<Self, OpenError> {
-        let base_dir = Arc::new(Folder::open_base(&directory.path)?);
-        let (state_dir, is_created) = base_dir.open_or_create_folder(STATE_FOLDER)?;
+        let base_dir = Arc::new(DirectoryHandle::open_base(&directory.path)?);
+        let (state_dir, is_created) = base_dir.open_or_create_subdirectory(STATE_DIRECTORY)?;
         if is_created {
             base_dir.sync()?;
         }

@@ -5,12 +5,12 @@ use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use super::Directory;
+use super::OutputDirectory;
 use super::lock::belongs_to_another;
 use crate::message::envelope::SourceNames;
 use crate::sinks::ReadBackError;
 
-impl Directory {
+impl OutputDirectory {
     /// Refuses a directory that is not there or belongs to another pipeline. Every message would
     /// look missing.
     pub(in crate::sinks) fn check_readable(
@@ -27,38 +27,38 @@ impl Directory {
 /// Calls `visit` for the directory and each directory below it, at any depth: `partition` may have
 /// changed. It skips hidden directories and the directories of other pipelines, and follows no link
 /// to a directory. Blocks.
-pub(in crate::sinks) fn each_folder(
-    directory: &Directory,
+pub(in crate::sinks) fn each_directory(
+    directory: &OutputDirectory,
     source: &SourceNames,
     visit: &mut dyn FnMut(&Path) -> Result<(), ReadBackError>,
 ) -> Result<(), ReadBackError> {
-    let is_foreign = |folder: &Path| {
-        let nested = Directory {
-            path: folder.to_owned(),
+    let is_foreign = |path: &Path| {
+        let nested = OutputDirectory {
+            path: path.to_owned(),
             ..directory.clone()
         };
         belongs_to_another(&nested, source).is_some()
     };
-    each_folder_unless(&directory.path, &is_foreign, visit)
+    each_directory_unless(&directory.path, &is_foreign, visit)
 }
 
 /// Calls `visit` for `root` and each visible directory below it. A directory for which `is_skipped`
 /// holds is left out with all that it contains. Blocks.
-pub(in crate::sinks) fn each_folder_unless(
+pub(in crate::sinks) fn each_directory_unless(
     root: &Path,
     is_skipped: &dyn Fn(&Path) -> bool,
     visit: &mut dyn FnMut(&Path) -> Result<(), ReadBackError>,
 ) -> Result<(), ReadBackError> {
     let mut pending: Vec<PathBuf> = vec![root.to_owned()];
-    while let Some(folder) = pending.pop() {
-        if is_skipped(&folder) {
+    while let Some(directory) = pending.pop() {
+        if is_skipped(&directory) {
             continue;
         }
-        visit(&folder)?;
-        each_entry(&folder, &mut |name, is_folder| {
+        visit(&directory)?;
+        each_entry(&directory, &mut |name, is_directory| {
             // Only root can read this directory at the top of a file system.
-            if is_folder && name != "lost+found" {
-                pending.push(folder.join(name));
+            if is_directory && name != "lost+found" {
+                pending.push(directory.join(name));
             }
             Ok(())
         })?;
@@ -68,21 +68,21 @@ pub(in crate::sinks) fn each_folder_unless(
 
 /// Calls `visit` with the name of each visible file in a directory. Blocks.
 pub(in crate::sinks) fn each_file(
-    folder: &Path,
+    directory: &Path,
     visit: &mut dyn FnMut(&str) -> Result<(), ReadBackError>,
 ) -> Result<(), ReadBackError> {
-    each_entry(folder, &mut |name, is_folder| {
-        if is_folder { Ok(()) } else { visit(name) }
+    each_entry(directory, &mut |name, is_directory| {
+        if is_directory { Ok(()) } else { visit(name) }
     })
 }
 
 /// Calls `visit` with the name of each visible directory and file, and whether it is a directory.
 fn each_entry(
-    folder: &Path,
+    directory: &Path,
     visit: &mut dyn FnMut(&str, bool) -> Result<(), ReadBackError>,
 ) -> Result<(), ReadBackError> {
-    let failure = |cause| cannot_read(folder, &cause);
-    let Some(entries) = unless_gone(fs::read_dir(folder)).map_err(failure)? else {
+    let failure = |cause| cannot_read(directory, &cause);
+    let Some(entries) = unless_gone(fs::read_dir(directory)).map_err(failure)? else {
         return Ok(());
     };
     for entry in entries {

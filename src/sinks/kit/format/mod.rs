@@ -3,8 +3,8 @@
 //! [`FileFormat`] follows from a name, and reads as much of each record as its caller needs. The
 //! caller decides what damage means. Iceberg has a reader of its own, which downloads only ranges.
 
-mod folder;
 mod line;
+mod local_archive;
 pub(in crate::sinks) mod ndjson;
 #[cfg(feature = "object_store")]
 mod parquet;
@@ -15,7 +15,7 @@ use std::io::{self, Read};
 
 use flate2::read::MultiGzDecoder;
 
-pub(in crate::sinks) use self::folder::LocalArchive;
+pub(in crate::sinks) use self::local_archive::LocalArchive;
 pub(crate) use self::records::{ArchiveScope, ArchiveVisitor, ArchivedBody, ArchivedRecord};
 #[cfg(feature = "object_store")]
 use crate::message::envelope::Identity;

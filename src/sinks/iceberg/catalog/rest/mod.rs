@@ -195,7 +195,8 @@ impl RemoteTable {
     }
 }
 
-/// `None`: the catalog chooses. Glue does not, so there jetsink takes the folder of the namespace.
+/// `None`: the catalog chooses. Glue does not, so there jetsink takes the directory of the
+/// namespace.
 fn new_location(settings: &CatalogSettings, namespace: &[u8], table: &TableName) -> Option<String> {
     if let Some(location) = &settings.location {
         return Some(location.trim_end_matches('/').to_owned());
@@ -204,8 +205,12 @@ fn new_location(settings: &CatalogSettings, namespace: &[u8], table: &TableName)
         return None;
     }
     let namespace: Value = serde_json::from_slice(namespace).ok()?;
-    let folder = namespace.pointer("/properties/location")?.as_str()?;
-    Some(format!("{}/{}", folder.trim_end_matches('/'), table.name))
+    let directory = namespace.pointer("/properties/location")?.as_str()?;
+    Some(format!(
+        "{}/{}",
+        directory.trim_end_matches('/'),
+        table.name
+    ))
 }
 
 /// Adds the usual remedy to a rejection, whose status does not tell the cause.

@@ -28,14 +28,14 @@ impl MetadataFile {
         previous: Option<&str>,
         metadata: Arc<TableMetadata>,
     ) -> Result<Self, CatalogError> {
-        let folder = metadata
+        let directory = metadata
             .metadata_location()
             .map_err(|error| CatalogError::Down(error.message().to_owned()))?;
-        let folder = folder.trim_end_matches('/');
+        let directory = directory.trim_end_matches('/');
         let number = previous.and_then(version_number);
         let number = number.map_or(0, |number| number.saturating_add(1));
         Ok(Self {
-            location: format!("{folder}/{number:05}-{}{EXTENSION}", Uuid::new_v4()),
+            location: format!("{directory}/{number:05}-{}{EXTENSION}", Uuid::new_v4()),
             metadata,
         })
     }
@@ -66,7 +66,7 @@ impl MetadataFile {
     }
 }
 
-/// The folder and the name of a file.
+/// The directory and the name of a file.
 pub(super) fn split(location: &str) -> (&str, &str) {
     location.rsplit_once('/').unwrap_or_default()
 }
@@ -75,22 +75,22 @@ pub(super) fn version_number(location: &str) -> Option<u64> {
     split(location).1.split_once('-')?.0.parse().ok()
 }
 
-/// The location of the hint for the metadata files in this folder.
-pub(super) fn hint_in(folder: &str) -> String {
-    format!("{folder}/version-hint.text")
+/// The location of the hint for the metadata files in this directory.
+pub(super) fn hint_in(directory: &str) -> String {
+    format!("{directory}/version-hint.text")
 }
 
 /// The location and the content of the hint that names this metadata file.
 pub(super) fn hint_for(location: &str) -> (String, String) {
-    let (folder, name) = split(location);
+    let (directory, name) = split(location);
     let version = name.strip_suffix(EXTENSION).unwrap_or(name);
-    (hint_in(folder), version.to_owned())
+    (hint_in(directory), version.to_owned())
 }
 
 /// The metadata file that a hint with this content names.
-pub(super) fn hinted(folder: &str, content: &[u8]) -> Option<String> {
+pub(super) fn hinted(directory: &str, content: &[u8]) -> Option<String> {
     let version = str::from_utf8(content).ok()?.trim();
     let is_plain = |sign: char| sign.is_ascii_alphanumeric() || "-.".contains(sign);
     let is_name = !version.is_empty() && version.chars().all(is_plain);
-    is_name.then(|| format!("{folder}/{version}{EXTENSION}"))
+    is_name.then(|| format!("{directory}/{version}{EXTENSION}"))
 }

@@ -15,10 +15,10 @@ const RECOVERY: &str = "docs/guides/iceberg-sink.md#a-lost-or-outdated-catalog";
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Mismatch {
     #[error(
-        "the catalog does not have the table, but {folder} holds a table with rows, which a new \
+        "the catalog does not have the table, but {directory} holds a table with rows, which a new \
          table would hide; register that table again ({RECOVERY}), or choose another location"
     )]
-    Unregistered { folder: String },
+    Unregistered { directory: String },
     #[error(
         "the catalog is a copy or an outdated backup: it names {current}, but jetsink has also \
          committed {confirmed}; use the current catalog, or follow {RECOVERY}"
@@ -47,35 +47,35 @@ impl From<Mismatch> for CatalogError {
 /// remainder of an interrupted creation.
 pub(super) async fn check_vacant(
     storage: &Storage,
-    folder: &str,
+    directory: &str,
 ) -> Result<Option<Mismatch>, StorageError> {
-    let metadata = format!("{folder}/metadata");
+    let metadata = format!("{directory}/metadata");
     let endings = [metadata_file::EXTENSION, ".avro"];
     let is_occupied = match storage.has_files(&metadata, &endings).await {
         Ok(found) => found,
         Err(StorageError::Denied(_)) => read_hint(storage, &metadata).await?.is_some(),
         Err(error) => return Err(error),
     };
-    let folder = folder.to_owned();
-    Ok(is_occupied.then_some(Mismatch::Unregistered { folder }))
+    let directory = directory.to_owned();
+    Ok(is_occupied.then_some(Mismatch::Unregistered { directory }))
 }
 
-/// Compares the catalog's version with the table's files. `own_folder` is where this catalog would
-/// create the table.
+/// Compares the catalog's version with the table's files. `own_directory` is where this catalog
+/// would create the table.
 pub(super) async fn check_current(
     storage: &Storage,
     file: &MetadataFile,
-    own_folder: &str,
+    own_directory: &str,
 ) -> Result<Option<Mismatch>, CatalogError> {
-    let (folder, name) = metadata_file::split(&file.location);
-    let own_metadata = format!("{own_folder}/metadata");
-    if storage.has_copy(name, folder, &own_metadata).await? {
+    let (directory, name) = metadata_file::split(&file.location);
+    let own_metadata = format!("{own_directory}/metadata");
+    if storage.has_copy(name, directory, &own_metadata).await? {
         return Ok(Some(Mismatch::Copied {
-            copy: own_folder.to_owned(),
+            copy: own_directory.to_owned(),
             original: file.metadata.location().to_owned(),
         }));
     }
-    let Some(confirmed) = read_hint(storage, folder).await? else {
+    let Some(confirmed) = read_hint(storage, directory).await? else {
         return Ok(None);
     };
     if descends_from(&file.metadata, &file.location, &confirmed) {
@@ -93,11 +93,11 @@ pub(super) async fn check_current(
     }))
 }
 
-/// The metadata file of the last commit that jetsink has noted in this folder.
-async fn read_hint(storage: &Storage, folder: &str) -> Result<Option<String>, StorageError> {
-    let hint = metadata_file::hint_in(folder);
+/// The metadata file of the last commit that jetsink has noted in this directory.
+async fn read_hint(storage: &Storage, directory: &str) -> Result<Option<String>, StorageError> {
+    let hint = metadata_file::hint_in(directory);
     let content = storage.get_if_present(&hint).await?;
-    Ok(content.and_then(|content| metadata_file::hinted(folder, &content)))
+    Ok(content.and_then(|content| metadata_file::hinted(directory, &content)))
 }
 
 /// Whether `earlier` is the file at `location`, or can be one of its predecessors.

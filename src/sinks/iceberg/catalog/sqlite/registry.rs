@@ -8,7 +8,7 @@ use std::time::Duration;
 use rusqlite::{Connection, ErrorCode, OpenFlags, TransactionBehavior, params};
 
 use crate::sinks::iceberg::catalog::{CatalogError, TableName};
-use crate::sinks::kit::disk::{FileFailure, Folder};
+use crate::sinks::kit::disk::{DirectoryHandle, FileFailure};
 
 /// How long SQLite waits for another program that writes.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -77,7 +77,7 @@ impl Registry {
     /// Adds the table with its first metadata. Returns false if the table exists.
     pub(super) fn insert(&self, metadata: &str) -> Result<bool, RegistryError> {
         let parent = self.file.parent().filter(|parent| *parent != Path::new(""));
-        Folder::open_base(parent.unwrap_or_else(|| Path::new(".")))?;
+        DirectoryHandle::open_base(parent.unwrap_or_else(|| Path::new(".")))?;
         let mut connection = self.connect(OpenFlags::SQLITE_OPEN_CREATE)?;
         let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
         transaction.execute_batch(CREATE_TABLES)?;

@@ -10,8 +10,8 @@ use iceberg::{TableRequirement, TableUpdate};
 use super::DELETE_AFTER_COMMIT;
 use crate::sinks::iceberg::catalog::{Catalog, CatalogError, CatalogSettings, NewTable};
 
-fn open(folder: &Path) -> Arc<dyn Catalog> {
-    CatalogSettings::in_folder(folder, "shop.orders")
+fn open(directory: &Path) -> Arc<dyn Catalog> {
+    CatalogSettings::in_directory(directory, "shop.orders")
         .open()
         .unwrap()
 }
@@ -41,8 +41,8 @@ fn set(key: &str) -> [TableUpdate; 1] {
 
 #[tokio::test]
 async fn every_confirmed_commit_of_racing_writers_is_kept() {
-    let folder = tempfile::tempdir().unwrap();
-    let lake = folder.path().join("lake");
+    let directory = tempfile::tempdir().unwrap();
+    let lake = directory.path().join("lake");
     assert!(open(&lake).load().await.unwrap().is_none());
     assert!(!lake.exists());
 
@@ -81,9 +81,11 @@ async fn every_confirmed_commit_of_racing_writers_is_kept() {
 
 #[tokio::test]
 async fn a_sink_corrects_the_hint_that_a_crash_left_behind() {
-    let folder = tempfile::tempdir().unwrap();
-    let hint = folder.path().join("shop/orders/metadata/version-hint.text");
-    let catalog = open(folder.path());
+    let directory = tempfile::tempdir().unwrap();
+    let hint = directory
+        .path()
+        .join("shop/orders/metadata/version-hint.text");
+    let catalog = open(directory.path());
     catalog.create(&new_table()).await.unwrap();
     let stale = fs::read_to_string(&hint).unwrap();
     catalog.commit(&[], &set("key")).await.unwrap();
@@ -91,61 +93,61 @@ async fn a_sink_corrects_the_hint_that_a_crash_left_behind() {
     assert!(current.starts_with("00001-"), "{current}");
 
     fs::write(&hint, &stale).unwrap();
-    let settings = CatalogSettings::in_folder(folder.path(), "shop.orders");
+    let settings = CatalogSettings::in_directory(directory.path(), "shop.orders");
     settings.open_to_read().unwrap().load().await.unwrap();
     assert_eq!(fs::read_to_string(&hint).unwrap(), stale);
-    open(folder.path()).load().await.unwrap();
+    open(directory.path()).load().await.unwrap();
     assert_eq!(fs::read_to_string(&hint).unwrap(), current);
 }
 
 #[tokio::test]
 async fn a_damaged_catalog_is_never_taken_for_a_missing_table() {
-    let folder = tempfile::tempdir().unwrap();
-    open(folder.path()).create(&new_table()).await.unwrap();
-    fs::remove_dir_all(folder.path().join("shop")).unwrap();
-    let result = open(folder.path()).load().await;
+    let directory = tempfile::tempdir().unwrap();
+    open(directory.path()).create(&new_table()).await.unwrap();
+    fs::remove_dir_all(directory.path().join("shop")).unwrap();
+    let result = open(directory.path()).load().await;
     assert!(matches!(result, Err(CatalogError::Down(_))));
 
-    fs::write(folder.path().join("catalog.db"), [b'x'; 512]).unwrap();
-    let result = open(folder.path()).load().await;
+    fs::write(directory.path().join("catalog.db"), [b'x'; 512]).unwrap();
+    let result = open(directory.path()).load().await;
     assert!(matches!(result, Err(CatalogError::Down(_))));
 }
 
 /// A table with two versions and a manifest.
-async fn filled(folder: &Path) -> Arc<dyn Catalog> {
-    let catalog = open(folder);
+async fn filled(directory: &Path) -> Arc<dyn Catalog> {
+    let catalog = open(directory);
     catalog.create(&new_table()).await.unwrap();
     catalog.commit(&[], &set("first")).await.unwrap();
-    fs::write(folder.join("shop/orders/metadata/snap-1.avro"), "").unwrap();
+    fs::write(directory.join("shop/orders/metadata/snap-1.avro"), "").unwrap();
     catalog
 }
 
-async fn refusal(folder: &Path) -> String {
-    open(folder).load().await.unwrap_err().to_string()
+async fn refusal(directory: &Path) -> String {
+    open(directory).load().await.unwrap_err().to_string()
 }
 
 #[tokio::test]
 async fn a_lost_catalog_is_not_taken_for_a_missing_table_unless_the_table_had_no_rows() {
-    let folder = tempfile::tempdir().unwrap();
-    let metadata = folder.path().join("shop/orders/metadata");
-    filled(folder.path()).await;
-    fs::remove_file(folder.path().join("catalog.db")).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let metadata = directory.path().join("shop/orders/metadata");
+    filled(directory.path()).await;
+    fs::remove_file(directory.path().join("catalog.db")).unwrap();
     fs::remove_file(metadata.join("version-hint.text")).unwrap();
     assert!(
-        refusal(folder.path())
+        refusal(directory.path())
             .await
             .contains("holds a table with rows")
     );
 
     fs::remove_file(metadata.join("snap-1.avro")).unwrap();
-    assert!(open(folder.path()).load().await.unwrap().is_none());
+    assert!(open(directory.path()).load().await.unwrap().is_none());
 }
 
 #[tokio::test]
 async fn a_copied_lake_is_refused_and_a_moved_catalog_is_not() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let [lake, copy, link, moved] =
-        ["lake", "copy", "link", "moved"].map(|name| folder.path().join(name));
+        ["lake", "copy", "link", "moved"].map(|name| directory.path().join(name));
     filled(&lake).await;
     let copied = std::process::Command::new("cp")
         .arg("-R")
@@ -163,8 +165,8 @@ async fn a_copied_lake_is_refused_and_a_moved_catalog_is_not() {
 
 #[tokio::test]
 async fn of_two_copies_of_a_catalog_only_the_first_to_commit_continues() {
-    let folder = tempfile::tempdir().unwrap();
-    let [lake, backup] = ["lake", "backup"].map(|name| folder.path().join(name));
+    let directory = tempfile::tempdir().unwrap();
+    let [lake, backup] = ["lake", "backup"].map(|name| directory.path().join(name));
     let original = filled(&lake).await;
     fs::create_dir(&backup).unwrap();
     fs::copy(lake.join("catalog.db"), backup.join("catalog.db")).unwrap();

@@ -10,26 +10,26 @@ use super::{
 };
 use crate::message::envelope::SourceNames;
 use crate::sinks::ReadBackError;
-use crate::sinks::kit::disk::Directory;
+use crate::sinks::kit::disk::OutputDirectory;
 use crate::sinks::kit::disk::segment_names::{EXTENSIONS, OPEN, stems};
 use crate::sinks::kit::disk::walk::{
-    cannot_read, each_file, each_folder, each_folder_unless, unless_gone,
+    cannot_read, each_directory, each_directory_unless, each_file, unless_gone,
 };
 
 /// Where the files are.
 pub(in crate::sinks) enum LocalArchive {
     File(PathBuf, FileFormat),
     /// A directory with all that is below it.
-    Folder(PathBuf),
+    Tree(PathBuf),
     /// The directory of a pipeline, without the directories of other pipelines below it.
-    Directory(Directory, Arc<SourceNames>),
+    Pipeline(OutputDirectory, Arc<SourceNames>),
 }
 
 impl LocalArchive {
     pub(in crate::sinks) fn at(path: PathBuf) -> Result<Self, ReadBackError> {
         let metadata = fs::metadata(&path).map_err(|cause| cannot_read(&path, &cause))?;
         if metadata.is_dir() {
-            return Ok(Self::Folder(path));
+            return Ok(Self::Tree(path));
         }
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         let name = name.to_ascii_lowercase();
@@ -49,12 +49,12 @@ impl LocalArchive {
     }
 
     pub(in crate::sinks) fn of_pipeline(
-        directory: Directory,
+        directory: OutputDirectory,
         source: &SourceNames,
     ) -> Result<Self, ReadBackError> {
         directory.check_readable(source)?;
         let source = SourceNames::shared(&source.stream, &source.consumer);
-        Ok(Self::Directory(directory, source))
+        Ok(Self::Pipeline(directory, source))
     }
 
     /// Reports all records to the visitor. Blocks.
@@ -64,61 +64,64 @@ impl LocalArchive {
     ) -> Result<(), ReadBackError> {
         match self {
             Self::File(path, format) => read_listed(path, *format, visitor),
-            Self::Folder(root) => {
-                each_folder_unless(root, &|_| false, &mut |folder| read_folder(folder, visitor))
+            Self::Tree(root) => {
+                each_directory_unless(root, &|_| false, &mut |path| read_directory(path, visitor))
             }
-            Self::Directory(directory, source) => each_folder(directory, source, &mut |folder| {
-                read_folder(folder, visitor)
-            }),
+            Self::Pipeline(directory, source) => {
+                each_directory(directory, source, &mut |path| read_directory(path, visitor))
+            }
         }
     }
 }
 
-fn read_folder(folder: &Path, visitor: &mut dyn ArchiveVisitor) -> Result<(), ReadBackError> {
-    read_segments(folder, visitor)?;
-    read_other_files(folder, visitor)?;
-    report_linked_folders(folder, visitor);
+fn read_directory(directory: &Path, visitor: &mut dyn ArchiveVisitor) -> Result<(), ReadBackError> {
+    read_segments(directory, visitor)?;
+    read_other_files(directory, visitor)?;
+    report_linked_directories(directory, visitor);
     Ok(())
 }
 
 /// Reads each NDJSON segment under every name that it has: open, closed or compressed.
-fn read_segments(folder: &Path, visitor: &mut dyn ArchiveVisitor) -> Result<(), ReadBackError> {
-    let stems = stems(folder, &mut |warning| visitor.damage(warning))?;
+fn read_segments(directory: &Path, visitor: &mut dyn ArchiveVisitor) -> Result<(), ReadBackError> {
+    let stems = stems(directory, &mut |warning| visitor.damage(warning))?;
     for stem in stems {
         // A segment that is renamed meanwhile is read twice, which costs only time.
         let mut is_found = false;
         for (extension, encoding) in EXTENSIONS {
-            let path = folder.join(format!("{stem}{extension}"));
+            let path = directory.join(format!("{stem}{extension}"));
             is_found |= read_file(&path, FileFormat::Ndjson(encoding), visitor)
                 .map_err(|cause| cannot_read(&path, &cause))?;
         }
         if !is_found {
-            visitor.damage(deleted(&folder.join(stem)));
+            visitor.damage(deleted(&directory.join(stem)));
         }
     }
     Ok(())
 }
 
 /// Reads the other files that contain records, and reports the remaining files as skipped.
-fn read_other_files(folder: &Path, visitor: &mut dyn ArchiveVisitor) -> Result<(), ReadBackError> {
-    each_file(folder, &mut |name| {
+fn read_other_files(
+    directory: &Path,
+    visitor: &mut dyn ArchiveVisitor,
+) -> Result<(), ReadBackError> {
+    each_file(directory, &mut |name| {
         refuse_iceberg(name)?;
         let is_segment = EXTENSIONS
             .iter()
             .any(|(extension, _)| name.ends_with(extension));
         match FileFormat::of(name) {
-            Some(format) if !is_segment => read_listed(&folder.join(name), format, visitor),
+            Some(format) if !is_segment => read_listed(&directory.join(name), format, visitor),
             None if is_text(name) => {
                 visitor.skipped(format!(
                     "{} {TEXT_IS_NOT_READ}",
-                    folder.join(name).display()
+                    directory.join(name).display()
                 ));
                 Ok(())
             }
             None if !name.contains(".ndjson.") => {
                 visitor.skipped(format!(
                     "{} is not read: its name is not that of records",
-                    folder.join(name).display()
+                    directory.join(name).display()
                 ));
                 Ok(())
             }
@@ -128,8 +131,8 @@ fn read_other_files(folder: &Path, visitor: &mut dyn ArchiveVisitor) -> Result<(
 }
 
 /// Reports the symbolic links to directories, which the reader does not follow.
-fn report_linked_folders(folder: &Path, visitor: &mut dyn ArchiveVisitor) {
-    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+fn report_linked_directories(directory: &Path, visitor: &mut dyn ArchiveVisitor) {
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     for link in entries
         .map(|entry| entry.path())
         .filter(|path| path.is_symlink() && path.is_dir())

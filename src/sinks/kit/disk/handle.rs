@@ -16,10 +16,10 @@ use rustix::io::Errno;
 use super::error::FileFailure;
 
 const FILE_MODE: Mode = Mode::from_raw_mode(0o640);
-const FOLDER_MODE: Mode = Mode::from_raw_mode(0o750);
+const DIRECTORY_MODE: Mode = Mode::from_raw_mode(0o750);
 const TEMPORARY_PREFIX: &str = ".jetsink-";
 const TEMPORARY_SUFFIX: &str = ".tmp";
-const FOLDER_FLAGS: OFlags = OFlags::RDONLY
+const DIRECTORY_FLAGS: OFlags = OFlags::RDONLY
     .union(OFlags::DIRECTORY)
     .union(OFlags::CLOEXEC);
 /// With `NONBLOCK` a named pipe cannot block the open. It has no effect on regular files.
@@ -45,7 +45,7 @@ pub(in crate::sinks) fn with_parents(path: &str) -> impl Iterator<Item = &str> {
 
 /// A directory that is held open.
 #[derive(Debug)]
-pub(in crate::sinks) struct Folder {
+pub(in crate::sinks) struct DirectoryHandle {
     fd: File,
     path: PathBuf,
 }
@@ -57,7 +57,7 @@ struct Inode {
     number: u64,
 }
 
-impl Folder {
+impl DirectoryHandle {
     /// Opens the base directory, and creates it if it is missing. Its path can contain links.
     pub(in crate::sinks) fn open_base(path: &Path) -> Result<Self, FileFailure> {
         let absolute =
@@ -66,12 +66,12 @@ impl Folder {
             .ancestors()
             .take_while(|ancestor| !ancestor.exists())
             .collect();
-        for folder in missing.into_iter().rev() {
-            match fs::mkdir(folder, FOLDER_MODE) {
+        for directory in missing.into_iter().rev() {
+            match fs::mkdir(directory, DIRECTORY_MODE) {
                 Ok(()) | Err(Errno::EXIST) => {}
-                Err(errno) => return Err(FileFailure::new("create", folder, errno)),
+                Err(errno) => return Err(FileFailure::new("create", directory, errno)),
             }
-            if let Some(parent) = folder.parent() {
+            if let Some(parent) = directory.parent() {
                 Self::open_path(parent)?.sync()?;
             }
         }
@@ -79,7 +79,7 @@ impl Folder {
     }
 
     fn open_path(path: &Path) -> Result<Self, FileFailure> {
-        let fd = fs::open(path, FOLDER_FLAGS, Mode::empty())
+        let fd = fs::open(path, DIRECTORY_FLAGS, Mode::empty())
             .map_err(|errno| FileFailure::new("open", path, errno))?;
         Ok(Self {
             fd: fd.into(),
@@ -102,11 +102,11 @@ impl Folder {
     }
 
     /// Opens the directory `name` in this one.
-    pub(in crate::sinks) fn folder(&self, name: &str) -> Result<Self, FileFailure> {
+    pub(in crate::sinks) fn subdirectory(&self, name: &str) -> Result<Self, FileFailure> {
         let fd = fs::openat(
             &self.fd,
             name,
-            FOLDER_FLAGS | OFlags::NOFOLLOW,
+            DIRECTORY_FLAGS | OFlags::NOFOLLOW,
             Mode::empty(),
         )
         .map_err(|errno| self.failure("open", name, errno))?;
@@ -118,16 +118,16 @@ impl Folder {
 
     /// Opens or creates the directory `name`. Returns true if it is new; then the caller must sync
     /// this directory.
-    pub(in crate::sinks) fn open_or_create_folder(
+    pub(in crate::sinks) fn open_or_create_subdirectory(
         &self,
         name: &str,
     ) -> Result<(Self, bool), FileFailure> {
-        let is_created = match fs::mkdirat(&self.fd, name, FOLDER_MODE) {
+        let is_created = match fs::mkdirat(&self.fd, name, DIRECTORY_MODE) {
             Ok(()) => true,
             Err(Errno::EXIST) => false,
             Err(errno) => return Err(self.failure("create", name, errno)),
         };
-        Ok((self.folder(name)?, is_created))
+        Ok((self.subdirectory(name)?, is_created))
     }
 
     /// The directory at a path below this one, with `/` between names. An empty path is this
@@ -137,60 +137,63 @@ impl Folder {
         path: &str,
     ) -> Result<Arc<Self>, FileFailure> {
         let mut names = path.split('/').filter(|name| !name.is_empty());
-        names.try_fold(Arc::clone(self), |folder, name| {
-            folder.folder(name).map(Arc::new)
+        names.try_fold(Arc::clone(self), |directory, name| {
+            directory.subdirectory(name).map(Arc::new)
         })
     }
 
-    /// Like [`Folder::partition`], but creates missing directories, up to `max_folders` in one
-    /// directory. Returns true if a directory is new. Then the caller must sync the directories of
-    /// [`with_parents`].
+    /// Like [`DirectoryHandle::partition`], but creates missing directories, up to
+    /// `max_directories` in one directory. Returns true if a directory is new. Then the caller must
+    /// sync the directories of [`with_parents`].
     pub(in crate::sinks) fn open_or_create_partition(
         self: &Arc<Self>,
         path: &str,
-        max_folders: usize,
+        max_directories: usize,
     ) -> Result<(Arc<Self>, bool), FileFailure> {
-        let (mut folder, mut is_new) = (Arc::clone(self), false);
+        let (mut directory, mut is_new) = (Arc::clone(self), false);
         for name in path.split('/').filter(|name| !name.is_empty()) {
-            let next = match folder.folder(name) {
+            let next = match directory.subdirectory(name) {
                 Err(failure) if failure.errno() == Some(Errno::NOENT) => {
-                    if max_folders < usize::MAX && folder.folder_names()?.len() >= max_folders {
-                        return Err(folder.failure("create", name, Errno::MLINK));
+                    if max_directories < usize::MAX
+                        && directory.subdirectory_names()?.len() >= max_directories
+                    {
+                        return Err(directory.failure("create", name, Errno::MLINK));
                     }
                     is_new = true;
-                    folder.open_or_create_folder(name)?.0
+                    directory.open_or_create_subdirectory(name)?.0
                 }
                 found => found?,
             };
-            folder = Arc::new(next);
+            directory = Arc::new(next);
         }
-        Ok((folder, is_new))
+        Ok((directory, is_new))
     }
 
-    /// Like [`Folder::open_or_create_partition`], but also syncs the names of new directories.
+    /// Like [`DirectoryHandle::open_or_create_partition`], but also syncs the names of new
+    /// directories.
     pub(in crate::sinks) fn ensure_synced_partition(
         self: &Arc<Self>,
         path: &str,
-        max_folders: usize,
+        max_directories: usize,
     ) -> Result<Arc<Self>, FileFailure> {
-        let (folder, is_new) = self.open_or_create_partition(path, max_folders)?;
+        let (directory, is_new) = self.open_or_create_partition(path, max_directories)?;
         if is_new {
             with_parents(path).try_for_each(|path| self.partition(path)?.sync())?;
         }
-        Ok(folder)
+        Ok(directory)
     }
 
     /// The paths of the directories below this one, down to `depth` levels.
     pub(in crate::sinks) fn partitions(&self, depth: usize) -> Result<Vec<String>, FileFailure> {
         let mut found = Vec::new();
-        for name in self.folder_names()? {
+        for name in self.subdirectory_names()? {
             if depth > 1 {
-                let inner = match self.folder(&name) {
+                let inner = match self.subdirectory(&name) {
                     // The operator moved the directory away, or took jetsink's right to read it.
                     Err(failure) if failure.is_gone() || failure.errno() == Some(Errno::ACCESS) => {
                         Vec::new()
                     }
-                    folder => folder?.partitions(depth - 1)?,
+                    directory => directory?.partitions(depth - 1)?,
                 };
                 found.extend(inner.into_iter().map(|path| format!("{name}/{path}")));
             }
@@ -271,7 +274,7 @@ impl Folder {
             .map_err(|errno| self.failure("rename", from, errno))
     }
 
-    /// Like [`Folder::rename`], but fails if the new name exists.
+    /// Like [`DirectoryHandle::rename`], but fails if the new name exists.
     pub(in crate::sinks) fn rename_new(
         &self,
         from: &str,
@@ -324,7 +327,7 @@ impl Folder {
     }
 
     /// Names of the directories in here that are not hidden.
-    pub(in crate::sinks) fn folder_names(&self) -> Result<Vec<String>, FileFailure> {
+    pub(in crate::sinks) fn subdirectory_names(&self) -> Result<Vec<String>, FileFailure> {
         let mut names = self.list(FileType::Directory)?;
         names.retain(|name| !name.starts_with('.'));
         Ok(names)
@@ -357,9 +360,9 @@ impl Folder {
         &self,
         other: &Self,
     ) -> Result<bool, FileFailure> {
-        let device = |folder: &Self| {
-            let stat = fs::fstat(&folder.fd)
-                .map_err(|errno| FileFailure::new("inspect", &folder.path, errno))?;
+        let device = |directory: &Self| {
+            let stat = fs::fstat(&directory.fd)
+                .map_err(|errno| FileFailure::new("inspect", &directory.path, errno))?;
             Ok::<_, FileFailure>(inode(&stat).device)
         };
         Ok(device(self)? == device(other)?)
@@ -402,8 +405,8 @@ impl Folder {
             return false;
         }
         match (last_path(&self.fd), last_path(file)) {
-            (Ok(folder), Ok(last)) => {
-                let expected = folder.join(name);
+            (Ok(directory), Ok(last)) => {
+                let expected = directory.join(name);
                 last.as_os_str().as_bytes().strip_suffix(DELETED_SUFFIX)
                     == Some(expected.as_os_str().as_bytes())
             }
