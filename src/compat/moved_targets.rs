@@ -14,6 +14,11 @@ const MOVED: &[(&str, &[&str])] = &[
     ("app::stream_watch", &["pipeline::stream_watch"]),
     ("app::traces", &["daemon::traces"]),
     ("daemon", &["telemetry::health::causes"]),
+    ("daemon::folder", &["daemon::directory"]),
+    (
+        "daemon::folder::supervisor",
+        &["daemon::directory::supervisor"],
+    ),
     ("daemon::reload", &["telemetry::health::causes"]),
     ("pipeline", &["telemetry::health::causes"]),
     ("pipeline::comparison", &["telemetry::health::causes"]),
