@@ -1,10 +1,16 @@
 //! Tracks the destinations (URLs, topics, tables) that store nothing while others do
-//! (docs/internals/guarantees.md#giving-up). Pure: the caller passes the time.
+//! (docs/internals/guarantees.md#giving-up). This file reads no clock: the caller passes the time.
 //!
-//! A failure counts against a destination only if it has a *witness*: a message that the sink
+//! A failure *counts* against a destination only if it has a *witness*: a message that the sink
 //! stored elsewhere since the previous failure (adr/0027). After a few counted failures the
-//! destination's messages wait, and a single message is sent from time to time as a *trial*. One
-//! stored message clears the destination.
+//! destination is *failing*: its messages wait, and a single message is sent from time to time as a
+//! *trial*. One stored message clears the destination.
+//!
+//! The evidence is *conclusive* once the failure rate of the sink's other messages, measured on
+//! their first tries, cannot explain the counted failures. If the wait limit has passed too,
+//! jetsink *gives up*, and the waiting messages become dead letters.
+//!
+//! `Destination::default()` stands for the whole sink.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,7 +29,7 @@ const MIN_ENTRY_LIFETIME: Duration = Duration::from_secs(300);
 /// The most destinations in the table. Forgetting a destination only delays its verdict.
 const MAX_DESTINATIONS: usize = 10_000;
 
-/// What the failures at a destination have shown.
+/// The conclusion from a destination's failures so far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DestinationState {
     /// Too few failures have counted, or the sink has a single destination.
@@ -37,7 +43,7 @@ pub(crate) enum DestinationState {
 /// How a destination has failed to store a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Symptom {
-    /// An unclear error.
+    /// An error that does not say whether the message or the destination is the cause.
     Unclear,
     /// The destination reports that it is down, or throttles the request.
     Busy,
@@ -55,11 +61,12 @@ pub(crate) struct DestinationTracker {
     clock_start: Instant,
 }
 
+/// The failures of one destination since it last stored a message.
 #[derive(Debug)]
 struct DestinationFailures {
     /// The first failure since the destination last stored a message.
     since: Instant,
-    /// The first of the unclear failures since the last "down" or "slow down".
+    /// The first unclear failure since the last [`Symptom::Busy`].
     unclear_since: Option<Instant>,
     last_failure: Instant,
     /// The last error of a request, for the messages that are not sent at all.
@@ -72,9 +79,9 @@ struct DestinationFailures {
     /// A further message has failed since then, so the cause was not one bad message.
     is_confirmed: bool,
     trials: u32,
-    /// When the next trial is due if it can add evidence.
+    /// The time of the next trial if that trial can add evidence.
     early_trial: Instant,
-    /// When it is due otherwise.
+    /// The time of the next trial according to the normal backoff.
     next_trial: Instant,
 }
 
@@ -92,7 +99,7 @@ impl DestinationTracker {
         self.clock_start
     }
 
-    /// A total outage has ended, so every wait starts again.
+    /// Restarts every wait. Called when an outage of the whole sink has ended.
     pub(crate) const fn restart_clock(&mut self, now: Instant) {
         self.clock_start = now;
     }
@@ -109,7 +116,8 @@ impl DestinationTracker {
         self.failing.contains(&destination)
     }
 
-    /// The state for a failure that is no evidence itself, such as that of a whole batch.
+    /// Returns the destination's state without noting a failure. Used for failures that are no
+    /// evidence, such as the failure of a whole batch.
     pub(crate) fn state(&self, destination: Destination) -> DestinationState {
         if self.is_failing(destination) {
             DestinationState::Failing
@@ -125,8 +133,8 @@ impl DestinationTracker {
         }
     }
 
-    /// Notes the first tries of a write. A destination is compared with the others, so its own
-    /// failures do not make chance a better explanation of them.
+    /// Excludes a write's failed first tries from the failure rate with which their own destination
+    /// is compared. Otherwise a broken destination would make its failures look normal.
     pub(crate) fn observe(&mut self, tries: &FirstTries) {
         for (destination, weight) in tries.failures() {
             if let Some(entry) = self.entries.get_mut(&destination) {
@@ -135,7 +143,8 @@ impl DestinationTracker {
         }
     }
 
-    /// Notes the failure of a single message. `first_tries` are those of the whole sink.
+    /// Notes the failure of a single message, and returns the new state of its destination.
+    /// `first_tries` has the statistics of the whole sink.
     pub(crate) fn note_failure(
         &mut self,
         destination: Destination,
@@ -256,8 +265,9 @@ impl DestinationTracker {
         self.entries.get(&destination)?.given_up_at
     }
 
-    /// Notes the first failure of a message that has queued behind others of its destination since
-    /// this time. Returns whether its wait is over, because jetsink has given up meanwhile.
+    /// Notes the first failure of a message that has been queued for the destination since
+    /// `queued_since`. Returns whether jetsink has given up on the destination in that time. If so,
+    /// the message need not wait again, and its failure confirms that the destination is broken.
     pub(crate) fn confirm_given_up(
         &mut self,
         destination: Destination,
@@ -286,7 +296,8 @@ impl DestinationTracker {
         confirmed.collect()
     }
 
-    /// Begins a trial of the destination, and returns `Ok`; or returns when to ask again.
+    /// Begins a trial of the destination if a trial is due. Otherwise the error says when the next
+    /// trial is due. `delay_of` gives the backoff delay for a step of `delivery.retry`.
     pub(crate) fn begin_trial(
         &mut self,
         destination: Destination,
@@ -332,7 +343,7 @@ impl DestinationFailures {
         }
     }
 
-    /// Returns whether another destination has stored a message since the last such failure.
+    /// Adds a failure to the evidence. Returns whether the failure counts against the destination.
     fn note_failure(
         &mut self,
         symptom: Symptom,
@@ -363,11 +374,15 @@ impl DestinationFailures {
         first_tries.assess(&mut self.evidence, whole_sink)
     }
 
+    /// Returns whether another counted failure is needed to give up: to make the evidence
+    /// conclusive, or as the last try after the deadline. A wait without a deadline needs no
+    /// evidence.
     fn wants_evidence(&self, rules: &RetryRules, clock_start: Instant, now: Instant) -> bool {
         self.deadline(rules, clock_start)
             .is_some_and(|deadline| deadline <= now || !self.evidence.is_conclusive())
     }
 
+    /// Returns the earlier of the deadlines for unclear failures and for a busy destination.
     fn deadline(&self, rules: &RetryRules, clock_start: Instant) -> Option<Instant> {
         let end = |since: Option<Instant>, limit: Option<Duration>| {
             Some(since?.max(clock_start) + limit?)

@@ -1,28 +1,35 @@
-//! The evidence against a message whose failures have no clear cause (adr/0027).
+//! Decides whether a message is the cause of its own failures, when the errors do not say
+//! (adr/0027).
 //!
-//! A failure counts only if another message, its *witness*, was stored at the same destination
-//! since the previous try. Counted failures prove something only if chance does not explain them,
-//! so they are compared with the first tries of other messages in the same time.
+//! A failure *counts* only if another message, its *witness*, was stored at the same destination
+//! since the previous try. Even then the destination may just be unreliable. So [`FirstTryStats`]
+//! measures how often other messages fail on their first try, and [`Evidence`] computes how likely
+//! a good message is to fail so many times in a row at that failure rate.
+//!
+//! If nearly every message has its own destination, no witness would ever come, so the message is
+//! compared with the whole sink. `Destination::default()` stands for a sink with a single
+//! destination.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::fault::Destination;
 
-/// The chance below which a message is to blame. The promise is 10⁻⁹; the rest is a margin, since
-/// the test is repeated after each try.
+/// A message is to blame if a good message would fail as often with less than this probability.
+/// jetsink promises 10⁻⁹; the margin allows for repeating the test after each try.
 const CONCLUSIVE_PROBABILITY: f64 = 1e-10;
 /// More successes than this between two tries add no certainty.
 const MAX_WEIGHT: f64 = 128.0;
 /// How many destinations of stored messages are remembered.
 const RECENT_DESTINATIONS: usize = 64;
-/// A destination with more messages than this is shared, even if most messages have one of their
-/// own.
+/// A destination that has had more messages than this must provide its own witnesses, even if most
+/// other destinations get only one message.
 const MAX_UNSHARED_MESSAGES: usize = 3;
-/// The most destinations with failures that are watched. More make jetsink forget them, which only
-/// delays verdicts.
+/// The most destinations with a tally. At this number all tallies are dropped, which only delays
+/// verdicts.
 const MAX_WATCHED: usize = 10_000;
 
-/// The first tries of one write. A try is the first until the message has failed alone.
+/// The results of the first tries in one write. A try counts as a first try until the message has
+/// failed by itself, rather than as part of a failed batch.
 #[derive(Debug, Default)]
 pub(crate) struct FirstTries {
     stored: u32,
@@ -32,8 +39,8 @@ pub(crate) struct FirstTries {
     destinations: Vec<(Destination, bool)>,
 }
 
-/// First tries so far. The messages of one write can fail for one common cause, so a write has the
-/// weight 1 however large it is.
+/// Running totals of stored and failed first tries. Each write adds 1 in total, however large it
+/// is, because its messages can fail for one common cause.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 struct FirstTryTally {
     stored: f64,
@@ -60,14 +67,15 @@ pub(crate) struct FirstTryStats {
 /// The evidence against one message or destination.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Evidence {
-    /// The tallies of its destination and of the whole sink at its last counted failure, or at its
-    /// first one.
+    /// The tallies of the destination and of the whole sink at the last counted failure, or at the
+    /// first failure. The time from there to the next counted failure is an *interval*.
     baseline: Option<(FirstTryTally, FirstTryTally)>,
+    /// The number of failures that had a witness.
     counted: u32,
     /// The fewest successes between two counted failures. Each of these intervals gets this weight,
     /// so that a good period does not outweigh a bad one that follows.
     weight: f64,
-    /// Failed first tries for each stored one, summed over the intervals.
+    /// The ratio of failed to stored first tries, summed over the intervals.
     odds: f64,
 }
 
@@ -152,8 +160,8 @@ impl FirstTryStats {
         true
     }
 
-    /// The first tries that bear on the message since its baseline. `None` if it has none, or if
-    /// its destination was forgotten.
+    /// Returns the first tries since the evidence's baseline, at the destination or in the whole
+    /// sink. Returns `None` if there is no baseline yet, or if the destination's tally was dropped.
     fn since_baseline(
         &self,
         evidence: &Evidence,

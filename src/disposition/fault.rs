@@ -1,4 +1,5 @@
-//! What can go wrong with a record. The reaction follows from the variant, never from a text.
+//! The types with which a sink reports why it did not store a record. jetsink chooses its reaction
+//! by the variant of [`Fault`], never by the text of an error.
 
 use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher as _};
@@ -102,7 +103,7 @@ impl Fault {
         }
     }
 
-    /// The same fault, whose text begins with the step that has failed.
+    /// Returns the fault with the name of the failed step in front of its text.
     #[cfg(feature = "_table")]
     pub(crate) fn with_prefix(mut self, step: &str) -> Self {
         match &mut self {
@@ -198,7 +199,8 @@ impl Destination {
         Self(hasher.finish().max(1))
     }
 
-    /// The key with which the messages of this destination keep their order.
+    /// Returns the key under which this destination's messages are kept in order, or `None` for the
+    /// default destination.
     pub(crate) fn as_order_key(self) -> Option<u64> {
         (self != Self::UNNAMED).then_some(self.0)
     }

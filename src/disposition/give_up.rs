@@ -1,5 +1,8 @@
-//! How long messages wait while others are stored: `delivery.give_up_after`, and what it means for
-//! each kind of failure (docs/internals/guarantees.md#giving-up).
+//! Turns `delivery.give_up_after` into a wait limit for each kind of failure
+//! (docs/internals/guarantees.md#giving-up).
+//!
+//! The limits are for *partial outages*, in which some messages fail while the sink stores others.
+//! When its limit has passed, jetsink *gives up* on a message and writes a dead letter.
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -9,9 +12,11 @@ use serde::{Deserialize, Deserializer};
 
 use crate::base::value::{Form, duration};
 
-/// The limit where `delivery.give_up_after` is not set, and a limit applies all the same.
+/// The limit for the kinds of failure that have a limit even if `delivery.give_up_after` is not
+/// set.
 pub(crate) const DEFAULT_LIMIT: Duration = Duration::from_secs(600);
-/// More refusals or missing parents in a row than this have a common cause, and share one wait.
+/// If more consecutive messages than this are refused or lack their parent row, jetsink assumes a
+/// common cause, and the messages share one wait.
 pub(crate) const MAX_IN_A_ROW: usize = 16;
 
 /// The value of `delivery.give_up_after`.
@@ -24,7 +29,7 @@ pub enum GiveUpAfter {
     Limit(Duration),
 }
 
-/// How a sink with its settings can fail for a part of the messages.
+/// The properties of a sink that decide how jetsink treats the failure of only some messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PartialOutages {
@@ -36,20 +41,23 @@ pub struct PartialOutages {
     /// Readers rely on the order of each key, which a retry out of turn or a later redrive would
     /// break. See [`Sink::order_key`](crate::delivery::Sink::order_key).
     pub needs_key_order: bool,
-    /// A statement has `must_match`. With `delivery.strict`, the row that a message lacks could be
-    /// in a later message, so the wait must end.
+    /// A SQL statement has `must_match`, so a message fails while the row to change is missing.
+    /// With `delivery.strict`, the message blocks a later message that may create the row, so the
+    /// wait needs a limit.
     pub requires_matches: bool,
     /// Each request is a batch for one of several destinations.
     pub batches_by_destination: bool,
-    /// [`MissingReference`](super::Fault::MissingReference) means that a gateway has lost its route.
-    /// No evidence can end such a wait, so it has a limit by default.
+    /// For this sink, [`MissingReference`](super::Fault::MissingReference) means that a gateway has
+    /// lost its route. Retries cannot show whether the route will return, so the wait has a limit
+    /// by default.
     pub waits_for_routes: bool,
 }
 
 /// How long a message waits after each kind of failure. `None`: without limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct WaitLimits {
-    /// The limit for a message whose unclear failures chance cannot explain.
+    /// The limit for a message that keeps failing with an unclear error, too often for chance,
+    /// while other messages are stored.
     pub(crate) at_fault: Option<Duration>,
     /// The limit if all messages of a destination fail with an unclear error.
     pub(crate) unclear: Option<Duration>,
@@ -61,7 +69,7 @@ pub(crate) struct WaitLimits {
     pub(crate) missing_parent: Option<Duration>,
     /// See [`PartialOutages::waits_for_routes`].
     pub(crate) waits_for_routes: bool,
-    /// Why the last four limits do not follow the setting.
+    /// The reason, if any, why the limits other than `at_fault` ignore `delivery.give_up_after`.
     pub(crate) exemption: Option<Exemption>,
 }
 
@@ -76,7 +84,7 @@ pub(crate) enum Exemption {
 }
 
 impl PartialOutages {
-    /// For a sink whose destinations come from a template if `has_template`.
+    /// Describes a sink with `has_template` as given, and none of the other properties.
     #[must_use]
     pub fn of_template(has_template: bool) -> Self {
         Self {
@@ -87,6 +95,7 @@ impl PartialOutages {
 }
 
 impl WaitLimits {
+    /// Derives the limits from `setting`, the value of `delivery.give_up_after`.
     pub(crate) fn new(
         setting: Option<GiveUpAfter>,
         sink: PartialOutages,
@@ -102,6 +111,7 @@ impl WaitLimits {
         } else {
             Some(Duration::ZERO)
         };
+        // A dead letter would break the order of its key, so such a sink has no default limit.
         let unclear = if sink.needs_key_order {
             configured
         } else {
@@ -122,7 +132,9 @@ impl WaitLimits {
         }
     }
 
-    /// The setting that gives `missing_parent` its value.
+    /// Returns the name of the setting that limits the wait for a parent row, for messages to
+    /// users. With `delivery.strict` and `must_match`, the runner sets that limit to
+    /// `delivery.retry.max`.
     pub(crate) const fn missing_parent_setting(&self) -> &'static str {
         match self.exemption {
             Some(Exemption::Strict) if !self.waits_for_routes => "delivery.retry.max",

@@ -1,7 +1,12 @@
-//! What has happened to a message that the sink has not stored yet.
+//! The failures of one record that the sink has not stored yet. `next_step.rs` decides from this
+//! history when the record is tried again, and in how large a batch.
 //!
 //! A record fails *alone* if it was the only record of its write, or the sink reported a separate
-//! result for it. The failure of a whole batch says little about any of its records.
+//! result for it. The failure of a whole batch says little about any of its records. An error is
+//! *unclear* if it does not say whether the record or the sink is the cause, like a timeout.
+//!
+//! The parameter `successes` is the number of the sink's successful writes so far. If that number
+//! grows between two failures of a record, the sink works for other records.
 
 use tokio::time::Instant;
 
@@ -13,7 +18,7 @@ use super::missing_parents::ParentWait;
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct RetryHistory {
     pub(crate) failures: u32,
-    /// Failures after which something else had been stored since the previous try.
+    /// The number of failures for which the sink had stored another record since the previous try.
     pub(crate) failures_among_successes: u32,
     /// Failures that count towards `delivery.retry.limit`.
     pub(crate) limited_attempts: u32,
@@ -28,12 +33,13 @@ pub(crate) struct RetryHistory {
     /// Whether chance cannot explain the failures, so that the record becomes a dead letter when
     /// its wait ends.
     pub(crate) is_at_fault: bool,
-    /// Failures, for whatever cause, in which no other record had a part.
+    /// The number of times that the record has failed alone, with any error.
     pub(crate) failures_alone: u8,
     /// Whether the record has failed alone with an unclear error, or with "down" although the sink
     /// can be reached.
     pub(crate) may_be_bad: bool,
-    /// The last failure was a refusal, for which the sink got the blame.
+    /// The sink refused the record at its last try, but refuses so many records that the sink
+    /// itself is the likelier cause.
     pub(crate) was_refused: bool,
     /// `None` unless the record has lacked its parent row.
     pub(crate) parent_wait: Option<ParentWait>,
@@ -64,18 +70,19 @@ pub(crate) enum RetryCause {
     PartitionDown,
 }
 
-/// What the next try of a record waits for, besides its delay.
+/// The event that the next try of a record waits for, besides its delay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Awaits {
-    /// Another stored message, without which a further failure would show nothing.
+    /// The sink stores another message. Until then, a further failure would not show whether the
+    /// record or the sink is the cause.
     Witness,
-    /// Nothing: the record was not sent, or its destination works again.
+    /// Only the delay applies, for example because the record was not sent.
     Delay,
-    /// Its destination, which stores nothing. Trials find out when that changes.
+    /// The record's destination, which stores nothing at present, works again.
     Destination,
 }
 
-/// How far a record's failures limit its share of the requests.
+/// How likely a record is to fail again. Retries get only a share of the sink's requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum RetryClass {
     /// Nothing suggests that the record will fail.
@@ -127,13 +134,12 @@ impl RetryHistory {
         self.last.map(|last| last.cause)
     }
 
-    /// Whether the sink has stored something since the last failure. `successes`: its successful
-    /// writes so far.
+    /// Returns whether the sink has stored something since the record's last failure.
     pub(crate) fn has_seen_success(&self, successes: u64) -> bool {
         self.last.is_some_and(|last| successes > last.successes)
     }
 
-    /// When the wait for the record's parent row ends, if it has a limit. No evidence ends it earlier.
+    /// Returns when the wait for the record's missing parent row ends, if that wait has a limit.
     pub(crate) fn parent_deadline(&self) -> Option<Instant> {
         self.parent_wait?.deadline()
     }
@@ -154,10 +160,11 @@ impl RetryHistory {
         self.cause() == Some(RetryCause::Throttled) && self.failures_among_successes >= 2
     }
 
-    /// `successes`: the successful writes of the sink so far.
+    /// Returns the class of the record's next try.
     pub(crate) fn retry_class(&self, successes: u64) -> RetryClass {
         let is_persistent = self.failures_among_successes >= 2;
-        // A record that has failed in batches so far shows only now whether it is the cause.
+        // Failures in batches may be another record's fault. So after its first failure alone, even
+        // a record with many failures gets a try as `Repeated`.
         let is_informative = !is_persistent || self.failures_alone == 1;
         if is_informative && self.has_failed_alone() && self.has_seen_success(successes) {
             RetryClass::Repeated
@@ -168,7 +175,7 @@ impl RetryHistory {
         }
     }
 
-    /// Adds a failure. `is_alone`: no other record had a part in it, and the sink can be reached.
+    /// Adds a failure. `is_alone` means that the record failed alone while the sink was reachable.
     pub(crate) fn note_failure(
         &mut self,
         cause: RetryCause,
@@ -206,8 +213,9 @@ impl RetryHistory {
         self.evidence.counted() > 0 || self.busy_evidence.counted() > 0
     }
 
-    /// The destination stores messages again. Unless there is evidence against the record itself,
-    /// the destination explains its failures, and it can join ordinary batches.
+    /// Notes that the record's destination stores messages again. Unless there is evidence against
+    /// the record itself, the outage explains its failures, and the record can join ordinary
+    /// batches.
     pub(crate) fn note_recovery(&mut self) {
         self.awaits = Awaits::Delay;
         if !self.has_own_evidence() {

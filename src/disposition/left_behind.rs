@@ -1,5 +1,6 @@
-//! The messages that a process or a client left unsettled when it ended. One of these messages may
-//! have caused the crash, so the runner pulls them cautiously (adr/0016).
+//! Describes the messages that were delivered but not yet acknowledged when an earlier jetsink
+//! process, or a NATS client in this process, ended. One of these messages may have caused the
+//! crash, so the runner pulls them cautiously (adr/0016).
 
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ pub struct LeftBehind {
     pub longest_ack_wait: Duration,
 }
 
-/// What ended while it had these messages.
+/// Whether a process or a NATS client ended while it held the messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Death {
     /// An earlier process. The server knows how often the messages were delivered.

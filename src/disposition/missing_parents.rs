@@ -1,8 +1,11 @@
-//! How long rows wait for their parent rows if `delivery.give_up_after` is set to a time
-//! (docs/internals/guarantees.md#missing-parents). Pure: the caller passes the time.
+//! Sets the deadline of a row that cannot be stored because its parent row, the target of a foreign
+//! key, is missing (docs/internals/guarantees.md#missing-parents). This file reads no clock: the
+//! caller passes the time, and the `limit` of the wait.
 //!
-//! Many such rows in a row are a *run*. A run shares one deadline, so that its later rows do not
-//! each stop the flow for the whole limit again.
+//! Normally each row gets its own deadline. Rows that lack their parents without a stored message
+//! between them are a *streak*. A streak of more than [`MAX_IN_A_ROW`] rows starts or extends the
+//! *run*. All rows of the run share one deadline, so that its later rows do not each stop the flow
+//! for the whole limit again.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -14,7 +17,8 @@ use super::give_up::MAX_IN_A_ROW;
 /// The wait of one record for its parent row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ParentWait {
-    /// No limit applies, so only evidence against the record ends the wait.
+    /// No time limit applies. The record becomes a dead letter only if it keeps failing while other
+    /// records are stored.
     Unlimited,
     /// The wait ends at this time, which is the record's own.
     Alone(Instant),
@@ -29,7 +33,8 @@ pub(crate) enum ParentWait {
 pub(crate) struct MissingParents {
     /// The rows since the last stored message.
     streak: Option<MissingParentStreak>,
-    /// The streaks that were long enough, joined.
+    /// The long streaks, merged. Unlike a streak, the run continues when an unrelated message is
+    /// stored.
     run: Option<MissingParentStreak>,
 }
 
@@ -67,6 +72,7 @@ impl MissingParents {
 
     /// Notes the first failure of a row without its parent.
     pub(crate) fn note_missing(&mut self, sequence: u64, limit: Duration, now: Instant) {
+        // Forget a streak or run whose deadline and last row are both more than `limit` ago.
         for streak in [&mut self.streak, &mut self.run] {
             streak
                 .take_if(|streak| now.duration_since(streak.last_row.max(streak.deadline)) > limit);
@@ -85,7 +91,8 @@ impl MissingParents {
         }
     }
 
-    /// The wait of a row that has just failed. `earlier` is its wait so far.
+    /// Returns the wait of the row with this stream sequence, which has just failed. The row keeps
+    /// its `earlier` wait, unless it has become part of the run or its deadline has passed.
     pub(crate) fn wait_of(
         &self,
         sequence: u64,

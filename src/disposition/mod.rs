@@ -2,6 +2,11 @@
 //!
 //! The decision (`next_step.rs`) does no I/O and reads no clock; the runner carries it out.
 //! `backpressure` paces the requests to a destination that throttles, for example with HTTP 429.
+//!
+//! A sink reports each failure as a `fault`. The decision uses the record's `history`, the
+//! statistical `evidence` that the record itself is the cause, and the state of the sink's
+//! `destinations`. `give_up`, `missing_parents` and `retry_limit` limit the retries. `left_behind`
+//! describes the messages that were in progress during a crash.
 
 pub(crate) mod backpressure;
 mod destinations;

@@ -1,9 +1,13 @@
-//! The one decision about a failed record: from its history, its fault and the evidence to what
-//! happens next (docs/internals/guarantees.md#blame). Pure: the caller passes the time.
+//! Decides what happens to a record after a failed write: a retry, a wait for the sink, or a dead
+//! letter (docs/internals/guarantees.md#blame). This file reads no clock: the caller passes the
+//! time.
 //!
 //! A failed batch is halved until the failing record is alone. From then on a failure *counts*
 //! against the record if it has a *witness*: another message that was stored since the previous
-//! try. The record is *at fault* once chance cannot explain its counted failures.
+//! try. The record is *at fault* once chance cannot explain its counted failures. It becomes a dead
+//! letter at its first counted failure after its wait limit.
+//!
+//! A *step* is a position in the growing delays of `delivery.retry`.
 
 use std::time::Duration;
 
@@ -16,21 +20,23 @@ use super::history::{Awaits, RetryCause, RetryHistory};
 
 /// The longest wait that a destination can ask for.
 const MAX_WAIT: Duration = Duration::from_secs(600);
-/// The delay of `delivery.retry` between tries that gather evidence. It can take hundreds of tries,
-/// and each needs another stored message anyway.
+/// The backoff step between tries that gather evidence. The delay stays short, since a verdict can
+/// take hundreds of tries, and each try waits for another stored message anyway.
 pub(super) const EVIDENCE_STEP: u32 = 2;
 
 /// The settings that the decision follows.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RetryRules {
+    /// The fewest counted failures with an unclear error after which a record can be at fault.
     pub(crate) max_attempts: u32,
     /// `delivery.retry.max`.
     pub(crate) max_delay: Duration,
+    /// `delivery.strict`: no message may overtake a failed message.
     pub(crate) strict: bool,
     pub(crate) limits: WaitLimits,
 }
 
-/// What is known about a failure besides the fault and the history of its record.
+/// The circumstances of a failure.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Observation {
     pub(crate) now: Instant,
@@ -57,7 +63,7 @@ pub(crate) enum FailureScope {
     Shared(usize),
 }
 
-/// What happens to the record.
+/// The next step for a failed record.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum RetryDecision {
     /// A dead letter, since the sink refuses the record.
@@ -90,6 +96,7 @@ pub(crate) fn next_step(
     if cause == RetryCause::SinkDown && !observation.is_reachable {
         return RetryDecision::Hold(history);
     }
+    // Give up on a record that is at fault and has waited long enough.
     history.is_at_fault = is_at_fault(&history, cause, rules);
     let grace = grace_end(&history, fault, rules);
     let deadline = history
@@ -117,6 +124,7 @@ pub(crate) fn next_step(
         DestinationState::Unsuspected | DestinationState::Failing | DestinationState::PastLimit => {
         }
     }
+    // The record is retried. Choose the size of its batch and the time of the try.
     let is_split = limit_next_batch(&mut history, cause, observation.scope);
     let step = backoff_step(&mut history, cause, is_split, observation, rules);
     let mut due = observation.now + step.map(&mut delay_of).unwrap_or_default();
@@ -137,8 +145,9 @@ pub(crate) fn next_step(
     RetryDecision::Retry { history, due }
 }
 
-/// Decides about a record that was not sent, and could be at `due`. `None`: it gets a dead letter,
-/// since its destination has failed.
+/// Decides about a record that back pressure has kept from being sent until `due`. Returns its new
+/// history and the time of its next try, or `None` if the record gets a dead letter because jetsink
+/// has given up on its destination.
 pub(crate) const fn step_after_hold_back(
     mut history: RetryHistory,
     due: Instant,
@@ -177,7 +186,8 @@ fn is_at_fault(history: &RetryHistory, cause: RetryCause, rules: &RetryRules) ->
     }
 }
 
-/// Until when a record waits for a missing parent row, which may be on its way.
+/// Returns the end of the grace period of a record whose parent row is missing, or `None` for any
+/// other fault. The parent may be on its way, so the record is not blamed before that time.
 fn grace_end(history: &RetryHistory, fault: &Fault, rules: &RetryRules) -> Option<Instant> {
     let last = history.last?;
     fault
@@ -210,7 +220,8 @@ pub(super) fn limit_next_batch(
     false
 }
 
-/// The step of `delivery.retry` before the next try. `None`: no delay.
+/// Advances the record's backoff, and returns the step for the delay before its next try. Returns
+/// `None` if the record is retried at once.
 fn backoff_step(
     history: &mut RetryHistory,
     cause: RetryCause,
@@ -232,8 +243,9 @@ fn backoff_step(
     if observation.others_pass && counted >= rules.max_attempts && needs_evidence {
         return Some(EVIDENCE_STEP);
     }
-    // While nothing succeeds the trials have the backoff, so that all records are due when an
-    // outage ends. A strict lane and a partition have no trials.
+    // While nothing succeeds, the runner sends trial writes with a backoff of their own. The
+    // record's delay then does not grow, so that all records are due when the outage ends. There
+    // are no trials with `delivery.strict`, or for a partition that is down.
     let has_no_trials = rules.strict || cause == RetryCause::PartitionDown;
     if observation.others_pass || has_no_trials || history.backoff_step == 0 {
         history.backoff_step = history.backoff_step.saturating_add(1);

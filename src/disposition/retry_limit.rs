@@ -1,5 +1,6 @@
-//! `delivery.retry.limit`: a plain count of failures, in place of the evidence that `next_step.rs`
-//! weighs (docs/internals/guarantees.md#a-plain-limit).
+//! Implements `delivery.retry.limit`: a record becomes a dead letter after a fixed number of
+//! failures (docs/internals/guarantees.md#a-plain-limit). Without the setting, `next_step.rs` first
+//! requires evidence that the record, and not the sink, is the cause.
 
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ use super::fault::Fault;
 use super::history::{Awaits, RetryCause, RetryHistory};
 use super::next_step::{FailureScope, RetryDecision, limit_next_batch};
 
-/// How often a record can fail alone with an unclear error.
+/// The number of times that a record may fail with an unclear error, such as a timeout.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RetryLimit {
     pub(crate) attempts: u32,
@@ -18,13 +19,15 @@ pub(crate) struct RetryLimit {
 }
 
 impl RetryLimit {
-    /// Whether the limit decides about this failure. A mass refusal has its own wait.
+    /// Returns whether the limit applies to this failure. Missing parent rows have their own wait,
+    /// and so have the records of a sink that refuses nearly everything (`was_refused`).
     pub(crate) const fn covers(fault: &Fault, history: &RetryHistory) -> bool {
         fault.is_unclear() && !fault.is_missing_reference() && !history.was_refused
     }
 
-    /// Decides about a failure that the limit covers. `delay_of` gives the delay for a step of
-    /// `delivery.retry`.
+    /// Counts a failure that the limit covers, and returns a retry or, at the limit, a dead letter.
+    /// The failure of a whole batch halves the batch and does not count. `delay_of` gives the
+    /// backoff delay for a step of `delivery.retry`.
     pub(crate) fn next_step(
         self,
         mut history: RetryHistory,

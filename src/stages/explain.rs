@@ -1,8 +1,9 @@
-//! Explains the result of the checks for one message, and which rules apply. For tools.
+//! Explains which rules apply to one message and what each check decides, for `jetsink explain` and
+//! other commands.
 //!
-//! The results come from the real checks, so no rule is written a second time here. To explain a single check or rule, jetsink
-//! runs the checks with a configuration that has only this check or rule. Rules for other subjects are emptied first, so their
-//! keys and schemas are not read.
+//! The results come from the real [`Gate`], which runs the checks, so no rule is implemented twice.
+//! To explain a single check or rule, this file opens a gate that has only that check or rule.
+//! Rules for other subjects are emptied first, so that their keys and schemas are not read.
 
 use super::authenticity::{Authenticity, AuthenticitySettings};
 use super::encryption::{Encryption, EncryptionSettings};
@@ -62,7 +63,8 @@ pub enum Finding {
     Warns(Box<Rejection>),
     /// The message is rejected.
     Fails(Box<Rejection>),
-    /// Not checked, since a header that the check needs is malformed. This is the rejection for that header.
+    /// Not checked, since a header that the check needs is malformed. This is the rejection for
+    /// that header.
     NotReached(Box<Rejection>),
     /// A key or a schema cannot be read here.
     CannotJudge(GateError),
@@ -110,7 +112,8 @@ pub enum SignatureRuleFound {
     Rule(usize),
 }
 
-/// Explains the result of these checks for the message. Reads only the keys and schemas for its subject.
+/// Explains the result of these checks for the message. Reads only the keys and schemas for its
+/// subject.
 #[must_use]
 pub fn explain(settings: &GateSettings, envelope: &Envelope) -> Explanation {
     let settings = for_subject(settings, &envelope.subject);
@@ -157,7 +160,8 @@ pub(crate) fn explain_transform(
     Ok(transform.explain(record))
 }
 
-/// Gives a record that a rule covers an envelope like the one that the sink gets. Reads no key.
+/// Encrypts the record with a throwaway key if a rule covers it, to show what the sink would get
+/// without reading a key file.
 pub(crate) fn encrypt_for_nobody(settings: &GateSettings, record: &mut Record) {
     let mut settings = settings.encryption.clone();
     settings.use_dummy_keys();
@@ -168,8 +172,9 @@ pub(crate) fn encrypt_for_nobody(settings: &GateSettings, record: &mut Record) {
     }
 }
 
-/// The settings for one subject. Rules for other subjects stay in their places but ask for nothing, so only the keys and schemas
-/// for this subject are read. Encryption reads no key: its envelopes are for keys that nobody has.
+/// The settings for one subject. Rules for other subjects stay in their places but ask for nothing,
+/// so only the keys and schemas for this subject are read. Encryption reads no key: its envelopes
+/// are for keys that nobody has.
 #[must_use]
 pub fn for_subject(settings: &GateSettings, subject: &str) -> GateSettings {
     let mut settings = settings.clone();
@@ -209,7 +214,8 @@ fn run_gate(settings: GateSettings, envelope: &Envelope) -> Result<Judgement, Ga
     Gate::open(settings).map(|gate| gate.judge(envelope))
 }
 
-/// The result of the checks with only the check of this stage.
+/// Runs a gate in whose `settings` only the check of `stage` is on, and returns that check's
+/// result.
 fn finding(stage: Stage, settings: GateSettings, envelope: &Envelope) -> Finding {
     match run_gate(settings, envelope).map(|judgement| judgement.verdict) {
         Ok(Verdict::Permitted) => Finding::Passes,
@@ -217,8 +223,8 @@ fn finding(stage: Stage, settings: GateSettings, envelope: &Envelope) -> Finding
         Ok(Verdict::Rejected(rejection)) if rejection.stage == stage => {
             Finding::Fails(rejection.into())
         }
-        // The size check always runs and rejects malformed metadata. If it comes after this check, this check has passed. If it
-        // comes before, this check did not run.
+        // The size check always runs and rejects malformed metadata. If it comes after this check,
+        // this check has passed. If it comes before, this check did not run.
         Ok(Verdict::Rejected(rejection)) if rejection.stage > stage => Finding::Passes,
         Ok(Verdict::Rejected(rejection)) => Finding::NotReached(rejection.into()),
         Err(error) => Finding::CannotJudge(error),
@@ -243,6 +249,7 @@ fn signature_rule(authenticity: &Authenticity, subject: &str) -> SignatureRuleFo
     }
 }
 
+/// Runs each policy rule for the subject by itself, and returns the rule's index with its result.
 fn policy_rules(
     policy: &Policy,
     no_checks: &GateSettings,
@@ -271,6 +278,7 @@ fn policy_rules(
         .collect()
 }
 
+/// Finds out whether each metadata field comes from a header, a rule or the default.
 fn origins(settings: &MetadataSettings, envelope: &Envelope) -> Origins {
     let has = |name: &str| envelope.headers.all_ignoring_case(name).next().is_some();
     let of = |header: &str, is_set: fn(&MetadataValues) -> bool| {
@@ -358,7 +366,8 @@ mod tests {
         }
     }
 
-    /// Rules for signatures on `src.*` except `src.open`, a missing key for `other.>`, required labels, and a small size limit.
+    /// Rules for signatures on `src.*` except `src.open`, a missing key for `other.>`, required
+    /// labels, and a small size limit.
     fn settings() -> GateSettings {
         let key = SecretSource::Inline(Secret::new(
             "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=".into(),

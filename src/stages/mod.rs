@@ -1,8 +1,13 @@
-//! The stages before the sink in their fixed order: the checks of authenticity, size and policy,
-//! then the transform, then encryption. They do no I/O and do not read the clock.
+//! The [`Gate`], which runs each message through the stages before the sink: the checks of
+//! authenticity, size and policy, then the transform, then encryption. Once opened, the stages do
+//! no I/O and do not read the clock.
 //!
-//! Types fix the order: each check needs a value that only the check before it can make. So no configuration and no mistake
-//! elsewhere can skip or reorder a check. Metadata is read before the first check, since signatures cover it.
+//! Types fix the order: each check needs a value that only the check before it can make. So no
+//! configuration and no mistake elsewhere can skip or reorder a check. Metadata is read before the
+//! first check, since signatures cover it.
+//!
+//! The gate also counts how often each rule and each field path (such as `payload.id`) matches, so
+//! that the pipeline can warn of those that never do; see `watch`.
 
 pub mod authenticity;
 pub mod encryption;
@@ -37,12 +42,14 @@ use crate::message::record::{Content, JsonBody, Record};
 pub struct Gate {
     /// A reload replaces all stages at once, so that no message meets both old and new stages.
     stages: RwLock<Arc<Stages>>,
-    /// Whether a skip can delete the only copy of a message. Changes under the lock of `stages`.
+    /// Whether the stream may delete acknowledged messages, so that a message that the transform
+    /// skips would be lost. Changes only under the lock of `stages`.
     source_may_delete: AtomicBool,
     context: RuleContext,
     sink_watch: SinkWatch,
     declared_paths: watch::DeclaredPaths,
-    /// The subjects that the stream and the durable could deliver at the last bind.
+    /// The subjects that the stream and the consumer could deliver when the pipeline last attached
+    /// to them.
     reach: Mutex<ReachableSubjects>,
 }
 
@@ -91,7 +98,7 @@ impl Gate {
         })
     }
 
-    /// Makes the gate watch the paths of the sink too.
+    /// Makes the gate also count the matches of the field paths in the sink's settings.
     pub(crate) fn with_context(self, context: &RuleContext) -> Self {
         Self {
             sink_watch: SinkWatch::new(context),
@@ -100,8 +107,8 @@ impl Gate {
         }
     }
 
-    /// Keeps the gate from doubting the paths of the sink that the schemas of these rules declare.
-    /// Call it after [`with_context`](Self::with_context).
+    /// Suppresses "never matched" warnings for the sink's field paths that the Protobuf schemas of
+    /// `rules` declare. Call it after [`with_context`](Self::with_context).
     pub(crate) fn with_schemas(self, rules: &transform::TransformSettings) -> Self {
         Self {
             declared_paths: watch::DeclaredPaths::new(rules, &self.context),
@@ -114,7 +121,8 @@ impl Gate {
         *self.reach.lock() = reach;
     }
 
-    /// How often each rule and path has matched. A reload resets the counts of the rules.
+    /// Returns the match counts of each rule and field path. A reload resets the counts of the
+    /// rules.
     pub(crate) fn readings(&self) -> Vec<watch::MatchReport> {
         let stages = self.stages();
         let of_rules = stages
@@ -128,14 +136,14 @@ impl Gate {
         of_rules.chain(of_sink).collect()
     }
 
-    /// How many messages `transform.where` has skipped because they lack one of its fields, since the
-    /// last call or reload.
+    /// How many messages `transform.where` has skipped because they lack one of its fields, since
+    /// the last call or reload.
     pub(crate) fn take_lacking_field_count(&self) -> u64 {
         self.stages().transform.take_lacking_field_count()
     }
 
-    /// The lines of `columns` for the fields that no column reads. They have keys of messages, so
-    /// they must not be logged.
+    /// Returns a proposed line of the sink's `columns` for each payload field that no column reads.
+    /// The lines contain keys of payloads, so they must not be logged.
     pub(crate) fn missing_columns(&self) -> Vec<String> {
         self.sink_watch.missing_columns()
     }
@@ -160,8 +168,8 @@ impl Gate {
     /// Replaces all checks. Reads the keys and schemas again.
     ///
     /// # Errors
-    /// A key or a schema cannot be read or used, or a new `keep` would lose messages. The old checks
-    /// stay in use.
+    /// A key or a schema cannot be read or used, or a new `keep` would lose messages. The old
+    /// checks stay in use.
     pub fn replace(&self, settings: GateSettings) -> Result<(), GateError> {
         let new_stages = Arc::new(Stages::open(settings)?);
         let mut stages = self.stages.write();
@@ -173,8 +181,8 @@ impl Gate {
         Ok(())
     }
 
-    /// Notes whether the bound stream is known to keep settled messages, for later calls of
-    /// [`replace`](Self::replace). Returns whether the present rules rely on that.
+    /// Notes whether the stream is known to keep acknowledged messages, for later calls of
+    /// [`replace`](Self::replace). Returns whether the present rules require such a stream.
     pub(crate) fn note_source(&self, keeps_settled: bool) -> bool {
         let stages = self.stages.write();
         self.source_may_delete
@@ -242,6 +250,7 @@ impl Stages {
         }
     }
 
+    /// Runs all stages on a record, and counts the matches of rules and field paths.
     fn check_record(&self, record: &Record, sink_watch: &SinkWatch) -> Judgement {
         self.subject_watch.observe(record);
         self.check(record, &record.json_body(), |permitted, metadata| {
@@ -269,6 +278,7 @@ impl delivery::Gate for Gate {
         if !(stages.transform.is_off() && stages.encryption.is_off()) {
             return stages.check_record(&Record::new(envelope.clone()), &self.sink_watch);
         }
+        // The checks alone need no `Record`, which saves a clone of the message.
         let body = JsonBody::new(&envelope.payload);
         stages.check(envelope, &body, |_, _| Ok(Effect::Unchanged))
     }

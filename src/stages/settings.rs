@@ -1,4 +1,5 @@
-//! Settings of the checks.
+//! The combined settings of the stages that a message passes before the sink, the size limits
+//! (`[size_policy]`), and the search for rules that an earlier rule shadows.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -106,7 +107,7 @@ impl Default for SizeLimits {
     }
 }
 
-/// The settings of all checks. A check that is off is *not required*, explicitly.
+/// The settings of all stages before the sink.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GateSettings {
     /// The first check.
@@ -117,7 +118,7 @@ pub struct GateSettings {
     pub policy: Policy,
     /// Where the metadata comes from.
     pub metadata: MetadataSettings,
-    /// What follows the checks.
+    /// The rules that skip or change messages after the checks.
     pub transform: TransformSettings,
     /// The last stage.
     pub encryption: EncryptionSettings,
@@ -154,8 +155,9 @@ pub(super) fn warn_of_unreachable<'a>(
     }
 }
 
-/// As [`warn_of_unreachable`], for rules that hide something: it would be stored. Each subject
-/// comes with whether its rule has a condition, which lets messages pass to later rules.
+/// Like [`warn_of_unreachable`], but reports an error. Used for rules that mask or encrypt, where
+/// an unreachable rule would expose data. Each subject comes with whether its rule has a condition,
+/// which lets messages pass to later rules.
 pub(super) fn refuse_unreachable<'a>(
     subjects: impl Iterator<Item = (&'a SubjectPattern, bool)>,
     remedy: &str,

@@ -1,7 +1,8 @@
-//! The second check: the size policy. The first violation, in the order of the reference page, is reported.
+//! The second check: rejects a message that exceeds a limit of `[size_policy]`.
 //!
-//! Two limits are for the record, as `payload_mode = "json_or_envelope"` writes it. jetsink must write a record to measure it.
-//! It does so only if an upper bound does not already show that the record fits.
+//! Two limits are for the *record*, the JSON line with the message and its metadata, as
+//! `payload_mode = "json_or_envelope"` writes it. Measuring a record means encoding it, so that
+//! happens only if a cheap upper bound does not already show that the record fits.
 
 use bytes::Bytes;
 
@@ -14,11 +15,12 @@ use crate::delivery::Rejection;
 use crate::message::envelope::{Body, Envelope, Headers, Metadata, SharedMetadata};
 use crate::message::record::{JsonBody, PayloadMode, RecordContent, RecordEncoder};
 
-/// An upper bound for the bytes of a record without its texts, and for the envelope around a payload.
+/// An upper bound for the bytes of a record without its texts, and for the envelope around a
+/// payload.
 const FIXED_BYTES: usize = 1024;
 /// No byte becomes longer than this in JSON: `\u00xx`.
 const MAX_ESCAPE_BYTES: usize = 6;
-/// No text occurs more often in a record.
+/// The most times that one text of the message, such as a header value, occurs in its record.
 const MAX_COPIES: usize = 3;
 /// An upper bound for the JSON syntax around one header or label.
 const ENTRY_BYTES: usize = 64;
@@ -35,6 +37,8 @@ impl<'a> SizeChecked<'a> {
     }
 }
 
+/// Checks the limits in the order of the configuration reference, and returns the first violation.
+/// Also rejects a message with a malformed metadata header.
 pub(super) fn check<'a>(
     authentic: Authentic<'a>,
     body: &JsonBody<'_>,
@@ -138,6 +142,7 @@ pub(super) fn check<'a>(
     Ok(SizeChecked { authentic })
 }
 
+/// Checks the size of the encoded record, without and with its payload.
 fn check_record(
     envelope: &Envelope,
     body: &JsonBody<'_>,
@@ -186,7 +191,7 @@ fn metadata_bound(envelope: &Envelope, fields: &Metadata) -> usize {
         + ENTRY_BYTES * (envelope.headers.len() + fields.labels.len())
 }
 
-/// Bytes of the record without its payload.
+/// Measures the record without its payload, by encoding it with a payload of one byte.
 fn metadata_bytes(record: &Envelope) -> usize {
     let stand_in = Envelope {
         payload: Bytes::from_static(b"0"),
@@ -217,6 +222,7 @@ fn within(size: usize, limit: usize, text: &str, reason: ReasonCode) -> Result<(
     Err(too_large(size, limit, text, reason))
 }
 
+/// Returns the payload offset or the header at which the limit is exceeded, for the dead letter.
 #[cold]
 fn position_of_excess(reason: ReasonCode, limit: usize, headers: &Headers) -> Option<Position> {
     if reason == ReasonCode::PayloadTooLarge {

@@ -1,9 +1,14 @@
-//! Finds the rate and the concurrency that a destination accepts. Both fall when it throttles a
-//! request, and grow with each accepted one. Pure: the caller passes the time.
+//! Finds the request rate and the concurrency that a destination accepts. Both limits fall when the
+//! destination throttles a request, and grow with each accepted request, as in TCP's congestion
+//! control. This file reads no clock: the caller passes the time.
 //!
-//! A *call* is one request, or several pipelined requests. Not all throttling is about the rate: a
-//! message is *stuck* if it is throttled at every try while others pass, as at a locked row. Stuck
-//! messages do not lower the limits.
+//! A *call* is one request, or several pipelined requests. Each call goes through `admit`, then
+//! `adapt` when its responses arrive, and finally `release`.
+//!
+//! Not all throttling is about the rate. A message is *stuck* if it is throttled at every try while
+//! other messages are accepted, for example because its row is locked. Stuck messages do not lower
+//! the limits. A call's [`RetryClass`] helps to recognize them: `Repeated` messages have failed
+//! before while others were stored, and `Persistent` messages keep doing so.
 
 use std::time::Duration;
 
@@ -12,8 +17,8 @@ use tokio::time::Instant;
 use super::rate_test::{LOW_RATE, LimitChange, RateTest};
 use crate::disposition::RetryClass;
 
-/// Requests per second below which jetsink does not go by itself. Slower destinations send
-/// `Retry-After`, or the backoff of the failed messages applies.
+/// The lowest adapted rate, in requests per second. A slower destination has to send `Retry-After`,
+/// or rely on the backoff of the failed messages.
 const MIN_RATE: f64 = 1.0;
 /// The longest pause that a destination can ask for.
 const MAX_PAUSE: Duration = Duration::from_secs(600);
@@ -23,7 +28,8 @@ const SMALL_DECREASE: f64 = 0.85;
 const LARGE_DECREASE: f64 = 0.5;
 /// The share of throttled requests that shows a rate far above the destination's limit.
 const HEAVILY_THROTTLED: f64 = 1.0 / 3.0;
-/// Up to this share of throttled requests, a real limit lies above a quarter of the rate.
+/// Above this share of throttled requests, a real rate limit can be below a quarter of the rate. A
+/// steep fall of the rate is then no sign of another cause; see `decrease`.
 const MOSTLY_THROTTLED: f64 = 0.7;
 /// The least rate that counts as the first peak, so that a quarter of it is above [`MIN_RATE`].
 const MIN_PEAK: f64 = 5.0;
@@ -54,7 +60,7 @@ const STUCK_THRESHOLD: f64 = 0.75;
 const STUCK_LIFETIME: Duration = Duration::from_secs(10);
 const SECOND: Duration = Duration::from_secs(1);
 
-/// How the destination responded to the requests of one call.
+/// The destination's responses to the requests of one call.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Feedback {
     pub(crate) accepted: usize,
@@ -68,11 +74,11 @@ pub(crate) struct Feedback {
 /// Whether a call can begin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CallAdmission {
-    /// The call can begin with this many requests.
+    /// The call has begun, and can send this many requests. Pass `epoch` to `adapt`.
     Now { requests: usize, epoch: u64 },
-    /// Not before this time.
+    /// The call must wait until this time.
     At(Instant),
-    /// Not before another call has ended.
+    /// The call must wait until another call has ended.
     WhenFree,
 }
 
@@ -107,8 +113,8 @@ struct AdaptedLimits {
     concurrency: f64,
     /// When requests continued after the last decrease.
     since: Instant,
-    /// Whether a request was accepted since then. If not, the destination is down and says nothing
-    /// about its rate.
+    /// Whether a request was accepted since the last decrease. If not, the destination may be down,
+    /// so further throttling does not lower the limits.
     has_accepted: bool,
     /// The last throttled request cost a pause, so probing for a higher rate is expensive.
     caused_pause: bool,
@@ -138,7 +144,7 @@ impl RequestLimits {
         }
     }
 
-    /// The requests per second that jetsink sends at most.
+    /// Returns the limit in requests per second: the lower of the adapted and the configured rate.
     pub(super) fn rate(&self) -> Option<f64> {
         self.adapted
             .map(|adapted| adapted.rate)
@@ -155,7 +161,7 @@ impl RequestLimits {
         self.in_flight
     }
 
-    /// The most calls in flight that the responses so far allow.
+    /// Returns the adapted limit for calls in flight, or `usize::MAX` if there is no limit.
     pub(super) fn concurrency(&self) -> usize {
         self.adapted
             .map_or(usize::MAX, |adapted| to_count(adapted.concurrency))
@@ -199,7 +205,7 @@ impl RequestLimits {
         self.epoch
     }
 
-    /// A call has ended, with or without a response.
+    /// Counts a call that has ended, with or without a response.
     pub(super) const fn release(&mut self) {
         self.in_flight = self.in_flight.saturating_sub(1);
     }
@@ -219,6 +225,7 @@ impl RequestLimits {
             self.note_retry(feedback, now);
         }
         self.follow_rate_test(feedback, retry_class, now);
+        // Throttling that stuck messages cause is ignored, since a lower rate would not help them.
         let are_messages_stuck = self.are_messages_stuck(now);
         let is_caused_by_messages = retry_class == RetryClass::Persistent
             || (are_messages_stuck && (retry_class == RetryClass::Repeated || feedback.is_batch));
@@ -235,6 +242,7 @@ impl RequestLimits {
         if let Some(pause) = feedback.retry_after {
             self.paused_until = self.paused_until.max(now + pause.min(MAX_PAUSE));
         }
+        // The call began before the last decrease, so it says nothing about the present limits.
         if epoch != self.epoch {
             return;
         }
@@ -247,17 +255,19 @@ impl RequestLimits {
         }
     }
 
-    /// Notes the responses to messages that have failed before, while others were stored.
+    /// Updates the share of throttled retries, from which stuck messages are recognized.
     pub(super) fn note_retry(&mut self, feedback: Feedback, now: Instant) {
         self.throttled_retry_share =
             updated_share(self.throttled_retry_share, feedback, RETRY_WINDOW);
         self.last_retry = now;
     }
 
+    /// Passes the responses to the rate test, and lifts or restores the limits as the test asks.
     fn follow_rate_test(&mut self, feedback: Feedback, retry_class: RetryClass, now: Instant) {
         let rate = self.adapted.map(|adapted| adapted.rate);
         match self.rate_test.note(feedback, retry_class, rate, now) {
             Some(LimitChange::LiftLimit) => {
+                // These values make messages count as stuck, so `adapt` drops the adapted limits.
                 self.throttled_retry_share = 1.0;
                 self.last_retry = now;
                 self.throttled_share = 0.0;
@@ -283,6 +293,9 @@ impl RequestLimits {
             && !self.rate_test.has_confirmed_limit()
     }
 
+    /// Lowers the rate and the concurrency after a throttled request. If the rate has already
+    /// fallen below a quarter of its peak without ending the throttling, raises the limits again
+    /// instead.
     fn decrease(&mut self, feedback: Feedback, now: Instant) {
         let caused_pause = feedback.retry_after.is_some();
         let is_heavily_throttled = self.is_heavily_throttled();
@@ -316,6 +329,7 @@ impl RequestLimits {
         self.limit_to(rate, concurrency, peak, caused_pause, now);
     }
 
+    /// Replaces the adapted limits, and begins a new epoch.
     fn limit_to(
         &mut self,
         rate: f64,
@@ -335,6 +349,8 @@ impl RequestLimits {
         });
     }
 
+    /// Drops the adapted limits if the last decrease is long past and the actual rate is far below
+    /// them.
     pub(super) fn forget_unused_limits(&mut self, now: Instant) {
         let sent = &mut self.sent;
         self.adapted.take_if(|adapted| {
@@ -346,6 +362,7 @@ impl RequestLimits {
 }
 
 impl AdaptedLimits {
+    /// Raises the rate and the concurrency after a call with `accepted` successful requests.
     fn increase(&mut self, accepted: f64, now: Instant) {
         let unthrottled_periods = now
             .duration_since(self.since)
@@ -360,7 +377,7 @@ impl AdaptedLimits {
     }
 }
 
-/// Counts events in the last second.
+/// Estimates the requests per second from the counts of the current and the previous second.
 #[derive(Debug)]
 struct RequestRateMeter {
     /// When the current second began.
@@ -398,7 +415,8 @@ impl RequestRateMeter {
     }
 }
 
-/// Moves the average share of throttled requests, which spans about `length` responses.
+/// Returns the moving average `share` of throttled requests, updated with `feedback`. The average
+/// spans about `length` responses.
 fn updated_share(share: f64, feedback: Feedback, length: f64) -> f64 {
     let responses = to_float(feedback.accepted + feedback.throttled);
     if responses == 0.0 {

@@ -1,5 +1,10 @@
 //! Back pressure: how fast jetsink sends requests to a destination, and how many at once
 //! (docs/internals/guarantees.md#back-pressure).
+//!
+//! All writes of a sink share one [`Pacer`], which makes requests wait. `limits` adapts the rate
+//! and the concurrency to the responses, and `shares` divides both among the sink's destinations,
+//! such as its URLs or topics. This file has [`Pacing`], which the runner passes to the sink with
+//! each write.
 
 mod limits;
 mod pacer;
@@ -28,10 +33,11 @@ pub(crate) struct Pacing {
     /// cannot continue a write.
     pub(crate) slice: Option<Duration>,
     pub(crate) isolation: Isolation,
+    /// Set by [`Self::use_request_deadlines`].
     has_request_deadlines: AtomicBool,
 }
 
-/// How a write keeps the messages that fail from delaying the others.
+/// The facts and permissions with which a write keeps failing messages from delaying the others.
 #[derive(Debug, Default)]
 pub(crate) struct Isolation {
     /// The retry class of each record of the batch. Empty if all records are new.
@@ -42,12 +48,13 @@ pub(crate) struct Isolation {
     pub(crate) may_hold_back: bool,
     /// The write can end while slow requests are still in flight.
     pub(crate) may_leave_requests: bool,
-    /// That includes the batch of one destination, because the caller holds its later batches back.
+    /// The write can also end while a whole batch for one destination is in flight. The caller then
+    /// keeps the order by holding back that destination's later batches.
     pub(crate) may_leave_batches: bool,
 }
 
 impl Pacing {
-    /// For a write that shares its limits with no other.
+    /// Creates the pacing for a write that does not share its limits with other writes.
     pub(crate) fn standalone(request_timeout: Duration) -> Self {
         let pacer = Arc::new(Pacer::new(None));
         Self::new(pacer, request_timeout, None, Isolation::default())
@@ -74,7 +81,8 @@ impl Pacing {
         self.has_request_deadlines.store(true, Ordering::Relaxed);
     }
 
-    /// Ends with a reason after `deadline`, unless the sink has deadlines for its requests.
+    /// Waits for `deadline`, and returns the text of the timeout error. Never returns if the sink
+    /// gives each request its own deadline.
     pub(crate) async fn write_deadline(&self, deadline: Duration) -> String {
         tokio::time::sleep(deadline).await;
         if self.has_request_deadlines.load(Ordering::Relaxed) {

@@ -1,8 +1,9 @@
-//! Makes requests wait until the limits allow them.
+//! Makes a sink's calls wait until the rate and concurrency limits allow them. A *call* is one
+//! request, or several pipelined requests.
 //!
-//! A *slot* is one of the sink's concurrent calls. Each destination, and the retries together, get
-//! only a *share* of the slots and of the rate. [`CapacityShares`] computes these limits, and this file
-//! does the waiting.
+//! Each call in flight occupies a *slot*. Each destination (such as a URL), and all retries
+//! together, get only a *share* of the slots and of the rate, so that failing messages cannot
+//! starve the others. [`CapacityShares`] computes these limits, and this file does the waiting.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,7 +41,7 @@ pub(crate) struct Permit {
 }
 
 impl Pacer {
-    /// `ceiling`: the most requests per second.
+    /// Creates a pacer. `ceiling` is the configured maximum of requests per second.
     pub(crate) fn new(ceiling: Option<f64>) -> Self {
         let now = Instant::now();
         Self {
@@ -71,6 +72,7 @@ impl Pacer {
         let mut waiting_since = None;
         loop {
             if let Some(ticket) = self.pass_queue(route, wanted, concurrency).await? {
+                // More slots may be free, so wake the next call that waits for its share.
                 if waiting_since.is_some() {
                     self.share_freed.notify_one();
                 }
@@ -84,8 +86,9 @@ impl Pacer {
         }
     }
 
-    /// Waits for the limits of the whole sink. `None`: the call's share of the slots is used up,
-    /// so it lets the others in the queue pass.
+    /// Waits in the queue until the limits of the whole sink allow the call, and returns its
+    /// ticket. Returns `None` if the call's share of the slots is used up: the call then leaves the
+    /// queue, so that it does not block the calls behind it.
     async fn pass_queue(
         &self,
         route: CallRoute,
@@ -111,13 +114,12 @@ impl Pacer {
         }
     }
 
-    /// The end of the pause of the whole sink; `None` if there is none now.
+    /// Returns when the present pause of the whole sink ends, or `None` if the sink is not paused.
     pub(crate) fn paused_until(&self) -> Option<Instant> {
         Some(self.shares.lock().sink.paused_until()).filter(|until| *until > Instant::now())
     }
 
-    /// The requests per second that jetsink sends to the whole sink at most; `None` without a
-    /// limit.
+    /// Returns the limit of the whole sink in requests per second, if there is a limit.
     pub(crate) fn rate(&self) -> Option<f64> {
         self.shares.lock().sink.rate()
     }

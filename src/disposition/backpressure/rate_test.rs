@@ -1,10 +1,10 @@
-//! Finds out whether batches are throttled because of their rate or because of some messages.
+//! Finds out whether batches are throttled because of their rate or because of some messages. This
+//! is no unit test: the running daemon makes the experiment.
 //!
-//! This is production code: the running daemon makes the test.
-//!
-//! With a backlog every batch can contain a message that is always throttled. The rate then falls
-//! so low that the search for those messages takes minutes. A low rate limit looks alike, so
-//! jetsink tests for a moment whether the destination accepts more requests without a limit.
+//! With a backlog, every batch can contain a message that is always throttled. jetsink then lowers
+//! its rate so far that finding those messages, by splitting batches, takes minutes. A destination
+//! with a low rate limit shows the same symptoms. To tell the two apart, jetsink lifts its own
+//! limit for a few seconds, and checks whether the destination then accepts more requests.
 
 use std::time::Duration;
 
@@ -15,16 +15,18 @@ use crate::disposition::RetryClass;
 
 /// Requests per second below which a test is worth its burst of requests.
 pub(super) const LOW_RATE: f64 = 8.0;
-/// A test begins when no new batch is accepted at a low rate, although this many batches were sent
-/// and [`ACCEPTED_PARTS`] smaller requests have passed.
+/// A test begins when, at a low rate, this many batches were throttled and no new batch was
+/// accepted, although [`ACCEPTED_PARTS`] smaller requests were accepted.
 const THROTTLED_BATCHES: usize = 8;
 const ACCEPTED_PARTS: usize = 3;
 const TEST_DURATION: Duration = Duration::from_secs(5);
-/// The rate was not the cause if the test gets this many times the earlier rate accepted.
+/// The rate was not the cause if the destination accepts this many times the earlier rate during
+/// the test.
 const REQUIRED_GAIN: f64 = 2.0;
 /// How long jetsink trusts the rate limit after a test has confirmed it.
 const TRUST_DURATION: Duration = Duration::from_secs(600);
 
+/// The state of the test.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum RateTest {
     /// Counts the responses since a new batch was last accepted.
@@ -43,7 +45,7 @@ pub(super) enum RateTest {
     LimitConfirmed { until: Instant },
 }
 
-/// What the limits must do.
+/// A change of the rate limit that the test asks its caller to make.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum LimitChange {
     LiftLimit,
@@ -61,7 +63,8 @@ impl RateTest {
         matches!(self, Self::LimitConfirmed { .. })
     }
 
-    /// Notes the response to one call. `rate` is the present limit, if there is one.
+    /// Advances the test with the responses to one call. `rate` is the present rate limit, if any.
+    /// Returns a change when a test begins, and when a test confirms the earlier limit.
     pub(super) fn note(
         &mut self,
         feedback: Feedback,
@@ -74,6 +77,7 @@ impl RateTest {
             Self::Watching {
                 throttled_batches, ..
             } if feedback.accepted == 0 => {
+                // Nothing was accepted. Only throttled batches at a low rate count.
                 let is_batch_without_pause = feedback.is_batch && feedback.retry_after.is_none();
                 *throttled_batches +=
                     feedback.throttled * usize::from(is_batch_without_pause && low_rate.is_some());
@@ -82,6 +86,7 @@ impl RateTest {
                 throttled_batches: throttled_batches @ 1..,
                 accepted_parts,
             } if !feedback.is_batch || retry_class != RetryClass::New => {
+                // A single message or a retry was accepted, although batches are throttled.
                 *accepted_parts += 1;
                 if *throttled_batches >= THROTTLED_BATCHES
                     && *accepted_parts >= ACCEPTED_PARTS
@@ -95,6 +100,7 @@ impl RateTest {
                     return Some(LimitChange::LiftLimit);
                 }
             }
+            // A new batch was accepted, or no batch has been throttled.
             Self::Watching { .. } => *self = Self::NEW,
             Self::Running {
                 until,
@@ -105,6 +111,7 @@ impl RateTest {
                 let earlier_rate = *earlier_rate;
                 if *accepted >= to_count(REQUIRED_GAIN * earlier_rate * TEST_DURATION.as_secs_f64())
                 {
+                    // The rate was not the cause, so the limit stays lifted.
                     *self = Self::NEW;
                 } else if *until <= now {
                     let until = now + TRUST_DURATION;

@@ -1,9 +1,13 @@
 //! Keeps the requests that fail or hang to a small share of the sink's slots and rate
-//! (docs/internals/guarantees.md#back-pressure). Pure: the caller passes the time.
+//! (docs/internals/guarantees.md#back-pressure). This file reads no clock: the caller passes the
+//! time.
 //!
-//! A *slot* is one of the sink's concurrent calls. A destination, such as one URL or topic, has its
-//! own adaptive limits. Its throttling lowers the limits of the whole sink only if several
-//! destinations begin to throttle at about the same time.
+//! A *call* is one request or several pipelined requests, and occupies one *slot* of the sink's
+//! concurrency. Each call goes through `reserve`, `slot`, `begin`, `adapt` and `release`. A call
+//! that exceeds its share is *held back*: it is not sent, and its messages are tried again later.
+//!
+//! A destination, such as one URL or topic, has its own adaptive limits. Its throttling lowers the
+//! limits of the whole sink only if several destinations begin to throttle at about the same time.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -29,8 +33,8 @@ const LATENCIES_TO_STALL: u32 = 4;
 const TRIAL_INTERVAL: Duration = Duration::from_secs(10);
 /// The longest time for which a request is held back because of a rate, which can rise meanwhile.
 const MAX_DEFERRAL: Duration = Duration::from_secs(5);
-/// How often messages ask for a destination that has a pause. Nothing is sent then, but each time
-/// can add evidence that the destination stores nothing while others do.
+/// The interval at which the messages for a paused destination are tried again. Such a try sends
+/// nothing, but can add evidence that the destination stores nothing while others do.
 const PAUSE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Throttling is widespread if this many destinations have begun it within [`WIDESPREAD_WINDOW`].
 const WIDESPREAD_COUNT: usize = 3;
@@ -40,7 +44,7 @@ const THROTTLING_LIFETIME: Duration = Duration::from_secs(30);
 /// The most destinations in the table, besides those with a request in flight.
 const MAX_DESTINATIONS: usize = 4096;
 
-/// Where a call goes, and what its messages have done before.
+/// The facts about a call that decide which shares it uses.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CallRoute {
     /// The destination of the call, or the default if only the limits of the whole sink apply.
@@ -68,7 +72,7 @@ pub(crate) enum DeferReason {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum SlotDecision {
     Allowed,
-    /// Not before another call has ended.
+    /// The call must wait until another call has ended.
     WhenFree,
     Denied(DeferReason),
 }
@@ -114,7 +118,7 @@ struct DestinationLimits {
 #[derive(Debug)]
 struct StartSchedule {
     next_start: Instant,
-    /// When the request that was last held back will come again.
+    /// The time at which the most recently held-back request will be tried again.
     last_return: Instant,
 }
 
@@ -130,7 +134,7 @@ impl DeferReason {
 }
 
 impl CapacityShares {
-    /// `ceiling`: the most requests per second.
+    /// Creates the shares of a sink. `ceiling` is the configured maximum of requests per second.
     pub(super) fn new(ceiling: Option<f64>, now: Instant) -> Self {
         Self {
             sink: RequestLimits::new(ceiling, now),
@@ -194,7 +198,7 @@ impl CapacityShares {
     }
 
     /// Begins a call of at most `wanted` requests, if the limits of the whole sink allow it.
-    /// Otherwise returns the time of its start, or `None` if another call must end first.
+    /// Otherwise the error has the earliest start time, or `None` if another call must end first.
     pub(super) fn begin(
         &mut self,
         route: CallRoute,
@@ -235,6 +239,8 @@ impl CapacityShares {
                 self.sink.note_retry(feedback, now);
                 retry_class = RetryClass::New;
             }
+            // The whole sink slows down only if this destination is one of several that have just
+            // begun to throttle.
             if !begins_throttling || !self.note_throttling_start(now) {
                 feedback.throttled = 0;
             }
@@ -245,7 +251,7 @@ impl CapacityShares {
             .adapt(feedback, retry_class, ticket.sink_epoch, now);
     }
 
-    /// A call has ended, with or without a response.
+    /// Frees the slot of a call that has ended, with or without a response.
     pub(super) fn release(&mut self, ticket: &CallTicket) {
         self.sink.release();
         self.retries_in_flight -= usize::from(ticket.route.retry_class != RetryClass::New);
@@ -313,7 +319,9 @@ impl DestinationLimits {
         self.last_throttled.is_some_and(is_recent) || self.limits.paused_until() > now
     }
 
-    /// `free`: how many of the sink's slots are free.
+    /// Decides whether this destination may take another slot, while `free` of the sink's
+    /// `concurrency` slots are unused. An unresponsive destination gets only a few slots, and an
+    /// occasional trial request.
     fn slot(&self, concurrency: usize, free: usize, now: Instant) -> SlotDecision {
         let in_flight = self.limits.in_flight();
         let min_slots = (concurrency / UNRESPONSIVE_SHARE).max(1);
@@ -341,6 +349,7 @@ impl DestinationLimits {
         }
     }
 
+    /// Counts a request that begins, and returns the epoch of the destination's limits.
     fn begin(&mut self, now: Instant) -> u64 {
         if self.without_response == 0 {
             self.silent_since = now;
@@ -357,8 +366,8 @@ impl DestinationLimits {
         if feedback.throttled > 0 {
             self.last_throttled = Some(now);
         }
-        // The sink's other destinations can be why the message counts as persistent. This
-        // destination's own pause applies all the same, unless it accepts other messages.
+        // The limits ignore the throttling of a `Persistent` message. But a message can get that
+        // class through successes at other destinations, so here it counts only as `Repeated`.
         let retry_class = ticket.route.retry_class.min(RetryClass::Repeated);
         self.limits
             .adapt(feedback, retry_class, ticket.destination_epoch, now);
@@ -373,7 +382,8 @@ impl StartSchedule {
         }
     }
 
-    /// The start of the next request at `rate` per second, unless that is after `latest`.
+    /// Reserves and returns the next start time at `rate` requests per second. If that time is
+    /// after `latest`, the request is held back, and the error says for how long.
     fn reserve(
         &mut self,
         rate: f64,
@@ -386,7 +396,8 @@ impl StartSchedule {
             self.next_start = start + interval;
             return Ok(start);
         }
-        // The requests return one by one, and a little too fast, so that a rising rate is used.
+        // Held-back requests are spread out at twice the rate, so that enough of them are ready if
+        // the rate rises.
         self.last_return = (self.last_return + interval / 2).max(start);
         self.last_return = self.last_return.min(now + MAX_DEFERRAL);
         Err(DeferReason::Share(self.last_return.duration_since(now)))

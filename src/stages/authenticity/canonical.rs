@@ -1,5 +1,6 @@
-//! The bytes that a signature covers: one JSON object in canonical spelling. It is written directly, with its keys in sorted
-//! order.
+//! Builds the bytes that a message's signature covers: a JSON object with the algorithm, the key
+//! id, the signed fields and the payload's SHA-256. Signer and verifier must get identical bytes,
+//! so the JSON is canonical: it has sorted keys, no white space and fixed escapes.
 
 use sha2::{Digest as _, Sha256};
 
@@ -20,7 +21,8 @@ pub struct SigningInput<'a> {
     pub payload: &'a [u8],
 }
 
-/// The bytes that a signature of this message covers. The order of `fields` does not matter, and a field counts once.
+/// The bytes that a signature of this message covers. The order of `fields` does not matter, and a
+/// field counts once.
 #[must_use]
 pub fn signed_bytes(
     algorithm: Algorithm,
@@ -33,7 +35,7 @@ pub fn signed_bytes(
     out
 }
 
-/// The fields in the order of the signed bytes.
+/// Returns the fields without duplicates, in the order in which they are signed.
 pub(super) fn ordered(fields: &[SignedField]) -> Vec<SignedField> {
     SignedField::ALL
         .iter()
@@ -42,7 +44,8 @@ pub(super) fn ordered(fields: &[SignedField]) -> Vec<SignedField> {
         .collect()
 }
 
-/// The beginning of the signed bytes, up to the metadata. It is the same for all messages that one key signs.
+/// The beginning of the signed bytes, up to the metadata. It is the same for all messages that one
+/// key signs.
 pub(super) fn signed_prefix(algorithm: Algorithm, key_id: &str) -> Vec<u8> {
     let mut out = b"{\"algorithm\":".to_vec();
     write_canonical_string(algorithm.as_str(), &mut out);

@@ -56,7 +56,8 @@ pub enum KeyError {
     NoRandomness,
 }
 
-/// A key of an authenticity rule cannot be used. The text names rule, key id and place, never the key.
+/// A key of an authenticity rule cannot be used. The text names rule, key id and place, never the
+/// key.
 #[derive(Debug, thiserror::Error)]
 #[error("message_authenticity.rules[{rule}] ({subject}): the key {key_id} cannot be used")]
 pub struct KeyRingError {
@@ -73,13 +74,13 @@ pub struct KeyRingError {
 /// Why a key of a rule cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum KeyFault {
-    /// The place cannot be read.
+    /// The file, environment variable or credential cannot be read.
     #[error(transparent)]
     Unread(#[from] SecretError),
     /// The text there is not a key.
     #[error("{place} has no key of the algorithm")]
     NoKey {
-        /// The place of the text.
+        /// The file, environment variable or credential that has the text.
         place: String,
         /// Why the text is not a key.
         source: KeyError,
@@ -89,31 +90,33 @@ pub enum KeyFault {
     IdTwice,
 }
 
-/// All keys of all rules, as they were read together.
+/// The verification keys of all authenticity rules.
 #[derive(Debug)]
 pub(super) struct KeyRing {
     /// The keys of each rule, by the index of the rule. An exemption has no keys.
     rules: Vec<Vec<VerificationKey>>,
 }
 
-/// A key that verifies.
+/// A key that verifies signatures, with the period in which it is valid.
 #[derive(Debug)]
 pub(super) struct VerificationKey {
     id: String,
     not_before: Option<Timestamp>,
     not_after: Option<Timestamp>,
-    /// The signed bytes up to the metadata.
+    /// The start of the signed bytes, which is the same for all messages that this key verifies.
     signed_prefix: Vec<u8>,
     verifier: Verifier,
 }
 
 enum Verifier {
-    /// The state after the key was processed. jetsink processes each key once and not for each message.
+    /// An HMAC that is already initialized with the key. Each message uses a clone.
     HmacSha256(Box<Hmac<Sha256>>),
     Ed25519(Box<VerifyingKey>),
 }
 
 impl KeyRing {
+    /// Reads the keys of all rules. Fails at the first key that is unreadable, invalid or a
+    /// duplicate.
     pub(super) fn read(settings: &AuthenticitySettings) -> Result<Self, KeyRingError> {
         let mut rules = Vec::with_capacity(settings.rules.len());
         for (position, rule) in settings.rules.iter().enumerate() {
@@ -141,7 +144,8 @@ impl KeyRing {
         Ok(Self { rules })
     }
 
-    /// The key of a rule with this id, if it is valid for a message that the stream stored at this time.
+    /// The key of a rule with this id, if it is valid for a message that the stream stored at this
+    /// time.
     pub(super) fn get(
         &self,
         rule: usize,
@@ -185,12 +189,12 @@ impl VerificationKey {
             && self.not_after.is_none_or(|last| stored_at <= last)
     }
 
-    /// The signed bytes up to the metadata.
     pub(super) fn signed_prefix(&self) -> &[u8] {
         &self.signed_prefix
     }
 
-    /// Whether the signature matches the bytes. Every wrong MAC takes the same time, so the time reveals nothing.
+    /// Whether the signature matches the bytes. Every wrong MAC takes the same time, so the time
+    /// reveals nothing.
     pub(super) fn verifies(&self, bytes: &[u8], signature: &[u8]) -> bool {
         match &self.verifier {
             Verifier::HmacSha256(keyed) => {
@@ -228,7 +232,8 @@ impl Verifier {
     }
 }
 
-/// The bytes of a key text. White space is ignored: `openssl` breaks lines, and some editors add a byte order mark.
+/// Decodes a key from base64. White space and byte order marks are ignored, since `openssl` breaks
+/// lines and some editors add the mark.
 pub(super) fn decoded(text: &Secret) -> Result<Zeroizing<Vec<u8>>, KeyError> {
     let is_ignored = |letter: &char| letter.is_whitespace() || *letter == '\u{feff}';
     let text: Zeroizing<String> = Zeroizing::new(

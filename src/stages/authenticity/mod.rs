@@ -1,8 +1,9 @@
 //! The first check: whether the message comes from whom it says (docs/guides/policy.md#signatures).
 //!
-//! The first rule that matches the subject decides. It requires a signature, or is an exemption. Messages without a rule are
-//! rejected, unless the settings allow them. The result depends only on the message and the keys, never on the time. So a
-//! redelivery and a redrive have the same result as the first delivery.
+//! The first rule that matches the subject decides. It requires a signature, or is an exemption.
+//! Messages without a rule are rejected, unless the settings allow them. The result depends only on
+//! the message and the keys, never on the time. So a redelivery and a redrive have the same result
+//! as the first delivery.
 
 mod canonical;
 mod keys;

@@ -1,6 +1,7 @@
-//! The settings for signatures (`[message_authenticity]`).
+//! The settings for message signatures (`[message_authenticity]`).
 //!
-//! The tables are the configuration as it is written. This file reads where the keys are, never the keys.
+//! The `…Table` types are the TOML as it is written, and their `read` methods validate it. The
+//! settings only say where each key is stored; `keys.rs` reads the keys.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -208,7 +209,7 @@ fn usual_fields() -> Vec<SignedField> {
 }
 
 impl AuthenticityTable {
-    /// Finds values that are wrong, and gives the settings.
+    /// Reports invalid values to `checks`, and returns the settings.
     pub fn read(&self, checks: &mut Checks<'_>) -> Authenticity {
         checks.switch(self.enabled, !self.rules.is_empty());
         let rules = self.rules.iter().enumerate();
@@ -233,7 +234,8 @@ impl AuthenticityTable {
 }
 
 impl AuthenticityRuleTable {
-    /// `path` is the path of the rule in the configuration.
+    /// Validates the rule at the configuration path `path`. Returns `None` if it lacks its
+    /// algorithm.
     fn read(&self, path: &str, checks: &mut Checks<'_>) -> Option<AuthenticityRule> {
         let subject = self.subject.clone();
         for (index, field) in self.signed_fields.iter().enumerate() {
@@ -310,6 +312,7 @@ impl AuthenticityRuleTable {
         })
     }
 
+    /// Validates and returns the entries of `keys`, whose configuration path is `list`.
     fn keys_of_list(&self, list: &str, checks: &mut Checks<'_>) -> Vec<KeySettings> {
         let mut found: Vec<KeySettings> = Vec::new();
         for (index, key) in self.keys.iter().enumerate() {
@@ -330,7 +333,8 @@ impl AuthenticityRuleTable {
 }
 
 impl KeyTable {
-    /// `path` is the path of the table that has the key.
+    /// Validates the key in the table at `path`. Returns `None` if the key lacks its id or its
+    /// source.
     fn read(&self, path: &str, checks: &mut Checks<'_>) -> Option<KeySettings> {
         let at = |name: &str| format!("{path}.{name}");
         match &self.key_id {

@@ -37,8 +37,8 @@ pub struct Signature {
 }
 
 impl SigningKey {
-    /// Reads a key: the shared key of `hmac-sha256` (32 to 1024 bytes) or the private seed of `ed25519` (32 bytes), in
-    /// standard base64.
+    /// Reads a key: the shared key of `hmac-sha256` (32 to 1024 bytes) or the private seed of
+    /// `ed25519` (32 bytes), in standard base64.
     ///
     /// # Errors
     /// The text is not such a key.
@@ -95,8 +95,8 @@ impl SigningKey {
         })
     }
 
-    /// The public key in standard base64, for the key of an `ed25519` rule. `None` for `hmac-sha256`, which has one secret key to
-    /// sign and to verify.
+    /// The public key in standard base64, for the key of an `ed25519` rule. `None` for
+    /// `hmac-sha256`, which has one secret key to sign and to verify.
     #[must_use]
     pub fn public_text(&self) -> Option<String> {
         match &self.0 {

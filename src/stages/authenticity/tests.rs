@@ -1,4 +1,5 @@
-//! The check as a whole: vectors of the reference, tampering, keys that overlap and expire, ambiguity.
+//! The check as a whole: vectors of the reference, tampering, keys that overlap and expire,
+//! ambiguity.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;

@@ -1,4 +1,6 @@
-//! Checks one message by the signature rules.
+//! Verifies a message's signature, according to the first authenticity rule that matches its
+//! subject. Three headers carry the algorithm, the key id and the signature. The signature covers
+//! the payload and the rule's *signed fields*, such as the subject and the message id.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -15,14 +17,15 @@ use crate::delivery::Rejection;
 use crate::message::envelope::{Body, Envelope, Headers, MESSAGE_ID_HEADERS, ORIGINAL_ID_HEADER};
 use crate::stages::metadata::{MetadataSettings, ParsedMetadata};
 
-/// Replaces a header value that is not text. It equals no algorithm and no key id, and is not base64.
+/// Replaces a header value that is not text. It equals no algorithm and no key id, and is not
+/// base64.
 const NOT_TEXT: &str = "\u{fffd}";
 
 /// The check: the rules with their keys.
 #[derive(Debug)]
 pub(in crate::stages) struct AuthenticityCheck {
     settings: AuthenticitySettings,
-    /// What each rule asks for; `None` for an exemption.
+    /// The requirements of each rule, by its index. `None` for a rule that requires no signature.
     required: Vec<Option<SignatureRequirements>>,
     keys: KeyRing,
 }
@@ -76,7 +79,7 @@ impl AuthenticityCheck {
         self.keys.ids()
     }
 
-    /// Whether a rule requires a public-key signature.
+    /// Returns whether a rule requires a public-key signature, which is slow to verify.
     pub(in crate::stages) fn is_heavy(&self) -> bool {
         self.required
             .iter()
@@ -84,6 +87,7 @@ impl AuthenticityCheck {
             .any(|required| required.algorithm == Algorithm::Ed25519)
     }
 
+    /// Verifies the message, and returns the proof of authenticity that the size check requires.
     pub(in crate::stages) fn check<'a>(
         &self,
         envelope: &'a Envelope,
@@ -93,7 +97,8 @@ impl AuthenticityCheck {
         Ok(Authentic { envelope, reading })
     }
 
-    /// The first rule that matches decides.
+    /// Checks the signature headers and then the signature. Returns the first problem as a
+    /// rejection.
     fn verify(&self, envelope: &Envelope, reading: &ParsedMetadata) -> Result<(), Box<Rejection>> {
         let mut rules = self.settings.rules.iter().zip(&self.required).enumerate();
         let first = rules.find(|(_, (rule, _))| rule.subject.matches(&envelope.subject));
@@ -200,7 +205,8 @@ impl SignatureRequirements {
         }
     }
 
-    /// If a signed field cannot be read, reports why. That explains more than an invalid signature.
+    /// Rejects the message if the header of a signed field is malformed. That rejection tells the
+    /// operator more than "invalid signature" would.
     fn check_signed_values(&self, reading: &ParsedMetadata) -> Result<(), Box<Rejection>> {
         let Some(malformed) = &reading.malformed else {
             return Ok(());

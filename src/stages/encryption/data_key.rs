@@ -1,4 +1,8 @@
-//! The short-lived key that encrypts the bodies of one rule, and its nonces.
+//! Provides the AES key and the nonce for each payload that a rule encrypts.
+//!
+//! Payloads are encrypted with a random *data key*, which is replaced before it has encrypted too
+//! much. Each encrypted payload (an *envelope*) carries the data key, *wrapped* (encrypted) with
+//! the public key of each recipient.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -39,7 +43,8 @@ impl RotatingDataKey {
         }
     }
 
-    /// A key for one body, and a nonce that nothing else gets with this key.
+    /// Returns a data key for one payload, and a nonce that is never used again with that key.
+    /// Generates a new key if the current key's budget is spent.
     pub(super) fn reserve(
         &self,
         body_bytes: usize,
@@ -59,10 +64,13 @@ impl RotatingDataKey {
         Ok((key, nonce(0)))
     }
 
+    /// Drops the current key, so that the next payload gets a new key.
     pub(super) fn forget(&self) {
         *self.current.lock() = None;
     }
 
+    /// Generates a data key and wraps it for each recipient. `spent` is the cost of its first
+    /// payload.
     fn generate(&self, spent: u64) -> Result<DataKey, CipherFailure> {
         let key = SharedKey::generate()?;
         let mut wrapped = Vec::with_capacity(self.recipients.len());

@@ -1,7 +1,12 @@
-//! The keys and their files, and the HPKE suite that wraps data keys.
+//! Reads and generates the keys for payload encryption.
 //!
-//! X25519 keys are PEM files as openssl writes them. Bare bytes would not do: a private key or an
-//! Ed25519 key in place of the public one would encrypt everything for a key that nobody has.
+//! A payload is encrypted with an AES *data key*. HPKE (RFC 9180) *wraps* (encrypts) the data key
+//! with each recipient's X25519 public key. The format of the program nats-sinks uses one shared
+//! AES key instead.
+//!
+//! X25519 keys are PEM files as openssl writes them, because PEM states the kind of key. With bare
+//! bytes, a private or Ed25519 key could be mistaken for the public key, and nobody could decrypt
+//! the payloads.
 
 use std::fmt;
 
@@ -77,6 +82,7 @@ impl From<CipherFailure> for EncryptionKeyError {
 }
 
 impl PemFormat {
+    /// Returns the key's bytes, or `None` unless the text has a single key in this format.
     fn decode(&self, text: &str) -> Option<Zeroizing<Vec<u8>>> {
         let (_, rest) = text.split_once(&format!("-----BEGIN {}-----", self.label))?;
         let (encoded, after) = rest.split_once(&format!("-----END {}-----", self.label))?;
@@ -131,7 +137,8 @@ impl SharedKey {
         &*self.0
     }
 
-    /// aws-lc erases its copy of the key when the cipher is dropped.
+    /// Returns an AES-GCM cipher with this key. aws-lc erases its copy of the key when the cipher
+    /// is dropped.
     pub(super) fn gcm(&self) -> Result<LessSafeKey, CipherFailure> {
         let key = UnboundKey::new(&AES_256_GCM, self.expose())?;
         Ok(LessSafeKey::new(key))
@@ -157,13 +164,15 @@ impl PublicKey {
         Ok(key)
     }
 
-    /// A key whose private half is dropped at once.
+    /// Generates a public key and discards its private key, for commands that only preview the
+    /// output.
     pub(super) fn dummy() -> Result<Self, EncryptionKeyError> {
         let (public, _) = HPKE.generate_key_pair().map_err(|_| CipherFailure)?;
         Ok(Self(public))
     }
 
-    /// The encapsulated secret, followed by the encrypted data key.
+    /// Encrypts a data key for this recipient. Returns HPKE's encapsulated secret, followed by the
+    /// ciphertext.
     pub(super) fn wrap(&self, key_id: &str, key: &SharedKey) -> Result<Vec<u8>, CipherFailure> {
         let (secret, wrapped) = HPKE
             .seal(info(key_id).as_bytes(), &[], key.expose(), &self.0)
@@ -192,7 +201,8 @@ impl PrivateKey {
         shared.ok_or(EncryptionKeyError::NotPrivate)
     }
 
-    /// The data key, if it was wrapped for this key under this id.
+    /// Decrypts a data key. Returns `None` unless the data key was wrapped for this key and
+    /// `key_id`.
     pub(super) fn unwrap_key(&self, key_id: &str, wrapped: &[u8]) -> Option<SharedKey> {
         let Self::X25519(private) = self else {
             return None;
@@ -214,7 +224,7 @@ fn info(key_id: &str) -> String {
     format!("{INFO}{key_id}")
 }
 
-/// The texts of the files of a new key.
+/// A newly generated key, as the texts to write to its files.
 pub(crate) struct NewKey {
     pub(crate) secret: Secret,
     /// `None` for a shared key.

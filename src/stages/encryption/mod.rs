@@ -1,7 +1,11 @@
-//! The last stage: replaces a body by an encrypted envelope (docs/reference/formats.md#the-encrypted-envelope).
-//! The first rule that matches the subject applies. Also opens envelopes, for the commands.
+//! The last stage before the sink: encrypts payloads, according to the first rule that matches the
+//! subject. This module also decrypts payloads for the commands.
 //!
-//! Every primitive comes from a library. No error quotes a body or a key.
+//! To *seal* a payload is to replace it by an encrypted envelope, a JSON object with the ciphertext
+//! (docs/reference/formats.md#the-encrypted-envelope). The type [`Envelope`] is something else: the
+//! received message.
+//!
+//! Every cryptographic primitive comes from a library. No error quotes a payload or a key.
 
 mod data_key;
 mod keys;
@@ -74,6 +78,7 @@ struct SealingRule {
     sealer: Option<Sealer>,
 }
 
+/// The keys of one rule, for jetsink's envelope format or for that of the program nats-sinks.
 #[derive(Debug)]
 enum Sealer {
     Jetsink(RotatingDataKey),
@@ -107,7 +112,8 @@ impl Encryption {
         self.sealers().next().is_some()
     }
 
-    /// Encrypts what the transform has made of a message.
+    /// Encrypts the payload that results from the transform. Returns the combined effect of both
+    /// stages.
     pub(super) fn apply(
         &self,
         envelope: &Envelope,
@@ -125,10 +131,12 @@ impl Encryption {
         Ok(Effect::Changed(content))
     }
 
-    /// See [`Gate::encrypt`](crate::delivery::Gate::encrypt).
+    /// Encrypts a message without the other stages, for example for its dead letter. Returns `None`
+    /// if no rule encrypts its subject.
     pub(super) fn encrypt(&self, envelope: &Envelope) -> Result<Option<Content>, Box<Rejection>> {
         let mut content = Content::untransformed();
-        // A lost message has no subject to go by, so any rule may have covered it.
+        // The stream no longer has this message, and its subject is unknown. Any rule may have
+        // covered it.
         if envelope.body == Body::Lost && envelope.subject.is_empty() {
             return Ok(self.has_keys().then_some(content));
         }
@@ -159,6 +167,8 @@ impl Encryption {
         rule.sealer.as_ref()
     }
 
+    /// Encrypts the payload of `content`, or the original payload if `content` has none. Stores the
+    /// result in `content`, and removes the signature headers.
     fn seal(
         &self,
         sealer: &Sealer,
@@ -185,7 +195,8 @@ impl Encryption {
         Ok(())
     }
 
-    /// Like a hash, a signature would confirm a guess of the body. `None` if there is none.
+    /// Returns the headers without the signature headers, or `None` if there are none to remove. A
+    /// signature would let a reader confirm a guess of the plaintext.
     fn without_signature(&self, headers: &Headers) -> Option<Headers> {
         let is_signature = |name: &str| {
             let mut names = self.signature_headers.iter();
@@ -203,6 +214,8 @@ impl Encryption {
 }
 
 impl Sealer {
+    /// Reads the keys of the rule with index `rule`, or generates throwaway keys if
+    /// `has_dummy_keys`.
     fn open(
         rule: usize,
         method: EncryptionMethod,

@@ -1,4 +1,6 @@
-//! The envelope of nats-sinks. jetsink writes one form of it, and reads all that nats-sinks writes.
+//! Encrypts and decrypts payloads in the format of the program nats-sinks: a JSON object (the
+//! *envelope*) with the ciphertext, under a shared key. jetsink writes only AES-256-GCM, but reads
+//! every algorithm, nonce size and tag size that nats-sinks writes.
 
 use aes::Aes256;
 use aes_gcm::AesGcm;
@@ -37,6 +39,7 @@ impl SharedKeySealer {
         })
     }
 
+    /// Encrypts `body`, and returns the JSON of its envelope.
     pub(super) fn seal(&self, body: &[u8]) -> Result<Vec<u8>, CipherFailure> {
         let mut nonce = [0; NONCE_LEN];
         aws_lc_rs::rand::fill(&mut nonce)?;
@@ -61,7 +64,8 @@ impl SharedKeySealer {
 /// Decrypts data that ends with its tag. `None`: the key is wrong, or something was changed.
 type Decrypt = fn(&SharedKey, &[u8], Vec<u8>) -> Option<Vec<u8>>;
 
-/// Opens an envelope with the first of the keys that fits. `None` if none does.
+/// Decrypts an envelope with the first key that fits, and verifies the size and hash that the
+/// envelope states. Returns the plaintext, or `None` if no key fits.
 pub(super) fn open<'a>(
     envelope: &NatsSinksEnvelope,
     mut keys: impl Iterator<Item = &'a SharedKey>,
@@ -85,7 +89,8 @@ pub(super) fn open<'a>(
     Ok(Some(body))
 }
 
-/// The libraries take the sizes of nonce and tag as types.
+/// Returns the decryption function for the envelope's algorithm and sizes, if they are supported.
+/// Each combination is listed, because the libraries take the sizes as type parameters.
 fn cipher(envelope: &NatsSinksEnvelope) -> Option<Decrypt> {
     let nonce_bytes = envelope.nonce_size_bytes;
     match (envelope.algorithm.as_str(), envelope.tag_length) {

@@ -1,4 +1,8 @@
-//! Opens envelopes of both formats with the keys that an operator has named.
+//! Decrypts stored payloads with the keys that an operator has passed to a command.
+//!
+//! An *envelope* is the JSON object that holds an encrypted payload. jetsink's own format contains
+//! its AES *data key*, wrapped (encrypted) for each recipient, and names the message that it
+//! belongs to. The format of the program nats-sinks uses a shared key.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -15,7 +19,8 @@ use crate::base::clock::Timestamp;
 use crate::base::json;
 use crate::stages::policy::encrypted;
 
-/// Neighbouring records share their data key, and unwrapping one costs as much as 100 bodies.
+/// The size of the cache of data keys. Neighbouring records share their data key, and unwrapping a
+/// key costs as much as decrypting 100 payloads.
 const MAX_CACHED_KEYS: usize = 1024;
 /// How much of a text of an envelope an error shows.
 const MAX_SHOWN_CHARACTERS: usize = 300;
@@ -37,7 +42,8 @@ pub(crate) enum DecryptError {
     Moved(String),
 }
 
-/// What a record says about its message. An envelope must agree with each part that is known.
+/// The identity of a message, as far as its stored record has it. Comparing it with the identity in
+/// the envelope reveals an envelope that was copied from another record.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct MessageName {
     pub(crate) stream: Option<String>,
@@ -47,7 +53,7 @@ pub(crate) struct MessageName {
 }
 
 impl MessageName {
-    /// `of` is the field of an envelope that names its message: `STREAM.SEQUENCE.STORED_AT`.
+    /// Returns whether each known part matches `of`, the envelope's `STREAM.SEQUENCE.STORED_AT`.
     fn agrees_with(&self, of: &str) -> bool {
         let mut parts = of.rsplitn(3, '.');
         let stored_at = parts.next().and_then(|part| part.parse().ok());
@@ -69,12 +75,12 @@ pub(crate) fn is_envelope(value: &str) -> bool {
         .any(|name| json::field(value, name).is_some())
 }
 
-/// Private and shared keys.
+/// Decrypts envelopes with a set of private and shared keys.
 #[derive(Default)]
 pub(crate) struct Decryptor {
     /// A key without an id is tried for every id.
     keys: Vec<(Option<String>, PrivateKey)>,
-    /// By key id and wrapped key.
+    /// The cache of unwrapped data keys, by key id and wrapped key.
     data_keys: Mutex<HashMap<(String, String), Arc<LessSafeKey>>>,
 }
 
@@ -87,8 +93,8 @@ impl Decryptor {
         !self.keys.is_empty()
     }
 
-    /// The body in an envelope, which must belong to one of the messages `names`. An envelope of
-    /// nats-sinks does not say which message it belongs to.
+    /// Decrypts an envelope, and returns the payload. An envelope in jetsink's format must belong
+    /// to one of the messages in `names`. An envelope of nats-sinks does not name its message.
     pub(crate) fn open(
         &self,
         envelope: &[u8],
@@ -114,6 +120,8 @@ impl Decryptor {
         }
     }
 
+    /// Returns the envelope's data key from the cache, or unwraps it with the first private key
+    /// that fits.
     fn data_key(&self, sealed: &SealedEnvelope) -> Result<Arc<LessSafeKey>, DecryptError> {
         let entries: Vec<_> = sealed.keys.clone().into_iter().collect();
         let mut cache = self.data_keys.lock();
@@ -162,7 +170,7 @@ impl fmt::Debug for Decryptor {
     }
 }
 
-/// Anybody can write an envelope, so its texts are cut and escaped.
+/// Truncates and escapes a text from an envelope for an error, since anybody can write an envelope.
 fn shown(text: &str) -> String {
     let characters = text.chars().take(MAX_SHOWN_CHARACTERS);
     characters.flat_map(char::escape_debug).collect()

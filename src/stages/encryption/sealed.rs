@@ -1,5 +1,9 @@
-//! jetsink's envelope: `{"_jetsink_sealed":{"v":1,"keys":{…},"of":…,"nonce":…,"data":…}}`.
-//! `of` names the message as `STREAM.SEQUENCE.STORED_AT`, and is the associated data of AES-GCM.
+//! Writes and reads jetsink's *envelope*, the JSON that replaces an encrypted payload:
+//! `{"_jetsink_sealed":{"v":1,"keys":{…},"of":…,"nonce":…,"data":…}}`.
+//!
+//! `data` is the payload, encrypted with AES-GCM under a random *data key*. `keys` has that key,
+//! wrapped (encrypted) for each recipient. `of` names the message as `STREAM.SEQUENCE.STORED_AT`.
+//! It is the cipher's associated data, so an envelope cannot be passed off as another message's.
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
@@ -33,7 +37,7 @@ pub(super) fn prefix(wrapped_keys: &[(&str, Vec<u8>)]) -> Vec<u8> {
     format!(r#"{{"{FIELD}":{{"v":{VERSION},"keys":{{{keys}}},"of":"#).into_bytes()
 }
 
-/// The envelope of `body`, bound to the identity of `message`.
+/// Encrypts `body`, and returns the JSON of an envelope that is bound to the identity of `message`.
 pub(super) fn seal(
     keys: &RotatingDataKey,
     message: &Envelope,
@@ -113,6 +117,7 @@ impl SealedEnvelope {
         }
     }
 
+    /// Decrypts and returns the payload. Fails if `data`, `nonce` or `of` was changed.
     pub(super) fn open(&self, data_key: &LessSafeKey) -> Result<Vec<u8>, DecryptError> {
         let nonce = <[u8; NONCE_LEN]>::try_from(decoded(&self.nonce)?)
             .map_err(|_| DecryptError::Malformed("its nonce does not have 12 bytes"))?;

@@ -1,5 +1,8 @@
-//! The settings of encryption (`[encryption]`).
-//! The first rule that matches a subject applies, so an exemption hides the rules after it.
+//! The settings of payload encryption (`[encryption]`). The `…Table` types are the TOML as it is
+//! written, and [`EncryptionSettings`] is the validated result.
+//!
+//! The first rule that matches a subject applies. A rule with `enabled = false` is an *exemption*:
+//! its subjects stay unencrypted, even if a later rule matches them.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -91,7 +94,7 @@ struct RecipientTable {
 #[non_exhaustive]
 pub struct EncryptionSettings {
     pub(super) rules: Vec<EncryptionRuleSettings>,
-    /// The headers that an encrypted message loses.
+    /// The names of the signature headers, which are removed from an encrypted message.
     pub(super) signature_headers: Vec<String>,
     pub(super) has_dummy_keys: bool,
 }
@@ -145,7 +148,8 @@ impl EncryptionTable {
 }
 
 impl RuleTable {
-    /// `None` for an exemption, and after a mistake.
+    /// Validates the rule at the configuration path `rule`, and returns its format with its keys.
+    /// Returns `None` for an exemption, or after reporting an error to `checks`.
     fn method(&self, rule: &str, checks: &mut Checks<'_>) -> Option<EncryptionMethod> {
         if !self.enabled {
             return None;
@@ -173,6 +177,7 @@ impl RuleTable {
         }
     }
 
+    /// Validates and returns the public keys of a rule in the format `jetsink`.
     fn recipients(&self, rule: &str, checks: &mut Checks<'_>) -> Option<Vec<NamedKey>> {
         const KEYGEN: &str =
             "jetsink keygen --algorithm x25519 makes a key pair, and shows the rule";
@@ -216,6 +221,7 @@ impl RuleTable {
     }
 }
 
+/// Validates and returns the `key_id` of the table at the configuration path `table`.
 fn key_id(written: Option<&str>, table: &str, checks: &mut Checks<'_>) -> Option<String> {
     let key = format!("{table}.key_id");
     let Some(key_id) = written else {
@@ -245,8 +251,8 @@ impl EncryptionSettings {
         self.rules.iter().map(|rule| &rule.subject)
     }
 
-    /// For commands that only predict what a sink gets: no key is read, and the envelopes are for
-    /// random keys that nobody has.
+    /// Makes the rules encrypt with throwaway keys, so that commands that only preview the output
+    /// need no key files.
     pub(crate) const fn use_dummy_keys(&mut self) {
         self.has_dummy_keys = true;
     }
@@ -269,7 +275,8 @@ impl EncryptionSettings {
         Some((index, &rule.subject, rule.key_ids().collect()))
     }
 
-    /// The index of a rule that can encrypt messages of a durable with these filters.
+    /// Returns the index of a rule that can encrypt messages of a consumer with these subject
+    /// filters. Rules after an exemption that covers the whole filter do not count.
     pub(crate) fn rule_within(&self, filters: &[String]) -> Option<usize> {
         patterns(filters).iter().find_map(|filter| {
             let rules = self.rules.iter().enumerate();
@@ -303,7 +310,7 @@ impl EncryptionRuleSettings {
     }
 }
 
-/// A durable without filters gets every subject.
+/// Parses a consumer's subject filters. A consumer without filters gets every subject.
 fn patterns(filters: &[String]) -> Vec<SubjectPattern> {
     if filters.is_empty() {
         return vec![SubjectPattern::everything()];

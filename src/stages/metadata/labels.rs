@@ -1,4 +1,4 @@
-//! Texts and lists of texts, as headers carry them.
+//! Normalizes the text values of message metadata, such as the priority and the list of labels.
 
 use std::collections::HashSet;
 

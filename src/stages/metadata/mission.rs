@@ -1,15 +1,16 @@
-//! Mission metadata: one JSON object within limits.
+//! Parses *mission metadata*: a JSON object with free content, which a header or a rule attaches to
+//! a message.
 
 use super::settings::{MAX_DOCUMENT_BYTES, MetadataError};
 use crate::base::json::{JsonError, Object};
 
-/// The canonical text of a value. A blank value means that there is none.
+/// Parses mission metadata, and returns it as canonical JSON. Returns `None` for a blank value.
 pub(super) fn read(value: &[u8]) -> Result<Option<String>, MetadataError> {
     let document = document(value, MAX_DOCUMENT_BYTES).map_err(MetadataError::MissionMetadata)?;
     Ok(document.map(|object| object.canonical()))
 }
 
-/// One JSON object, or `None` for a blank value.
+/// Parses a JSON object of at most `max_bytes`. Returns `None` for a blank value.
 pub(super) fn document(value: &[u8], max_bytes: usize) -> Result<Option<Object>, JsonError> {
     if value.trim_ascii().is_empty() {
         Ok(None)

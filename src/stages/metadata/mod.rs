@@ -1,9 +1,12 @@
-//! The metadata of a message (docs/reference/formats.md#metadata): from its headers, or from a rule for its subject, or from the defaults.
+//! Reads a message's metadata: its priority, classification, labels, mission metadata and security
+//! labels (docs/reference/formats.md#metadata). Each field comes from its header, else from a rule
+//! for the subject, else from the default.
 //!
-//! Upper and lower case of header names are the same. A blank header means that there is *no* value. A header that occurs again
-//! with another value is a fault, since another reader could use the value that was not checked.
+//! Header names are case-insensitive. A blank header means that there is *no* value. A header that
+//! occurs again with another value is malformed, since another reader could use the value that was
+//! not checked.
 //!
-//! Reading never fails. Whatever a header has, the result is metadata, and maybe a fault for which the message is rejected later.
+//! Reading never fails. A malformed field is left empty, and a later check rejects the message.
 
 mod labels;
 mod mission;
@@ -24,12 +27,13 @@ use crate::message::envelope::{Envelope, Headers, Metadata, SharedMetadata};
 
 const SECURITY_LABELS: &str = "security labels";
 
-/// What was read from one message.
+/// The metadata of one message, with the first problem in its headers.
 #[derive(Debug)]
 pub(super) struct ParsedMetadata {
     /// The metadata, without malformed fields.
     pub(super) metadata: SharedMetadata,
-    /// The rejection for a malformed header. The checks raise it at the right moment (`mission_metadata_invalid`, …).
+    /// The rejection for the first malformed header. The size check returns it, or the authenticity
+    /// check if the field is signed.
     pub(super) malformed: Option<Box<Rejection>>,
     pub(super) has_labels_header: bool,
 }
@@ -117,8 +121,9 @@ struct MetadataFieldReader<'a> {
 }
 
 impl MetadataFieldReader<'_> {
-    /// What the message says in its header; else what the first rule for the subject says that sets the field; else the
-    /// default.
+    /// Returns one field. If the message has the field's header, `read` parses the header.
+    /// Otherwise `configured` takes the value from the first matching rule that sets it, or from
+    /// the defaults.
     fn read<T: Clone + Default>(
         &mut self,
         (header, field): (&str, &'static str),
@@ -146,7 +151,8 @@ impl MetadataFieldReader<'_> {
     }
 }
 
-/// The value of a header, if the message has it.
+/// Returns a header's value, `None` if the header is missing, or an error if it has different
+/// values.
 fn only_value<'a>(
     headers: &'a Headers,
     name: &str,
@@ -161,7 +167,8 @@ fn only_value<'a>(
     })
 }
 
-/// The security labels from their header, a rule or the default. Missing fields are filled from the other metadata.
+/// The security labels from their header, a rule or the default. Missing fields are filled from the
+/// other metadata.
 fn security_labels(
     envelope: &Envelope,
     settings: &SecurityLabelSettings,
@@ -180,7 +187,8 @@ fn security_labels(
                 .map_or(&settings.default, |rule| &rule.profile)
                 .as_deref()
                 .unwrap_or_default();
-            // The configuration has checked the limit. This text is in its normal form, which can be longer.
+            // The configuration has checked the limit. This text is in its normal form, which can
+            // be longer.
             SecurityLabelFields::read(text.as_bytes(), usize::MAX, allowed)?
         };
     profile

@@ -1,4 +1,6 @@
-//! The security labels (profile `nats-sinks.security-label.v1`): their fields, and their normal form.
+//! Parses, validates and normalizes security labels: a JSON object that says how a message must be
+//! handled, such as its classification and owner. The *profile* `nats-sinks.security-label.v1`
+//! defines the fields. The *normal form* is canonical JSON with all text and list fields present.
 
 use std::collections::BTreeMap;
 
@@ -29,9 +31,10 @@ const LIST_FIELDS: [&str; 3] = ["labels", "releasability", "handling_caveats"];
 
 /// Security labels from a header, a rule or the default.
 pub(super) struct SecurityLabelFields {
-    /// The fields that are set. A field of [`TEXT_FIELDS`] has one text, or no text if it was set to nothing.
+    /// The fields that are set. A field of [`TEXT_FIELDS`] has one text, or no text if it was set
+    /// to nothing.
     fields: BTreeMap<&'static str, Vec<String>>,
-    /// In canonical spelling.
+    /// The free-form object `extensions`, as canonical JSON.
     extensions: Option<String>,
 }
 
@@ -76,6 +79,7 @@ impl SecurityLabelFields {
         Ok(Some(profile))
     }
 
+    /// Checks the fields against the configured allow-lists. An empty list allows every value.
     fn check_allowed(&self, allowed: &AllowedLabels) -> Result<(), MetadataError> {
         for (field, allowed) in [
             ("priority", &allowed.priorities),
@@ -92,7 +96,8 @@ impl SecurityLabelFields {
         Ok(())
     }
 
-    /// The security labels of one message in their normal form. Missing fields are filled from its metadata.
+    /// The security labels of one message in their normal form. Missing fields are filled from its
+    /// metadata.
     ///
     /// # Errors
     /// A value from the metadata does not fit the profile, or is not allowed.
@@ -118,7 +123,7 @@ impl SecurityLabelFields {
         Ok(self.text())
     }
 
-    /// The fields that are set, as text that reads back as the same labels.
+    /// Returns the fields that are set as canonical JSON, which [`Self::read`] can parse again.
     pub(super) fn text(&self) -> String {
         let fields = self.fields.iter().map(|(field, texts)| {
             let json = if LIST_FIELDS.contains(field) {
@@ -146,7 +151,7 @@ const fn fault(field: &'static str, fault: &'static str) -> MetadataError {
     MetadataError::Profile { field, fault }
 }
 
-/// The trimmed text. Null and blank mean that there is none.
+/// Parses and trims a text field. Returns `None` if the field is null or blank.
 fn text_of(field: &'static str, json: &str) -> Result<Option<String>, MetadataError> {
     let text: Option<String> =
         serde_json::from_str(json).map_err(|_| fault(field, "is not a text"))?;
@@ -155,7 +160,7 @@ fn text_of(field: &'static str, json: &str) -> Result<Option<String>, MetadataEr
     Ok(text)
 }
 
-/// An array of texts, or one text that is split on `;`.
+/// Parses a list field: an array of strings, or one string that is split on `;`.
 fn list_of(field: &'static str, json: &str) -> Result<Vec<String>, MetadataError> {
     let texts = if json.starts_with('[') {
         let texts: Result<Vec<String>, _> = serde_json::from_str(json);

@@ -1,4 +1,8 @@
 //! The settings for metadata (`[message_metadata]`, `[security_labels]`).
+//!
+//! Metadata is the priority, classification, labels, mission metadata (a free-form JSON object) and
+//! security labels of a message. These settings name the header of each field, and give values for
+//! messages without that header.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -124,7 +128,7 @@ impl DefaultKeys {
 }
 
 impl MetadataSettings {
-    /// Finds values that are wrong, and reads the others as the headers of messages are read.
+    /// Reports invalid values to `checks`, and normalizes the others like the values of headers.
     pub fn check_values(&mut self, checks: &mut Checks<'_>) {
         self.defaults.check_values("default_", checks);
         for (index, rule) in self.rules.iter_mut().enumerate() {
@@ -176,7 +180,8 @@ impl MetadataValues {
         labels::unique(texts.into_iter().flat_map(|text| text.split(';')))
     }
 
-    /// Mission metadata: one JSON object as text, in its canonical spelling; `None` where the text is blank.
+    /// Mission metadata: one JSON object as text, in its canonical spelling; `None` where the text
+    /// is blank.
     ///
     /// # Errors
     /// The text is not a JSON object within the limits.
@@ -301,7 +306,7 @@ pub struct AllowedLabels {
 }
 
 impl SecurityLabelTable {
-    /// Finds values that are wrong, and gives the settings. `None`: the section is off.
+    /// Validates the section, and returns its settings. Returns `None` if the section is off.
     pub fn read(&self, checks: &mut Checks<'_>) -> Option<SecurityLabelSettings> {
         let settings = &self.settings;
         let allowed = settings.allowed.lists();
@@ -349,6 +354,8 @@ impl SecurityLabelTable {
         Some(settings)
     }
 
+    /// Returns the labels of the setting `key` as canonical JSON, or reports their error to
+    /// `checks`.
     fn profile(&self, key: &str, text: Option<&String>, checks: &mut Checks<'_>) -> Option<String> {
         self.settings.profile_of(text?).unwrap_or_else(|error| {
             checks.refuse_together(
@@ -362,8 +369,9 @@ impl SecurityLabelTable {
 }
 
 impl SecurityLabelSettings {
-    /// Reads the security labels of a rule or of the default, and returns them in canonical spelling. A blank text means no
-    /// labels. Missing fields are filled later from the metadata of each message. `header`, `rules` and `default` are not used.
+    /// Reads the security labels of a rule or of the default, and returns them in canonical
+    /// spelling. A blank text means no labels. Missing fields are filled later from the metadata of
+    /// each message. `header`, `rules` and `default` are not used.
     ///
     /// # Errors
     /// The text does not match the profile, or has a value that is not allowed.

@@ -1,9 +1,13 @@
 //! Finds JSON Schemas for which the time of a check doubles with each level of a message.
 //!
-//! The validator follows each branch (`anyOf`, `oneOf`, `allOf`, `if`, `$ref` …) on its own. If two branches lead back to the
-//! same place one level deeper, each level of a message doubles the time. A message of some hundred bytes would take hours, and
-//! much memory. Such a schema is refused at start. A branch for objects and one for arrays are harmless together: a value has one
-//! type, so only one of them goes deeper.
+//! The validator follows each branch (`anyOf`, `oneOf`, `allOf`, `if`, `$ref` …) on its own. If two
+//! branches lead back to the same place one level deeper, each level of a message doubles the time.
+//! A message of some hundred bytes would take hours, and much memory. Such a schema is refused at
+//! start. A branch for objects and one for arrays are harmless together: a value has one type, so
+//! only one of them goes deeper.
+//!
+//! The search turns the schema into a graph, whose edges are nesting and references. A branch
+//! *leads back* if it stays in its strongly connected component.
 
 #![expect(
     clippy::indexing_slicing,
@@ -21,23 +25,24 @@ const DATA_KEYWORDS: [&str; 4] = ["const", "enum", "default", "examples"];
 /// The base URI of a schema without `$id`.
 const DEFAULT_BASE: &str = "json-schema:///";
 
-/// The types of values that have values in them.
+/// The JSON types that contain other values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Container {
     Object,
     Array,
 }
 
-/// How a keyword applies its schemas to a value.
+/// The values to which a keyword applies its subschemas.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum KeywordScope {
-    /// Each to the value itself.
+    /// Every subschema checks the value itself, as with `allOf`.
     Itself,
-    /// `then` and `else`: one of the two to the value itself.
+    /// `then` and `else`: only one of the two checks the value itself.
     Consequence,
-    /// To the values in it. These keywords share the values, so each gets one schema.
+    /// The subschemas check the value's members, as with `properties`. These keywords divide the
+    /// members among them, so each member is checked once.
     Children,
-    /// Each to values in it that other keywords check too.
+    /// The subschemas check members that other keywords check too, as with `contains`.
     ChildrenAgain,
 }
 
@@ -93,12 +98,13 @@ pub(super) fn find_doubling(schema: &Value) -> Option<String> {
         .map(|node| graph.nodes[node].pointer.clone())
 }
 
+/// An object or an array within the schema document.
 struct SchemaNode<'a> {
     value: &'a Value,
     pointer: String,
     /// The URI that relative references start from: that of the nearest `$id`.
     base: Option<Uri<String>>,
-    /// The schemas in it by their key, and those that it refers to.
+    /// The nested and the referenced nodes, each as its key and its index in the graph.
     edges: Vec<(String, usize)>,
 }
 
@@ -111,6 +117,8 @@ struct SchemaGraph<'a> {
 }
 
 impl<'a> SchemaGraph<'a> {
+    /// Adds `value` and all objects and arrays within it to the graph. Returns the index of its
+    /// node.
     fn add(&mut self, value: &'a Value, pointer: &str, outer_base: Option<&Uri<String>>) -> usize {
         let current = self.nodes.len();
         let id = value
@@ -154,7 +162,8 @@ impl<'a> SchemaGraph<'a> {
         current
     }
 
-    /// A reference whose target is not certain counts as one to the whole schema.
+    /// Adds an edge for each reference. A reference with an uncertain target gets an edge to the
+    /// root.
     fn follow_references(&mut self) {
         for node in 0..self.nodes.len() {
             for keyword in ["$ref", "$dynamicRef", "$recursiveRef"] {
@@ -176,6 +185,8 @@ impl<'a> SchemaGraph<'a> {
         }
     }
 
+    /// Resolves a reference in the node `from`, by JSON pointer or by anchor, to the index of a
+    /// node.
     fn target(&self, from: usize, reference: &str) -> Option<usize> {
         let (document, fragment) = split_fragment(reference);
         let base = Some(resolve(self.nodes[from].base.as_ref()?, document)?);
@@ -262,7 +273,8 @@ impl<'a> SchemaGraph<'a> {
             .find(|node| self.recursive_branches(*node, components, container, &leads_back) > 1)
     }
 
-    /// The branches of this schema that check the same value and lead back to the schema.
+    /// Counts the branches of the node `current` that check the same value and lead back to that
+    /// node.
     fn recursive_branches(
         &self,
         current: usize,

@@ -1,8 +1,10 @@
-//! Checks whether a body is an encrypted payload envelope (docs/guides/policy.md#encrypted-payloads).
+//! Checks whether a body is an encrypted payload envelope
+//! (docs/guides/policy.md#encrypted-payloads).
 //!
-//! Without the key only the form can be checked. The check is strict, so that nothing readable is hidden in the envelope: it must
-//! have exactly the known fields, each once and of the right type. Only `plaintext_sha256` and `plaintext_size_bytes` can be
-//! missing or null, since they reveal something about the plaintext.
+//! Without the key only the form can be checked. The check is strict, so that nothing readable is
+//! hidden in the envelope: it must have exactly the known fields, each once and of the right type.
+//! Only `plaintext_sha256` and `plaintext_size_bytes` can be missing or null, since they reveal
+//! something about the plaintext.
 
 use std::collections::BTreeMap;
 
@@ -16,6 +18,7 @@ use crate::message::record::JsonBody;
 pub(in crate::stages) const FIELD: &str = "_nats_sinks_encryption";
 pub(in crate::stages) const SCHEMA: &str = "nats_sinks.encrypted_payload.v1";
 
+/// The fields of an encrypted payload in the format of the program nats-sinks.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(in crate::stages) struct NatsSinksEnvelope {
@@ -32,13 +35,15 @@ pub(in crate::stages) struct NatsSinksEnvelope {
     pub(in crate::stages) plaintext_size_bytes: Option<u64>,
 }
 
-/// Returns why a body is not an encrypted payload envelope. The texts are fixed and quote nothing of the body.
+/// Returns why a body is not an encrypted payload envelope. The texts are fixed and quote nothing
+/// of the body.
 pub(super) fn check(body: &JsonBody<'_>) -> Result<(), &'static str> {
     read(body)
         .ok_or("the payload is not an object with exactly the fields of the envelope")?
         .check()
 }
 
+/// Parses the body. Returns `None` unless it is an object whose only member is the envelope.
 fn read(body: &JsonBody<'_>) -> Option<NatsSinksEnvelope> {
     // In strict JSON no key occurs twice, so the map loses nothing.
     let mut envelope: BTreeMap<String, Map<String, Value>> =
@@ -59,7 +64,8 @@ impl NatsSinksEnvelope {
         if self.schema != SCHEMA || self.version != 1 {
             return Err("its schema or version is not known");
         }
-        // The sizes in SP 800-38D (GCM) and SP 800-38C (CCM). GCM tags below 12 bytes are for special uses.
+        // The sizes in SP 800-38D (GCM) and SP 800-38C (CCM). GCM tags below 12 bytes are for
+        // special uses.
         let (nonce, tag) = match &*self.algorithm {
             "aes-256-gcm" => (8..=128, 12..=16),
             "aes-256-ccm" => (7..=13, 4..=16),
@@ -102,7 +108,7 @@ fn is_sha256(text: &str) -> bool {
             .all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
 }
 
-/// The number of bytes in strict standard base64.
+/// Returns the number of bytes that `text` encodes, or `None` if it is not standard base64.
 fn decoded_size(text: &str) -> Option<u64> {
     u64::try_from(STANDARD.decode(text).ok()?.len()).ok()
 }

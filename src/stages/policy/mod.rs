@@ -1,7 +1,8 @@
 //! The third check: the pre-sink policy of the operator (docs/guides/policy.md).
 //!
-//! Every rule that matches the subject applies, in the order of the file. The first violation is reported. Its text quotes
-//! nothing of the message, only words of the operator: a label, a limit, or a name in a schema.
+//! Every rule that matches the subject applies, in the order of the file. The first violation is
+//! reported. Its text quotes nothing of the message, only words of the operator: a label, a limit,
+//! or a name in a schema.
 
 mod branching;
 pub(super) mod encrypted;
@@ -60,6 +61,8 @@ impl PolicyCheck {
         self.rules.is_heavy()
     }
 
+    /// Checks a message that has passed the size check. A violation rejects the message, or becomes
+    /// a warning if the policy has `mode = "warn"`.
     pub(super) fn check(
         &self,
         bounded: &SizeChecked<'_>,

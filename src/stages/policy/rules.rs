@@ -1,5 +1,5 @@
-//! The rules of the policy with their schemas, and how they check a message. What several rules need from the body is
-//! computed once.
+//! Checks a message against the rules of `[pre_sink_policy]`. A rule can require metadata, an
+//! encrypted or small payload, an MQTT QoS, or JSON that matches a schema.
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::PathBuf;
@@ -42,11 +42,13 @@ impl CompiledPolicy {
         self.rules.is_empty() && self.allow_unmatched
     }
 
-    /// Whether a check can take seconds: a publisher can write a message for which a schema takes that long.
+    /// Whether a check can take seconds: a publisher can write a message for which a schema takes
+    /// that long.
     pub(super) fn is_heavy(&self) -> bool {
         self.rules.iter().any(|rule| rule.schema.is_some())
     }
 
+    /// Applies every rule that matches the subject, and returns the first violation.
     pub(super) fn check(
         &self,
         envelope: &Envelope,
@@ -86,6 +88,8 @@ struct CompiledPolicyRule {
 }
 
 impl CompiledPolicyRule {
+    /// Validates the rule with index `number`, and compiles its schema. `schemas` caches schemas by
+    /// path.
     fn open(
         number: usize,
         rule: &PolicyRule,
@@ -179,7 +183,8 @@ impl CompiledPolicyRule {
             }
         }
         if let Some(limit) = self.settings.max_payload_bytes {
-            // A delivery without the body states its size in a header, which the publisher may have written.
+            // A delivery without the body states its size in a header, which the publisher may have
+            // written.
             require_payload(envelope, ReasonCode::PayloadTooLarge)?;
             let size = envelope.payload.len();
             if size > limit {
@@ -208,6 +213,7 @@ impl CompiledPolicyRule {
         }
     }
 
+    /// Checks `require_json` and `json_schema`. `tree` caches the parsed payload for later rules.
     fn check_json(
         &self,
         envelope: &Envelope,
@@ -235,12 +241,14 @@ impl CompiledPolicyRule {
     }
 }
 
-/// Whether an object has no other top-level keys than these. `false` for a text that is not an object.
+/// Whether an object has no other top-level keys than these. `false` for a text that is not an
+/// object.
 fn has_only_keys(object: &str, allowed: &[String]) -> bool {
     let fields: Result<BTreeMap<String, IgnoredAny>, _> = serde_json::from_str(object);
     fields.is_ok_and(|fields| fields.keys().all(|key| allowed.contains(key)))
 }
 
+/// Rejects a message that was delivered without its payload, which a rule then cannot check.
 fn require_payload(envelope: &Envelope, reason: ReasonCode) -> Result<(), Box<Rejection>> {
     match envelope.body {
         Body::Present => Ok(()),

@@ -1,8 +1,9 @@
 //! A JSON Schema, compiled at start (`json_schema` of a rule).
 //!
-//! Only the file itself is read: a schema that refers to another file or to the network is refused. Patterns run on an engine
-//! with linear time, so look-around and back references are refused too. The draft is that of `$schema`, or 2020-12. `format` is
-//! enforced in every draft. Unknown formats are ignored, as the specification says.
+//! Only the file itself is read: a schema that refers to another file or to the network is refused.
+//! Patterns run on an engine with linear time, so look-around and back references are refused too.
+//! The draft is that of `$schema`, or 2020-12. `format` is enforced in every draft. Unknown formats
+//! are ignored, as the specification says.
 
 use std::collections::BTreeSet;
 use std::fmt::{self, Write as _};
@@ -55,7 +56,8 @@ pub enum SchemaError {
          write out the levels that you need"
     )]
     Doubling(String),
-    /// The schema breaks the rules of its draft, or has a pattern with look-around or back references.
+    /// The schema breaks the rules of its draft, or has a pattern with look-around or back
+    /// references.
     #[error(
         "at {at} the schema is not valid for its draft, or has a pattern with look-around or back references: {reason}"
     )]
@@ -85,7 +87,8 @@ impl fmt::Debug for CompiledJsonSchema {
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the payload does not fit the schema at {at}: {keyword}")]
 pub(super) struct SchemaViolation {
-    /// The first place, as a JSON pointer. Names that the schema does not have are `*`, since they could be data.
+    /// The first place, as a JSON pointer. Names that the schema does not have are `*`, since they
+    /// could be data.
     at: String,
     keyword: String,
 }
@@ -141,7 +144,8 @@ impl CompiledJsonSchema {
         Err(SchemaViolation { at, keyword })
     }
 
-    /// The JSON pointer, without words of the message. The texts of the library would quote keys and values.
+    /// Returns `location` as a JSON pointer, with `*` for each key that the schema does not name.
+    /// Such keys can be data, which must not appear in errors.
     fn redacted_pointer(&self, location: &Location, instance: &Value) -> String {
         if location.is_empty() {
             return "the root".to_owned();
@@ -194,6 +198,7 @@ fn read_file(path: &Path) -> Result<String, SchemaError> {
         })
 }
 
+/// Converts the library's error about a schema that it cannot compile.
 fn unusable(error: &ValidationError<'_>) -> SchemaError {
     #[expect(
         clippy::wildcard_enum_match_arm,
@@ -218,7 +223,7 @@ fn pointer(location: &Location) -> String {
     }
 }
 
-/// The beginning of a text.
+/// Truncates a text to [`MAX_REASON_BYTES`], and marks the cut with an ellipsis.
 fn cut(text: &str) -> String {
     let mut cut = String::new();
     for character in text.chars() {
@@ -479,8 +484,8 @@ mod tests {
         ));
     }
 
-    /// A worker thread has a stack of 2 MiB. Ten nested schemas for every level of the deepest body fit into it, also in a
-    /// debug build.
+    /// A worker thread has a stack of 2 MiB. Ten nested schemas for every level of the deepest body
+    /// fit into it, also in a debug build.
     #[test]
     fn the_deepest_body_does_not_overflow_the_stack() {
         let mut text = r##"{"items":{"$ref":"#"}}"##.to_owned();

@@ -114,7 +114,7 @@ impl PolicyRule {
         }
     }
 
-    /// The settings that look at the payload, and whether they are set.
+    /// Returns the name of each setting that needs the payload, and whether this rule sets it.
     #[must_use]
     pub const fn of_bodies(&self) -> [(&'static str, bool); 4] {
         [
@@ -127,7 +127,8 @@ impl PolicyRule {
 
     fn check_values(&self, path: &str, checks: &mut Checks<'_>) {
         let require_mqtt_qos = self.require_mqtt_qos.filter(|least| *least > 0);
-        // A rule without requirements would let all messages of its subjects pass, even where unmatched ones are rejected.
+        // A rule without requirements would let all messages of its subjects pass, even where
+        // unmatched ones are rejected.
         checks.require(
             Self { require_mqtt_qos, ..self.clone() } != Self::new(self.subject.clone()),
             &[path],
@@ -149,7 +150,7 @@ impl PolicyRule {
 }
 
 impl PolicyTable {
-    /// Finds values that are wrong, and gives the policy.
+    /// Reports invalid values to `checks`, and returns the policy.
     pub fn read(&self, checks: &mut Checks<'_>) -> Policy {
         checks.switch(self.enabled, !self.rules.is_empty());
         for (index, rule) in self.rules.iter().enumerate() {

@@ -1,4 +1,9 @@
-//! Rules that make deletes: `decode = "debezium"`, and `otherwise = "delete"` beside `keep`.
+//! Supports the rules that turn a message into a *delete*, which removes the sink's row with the
+//! message's key. `decode = "debezium"` does so for Debezium's delete events, and
+//! `otherwise = "delete"` for messages whose `keep` condition is false.
+//!
+//! This file also finds the conditions that can leave an *outdated row*: if a message is stored and
+//! a later message with the same key is skipped, the sink keeps the older values.
 
 use bytes::Bytes;
 use schemars::JsonSchema;
@@ -11,7 +16,7 @@ use crate::message::envelope::Envelope;
 use crate::message::expression::{Expression, Operand};
 use crate::message::record::Record;
 
-/// Has the `op` of a Debezium event, for expressions and for sinks without a key.
+/// The header with the `op` of a Debezium event, for expressions and for sinks without a key.
 const OPERATION_HEADER: &str = "Debezium-Operation";
 
 /// What happens to a message for which `keep` is false.
@@ -24,7 +29,7 @@ pub(super) enum Otherwise {
     Delete,
 }
 
-/// The message with the header that names its operation.
+/// Returns a copy of the message whose [`OPERATION_HEADER`] is `operation`.
 pub(super) fn with_operation(envelope: &Envelope, operation: &'static str) -> Record {
     let mut envelope = envelope.clone();
     while envelope.headers.remove_last(OPERATION_HEADER).is_some() {}
@@ -32,8 +37,9 @@ pub(super) fn with_operation(envelope: &Envelope, operation: &'static str) -> Re
     Record::new(envelope)
 }
 
-/// Whether `keep` lets a Debezium delete pass. Its row usually has only the key, and made-up values
-/// in the other fields. So it is skipped only if the condition is false whatever the payload is.
+/// Returns whether a delete passes `condition`. A Debezium delete usually has only the key, and
+/// made-up values in the other fields. So the delete is skipped only if the condition is false
+/// whatever the payload is.
 pub(super) fn keeps_delete(condition: &Expression, delete: &Envelope) -> bool {
     let is_whole_body = |operand: &Operand| matches!(operand, Operand::Message(path) if path.reads_body() && !path.is_within_payload());
     let mut reads = condition.outline().reads.into_iter();
@@ -80,7 +86,8 @@ impl TransformSettings {
         self.indexes_of(|rule| rule.otherwise == Some(Otherwise::Delete))
     }
 
-    /// The indexes of the rules whose `keep` can leave an outdated row, unless that is declared.
+    /// Returns the indexes of the rules whose `keep` can leave an outdated row, and that do not set
+    /// `otherwise`.
     pub(crate) fn rules_leaving_old_rows(&self) -> impl Iterator<Item = usize> {
         self.indexes_of(|rule| {
             rule.otherwise.is_none() && rule.keep.as_ref().is_some_and(can_change)

@@ -1,23 +1,27 @@
-//! The probes (match counters) of one rule: for its `when`, its `keep`, and each of its paths.
+//! Counts how often the conditions and field paths of one transform rule match, so that jetsink can
+//! warn of those that never do. The fields are named after the rule's settings.
 
 use super::settings::RuleSettings;
 use crate::stages::watch::{MatchCounter, MatchKind, MatchReport, PathCounters, Sampler};
 
 #[derive(Debug)]
 pub(super) struct RuleCounters {
+    /// Chooses the messages that are counted.
     pub(super) sampler: Sampler,
     pub(super) when: Option<MatchCounter>,
     pub(super) keep_paths: PathCounters,
     pub(super) keep: Option<MatchCounter>,
     pub(super) payload_paths: PathCounters,
-    /// Those of `set`, `only` and `set_headers`, which all read the same body.
+    /// The paths that `set`, `only` and `set_headers` read. These steps all see the same body.
     pub(super) set_paths: PathCounters,
-    /// In the order of the rule's redactions.
+    /// One counter for each path of `hash`, `mask` and `remove`, in the order of the rule's
+    /// redactions.
     pub(super) redactions: Vec<MatchCounter>,
 }
 
 impl RuleCounters {
-    /// `key` is that of the rule, such as `transform.rules[0]`.
+    /// Creates the counters of the rule with the configuration key `key`, such as
+    /// `transform.rules[0]`.
     pub(super) fn new(key: &str, rule: &RuleSettings) -> Self {
         let mut keep_paths = PathCounters::default();
         let keep = rule.keep.as_ref().map(|keep| {
@@ -63,6 +67,7 @@ impl RuleCounters {
         }
     }
 
+    /// Returns a snapshot of every counter.
     pub(super) fn readings(&self) -> impl Iterator<Item = MatchReport> {
         (self.when.iter().map(MatchCounter::reading))
             .chain(self.keep_paths.readings())

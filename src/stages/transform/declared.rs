@@ -1,4 +1,5 @@
-//! The fields of Protobuf schemas that reach the sink, for `jetsink columns`.
+//! Works out which fields of a Protobuf schema reach the sink, and with which types, after a rule
+//! has set, removed and masked fields. `jetsink columns` proposes table columns from the result.
 
 use super::edit::EditStep;
 use super::settings::{RedactionMethod, RuleSettings, TransformSettings};
@@ -9,8 +10,9 @@ use crate::message::proposal::declared::Declared;
 use crate::message::record::PathStep;
 
 impl TransformSettings {
-    /// What each rule for these subject filters declares at a path of the stored payload, up to
-    /// `depth` levels deep. No filter stands for all subjects. Reads the Protobuf schemas.
+    /// Reads the Protobuf schemas, and returns the type at `path` of the stored payload, with its
+    /// fields up to `depth` levels deep. The result has an entry for each rule that overlaps the
+    /// subject `filters` and declares that path. Empty `filters` stand for all subjects.
     pub(crate) fn declared_at(
         &self,
         filters: &[SubjectPattern],
@@ -31,8 +33,8 @@ impl TransformSettings {
     }
 }
 
-/// The value at `path` after the rule. `None` if the rule drops the value, or computes a new one,
-/// whose type only the sample shows.
+/// Returns the type that the value at `path` has after the rule, given its `declared` type in the
+/// schema. Returns `None` if the rule drops the value, or replaces it by a value of unknown type.
 fn after_steps(rule: &RuleSettings, path: &[EditStep], declared: Declared) -> Option<Declared> {
     let target = EditTarget::Body(path.to_vec());
     let is_assigned = rule.set.iter().any(|assignment| {

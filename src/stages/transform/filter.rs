@@ -1,4 +1,7 @@
 //! `transform.where`: a condition for all messages, whichever rule applies to them.
+//!
+//! A message for which the condition is false is skipped. A sample of the results is counted, so
+//! that jetsink can warn of a condition that skips everything or reads a misspelt field.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -74,8 +77,10 @@ impl WhereFilter {
         }
     }
 
-    /// A delete lacks the payload and the headers that matched earlier, so only its subject can
-    /// rule it out. The delete of an unselected subject could remove a selected row with its key.
+    /// Returns whether a delete (a message that removes the row of its key) passes. A delete lacks
+    /// the payload and the headers that made its row pass, so only its subject can rule it out. The
+    /// subject must count, since a delete on an excluded subject could remove a stored row with the
+    /// same key.
     fn passes_delete(&self, delete: &Record) -> bool {
         let mut paths = self.condition.paths();
         let reads_other_values =
@@ -87,6 +92,7 @@ impl WhereFilter {
         self.condition.is_heavy()
     }
 
+    /// Returns the number of messages that were skipped for a missing field, and resets the count.
     pub(super) fn take_lacking_field_count(&self) -> u64 {
         self.messages_lacking_field.swap(0, Ordering::Relaxed)
     }

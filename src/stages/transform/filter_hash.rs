@@ -1,6 +1,7 @@
-//! A hash of the settings that decide which messages are skipped.
+//! Computes a hash of the settings that decide which messages the transform skips.
 //!
-//! Durables store this hash, so the hashed text must never change.
+//! The hash is stored with the durable consumer, so that a later run can notice a changed filter.
+//! The format of the hashed text must therefore never change.
 
 use serde_json::json;
 

@@ -1,4 +1,5 @@
-//! Replaces a value by its HMAC. A plain hash of an address could be reversed by guessing.
+//! The transform step `hash`, which replaces a value by its HMAC. It needs a secret key, because a
+//! plain hash of a value such as an e-mail address could be reversed by guessing.
 
 use std::fmt;
 
@@ -26,7 +27,8 @@ pub enum HashKeyError {
 pub(super) struct HashKey(Hmac<Sha256>);
 
 impl HashKey {
-    /// The key is the text of the secret, not decoded, so that other tools get the same hashes.
+    /// Reads the key. The text of the secret is used without decoding, so that other tools get the
+    /// same hashes.
     pub(super) fn read(source: &SecretSource) -> Result<Self, HashKeyError> {
         let secret = source.read_verbatim()?;
         let key = secret.expose().as_bytes();
@@ -43,7 +45,8 @@ impl HashKey {
         format!("{hash:x}")
     }
 
-    /// The hash as a JSON string. A string counts with its content, so `"17"` and `17` are equal.
+    /// Hashes a JSON value, and returns the hash as a JSON string. A string is hashed without its
+    /// quotes and escapes, so `"17"` and `17` have the same hash.
     pub(super) fn of_json(&self, value: &str) -> String {
         let content = json::string(value);
         let hash = self.of_bytes(content.as_deref().unwrap_or(value).as_bytes());

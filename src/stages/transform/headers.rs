@@ -1,4 +1,5 @@
-//! The headers that a rule writes: those of `set_headers`, and those that describe a new body.
+//! Helps a transform rule to change headers: validates `set_headers` and its values, and corrects
+//! headers such as `Content-Type` after the rule has changed the body.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -12,7 +13,7 @@ use crate::message::envelope::Headers;
 use crate::message::expression::Expression;
 use crate::message::record::MEDIA_TYPES;
 
-/// A rule must not remove or forge it, since it marks the deletes of a key-value bucket.
+/// The header that marks the deletes of a key-value bucket. A rule must not remove or forge it.
 pub(super) const KV_OPERATION: &str = "KV-Operation";
 
 const MAX_VALUE_BYTES: usize = 8 << 10;
@@ -44,16 +45,17 @@ pub(super) enum UnfitValue {
     TooLong,
 }
 
-/// What a rule has done to the body.
+/// The way in which a rule has replaced the body.
 #[derive(Clone, Copy)]
 pub(super) struct BodyChange {
     pub(super) is_decoded: bool,
-    /// A format of `decode`, or `payload`, has made JSON of what may have been something else.
+    /// The step `decode` or `payload` has produced JSON, while the original may have had another
+    /// format.
     pub(super) became_json: bool,
 }
 
 impl HeaderAssignment {
-    /// Checks `set_headers` of the rule at this key.
+    /// Validates and returns the entries of `set_headers`. `rule` is the rule's configuration path.
     pub(super) fn read_all(
         rule: &str,
         entries: &BTreeMap<String, Expression>,
@@ -91,7 +93,7 @@ impl HeaderAssignment {
     }
 }
 
-/// The value of a header for this JSON. `None` for `null`.
+/// Converts the JSON result of an expression to a header value. Returns `None` for `null`.
 pub(super) fn value_of(json: &str) -> Result<Option<Bytes>, UnfitValue> {
     if json.starts_with(['{', '[']) {
         return Err(UnfitValue::Container);

@@ -1,7 +1,8 @@
 //! The stage after the checks: skips messages, and changes the body and headers that a sink gets
-//! (docs/guides/transform.md). The first rule whose subject and condition match applies.
+//! (docs/guides/transform.md). The first rule whose subject and `when` condition match applies;
+//! `rule/` runs its steps. The condition `where` applies to all messages.
 //!
-//! The texts of its rejections have keys and paths of the configuration, and nothing of a message.
+//! Rejections quote keys and paths of the configuration, but nothing from a message.
 
 mod changes;
 mod counters;
@@ -68,19 +69,21 @@ pub enum TransformError {
     NewDeletes,
 }
 
-/// The rules, with the files that they name.
+/// The transform rules, with their schemas and the hash key loaded.
 #[derive(Debug)]
 pub(super) struct Transform {
     rules: Vec<TransformRule>,
     context: TransformContext,
-    /// Whether a rule can skip messages that the stream must then keep (no `allow_skip_loss`).
+    /// Whether the stream must keep acknowledged messages, because the transform can skip messages
+    /// and `allow_skip_loss` is off.
     pub(super) needs_kept_source: bool,
     /// Whether a rule can take far longer than a few scans of the body.
     pub(super) is_heavy: bool,
 }
 
 impl Transform {
-    /// `max_payload_bytes` limits each body that a rule makes.
+    /// Reads the hash key and the Protobuf schemas. `max_payload_bytes` limits each body that a
+    /// rule makes.
     pub(super) fn open(
         settings: TransformSettings,
         max_payload_bytes: usize,
@@ -109,7 +112,9 @@ impl Transform {
         self.rules.is_empty() && self.context.filter.is_none()
     }
 
-    /// Applies the rule for the subject. `metadata` is what the checks have read.
+    /// Applies the first matching rule, and returns whether the message is skipped, changed or
+    /// unchanged. `_passed` proves that the checks have run, and `metadata` is the metadata that
+    /// they read.
     pub(super) fn apply(
         &self,
         _passed: &Permitted,
@@ -140,7 +145,8 @@ impl Transform {
         Ok(Effect::Unchanged)
     }
 
-    /// As [`apply`](Self::apply), with the result of each step, whatever the checks say.
+    /// Like [`apply`](Self::apply), but reports the result of each step, and does not require the
+    /// checks.
     pub(super) fn explain(&self, record: &Record) -> TransformReport {
         let mut trace = StepTrace::on();
         for rule in self.candidates(record) {
@@ -166,6 +172,7 @@ impl Transform {
         self.candidates(envelope).any(TransformRule::redacts_body)
     }
 
+    /// Returns how often each condition and field path has matched.
     pub(super) fn readings(&self) -> impl Iterator<Item = MatchReport> {
         let of_filter = self.context.filter.iter().flat_map(WhereFilter::readings);
         of_filter.chain(self.rules.iter().flat_map(|rule| rule.counters.readings()))
@@ -187,7 +194,8 @@ impl Transform {
     }
 }
 
-/// The record as field paths must see it. Few messages have metadata, so few are copied.
+/// Returns the record with `metadata` attached, so that expressions can read it. The record is
+/// copied only if its metadata differs, which is rare.
 fn with_metadata<'a>(record: &'a Record, metadata: &SharedMetadata) -> Cow<'a, Record> {
     let mut record = Cow::Borrowed(record);
     if record.metadata != *metadata {

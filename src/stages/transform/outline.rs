@@ -1,4 +1,8 @@
-//! What the steps of the rules read, with the schema of the body at each step where it is known.
+//! Describes the transform rules for the search for misspelt paths and impossible comparisons.
+//!
+//! An [`Outline`] lists the field paths and comparisons in one expression. If a rule decodes
+//! Protobuf, each outline is paired with the schema of the body that the expression sees, since
+//! earlier steps of the rule can change the body.
 
 use super::decode::{MessageType, NotInSchema, PayloadDecoder};
 use super::edit::EditStep;
@@ -8,11 +12,11 @@ use crate::message::expression::Outline;
 use crate::message::proposal::declared::Declared;
 use crate::message::record::{PathStep, ValueType};
 
-/// The body that a Protobuf message gives, after the steps so far.
+/// The schema of a decoded Protobuf body, adjusted for the steps of the rule so far.
 #[derive(Clone, Debug)]
 pub(crate) struct BodySchema {
     message: MessageType,
-    /// The way to the part of the message that `payload` has made the body.
+    /// The path of the part of the message that the step `payload` has selected as the new body.
     root: Vec<PathStep>,
     /// The top-level fields that `set` has changed.
     assigned: Vec<String>,
@@ -21,12 +25,14 @@ pub(crate) struct BodySchema {
 }
 
 impl BodySchema {
-    /// What the schema declares at a path, before `set` and the later steps.
+    /// Returns the declared type at a path, with its fields up to `depth` levels deep. Ignores
+    /// `set` and the later steps.
     pub(super) fn declared_at(&self, steps: &[PathStep], depth: usize) -> Option<Declared> {
         self.message
             .declared_at(&[self.root.as_slice(), steps].concat(), depth)
     }
 
+    /// Returns the type of the value at a path, or `Unknown` if a step may have changed the type.
     pub(crate) fn type_at(&self, steps: &[PathStep]) -> Result<ValueType, NotInSchema> {
         if matches!(steps.first(), Some(PathStep::Field(name)) if self.assigned.contains(name)) {
             return Ok(ValueType::Unknown);
@@ -42,7 +48,7 @@ impl BodySchema {
     }
 }
 
-/// One rule, for the search for mistakes.
+/// The expressions and schemas of one rule.
 pub(crate) struct RuleOutline {
     /// The key of each expression, what it reads, and the body that it sees.
     pub(crate) expressions: Vec<(String, Outline, Option<BodySchema>)>,
@@ -53,8 +59,8 @@ pub(crate) struct RuleOutline {
 }
 
 impl TransformSettings {
-    /// Reads the Protobuf schemas. One that cannot be read counts as unknown: opening the stages
-    /// reports it.
+    /// Reads the Protobuf schemas, and returns the outline of each rule. An unreadable schema
+    /// counts as unknown here, because opening the stages reports that error.
     pub(crate) fn outlines(&self) -> Vec<RuleOutline> {
         let rules = self.rules.iter().enumerate();
         rules
@@ -62,12 +68,13 @@ impl TransformSettings {
             .collect()
     }
 
-    /// What `where` reads.
+    /// Returns the outline of `transform.where`, if that is set.
     pub(crate) fn filter_outline(&self) -> Option<Outline> {
         Some(self.filter.as_ref()?.outline())
     }
 }
 
+/// Outlines the rule with the configuration key `key`, in the order in which its steps run.
 fn outline(key: &str, rule: &RuleSettings) -> RuleOutline {
     let decoder = rule
         .decode
@@ -89,6 +96,7 @@ fn outline(key: &str, rule: &RuleSettings) -> RuleOutline {
     }
     if let Some(payload) = &rule.payload {
         expressions.push((format!("{key}.payload"), payload.outline(), schema.clone()));
+        // The schema stays known only if `payload` is a plain path into the message.
         let root = payload.as_path().and_then(|path| path.payload_steps());
         schema = schema.zip(root).and_then(|(schema, root)| {
             schema.type_at(root).ok()?;
@@ -130,7 +138,8 @@ fn outline(key: &str, rule: &RuleSettings) -> RuleOutline {
     }
 }
 
-/// The steps before the first search. In a schema, every item is like the first.
+/// Returns the part of a path that a schema can check: the steps before the first `..name` or
+/// `.~name`. Each array index becomes 0, since all items have the same type.
 fn exact_steps(steps: &[EditStep]) -> Vec<PathStep> {
     let exact = steps.iter().map_while(|step| match step {
         EditStep::Field(name) => Some(PathStep::Field(name.clone())),

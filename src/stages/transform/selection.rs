@@ -1,4 +1,5 @@
-//! The step `only` of a rule: the fields that a body keeps.
+//! The setting `only` of a transform rule: the payload fields to keep. All other fields are
+//! dropped, except for the fields that the rule's `set` writes.
 
 use super::edit::{self, EditError, EditStep};
 use super::settings::FieldAssignment;
@@ -9,14 +10,15 @@ use crate::message::record::FieldPath;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct KeptFields {
-    /// As they are written.
+    /// The paths of `only`, as they are written in the configuration.
     pub(super) paths: Vec<String>,
-    /// Those of the paths, and of the fields that `set` writes.
+    /// The parsed paths of all kept fields, from `only` and from `set`.
     steps: Vec<Vec<EditStep>>,
 }
 
 impl KeptFields {
-    /// Checks the paths of the rule at this key. `None` if it has none.
+    /// Validates the `paths` of `only` in the rule at the configuration path `rule`. Returns `None`
+    /// if the list is empty, which keeps all fields.
     pub(super) fn read(
         rule: &str,
         paths: &[String],
@@ -39,12 +41,13 @@ impl KeptFields {
         })
     }
 
+    /// Returns the JSON with only the kept fields.
     pub(super) fn apply(&self, json: &str) -> Result<String, EditError> {
         let paths: Vec<_> = self.steps.iter().map(Vec::as_slice).collect();
         edit::only(json, &paths)
     }
 
-    /// Whether the body can still have a value of the target.
+    /// Returns whether a value at `target` can survive this step. Headers always do.
     pub(super) fn can_keep(&self, target: &EditTarget) -> bool {
         let EditTarget::Body(steps) = target else {
             return true;
@@ -53,7 +56,8 @@ impl KeptFields {
         steps.iter().any(EditStep::is_at_any_depth) || kept.any(|kept| kept.overlaps(target))
     }
 
-    /// For the search for misspelt paths, in which the first item stands for all.
+    /// Returns the paths for the search for misspelt fields. That search has no wildcards, so `[*]`
+    /// becomes `[0]`.
     pub(super) fn outline(&self) -> Outline {
         let paths = self.paths.iter().map(|path| path.replace("[*]", "[0]"));
         let paths: Vec<_> = paths
@@ -63,6 +67,7 @@ impl KeptFields {
     }
 }
 
+/// Parses one path of `only`.
 fn steps_of(path: &str) -> Result<Vec<EditStep>, InvalidValue> {
     let example = "write it like payload.id, payload.customer.name or payload.items[*].sku";
     let Ok(EditTarget::Body(steps)) = EditTarget::parse(path) else {

@@ -1,4 +1,8 @@
 //! The settings of the transform (`[transform]`).
+//!
+//! The `…Table` types are the TOML as it is written. Their `read` methods report mistakes to
+//! `Checks`, and return the `…Settings` types. A parameter `rule` is a rule's configuration path,
+//! such as `rules[0]`. To *redact* or *hide* a value is to apply `hash`, `mask` or `remove` to it.
 
 use std::collections::BTreeMap;
 
@@ -136,12 +140,13 @@ pub struct TransformSettings {
     /// The setting `where`.
     pub(super) filter: Option<Expression>,
     pub(super) rules: Vec<RuleSettings>,
-    /// The headers that a changed payload loses.
+    /// The names of the signature headers, which are removed when the payload changes.
     pub(super) signature_headers: Vec<String>,
     hash_key: Option<SecretSource>,
     allow_skip_loss: bool,
 }
 
+/// One validated rule. [`RuleTable`] describes the fields.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct RuleSettings {
     pub(super) subject: SubjectPattern,
@@ -277,6 +282,7 @@ impl RuleTable {
         }
     }
 
+    /// Validates the entries of `set`, and returns them in the order of the file.
     fn assignments(&self, rule: &str, checks: &mut Checks<'_>) -> Vec<FieldAssignment> {
         let path_of = |key: &str| format!("{rule}.set.{key}");
         let mut entries: Vec<_> = self.set.iter().collect();
@@ -322,6 +328,7 @@ impl RuleTable {
 }
 
 impl FieldAssignment {
+    /// Parses one entry of `set`. Fails if its field overlaps the field of an `earlier` entry.
     fn new(key: &str, value: &Expression, earlier: &[Self]) -> Result<Self, InvalidValue> {
         // In a bare name, `?` is part of the name.
         let optional_path = key
@@ -342,8 +349,8 @@ impl FieldAssignment {
         })
     }
 
-    /// What the assignment reads. That includes an optional field, so that its misspelt path is
-    /// reported.
+    /// Returns the field paths that the assignment reads. An optional target (`path?`) counts as
+    /// read, so that jetsink reports it if it is misspelt.
     pub(super) fn outline(&self) -> Outline {
         let mut outline = self.value.outline();
         if self.is_optional
@@ -359,6 +366,8 @@ impl FieldAssignment {
 }
 
 impl Redaction {
+    /// Parses one path. Fails if the path overlaps an `earlier` path, or removes a numbered array
+    /// item.
     fn new(method: RedactionMethod, path: &str, earlier: &[Self]) -> Result<Self, InvalidValue> {
         let target = EditTarget::parse(path)?;
         if let Some(other) = earlier.iter().find(|other| other.target.overlaps(&target)) {
@@ -475,7 +484,8 @@ impl TransformSettings {
         self.rules.iter().any(|rule| !rule.redactions.is_empty())
     }
 
-    /// Only the first rule that matches applies, which is easy to forget for a narrow one.
+    /// Warns if a rule stores values that a later rule for overlapping subjects hides. It is easy
+    /// to forget that only the first matching rule applies.
     fn warn_of_dropped_masks(&self, checks: &mut Checks<'_>) {
         let rules = self.rules.iter().enumerate();
         for (index, rule) in rules.clone().filter(|(_, rule)| !rule.skips_all()) {
@@ -492,8 +502,8 @@ impl TransformSettings {
         }
     }
 
-    /// Warns of white space around the key of `hash`. It reads the key. jetsink cannot drop that
-    /// white space, since the hashes that are stored already depend on it.
+    /// Reads the key of `hash`, and returns a warning if it has white space around it. jetsink
+    /// cannot trim the key, since stored hashes depend on that white space.
     pub(crate) fn hash_key_warning(&self) -> Option<String> {
         let source = self.needed_key()?;
         let key = source.read_verbatim().ok()?;
@@ -506,7 +516,8 @@ impl TransformSettings {
         })
     }
 
-    /// Whether a rule can skip a message, if only a tombstone of Debezium.
+    /// Returns whether the transform can skip messages: by `keep` or `where`, or as Debezium
+    /// tombstones.
     pub(crate) fn can_skip(&self) -> bool {
         self.has_filter() || self.rules.iter().any(RuleSettings::decodes_debezium)
     }
@@ -560,8 +571,8 @@ impl TransformSettings {
             })
     }
 
-    /// Only the rules that can apply to this subject keep their steps, so that no other needs its
-    /// files.
+    /// Removes decoding and redactions from the rules that cannot apply to `subject`, so that their
+    /// schemas and the hash key need not be read.
     pub(crate) fn narrow_to(&mut self, subject: &str) {
         let mut is_decided = false;
         for rule in &mut self.rules {

@@ -1,10 +1,15 @@
-//! What a rule changes: the paths of `hash`, `mask` and `remove`, and the fields of `set`.
+//! Parses and compares the paths of the values that a transform rule changes with `hash`, `mask`,
+//! `remove` and `set`, such as `payload.cards[*].number` or `headers["Authorization"]`.
+//!
+//! A path is a list of *steps*. `[*]` selects every item of an array, `..name` a key at any depth,
+//! and `.~name` a key in upper or lower case.
 
 use super::edit::{EditStep, KeySearch};
 use crate::base::value::InvalidValue;
 use crate::message::record::{PathStep, parse_step};
 
-/// Headers that say which message this is, or whose values the record has in other fields too.
+/// The prefixes of the headers that a rule must not change. They identify the message, or their
+/// values are also stored in other fields of the record.
 const RESERVED_HEADERS: [&str; 4] = ["nats-", "nmqtt-", "jetsink-", "message-id"];
 
 /// The values that `hash`, `mask` or `remove` changes.
@@ -49,7 +54,8 @@ impl EditTarget {
         Ok(Self::Header(name.to_ascii_lowercase()))
     }
 
-    /// Whether both can name the same value, or one a value within the other's.
+    /// Returns whether the targets can select the same value, or one target a value within the
+    /// other.
     pub(super) fn overlaps(&self, other: &Self) -> bool {
         let can_meet =
             |one: &EditStep, other: &EditStep| one.includes(other) || other.includes(one);
@@ -65,7 +71,8 @@ impl EditTarget {
         }
     }
 
-    /// Whether this names every value of the other, or a value around it.
+    /// Returns whether every value that `other` selects is, or lies within, a value that this
+    /// target selects.
     pub(super) fn covers(&self, other: &Self) -> bool {
         let covers = |one: &EditStep, other: &EditStep| {
             one.includes(other) && (one.is_at_any_depth() || !other.is_at_any_depth())
@@ -83,7 +90,8 @@ pub(super) fn is_reserved_header(name: &str) -> bool {
     prefixes.any(|reserved| folded.starts_with(reserved))
 }
 
-/// Whether `outer` names the value at `inner` or one around it, where `fits` compares two steps.
+/// Returns whether `outer` selects the value at `inner` or one of its ancestors. `fits` compares
+/// two steps.
 fn leads_to(
     outer: &[EditStep],
     inner: &[EditStep],
@@ -99,7 +107,7 @@ fn leads_to(
     })
 }
 
-/// The names that lead to the field of a key of `set`: `region`, or `payload.customer.region`.
+/// Parses a key of `set`, such as `region` or `payload.customer.region`, into its field names.
 pub(super) fn field_names(key: &str) -> Result<Vec<String>, InvalidValue> {
     if !key.is_empty() && !key.contains(['.', '[']) {
         return Ok(vec![key.to_owned()]);
@@ -118,7 +126,8 @@ pub(super) fn field_names(key: &str) -> Result<Vec<String>, InvalidValue> {
         })
 }
 
-/// The steps of a path that begins with `root` and has at least one.
+/// Parses the steps that follow `root` in `text`. Returns `None` if the path is invalid, has
+/// another root, or has no steps.
 fn steps_after(root: &str, text: &str) -> Option<Vec<EditStep>> {
     let mut rest = text.strip_prefix(root)?;
     let mut steps = Vec::new();
@@ -137,13 +146,14 @@ fn steps_after(root: &str, text: &str) -> Option<Vec<EditStep>> {
     (!steps.is_empty()).then_some(steps)
 }
 
-/// The step `..name`, `.~name` or `..~name` with which the text begins, and the rest. The name can
-/// also stand in brackets.
+/// Parses a leading `..name`, `.~name` or `..~name`, and returns the step and the remaining text.
+/// The name can also stand in brackets.
 fn parse_search(text: &str) -> Option<(EditStep, &str)> {
     let deep = text.strip_prefix("..");
     let rest = deep.or_else(|| text.strip_prefix('.'))?;
     let folded = rest.strip_prefix('~');
     let rest = folded.unwrap_or(rest);
+    // Rewrite the name as an ordinary step, so that `parse_step` can read it.
     let dot = if rest.starts_with('[') { "" } else { "." };
     let plain = format!("{dot}{rest}");
     let (PathStep::Field(name), after) = parse_step(&plain).ok()?? else {

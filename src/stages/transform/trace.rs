@@ -1,4 +1,5 @@
-//! What each step of a rule has done, for `jetsink explain`. It shows values, so it is never logged.
+//! Records the result of each step of a transform rule, for `jetsink explain`. The results contain
+//! values of the message, so they are never logged.
 
 use std::fmt;
 
@@ -6,7 +7,7 @@ use serde::Serialize;
 
 use crate::delivery::{Effect, Rejection};
 
-/// What the rule for its subject does with a message.
+/// The rule that applied to one message, with the results of its steps.
 #[derive(Debug)]
 pub(crate) struct TransformReport {
     /// The key of the rule in the configuration; `None` if no rule matches.
@@ -22,12 +23,12 @@ pub(crate) struct TransformReport {
 pub(crate) struct StepReport {
     /// The key within the rule, such as `keep`.
     pub(crate) step: &'static str,
-    /// What the configuration says.
+    /// The step's expression or path, as the configuration has it.
     pub(crate) asked: String,
     pub(crate) result: String,
 }
 
-/// Collects the steps, or formats nothing.
+/// Collects the reports of the steps. A trace that is off, as in the daemon, formats nothing.
 pub(super) struct StepTrace(Option<Vec<StepReport>>);
 
 impl StepTrace {

@@ -1,5 +1,8 @@
-//! Counts how often one rule or path matches, and decides when it has missed too often.
-//! A *probe* here is such a counter, not a check of the sink.
+//! Counts how often one rule or field path matches, and warns if it has never matched or has
+//! stopped matching.
+//!
+//! To keep the cost low, a [`Sampler`] chooses the messages to *examine*. An examined message
+//! without a match is a *miss*, and the misses since the last match are the *gap*.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -7,9 +10,10 @@ use parking_lot::Mutex;
 
 use crate::base::text::counted;
 
-/// So many messages are all examined at first. A warning needs as many misses in a row.
+/// The number of messages that are all examined before sampling begins. A warning also needs a gap
+/// of this many messages.
 const MIN_MESSAGES: u64 = 1000;
-/// Afterwards one of so many messages is examined.
+/// Sampling examines one in this many messages.
 const SAMPLING_INTERVAL: u64 = 32;
 /// A path has stopped matching if its earlier rate would have given this many matches. By chance
 /// that happens less than once in 10⁸ gaps.
@@ -19,14 +23,15 @@ const MIN_EXPECTED_MATCHES: u64 = 20;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SampleWeight(u64);
 
-/// Chooses the messages to examine. After the first ones it writes no shared memory.
+/// Chooses the messages to examine. Once sampling has begun, it writes no shared memory.
 #[derive(Debug, Default)]
 pub(crate) struct Sampler {
     examined: AtomicU64,
 }
 
 impl Sampler {
-    /// `None` if the message with this stream sequence is not examined.
+    /// Returns the weight of the message with this stream sequence, or `None` if it is not
+    /// examined.
     pub(crate) fn weight(&self, sequence: u64) -> Option<SampleWeight> {
         if self.examined.load(Ordering::Relaxed) < MIN_MESSAGES {
             self.examined.fetch_add(1, Ordering::Relaxed);
@@ -38,7 +43,7 @@ impl Sampler {
     }
 }
 
-/// What a match means.
+/// The event that a counter counts as a match.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum MatchKind {
     /// The subject of a rule matches.
@@ -60,7 +65,9 @@ pub(crate) enum MatchKind {
 #[derive(Debug)]
 pub(crate) struct MatchCounter {
     role: MatchKind,
+    /// The key of the setting in the configuration.
     key: String,
+    /// The path, the subject pattern or the condition, as it is written.
     target: String,
     has_ever_matched: AtomicBool,
     /// A message that was not examined has matched since the last examined one.
@@ -72,15 +79,15 @@ pub(crate) struct MatchCounter {
 pub(crate) struct MatchCounts {
     pub(crate) examined: u64,
     pub(crate) matched: u64,
-    /// One message can have several.
+    /// The number of matching values. One message can have several.
     pub(crate) values: u64,
     /// The examined messages since the last match.
     misses: u64,
-    /// The sum of their weights.
+    /// The estimated number of all messages since the last match: the sum of the misses' weights.
     missed_messages: u64,
 }
 
-/// The state of a probe at one moment.
+/// A snapshot of a [`MatchCounter`].
 #[derive(Clone, Debug)]
 pub(crate) struct MatchReport {
     pub(crate) role: MatchKind,
@@ -100,7 +107,6 @@ pub(crate) enum Horizon {
 }
 
 impl MatchCounter {
-    /// The key of its setting.
     pub(super) fn key(&self) -> &str {
         &self.key
     }
@@ -120,8 +126,9 @@ impl MatchCounter {
         self.has_ever_matched.load(Ordering::Relaxed)
     }
 
-    /// Notes how many values of a message have matched. A caller that knows this anyway notes it
-    /// also without a weight, so that a rare match is not overlooked.
+    /// Notes that `values` values of a message have matched. `weight` is `None` for a message
+    /// outside the sample. Its match is still remembered, so that sampling does not overlook a rare
+    /// match.
     pub(crate) fn note(&self, values: usize, weight: Option<SampleWeight>) {
         if values > 0 {
             raise(&self.has_ever_matched);
@@ -141,6 +148,7 @@ impl MatchCounter {
         }
     }
 
+    /// Returns the present counts, including a match outside the sample that is not yet counted.
     pub(crate) fn reading(&self) -> MatchReport {
         let mut counts = *self.counts.lock();
         if self.has_matched_since.load(Ordering::Relaxed) {
@@ -156,7 +164,7 @@ impl MatchCounter {
     }
 }
 
-/// Reading first keeps the flag in the cache of every core.
+/// Sets the flag. Skipping a needless write keeps the flag in the cache of every core.
 fn raise(flag: &AtomicBool) {
     if !flag.load(Ordering::Relaxed) {
         flag.store(true, Ordering::Relaxed);
@@ -209,7 +217,8 @@ impl MatchReport {
             .then(|| format!("{warning}, unlike before"))
     }
 
-    /// Says that none of these messages has matched.
+    /// Returns the sentence that says that nothing has matched. `messages` is a phrase like "12
+    /// messages".
     pub(crate) fn without_match(&self, messages: &str) -> String {
         let Self { key, target, .. } = self;
         match self.role {

@@ -1,5 +1,7 @@
-//! The paths of the sink that a Protobuf schema confirms. Such a path is no mistake, even if no
-//! message has had its optional field yet.
+//! Collects the field paths, such as `payload.id`, that the transform's Protobuf schemas declare.
+//!
+//! jetsink warns if the sink reads a path that no message has had, because the path is probably
+//! misspelt. A declared path gets no such warning: its field may just be optional.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +11,8 @@ use crate::message::proposal::declared::Declared;
 use crate::message::record::{PathStep, child_path};
 use crate::stages::transform::TransformSettings;
 
-/// As deep as the columns that jetsink proposes. A schema can be recursive.
+/// Limits the nesting, since a schema can be recursive. The columns that jetsink proposes go
+/// equally deep.
 const MAX_DEPTH: usize = 3;
 
 /// The paths of the declared fields that reach the sink.
@@ -17,7 +20,8 @@ const MAX_DEPTH: usize = 3;
 pub(crate) struct DeclaredPaths(BTreeSet<String>);
 
 impl DeclaredPaths {
-    /// Reads the Protobuf schemas.
+    /// Reads the Protobuf schemas, and collects their paths. Does nothing if the sink reads no
+    /// fields.
     pub(crate) fn new(transform: &TransformSettings, context: &RuleContext) -> Self {
         let mut paths = Self::default();
         if context.sink_values.is_empty() {
@@ -26,6 +30,7 @@ impl DeclaredPaths {
         for body in transform.declared_at(&[], &[], MAX_DEPTH) {
             paths.add("payload".to_owned(), body);
         }
+        // If the sink writes a row for each item of an array, its paths can also begin with `item`.
         let rows = context.rows.as_ref();
         if let Some(array) = rows.and_then(|rows| rows.as_path()?.payload_steps()) {
             let first_item = [array, &[PathStep::Item(0)]].concat();
@@ -36,6 +41,7 @@ impl DeclaredPaths {
         paths
     }
 
+    /// Adds `path` and the paths of all fields below it.
     fn add(&mut self, path: String, declared: Declared) {
         if let Declared::Object(fields) = declared {
             for (name, field) in fields {
@@ -45,7 +51,7 @@ impl DeclaredPaths {
         self.0.insert(path);
     }
 
-    /// Whether the reading is that of a declared field which no message has had yet.
+    /// Returns whether the report is about a declared field that no message has had yet.
     pub(crate) fn is_declared_but_unseen(&self, reading: &MatchReport) -> bool {
         reading.counts.matched == 0 && self.0.contains(&reading.target)
     }

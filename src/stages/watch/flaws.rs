@@ -1,4 +1,6 @@
-//! Mistakes in paths and comparisons that the configuration or a Protobuf schema proves.
+//! Finds mistakes in expressions without looking at any message: field paths that the Protobuf
+//! schema lacks, and comparisons that can never match. The search works on each expression's
+//! [`Outline`], which lists the paths that it reads, its comparisons and its doubtful constructs.
 
 use super::settings::RuleContext;
 use super::subjects::ReachableSubjects;
@@ -7,7 +9,7 @@ use crate::message::expression::{Comparison, Literal, Outline};
 use crate::message::record::{FieldPath, ValueType};
 use crate::stages::transform::{BodySchema, NotInSchema, TransformSettings, WHERE_KEY};
 
-/// A mistake that no message is needed to find.
+/// A mistake in the configuration, with its remedy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Flaw {
     pub(crate) kind: FlawKind,
@@ -22,7 +24,8 @@ pub(crate) struct Flaw {
 pub(crate) enum FlawKind {
     /// No message can have the subject of a rule.
     Unreachable,
-    /// As `Unreachable`, for a rule of a shared file that resembles no subject of this pipeline.
+    /// An unreachable rule that comes from a shared file, and is probably meant for another
+    /// pipeline.
     ForOtherPipelines,
     NotInSchema,
     ImpossibleComparison,
@@ -58,6 +61,7 @@ pub(crate) fn flaws_of_paths(
     flaws
 }
 
+/// Appends the mistakes in the expression of the setting `key` to `flaws`.
 fn check(key: &str, outline: &Outline, schema: Option<&BodySchema>, flaws: &mut Vec<Flaw>) {
     let type_at = |path: &FieldPath| match (schema, path.payload_steps()) {
         (Some(schema), Some(steps)) => schema.type_at(steps),
@@ -112,7 +116,8 @@ fn not_in_schema(key: &str, path: &str, missing: &NotInSchema) -> Flaw {
     }
 }
 
-/// Why a value of this type never equals the literal, as the end of a sentence, and the remedy.
+/// Returns why a value of the type `found` never matches the comparison, as the end of a sentence,
+/// and the remedy. Returns `None` if the comparison can match.
 fn why_impossible(found: &ValueType, comparison: &Comparison) -> Option<(String, String)> {
     let literal = &comparison.literal;
     let (kind, remedy) = match (found, literal) {
@@ -144,6 +149,7 @@ fn why_impossible(found: &ValueType, comparison: &Comparison) -> Option<(String,
     Some((why, remedy.to_owned()))
 }
 
+/// Like [`why_impossible`], for a Protobuf enum. Its known values are decoded to their names.
 fn why_not_in_enum(values: &[(String, i32)], literal: &Literal) -> Option<(String, String)> {
     let names = values.iter().map(|(name, _)| name);
     let (why, meant) = match literal {

@@ -1,12 +1,11 @@
-//! Notices rules and paths that do not fit the messages, such as a misspelt subject or a field that
-//! a producer has renamed.
-//!
-//! This module watches rules. `jetstream/watch` watches the stream, and a *watcher* is a pipeline
-//! without a sink.
+//! Notices rules and field paths that do not fit the messages, such as a misspelt subject or a
+//! field that a producer has renamed. (It is unrelated to `jetstream/watch`, which watches the
+//! stream.)
 //!
 //! `subjects` and `flaws` compare the configuration with the stream and with schemas, which proves
-//! a mistake. Each `probe` counts the matches of one rule or path, which only suggests one. No text
-//! of these has a key or a value of a message. `unmapped` names the fields that no column reads.
+//! a mistake (a [`Flaw`]). `counter` and `paths` count how often each rule or path matches (a
+//! [`MatchReport`]), which only suggests a mistake. Their warnings quote nothing from a message.
+//! `unmapped` names the payload fields that no column reads.
 
 mod counter;
 mod declared;
@@ -32,12 +31,13 @@ pub(crate) use self::subjects::{ReachableSubjects, SubjectRule, flaws_of_subject
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct RuleMismatch {
     pub(crate) role: MatchKind,
-    /// Stays the same while the figures in the text change.
+    /// Identifies the warning. Unlike `text`, it stays the same while the counts change.
     pub(crate) id: String,
     pub(crate) text: String,
 }
 
-/// The mismatches that the counts show, and the rules that the stream's subjects rule out.
+/// Returns a warning for each rule or path that cannot match, has never matched, or has stopped
+/// matching. `horizon` says whether more messages can follow.
 pub(super) fn mismatches(
     readings: &[MatchReport],
     flaws: &[Flaw],

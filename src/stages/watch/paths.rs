@@ -1,5 +1,9 @@
-//! Watches the field paths that expressions, columns and templates read.
-//! Each path has a `MatchCounter`, which counts the sampled messages that have a value there.
+//! Counts how many messages have a value at each field path (such as `payload.id`) that an
+//! expression, a column or a template reads. jetsink warns of a path that never has a value.
+//!
+//! Only a sample of the messages is examined. A message's *weight* is the number of messages that
+//! it stands for. The sink's setting `rows` selects an array with one item for each row, and paths
+//! that begin with `item` read those items.
 
 use std::borrow::Cow;
 
@@ -12,12 +16,12 @@ use crate::message::envelope::{Body, SharedMetadata};
 use crate::message::expression::{Item, Operand, Outline, RowExpression};
 use crate::message::record::{JsonBody, Record};
 
-/// Paths that all see a message at the same step.
+/// The match counters of field paths that all read the same version of a message.
 #[derive(Debug, Default)]
 pub(crate) struct PathCounters(Vec<(Operand, MatchCounter)>);
 
 impl PathCounters {
-    /// Watches the paths of the setting with this key.
+    /// Adds a counter for each path that the setting `key` reads and that a message can lack.
     pub(crate) fn add(&mut self, key: &str, outline: &Outline) {
         let reads = outline.reads.iter();
         for read in reads.filter(|read| read.operand.can_be_missing()) {
@@ -31,7 +35,7 @@ impl PathCounters {
         }
     }
 
-    /// Tries each path on the message. `rows` gives the items.
+    /// Looks up each path in a sampled message, and counts the values found.
     pub(crate) fn examine(
         &self,
         record: &Record,
@@ -112,7 +116,8 @@ impl SinkWatch {
         }
     }
 
-    /// Takes a message that has passed the checks, and what the transform does with it.
+    /// Examines a message, if it is sampled, as the sink will get it: with the transform's `effect`
+    /// applied. Counts the matches of the sink's paths, and notes the fields that no column reads.
     pub(crate) fn observe(&self, record: &Record, metadata: &SharedMetadata, effect: &Effect) {
         if self.paths.0.is_empty() || matches!(effect, Effect::Skipped) {
             return;
@@ -148,7 +153,7 @@ impl SinkWatch {
         self.paths.readings()
     }
 
-    /// The lines of `columns` for the fields that no column reads.
+    /// Returns a proposed line of the setting `columns` for each field that no column reads.
     pub(crate) fn missing_columns(&self) -> Vec<String> {
         self.unmapped.lines()
     }

@@ -1,4 +1,5 @@
-//! What the watch of the rules needs to know of the configuration outside the stages.
+//! The facts from the rest of the configuration that jetsink needs to warn of rules and field paths
+//! that never match. They are collected while the configuration is loaded.
 
 use crate::base::value::Form;
 use crate::message::expression::{Outline, RowExpression};
@@ -8,9 +9,10 @@ use crate::message::record::Template;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RuleContext {
-    /// For each key of the sink that takes values from messages, what it reads.
+    /// The key of each sink setting that takes values from messages, with the field paths that it
+    /// reads.
     pub(super) sink_values: Vec<(String, Outline)>,
-    /// The array whose items `item` names.
+    /// The sink's setting `rows`, which selects an array with one item for each table row.
     pub(super) rows: Option<RowExpression>,
     /// The sink writes into a database.
     pub(super) has_table: bool,
@@ -18,7 +20,8 @@ pub struct RuleContext {
 }
 
 impl RuleContext {
-    /// Notes a text in the settings of the chosen sink, if it is an expression or a template.
+    /// Notes the field paths that the sink setting `key` reads. `text` is the setting's value, and
+    /// `form` says whether that value is a template, an expression or something else.
     pub(crate) fn add_sink_text(&mut self, key: &str, text: &str, form: Form) {
         self.has_table |= matches!(key_within_sink(key), Some("table" | "ledger"));
         let outline = if matches!(form, Form::Template | Form::Url) {

@@ -1,4 +1,6 @@
-//! The subjects of the rules of all stages: whether messages can have them, and whether any do.
+//! Finds rules whose subject pattern matches no message. [`flaws_of_subjects`] compares the
+//! patterns with the stream's subjects and the consumer's filters. [`SubjectWatch`] counts the
+//! matches in a sample of the actual messages.
 
 use super::counter::{MatchCounter, MatchKind, MatchReport, Sampler};
 use super::flaws::{Flaw, FlawKind};
@@ -22,12 +24,13 @@ pub(crate) struct SubjectRule {
 }
 
 impl SubjectRule {
-    /// Such as `transform.rules[0]`.
+    /// Returns the rule's key in the configuration, such as `transform.rules[0]`.
     pub(crate) fn key(&self) -> String {
         format!("{}.rules[{}]", self.section, self.index)
     }
 
-    /// Whether no later rule of its section applies where this one does.
+    /// Returns whether a message that matches this rule's subject skips the later rules of its
+    /// section.
     pub(crate) fn is_exclusive(&self) -> bool {
         !self.has_condition && !matches!(self.section, "pre_sink_policy" | "message_metadata")
     }
@@ -72,16 +75,18 @@ pub(crate) fn subject_rules(settings: &GateSettings) -> Vec<SubjectRule> {
     rules
 }
 
-/// The subjects that can reach the stages. An empty list excludes none.
+/// The subjects that messages can have. A subject must match both lists; an empty list matches all.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ReachableSubjects {
     /// The subjects that the stream captures.
     captured: Vec<SubjectPattern>,
+    /// The subject filters of the consumer.
     filters: Vec<SubjectPattern>,
 }
 
 impl ReachableSubjects {
-    /// `filters` lack the token of the partition, as the subjects in the stages do.
+    /// Combines the stream's subjects with the consumer's `filters`. In a partitioned stream, pass
+    /// the filters without the partition's token, because the stages see subjects without it.
     pub(crate) fn new(
         stream: Option<&StreamConfig>,
         filters: &[String],
@@ -105,7 +110,7 @@ impl ReachableSubjects {
         }
     }
 
-    /// The subjects that can reach the stages, and that no single rule covers.
+    /// Returns the reachable subject patterns that no single pattern in `rules` covers.
     pub(crate) fn outside(&self, rules: &[&SubjectPattern]) -> Vec<String> {
         let everything = [SubjectPattern::everything()];
         let lists = [&self.filters[..], &self.captured[..], &everything[..]];
@@ -135,7 +140,7 @@ impl ReachableSubjects {
     }
 }
 
-/// The rules that no message can reach.
+/// Returns a flaw for each rule whose subject the stream or the consumer never delivers.
 pub(crate) fn flaws_of_subjects<'a>(
     rules: impl IntoIterator<Item = &'a SubjectRule>,
     reach: &ReachableSubjects,

@@ -1,7 +1,7 @@
 //! Notices the fields of a payload that no column of the table reads, and proposes their columns.
 //!
-//! Keys can be data. So only objects from which a column reads a field are searched, only names that
-//! look like those of fields are kept, and no name reaches the log.
+//! Keys can be data. So only objects from which a column reads a field are searched, only names
+//! that look like those of fields are kept, and no name reaches the log.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,11 +16,12 @@ use crate::message::proposal::names::{RESERVED, is_system_column, numbered, snak
 use crate::message::proposal::shape::{Shape, declared_options};
 use crate::message::record::{PathStep, child_path};
 
-/// Further fields are not noticed.
+/// The most unmapped fields that are remembered.
 const MAX_FIELDS: usize = 500;
-/// Longer keys are data.
+/// A longer key is taken for data, not for the name of a field.
 const MAX_NAME_BYTES: usize = 64;
-/// Of an array of rows, so many items are searched.
+/// The number of items that are searched if the setting `rows` makes a row of each item of an
+/// array.
 const MAX_ITEMS: usize = 8;
 const MAX_NAME_DIGITS: usize = 4;
 /// jetsink adds this column to a table that marks its deleted rows.
@@ -40,6 +41,7 @@ struct UnmappedField {
     path: String,
     /// The keys of the path: `buyer` and `name` for `payload.buyer.name`.
     keys: Vec<String>,
+    /// A summary of the values seen so far, from which the column's type is proposed.
     shape: Shape,
     /// The type that the schema of a change event gives it.
     declared: Option<DataType>,
@@ -51,7 +53,7 @@ pub(super) struct UnmappedFields {
     payload: MappedFields,
     item: MappedFields,
     columns: BTreeSet<String>,
-    /// In the order in which they first came.
+    /// The unmapped fields, in the order in which they first appeared.
     found: Mutex<Vec<UnmappedField>>,
 }
 
@@ -65,13 +67,16 @@ impl MappedFields {
         }
     }
 
+    /// Returns whether the settings read only some fields of the object, so that others can be
+    /// unmapped.
     fn can_miss_fields(&self) -> bool {
         !self.reads_all_fields && !self.fields.is_empty()
     }
 }
 
 impl UnmappedFields {
-    /// `values` has the key of each setting of the table that reads messages, and what it reads.
+    /// Collects the fields that the sink reads. `values` has the key of each setting with its field
+    /// paths.
     pub(super) fn new(values: &[(String, Outline)]) -> Self {
         let mut fields = Self::default();
         for (key, outline) in values {
@@ -134,7 +139,7 @@ impl UnmappedFields {
         !self.payload.can_miss_fields() && !self.item.can_miss_fields()
     }
 
-    /// A line of `columns` for each field, the newest field last.
+    /// Returns a proposed TOML line of `columns` for each unmapped field, the newest field last.
     pub(super) fn lines(&self) -> Vec<String> {
         let mut taken = self.columns.clone();
         let line = |field: &UnmappedField| {
@@ -166,6 +171,8 @@ struct UnmappedFieldSearch<'a> {
 }
 
 impl UnmappedFieldSearch<'_> {
+    /// Notes the unmapped fields of the JSON `object` at `path`, and of the partly mapped objects
+    /// in it.
     fn object(&mut self, object: &str, mapped: &MappedFields, path: &str, keys: &[String]) {
         if !mapped.can_miss_fields() {
             return;

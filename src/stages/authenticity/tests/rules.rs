@@ -136,8 +136,8 @@ fn the_algorithm_is_compared_after_trimming_and_folding() {
     }
 }
 
-/// A redriven message needs a new id because of the duplicate window of the stream. The signature covers the original
-/// id.
+/// A redriven message needs a new id because of the duplicate window of the stream. The signature
+/// covers the original id.
 #[test]
 fn a_redriven_message_is_as_authentic_as_its_original() {
     for algorithm in BOTH {

@@ -1,4 +1,5 @@
-//! Properties: the order of headers and fields changes no verdict; each changed bit of a signed part changes it.
+//! Properties: the order of headers and fields changes no verdict; each changed bit of a signed
+//! part changes it.
 
 use super::*;
 
@@ -135,7 +136,8 @@ proptest! {
                 continue;
             }
             if bytes_of(&changed) == bytes_of(&signed) {
-                // The bit changed only white space at an end or an empty label, which are not signed.
+                // The bit changed only white space at an end or an empty label, which are not
+                // signed.
                 continue;
             }
             let rejected = reason(&check, &changed);

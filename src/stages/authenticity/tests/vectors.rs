@@ -1,4 +1,5 @@
-//! Messages that the reference implementation signed. jetsink must get the same outcome and the same bytes.
+//! Messages that the reference implementation signed. jetsink must get the same outcome and the
+//! same bytes.
 
 use super::*;
 

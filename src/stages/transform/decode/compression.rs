@@ -1,4 +1,5 @@
-//! gzip and zstd. Concatenated members or frames give one body, as with the command-line tools.
+//! Decompresses gzip and zstd payloads to at most `limit` bytes. Concatenated members or frames
+//! give one body, as with the command-line tools.
 
 use std::io::{self, Read};
 
@@ -31,6 +32,7 @@ fn zstd_decoder(input: impl io::BufRead, limit: usize) -> io::Result<impl Read> 
     Ok(decoder)
 }
 
+/// Reads the decoder's whole output. Fails if the output exceeds `limit` bytes.
 fn read_up_to(decoder: impl Read, limit: usize) -> Result<Vec<u8>, DecodeCause> {
     let mut body = Vec::new();
     let mut bounded = decoder.take(limit as u64);

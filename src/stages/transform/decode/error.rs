@@ -1,4 +1,5 @@
-//! Why a body cannot be decoded. No text here quotes a value.
+//! The errors of decoding a payload. A [`DecodeCause`] says what is wrong, a [`DecodeFailure`] adds
+//! the position, and a [`DecodeError`] adds the encoding. No error quotes a value of the payload.
 
 use std::fmt;
 
@@ -7,7 +8,8 @@ use super::debezium::EventError;
 use crate::base::json::{self, MAX_DEPTH};
 use crate::base::position::Position;
 
-/// Such a body begins with a zero byte and the id of its schema, which is far below 2²⁴.
+/// Completes "the payload looks like …" for a payload that begins with a zero byte and a four-byte
+/// schema id. Ids are far below 2²⁴, so the second byte is zero too.
 const SCHEMA_REGISTRY: &str = "one with the header of a schema registry, which jetsink does not \
     read; publish it with a serializer that uses no registry";
 
@@ -45,6 +47,8 @@ impl DecodeError {
         }
     }
 
+    /// Creates the error for a failed step. If the first bytes of `input` suggest another encoding,
+    /// the error names that encoding.
     pub(super) fn new(
         encoding: Encoding,
         input: &[u8],

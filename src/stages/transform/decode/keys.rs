@@ -1,4 +1,5 @@
-//! Finds duplicate keys in the maps of MessagePack and CBOR. Readers of JSON would drop one value.
+//! Finds duplicate keys while a MessagePack or CBOR map is converted to JSON. A duplicate is an
+//! error, because readers of the JSON would silently drop one of the values.
 
 use std::ops::Range;
 
@@ -7,7 +8,7 @@ use serde::Serialize;
 use super::error::{DecodeCause, DecodeFailure};
 use super::writer::BoundedJsonWriter;
 
-/// The keys of the maps that are open, innermost last.
+/// A stack with the keys of the maps that have begun but not ended, the innermost map last.
 #[derive(Default)]
 pub(super) struct OpenMapKeys(Vec<WrittenMapKey>);
 
@@ -19,11 +20,12 @@ struct WrittenMapKey {
 }
 
 impl OpenMapKeys {
-    /// Begins a map. The result is for [`Self::close_if_unique`].
+    /// Begins a map. Returns the stack position of its first key, for [`Self::close_if_unique`].
     pub(super) const fn open(&self) -> usize {
         self.0.len()
     }
 
+    /// Writes a key and its colon to `json`, and remembers the key with its `offset` in the input.
     pub(super) fn write(
         &mut self,
         json: &mut BoundedJsonWriter,
@@ -40,7 +42,7 @@ impl OpenMapKeys {
         json.raw(":")
     }
 
-    /// Ends a map, and checks its keys.
+    /// Ends the map whose keys begin at the stack position `first`. Fails if a key occurs twice.
     pub(super) fn close_if_unique(
         &mut self,
         json: &BoundedJsonWriter,

@@ -1,4 +1,5 @@
-//! The first step of a rule: decompresses a body, and converts MessagePack, CBOR or Protobuf to JSON.
+//! The first step of a rule: decompresses a body, and converts MessagePack, CBOR or Protobuf to
+//! JSON.
 //!
 //! No decoder builds a tree of values. Each writes its output as it reads, and stops at the size
 //! limit, so a small message cannot take much memory. A value that JSON cannot express is an error.
@@ -35,7 +36,7 @@ pub(crate) struct PayloadDecoder {
     steps: Vec<DecodeStep>,
     /// The most bytes that a step may produce.
     limit: usize,
-    /// The steps give an event of Debezium.
+    /// The result of `steps` is a Debezium change event, which [`Self::event`] reads.
     has_events: bool,
 }
 
@@ -107,8 +108,8 @@ impl PayloadDecoder {
         Some(message)
     }
 
-    /// The event in this body, if the format is Debezium's. It takes the place of
-    /// [`decode`](Self::decode), since an event says more than a body.
+    /// Decompresses and parses a Debezium event. Returns `None` if the rule has another format; the
+    /// caller then uses [`decode`](Self::decode).
     pub(crate) fn event(&self, body: &[u8]) -> Result<Option<DebeziumEvent>, DecodeError> {
         if !self.has_events {
             return Ok(None);
@@ -129,6 +130,7 @@ impl PayloadDecoder {
         }
     }
 
+    /// Runs the steps in order, each on the output of the previous step.
     pub(crate) fn decode(&self, body: &[u8]) -> Result<Decoded, DecodeError> {
         let mut body = Cow::Borrowed(body);
         let mut unknown_fields = None;

@@ -1,4 +1,4 @@
-//! MessagePack to JSON.
+//! Converts a MessagePack payload to JSON, writing each item as it is read.
 
 use rmp::{Marker, decode};
 
@@ -11,6 +11,7 @@ use super::writer::BoundedJsonWriter;
 /// The only extension type that the specification defines.
 const TIMESTAMP: i8 = -1;
 
+/// Converts the single MessagePack value in `input` to at most `limit` bytes of JSON.
 pub(super) fn to_json(input: &[u8], limit: usize) -> Result<Vec<u8>, DecodeFailure> {
     let mut converter = MsgpackConverter {
         input: ByteCursor::new(input),
@@ -24,7 +25,7 @@ pub(super) fn to_json(input: &[u8], limit: usize) -> Result<Vec<u8>, DecodeFailu
     Ok(converter.json.finish())
 }
 
-/// A value, or the head of one that contains others.
+/// A scalar value, or the length of an array or map whose entries follow in the input.
 enum MsgpackItem<'body> {
     Nil,
     Boolean(bool),
@@ -40,10 +41,12 @@ enum MsgpackItem<'body> {
 struct MsgpackConverter<'body> {
     input: ByteCursor<'body>,
     json: BoundedJsonWriter,
+    /// Detects duplicate keys in maps.
     keys: OpenMapKeys,
 }
 
 impl MsgpackConverter<'_> {
+    /// Reads the next value, with all values nested in it, and writes it as JSON.
     fn convert_value(&mut self) -> Result<(), DecodeFailure> {
         let offset = self.input.offset();
         let here = |cause: DecodeCause| cause.at(offset);
@@ -80,6 +83,7 @@ impl MsgpackConverter<'_> {
         written.map_err(here)
     }
 
+    /// Reads and writes a map key. An integer key becomes a string, as JSON requires.
     fn convert_key(&mut self) -> Result<(), DecodeFailure> {
         let offset = self.input.offset();
         let written = match read_item(&mut self.input) {
@@ -151,6 +155,7 @@ fn or_truncated<T, E>(read: Result<T, E>) -> Result<T, DecodeCause> {
     read.map_err(|_| DecodeCause::Truncated)
 }
 
+/// Converts the data of a timestamp extension, in any of its three sizes, to RFC 3339.
 fn timestamp(mut data: ByteCursor<'_>) -> Result<String, DecodeCause> {
     match data.rest().len() {
         4 => time::rfc3339(u32::from_be_bytes(data.array()?).into(), 0),

@@ -1,4 +1,5 @@
-//! Reads a part of a body, and knows its position in the whole.
+//! A cursor over a binary payload or a part of it. The cursor keeps its offset in the whole
+//! payload, so that a decoding error can say where it happened.
 
 use std::io;
 
@@ -31,6 +32,7 @@ impl<'body> ByteCursor<'body> {
         self.rest.is_empty()
     }
 
+    /// Returns all remaining bytes as UTF-8, without consuming them.
     pub(super) fn text(&self) -> Result<&'body str, DecodeCause> {
         str::from_utf8(self.rest).map_err(|_| DecodeCause::NotUtf8)
     }
@@ -39,7 +41,8 @@ impl<'body> ByteCursor<'body> {
         self.rest.first().copied().ok_or(DecodeCause::Truncated)
     }
 
-    /// Splits off the next bytes. Nothing is allocated for a length that the input only claims.
+    /// Consumes the next `length` bytes, and returns a cursor over them. Nothing is allocated, so a
+    /// forged length costs no memory.
     pub(super) fn split(&mut self, length: impl TryInto<usize>) -> Result<Self, DecodeCause> {
         let length = length.try_into().map_err(|_| DecodeCause::Truncated)?;
         let (head, rest) = self
@@ -55,6 +58,7 @@ impl<'body> ByteCursor<'body> {
         Ok(head)
     }
 
+    /// Consumes and returns the next `N` bytes.
     pub(super) fn array<const N: usize>(&mut self) -> Result<[u8; N], DecodeCause> {
         let (head, rest) = self
             .rest

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::base::value::Checks;
 
-/// The checked `decode` of a rule that has one.
+/// The validated decoding settings of one transform rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct DecodeSettings {
     pub(super) encodings: Vec<Encoding>,
@@ -23,7 +23,8 @@ impl DecodeSettings {
         self.encodings.iter().any(|encoding| encoding.gives_json())
     }
 
-    /// Checks the keys of the rule at this path. `None` if it does not decode.
+    /// Validates `decode` and `protobuf` of the rule at the configuration path `rule`. Returns
+    /// `None` if the rule does not decode.
     pub(crate) fn read(
         rule: &str,
         encodings: &[Encoding],

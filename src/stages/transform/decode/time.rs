@@ -13,7 +13,7 @@ const EPOCH: DateTime = datetime(1970, 1, 1, 0, 0, 0, 0);
 /// 10,000 years, the range of `google.protobuf.Duration`.
 const MAX_DURATION_SECONDS: u64 = 315_576_000_000;
 
-/// RFC 3339 in UTC. The nanoseconds count forwards, also before 1970.
+/// Formats a time since 1970 as RFC 3339 in UTC. `nanos` is added to `seconds`, also before 1970.
 pub(super) fn rfc3339(seconds: i64, nanos: impl TryInto<u32>) -> Result<String, DecodeCause> {
     let nanos = nanos.try_into().map_err(|_| DecodeCause::InvalidTime)?;
     match EPOCH.checked_add(SignedDuration::from_secs(seconds)) {
@@ -24,7 +24,8 @@ pub(super) fn rfc3339(seconds: i64, nanos: impl TryInto<u32>) -> Result<String, 
     }
 }
 
-/// Seconds with the suffix `s`. The two parts must not have different signs.
+/// Formats a duration like `-1.500s`. Fails if it is out of range, or its parts have different
+/// signs.
 pub(super) fn duration(seconds: i64, nanos: i64) -> Result<String, DecodeCause> {
     let sign = if seconds < 0 || nanos < 0 { "-" } else { "" };
     let has_two_signs = seconds.signum() * nanos.signum() < 0;
@@ -36,7 +37,7 @@ pub(super) fn duration(seconds: i64, nanos: i64) -> Result<String, DecodeCause> 
     Ok(format!("{sign}{seconds}{}s", fraction(nanos)))
 }
 
-/// No digits, or 3, 6 or 9.
+/// Formats the fraction of a second as a point and 3, 6 or 9 digits. Zero gives an empty string.
 pub(super) fn fraction(nanos: u32) -> String {
     if nanos == 0 {
         String::new()

@@ -1,4 +1,5 @@
-//! Writes JSON up to a limit of size and of nesting.
+//! The JSON output of the payload decoders. A write fails as soon as the output would exceed the
+//! limit of size or of nesting, so that a small payload cannot take much memory.
 
 use std::io;
 
@@ -53,7 +54,8 @@ impl BoundedJsonWriter {
         self.value(number)
     }
 
-    /// Writes NaN and infinity as strings, so that one such field does not cost the whole body.
+    /// Writes a float. NaN and infinity become strings, so that they do not make the whole payload
+    /// fail.
     pub(super) fn float_or_name(&mut self, number: f64) -> Result<(), DecodeCause> {
         if number.is_finite() {
             self.value(number)
@@ -105,7 +107,7 @@ impl BoundedJsonWriter {
     }
 }
 
-/// The spellings of the JSON mapping of Protobuf.
+/// Returns the string that Protobuf's JSON mapping uses for NaN or an infinity.
 pub(super) fn name_of_non_finite(number: f64) -> &'static str {
     if number.is_nan() {
         "NaN"

@@ -1,7 +1,9 @@
-//! Edits JSON as text, so that whatever a path does not name keeps its order and spelling.
+//! Sets, replaces and removes values in JSON. The edits work on the text, so that all other values
+//! keep their order and spelling. A *member* is a field of an object or an item of an array.
 //!
 //! The input is [strict](crate::base::json::strict) JSON without white space around it. Each edit
-//! is one pass, which copies the text and splices the changes in.
+//! is one pass, which copies the text and splices the changes in. A parameter `start` is the offset
+//! of a nested value in the whole document.
 
 mod only;
 
@@ -25,7 +27,8 @@ pub(super) enum EditStep {
     Search(KeySearch),
 }
 
-/// A step that can name several fields: `..name`, `.~name` or `..~name`.
+/// A step that can match several fields: `..name` at any depth, `.~name` in upper or lower case,
+/// and `..~name` both.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct KeySearch {
     pub(super) name: String,
@@ -56,7 +59,8 @@ impl From<PathStep> for EditStep {
 /// Why a document cannot be edited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum EditError {
-    /// The value that the path means could be anywhere in what was found.
+    /// A value on the path has the wrong type. Ignoring it could leave data unmasked, such as JSON
+    /// within a string.
     #[error("the payload has {found} where the path needs {needed}")]
     Mismatch {
         found: &'static str,
@@ -71,7 +75,7 @@ pub(super) enum EditError {
 pub(super) struct Edited {
     /// `None` if nothing has changed.
     pub(super) json: Option<String>,
-    /// How many values the path has named.
+    /// The number of values that the path has matched.
     pub(super) matches: usize,
 }
 
@@ -181,7 +185,8 @@ fn remove_found(
     let mut members = Members::of(container).enumerate().peekable();
     while let Some((index, member)) = members.next() {
         if search.selects(index, &member) {
-            // One comma goes with the member: that before it, once an earlier member stays.
+            // Remove one comma too: the preceding comma if an earlier member stays, else the
+            // following.
             let span = match members.peek() {
                 _ if has_kept_one => previous_end..member.span.end,
                 Some((_, next)) => member.span.start..next.span.start,
@@ -201,7 +206,8 @@ fn remove_found(
     Ok(removed)
 }
 
-/// The text of the members that the step names, with one comma if others stay; and their number.
+/// Returns the byte range in `parent` of the members that `step` selects, and their number. The
+/// range includes one comma if other members stay.
 fn removed_span(parent: &str, step: &EditStep) -> Option<(Range<usize>, usize)> {
     if *step == EditStep::EveryItem {
         let items = Members::of(parent).count();
@@ -223,7 +229,7 @@ fn removed_span(parent: &str, step: &EditStep) -> Option<(Range<usize>, usize)> 
     None
 }
 
-/// The text that [`set`] replaces, and its replacement. `json` begins at `start`.
+/// Returns the byte range that [`set`] must replace, and the replacement.
 fn assignment(
     json: &str,
     start: usize,
@@ -253,7 +259,7 @@ fn assignment(
     Ok((end..end, field))
 }
 
-/// The value within one new object for each name.
+/// Wraps `value` in one object for each name: `a` and `b` give `{"a":{"b":value}}`.
 fn nested<'a>(names: &[String], value: &'a str) -> Cow<'a, str> {
     names.iter().rev().fold(value.into(), |inner, name| {
         format!("{{{}:{inner}}}", json::quoted(name)).into()
@@ -282,7 +288,7 @@ impl EditStep {
         )
     }
 
-    /// Whether this names every member of a container that the other step names.
+    /// Returns whether this step selects every member that `other` selects.
     pub(super) fn includes(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::EveryItem, Self::Item(_)) => true,

@@ -1,10 +1,11 @@
-//! Keeps the values at some paths, and drops all others.
+//! Implements the transform step `only`: keeps the JSON values at the listed paths, and drops all
+//! other values.
 
 use super::{EditError, EditStep};
 use crate::base::json::Members;
 
-/// The document with only the values at these paths, and the objects and arrays around them. No
-/// path has a search at any depth.
+/// Returns the document with only the values at `paths`, and the objects and arrays around them.
+/// The paths must not contain `..name`, the search at any depth.
 pub(in crate::stages::transform) fn only(
     json: &str,
     paths: &[&[EditStep]],
@@ -14,6 +15,7 @@ pub(in crate::stages::transform) fn only(
     Ok(kept)
 }
 
+/// Appends the parts of `json` that `paths` select to `out`. The paths are relative to `json`.
 fn copy(json: &str, paths: &[&[EditStep]], out: &mut String) -> Result<(), EditError> {
     let steps: Option<Vec<_>> = paths.iter().map(|path| path.split_first()).collect();
     // A path that ends here keeps the whole value.
@@ -25,6 +27,7 @@ fn copy(json: &str, paths: &[&[EditStep]], out: &mut String) -> Result<(), EditE
     for (step, _) in &steps {
         has_members |= step.leads_into(json)?;
     }
+    // The value has nothing to drop: it is `null`, a boolean or empty.
     if !has_members {
         out.push_str(json);
         return Ok(());

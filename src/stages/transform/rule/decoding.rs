@@ -1,4 +1,5 @@
-//! The step `decode`.
+//! The step `decode` of a transform rule: replaces the message's body by the decompressed or
+//! decoded body, and turns a decoding error into a rejection.
 
 use std::borrow::Cow;
 
@@ -12,7 +13,9 @@ use crate::stages::transform::decode::{DebeziumEvent, DecodeError, PayloadDecode
 use crate::stages::transform::edit::EditError;
 
 impl RuleRun<'_> {
-    /// Returns how many Protobuf fields the new body lacks. `None` for a tombstone of Debezium.
+    /// Decodes the body of `draft` in place. Returns the number of Protobuf fields that were
+    /// dropped because the schema lacks them. Returns `None` if the message must be skipped because
+    /// it is a Debezium tombstone, which only repeats the delete before it.
     pub(super) fn decode(
         &mut self,
         draft: &mut MessageDraft<'_>,
@@ -50,7 +53,8 @@ impl RuleRun<'_> {
         Ok(Some(unknown.count))
     }
 
-    /// Makes the row of a Debezium event the body. Returns whether the event has one.
+    /// Replaces the body by the row of a Debezium event. Returns `false` for a tombstone, which has
+    /// no row.
     fn take_row(
         &mut self,
         decoder: &PayloadDecoder,

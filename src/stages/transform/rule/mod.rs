@@ -1,5 +1,11 @@
-//! Applies the steps of one rule to one message, always in the same order.
-//! A *delete* ends the row of its key. It comes empty from a key-value bucket, or a step makes it.
+//! Applies one transform rule to one message. The steps are named after their settings, and run in
+//! this order: `when`, `decode`, `where`, `keep`, `payload`, `set`, `only`, `set_headers`, and then
+//! `hash`, `mask` and `remove`.
+//!
+//! A *delete* is a message that removes the sink's row with its key. A delete from a key-value
+//! bucket has no payload (`Record::is_delete`). `decode` and `keep` can also turn a message into a
+//! delete, which keeps its body (`RuleRun::has_made_delete`). The steps tolerate missing values in
+//! both kinds, because dropping a delete would leave its row in the sink.
 
 mod decoding;
 mod redaction;
@@ -30,10 +36,10 @@ use crate::message::expression::{Expression, Failure};
 use crate::message::record::{Change, Content, PathStep, Record, Spelling, follow};
 use crate::stages::watch::{PathCounters, SampleWeight};
 
-/// What all rules of a transform use.
+/// The settings and the key that all rules share.
 #[derive(Debug)]
 pub(super) struct TransformContext {
-    /// Without it `hash` masks. The daemon has it if a rule needs it.
+    /// The key of `hash`. Commands that read no key leave it out, and `hash` then acts like `mask`.
     pub(super) hash_key: Option<HashKey>,
     pub(super) filter: Option<WhereFilter>,
     pub(super) max_payload_bytes: usize,
@@ -80,6 +86,7 @@ impl TransformRule {
         self.settings.redacts_body()
     }
 
+    /// Returns whether the rule can be slow enough to belong on the blocking thread pool.
     pub(super) fn is_heavy(&self) -> bool {
         self.decoder.is_some() || self.settings.expressions().any(Expression::is_heavy)
     }
@@ -88,8 +95,8 @@ impl TransformRule {
         self.settings.when.is_some()
     }
 
-    /// Returns `None` if the rule's condition is false. A condition that fails rejects the message,
-    /// since the next rule might store what this rule hides.
+    /// Applies the rule, or returns `None` if its `when` is false. A `when` that cannot be
+    /// evaluated rejects the message, since the next rule might store what this rule hides.
     pub(super) fn apply(
         &self,
         record: Cow<'_, Record>,
@@ -118,6 +125,7 @@ impl TransformRule {
         Some(self.run_steps(run, record))
     }
 
+    /// Runs all steps after `when`, and returns their combined effect.
     fn run_steps(
         &self,
         mut run: RuleRun<'_>,
@@ -189,15 +197,18 @@ impl MessageDraft<'_> {
     }
 }
 
-/// One rule at work on one message.
+/// The state of applying one rule to one message. Its methods are the steps.
 struct RuleRun<'a> {
     rule: &'a TransformRule,
     context: &'a TransformContext,
     trace: &'a mut StepTrace,
-    /// `None` if the probes do not examine this message.
+    /// The number of messages that this message stands for in the match counts. `None` if it is not
+    /// sampled.
     weight: Option<SampleWeight>,
-    /// Edits keep JSON strict, unless `set` nests it too deeply.
+    /// `set` may have exceeded the nesting limit of strict JSON, so the result must be validated
+    /// again.
     has_added_nesting: bool,
+    /// Set if a step has made the message the change of a row: a Debezium event, or a delete.
     change: Option<Box<Change>>,
 }
 
@@ -220,6 +231,7 @@ impl RuleRun<'_> {
         }));
     }
 
+    /// Evaluates `keep`, and returns whether the message is kept.
     fn keep(&mut self, record: &Record) -> Result<bool, Box<Rejection>> {
         let Some(condition) = &self.rule.settings.keep else {
             return Ok(true);
@@ -249,6 +261,7 @@ impl RuleRun<'_> {
         Ok(is_kept)
     }
 
+    /// Replaces the body of `draft` by the result of the expression `payload`.
     fn payload(&mut self, draft: &mut MessageDraft<'_>) -> Result<(), Box<Rejection>> {
         let Some(expression) = &self.rule.settings.payload else {
             return Ok(());
@@ -287,7 +300,8 @@ impl RuleRun<'_> {
         Ok(())
     }
 
-    /// Gives the edited body. Each expression sees the body as it was before `set`.
+    /// Applies `set`, and returns the edited body, or `None` if no field was set. Each expression
+    /// sees the body as it was before `set`.
     fn set(&mut self, record: &Record) -> Result<Option<String>, Box<Rejection>> {
         // A delete has no body to add a field to.
         if !self.rule.settings.set.is_empty() && record.is_delete() {
@@ -338,7 +352,8 @@ impl RuleRun<'_> {
         Ok(edited)
     }
 
-    /// A parent of the wrong type is rejected as for `mask`, because it may contain the value.
+    /// Returns whether the assigned field exists and is not `null`. A parent of the wrong type
+    /// rejects the message, because that parent may contain the value that the rule should replace.
     fn has_value_to_replace(
         &self,
         step: impl Display + Copy,
@@ -349,7 +364,7 @@ impl RuleRun<'_> {
         edit::has_value(json, &assignment.names).map_err(|error| self.edit_rejection(step, error))
     }
 
-    /// Whether the rule renames a field to this one, and the producer sends the new name itself.
+    /// Returns whether the assignment renames a field, and the payload has the new name already.
     fn is_renamed_already(&self, assignment: &FieldAssignment, record: &Record) -> bool {
         if !self.rule.settings.renames(assignment) {
             return false;
@@ -371,7 +386,7 @@ impl RuleRun<'_> {
         }
     }
 
-    /// The JSON that the next edit changes.
+    /// Returns the edited body, or else the record's body. Rejects a body that is not JSON.
     fn current_json<'json>(
         &self,
         step: impl Display,
@@ -384,7 +399,7 @@ impl RuleRun<'_> {
     }
 }
 
-/// Gives spare capacity back, since the byte budgets count only the length.
+/// Converts a body and frees its spare capacity, since the memory limits count only its length.
 fn into_bytes(json: String) -> Bytes {
     json.into_bytes().into_boxed_slice().into()
 }

@@ -1,4 +1,5 @@
-//! The steps `hash`, `mask` and `remove`.
+//! The steps of a transform rule that hide values in the body and the headers: `hash` replaces a
+//! value by its HMAC, `mask` replaces it by `***`, and `remove` drops it.
 
 use std::borrow::Cow;
 use std::fmt::Display;
@@ -20,6 +21,8 @@ const MASK: &str = "***";
 const MASK_AS_JSON: &str = "\"***\"";
 
 impl RuleRun<'_> {
+    /// Hides values in the body. Takes and returns the body as edited so far; `None` means that the
+    /// payload of `record` is unchanged.
     pub(super) fn redact_body(
         &mut self,
         record: &Record,
@@ -48,6 +51,7 @@ impl RuleRun<'_> {
         Ok(edited)
     }
 
+    /// Hides the values at one path. `hash` acts like `mask` in commands that read no hash key.
     fn redact(
         &self,
         json: &str,
@@ -66,8 +70,10 @@ impl RuleRun<'_> {
         }
     }
 
-    /// Gives the headers if they change. A signature does not fit a new body, and could confirm a
-    /// guess at a hidden value, so it goes too.
+    /// Hides header values. Returns the new headers, or `None` if no step has changed them.
+    ///
+    /// With a new body, the signature headers are removed too: the signature no longer matches, and
+    /// could confirm a guess at a hidden value.
     pub(super) fn redact_headers(
         &mut self,
         mut headers: Cow<'_, Headers>,
@@ -78,6 +84,7 @@ impl RuleRun<'_> {
             let EditTarget::Header(name) = &redaction.target else {
                 continue;
             };
+            // Without this header, the sink would not recognize a delete from a key-value bucket.
             let marks_delete = is_delete && name.eq_ignore_ascii_case(KV_OPERATION);
             let matches = headers::replace(&mut headers, name, |value| {
                 match (redaction.method, &self.context.hash_key) {
@@ -100,7 +107,8 @@ impl RuleRun<'_> {
         }
     }
 
-    /// Notes how many values the redaction with this index has named.
+    /// Records how many values the redaction at `index` has matched, for warnings and
+    /// `jetsink explain`.
     fn note_matches(&mut self, index: usize, matches: usize) {
         let TransformRule {
             settings, counters, ..
@@ -115,7 +123,7 @@ impl RuleRun<'_> {
     }
 }
 
-/// How many values a path has named, in words.
+/// Displays the number of values that a path has matched.
 struct Matches(usize);
 
 impl Display for Matches {

@@ -11,6 +11,7 @@ use crate::message::record::Record;
 use crate::stages::transform::edit::EditError;
 
 impl RuleRun<'_> {
+    /// Returns the rejection for a step whose expression could not be evaluated.
     pub(super) fn step_rejection(
         &self,
         step: impl Display,
@@ -20,6 +21,8 @@ impl RuleRun<'_> {
         expression_rejection(format_args!("{}.{step}", self.rule.key), failure, record)
     }
 
+    /// Returns the rejection for a `when` that could not be evaluated, with advice for a missing
+    /// field.
     pub(super) fn condition_rejection(&self, failure: &Failure, record: &Record) -> Box<Rejection> {
         let mut rejection = self.step_rejection("when", failure, record);
         if let Failure::Missing(path) = failure {
@@ -28,6 +31,8 @@ impl RuleRun<'_> {
         rejection
     }
 
+    /// Returns the rejection for a step that met a value of the wrong type, or made the body too
+    /// large.
     pub(super) fn edit_rejection(&self, step: impl Display, error: EditError) -> Box<Rejection> {
         match error {
             EditError::Mismatch { .. } => self.rejection(step, ReasonCode::PathMismatch, error),

@@ -15,7 +15,8 @@ use crate::stages::transform::decode::DecodeSettings;
 use crate::stages::transform::headers::{self, BodyChange, KV_OPERATION};
 
 impl RuleRun<'_> {
-    /// Takes and returns the edited payload; `None` means that the payload of `record` is current.
+    /// Drops the fields that `only` does not list. Takes and returns the body as edited so far;
+    /// `None` means that the payload of `record` is unchanged.
     pub(super) fn only(
         &mut self,
         record: &Record,

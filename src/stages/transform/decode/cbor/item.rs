@@ -13,7 +13,8 @@ const BREAK: u8 = 0xff;
 /// Tags that add nothing to their content: URI, set, and the mark of self-described CBOR.
 const TRANSPARENT_TAGS: [u64; 3] = [32, 258, 55799];
 
-/// A value, or the head of one that contains others. A length of `None` is indefinite.
+/// A scalar value, or the head of a tag, array or map whose content follows in the input. A length
+/// of `None` is indefinite.
 pub(super) enum CborItem<'body> {
     Null,
     Boolean(bool),
@@ -26,6 +27,7 @@ pub(super) enum CborItem<'body> {
     Map(Option<usize>),
 }
 
+/// Reads the next item, and skips the [`TRANSPARENT_TAGS`] before it.
 pub(super) fn read<'body>(input: &mut ByteCursor<'body>) -> Result<CborItem<'body>, DecodeCause> {
     loop {
         return Ok(match header(input)? {
@@ -49,7 +51,8 @@ pub(super) fn read<'body>(input: &mut ByteCursor<'body>) -> Result<CborItem<'bod
     }
 }
 
-/// Whether an array or a map has another entry. Counts it, or consumes the break.
+/// Returns whether an array or a map has another entry. Decrements `remaining`, or, for an
+/// indefinite length (`None`), consumes the final [`BREAK`].
 pub(super) fn has_next(
     input: &mut ByteCursor<'_>,
     remaining: &mut Option<usize>,
@@ -75,6 +78,7 @@ fn header(input: &mut ByteCursor<'_>) -> Result<Header, DecodeCause> {
     Ok(header)
 }
 
+/// Reads a string of indefinite length, and joins its chunks.
 fn chunked_text(input: &mut ByteCursor<'_>) -> Result<String, DecodeCause> {
     let mut text = String::new();
     while has_next(input, &mut None)? {

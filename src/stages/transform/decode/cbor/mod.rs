@@ -1,4 +1,4 @@
-//! CBOR (RFC 8949) to JSON.
+//! Converts a CBOR payload (RFC 8949) to JSON, writing each item as it is read.
 
 mod item;
 mod tags;
@@ -9,6 +9,7 @@ use super::keys::OpenMapKeys;
 use super::reader::ByteCursor;
 use super::writer::BoundedJsonWriter;
 
+/// Converts the single CBOR value in `input` to at most `limit` bytes of JSON.
 pub(super) fn to_json(input: &[u8], limit: usize) -> Result<Vec<u8>, DecodeFailure> {
     let mut converter = CborConverter {
         input: ByteCursor::new(input),
@@ -25,10 +26,12 @@ pub(super) fn to_json(input: &[u8], limit: usize) -> Result<Vec<u8>, DecodeFailu
 struct CborConverter<'body> {
     input: ByteCursor<'body>,
     json: BoundedJsonWriter,
+    /// Detects duplicate keys in maps.
     keys: OpenMapKeys,
 }
 
 impl CborConverter<'_> {
+    /// Reads the next value, with all values nested in it, and writes it as JSON.
     fn convert_value(&mut self) -> Result<(), DecodeFailure> {
         let offset = self.input.offset();
         let here = |cause: DecodeCause| cause.at(offset);
@@ -62,6 +65,7 @@ impl CborConverter<'_> {
         written.map_err(here)
     }
 
+    /// Reads and writes a map key. An integer key becomes a string, as JSON requires.
     fn convert_key(&mut self) -> Result<(), DecodeFailure> {
         let offset = self.input.offset();
         let written = match item::read(&mut self.input) {

@@ -1,5 +1,5 @@
-//! The tags of CBOR that have a spelling in JSON. Any other tag is an error, since its content
-//! alone would mean something else.
+//! Converts CBOR's tagged times, big integers, decimals and UUIDs to JSON. Any other tag is an
+//! error, since its content would mean something else without the tag.
 
 use super::item::{self, CborItem};
 use crate::stages::transform::decode::error::DecodeCause;
@@ -45,8 +45,8 @@ pub(super) fn convert(
     }
 }
 
-/// Takes the shortest decimal that gives this float. Its exact value has digits that the producer
-/// never meant: `.123` would become `.123000145`.
+/// Formats seconds since 1970 as RFC 3339. Uses the shortest decimal that gives this float, because
+/// its exact value has digits that the producer never meant: `.123` would become `.123000145`.
 fn float_time(seconds: f64) -> Result<String, DecodeCause> {
     let text = seconds.to_string();
     let (whole, fraction) = text.split_once('.').unwrap_or((&text, ""));
@@ -74,6 +74,7 @@ fn bignum(tag: u64, bytes: &[u8]) -> Result<i128, DecodeCause> {
     })
 }
 
+/// Reads the exponent or the mantissa of a decimal fraction: an integer or a bignum.
 fn decimal_part(input: &mut ByteCursor<'_>) -> Result<i128, DecodeCause> {
     let part = item::read(input)?;
     if let CborItem::Integer(number) = part {

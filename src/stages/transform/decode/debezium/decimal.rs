@@ -1,5 +1,5 @@
-//! Decimals as Kafka Connect encodes them: an integer in two's complement with the highest byte
-//! first, in base64, and the number of digits after the point.
+//! Converts Kafka Connect's decimals to JSON. Such a decimal is a big-endian integer in two's
+//! complement, in base64, and a *scale*: the number of digits after the point.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 
@@ -14,7 +14,7 @@ const MAX_WHOLE_DIGITS: usize = 308;
 /// The digits are computed in groups of nine.
 const GROUP: u64 = 1_000_000_000;
 
-/// The decimal with all its digits.
+/// Returns the decimal as JSON, without rounding. A negative scale appends zeros.
 pub(super) fn to_json(base64: &str, scale: i32) -> Result<String, ColumnValueError> {
     let mut bytes = BASE64_STANDARD
         .decode(base64)
@@ -46,6 +46,7 @@ pub(super) fn to_json(base64: &str, scale: i32) -> Result<String, ColumnValueErr
     Ok(format!("{quote}{sign}{number}{quote}"))
 }
 
+/// Negates a big-endian integer in two's complement.
 fn negate(bytes: &mut [u8]) {
     let mut carry = true;
     for byte in bytes.iter_mut().rev() {

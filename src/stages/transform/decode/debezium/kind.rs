@@ -1,19 +1,21 @@
-//! Recognizes the messages of Debezium, for `jetsink init --table '*'`.
+//! Tells Debezium's row changes from its heartbeats and other metadata, so that
+//! `jetsink init --table '*'` knows which subjects stand for tables.
 
 use super::members;
 use crate::base::json;
 
-/// What Debezium publishes on a subject.
+/// The kind of messages that Debezium publishes on a subject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DebeziumKind {
     /// The changes of one table.
     Changes { has_schema: bool },
-    /// Messages that belong to no table, in words: `heartbeats`.
+    /// Messages that belong to no table, with a description for the user, such as `heartbeats`.
     Metadata(&'static str),
 }
 
 impl DebeziumKind {
-    /// `None` for a tombstone, and for the message of another publisher.
+    /// Classifies a message by its fields and its subject. Returns `None` for a tombstone (the
+    /// empty message after a delete), and for a message that is not from Debezium.
     pub(crate) fn of(subject: &str, body: &[u8]) -> Option<Self> {
         let text = json::strict(body)?;
         let (has_schema, event) = match members(text, ["schema", "payload"]) {

@@ -1,4 +1,8 @@
 //! Turns a change event of Debezium into its row (docs/guides/table-recipes.md#debezium).
+//!
+//! An event is JSON with the operation in `op` (create, read, update, delete or truncate) and the
+//! row in `before` and `after`. It can be wrapped as `{"schema": …, "payload": …}`. With that
+//! schema, encoded values such as decimals and dates are converted to readable JSON.
 
 mod decimal;
 mod kind;
@@ -20,7 +24,7 @@ use crate::message::record::{Change, Spelling, unavailable};
 
 /// A message on a subject of Debezium.
 pub(crate) enum DebeziumEvent {
-    /// It repeats the delete before it, for the log compaction of Kafka.
+    /// An empty message that follows a delete, for the log compaction of Kafka.
     Tombstone,
     Row {
         /// The row after the change, or before a delete.
@@ -79,6 +83,7 @@ pub(crate) enum ColumnValueError {
     TooLarge,
 }
 
+// Writing a row can fail only at the size limit.
 impl From<DecodeCause> for EventError {
     fn from(_: DecodeCause) -> Self {
         Self::TooLarge
@@ -149,7 +154,7 @@ pub(super) fn read(body: &[u8], limit: usize) -> Result<DebeziumEvent, EventErro
     })
 }
 
-/// The values of these fields of an object.
+/// Returns the JSON text of each named field of `object`, in the order of `names`.
 fn members<'a, const N: usize>(object: &'a str, names: [&str; N]) -> [Option<&'a str>; N] {
     let mut values = [None; N];
     for member in Members::of(object) {
@@ -163,6 +168,7 @@ fn members<'a, const N: usize>(object: &'a str, names: [&str; N]) -> [Option<&'a
     values
 }
 
+/// Converts each column of `row`, and returns the new JSON object.
 fn write_row(
     row: &str,
     schema: Option<&ConnectSchema>,
@@ -193,7 +199,8 @@ fn write_row(
     Ok(out.finish())
 }
 
-/// The JSON of one column. `None`: Debezium has sent its placeholder.
+/// Converts the value of one column. Returns `None` if Debezium has sent its placeholder for a
+/// value that the source's log does not contain.
 fn convert<'a>(
     json: &'a str,
     schema: Option<&ConnectSchema>,

@@ -1,4 +1,6 @@
-//! The schema that Kafka Connect's JSON converter puts into each event.
+//! Reads the schema that Kafka Connect's JSON converter puts into each Debezium event. The schema
+//! says how each column is encoded, such as a date as a number of days, and gives the column's
+//! type.
 
 use std::collections::BTreeMap;
 
@@ -26,12 +28,12 @@ pub(super) struct ConnectSchema {
     fields: Vec<Self>,
 }
 
-/// What a value means. Units are in nanoseconds.
+/// The encoding of a value, which decides how the value is converted.
 #[derive(Debug)]
 pub(super) enum ConnectLogicalType<'a> {
     /// It needs no conversion.
     AsWritten,
-    /// The base64 of an integer, which lacks the decimal point. `None`: the schema has no scale.
+    /// The base64 of an unscaled integer. The field is the scale, if the schema has one.
     Decimal(Option<i32>),
     /// An object with that integer and its scale.
     VariableDecimal,
@@ -39,9 +41,9 @@ pub(super) enum ConnectLogicalType<'a> {
     Json,
     /// Days since 1970.
     Date,
-    /// A time since 1970.
+    /// A time since 1970, in units of this many nanoseconds.
     Timestamp(i128),
-    /// A time of day, or an interval.
+    /// A time of day or an interval, in units of this many nanoseconds.
     Duration(i128),
     /// A date or a time of day as text, with a `Z` that the source does not have.
     WithZone,
@@ -49,7 +51,7 @@ pub(super) enum ConnectLogicalType<'a> {
 }
 
 impl ConnectSchema {
-    /// The schema of `before` or `after`, from that of the whole event.
+    /// Extracts the row's schema from the schema of the whole event. `side` is `before` or `after`.
     pub(super) fn of_row(event: &str, side: &str) -> Option<Self> {
         let [fields] = super::members(event, ["fields"]);
         let mut fields = Members::of(fields?).map(|member| member.value);
@@ -60,7 +62,8 @@ impl ConnectSchema {
         serde_json::from_str(row).ok()
     }
 
-    /// The schema of a field. Debezium writes a row in the order of its schema.
+    /// Returns the schema of the field `name`. Tries `position` first, since Debezium writes a row
+    /// in the order of its schema.
     pub(super) fn field(&self, position: usize, name: &str) -> Option<&Self> {
         let has_name = |field: &&Self| field.field == name;
         let expected = self.fields.get(position).filter(has_name);

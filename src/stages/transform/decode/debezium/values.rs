@@ -1,4 +1,5 @@
-//! Converts one value of a row to the JSON that columns and people read.
+//! Converts one column value of a Debezium event to readable JSON: for example, a decimal in base64
+//! to a number, and a count of days to a date.
 
 use std::borrow::Cow;
 
@@ -9,15 +10,15 @@ use crate::stages::transform::decode::time::{NANOS_PER_SECOND, fraction, rfc3339
 
 const SECONDS_PER_DAY: i64 = 86_400;
 
-/// What Debezium sends for PostgreSQL's infinite timestamps, in every unit.
+/// The number that Debezium sends for PostgreSQL's timestamp `infinity`, in every unit.
 const INFINITY: i64 = 9_223_372_036_825_200_000;
 const NEGATIVE_INFINITY: i64 = -9_223_372_036_832_400_000;
 
-/// The same for dates. Both have overflowed on their way.
+/// The number that Debezium sends for the date `infinity`. It is negative because of an overflow.
 const INFINITE_DATE: i64 = -2_147_472_692;
 const NEGATIVE_INFINITE_DATE: i64 = -2_147_472_691;
 
-/// `limit` is the most bytes of an array.
+/// Converts a JSON value according to its schema. `limit` is the most bytes of a converted array.
 pub(super) fn convert<'a>(
     json: &'a str,
     schema: &ConnectSchema,
@@ -93,7 +94,8 @@ fn date(days: i64) -> Result<String, ColumnValueError> {
     Ok(midnight.trim_end_matches("T00:00:00Z").to_owned())
 }
 
-/// Debezium reads a timestamp without a zone as UTC, so UTC gives its digits back.
+/// Formats `count` units since 1970 as RFC 3339. Debezium reads a timestamp without a zone as UTC,
+/// so formatting in UTC restores the source's date and time.
 fn timestamp(count: i64, unit_nanos: i128) -> Result<String, ColumnValueError> {
     match count {
         INFINITY | i64::MAX => Ok("infinity".to_owned()),
@@ -108,7 +110,7 @@ fn timestamp(count: i64, unit_nanos: i128) -> Result<String, ColumnValueError> {
     }
 }
 
-/// Hours, minutes and seconds, which SQL reads as a time of day and as an interval.
+/// Formats `count` units as `HH:MM:SS`, which SQL reads both as a time of day and as an interval.
 fn duration(count: i64, unit_nanos: i128) -> String {
     let sign = if count < 0 { "-" } else { "" };
     let nanoseconds = (i128::from(count) * unit_nanos).abs();

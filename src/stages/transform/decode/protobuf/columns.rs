@@ -1,4 +1,5 @@
-//! The column types that hold every value of a Protobuf schema, as the converter writes it.
+//! Maps the fields of a Protobuf schema to column types, for proposing a table. Each type holds
+//! every value that the field can have after its conversion to JSON.
 
 use prost_reflect::{Kind, MessageDescriptor};
 
@@ -7,7 +8,8 @@ use super::well_known::WellKnown;
 use crate::base::value::{DataType, Digits};
 use crate::message::proposal::declared::Declared;
 
-/// Messages that are nested more than `depth` levels deep become JSON, which also ends recursion.
+/// Returns the column type of a field, or the types of its fields if it is a message. Messages that
+/// are nested more than `depth` levels deep get the type JSON, which also ends a recursive schema.
 pub(super) fn declared(node: &FieldShape, depth: usize) -> Declared {
     if let FieldShape::Single(Kind::Message(message)) = node
         && WellKnown::of(message).is_none()

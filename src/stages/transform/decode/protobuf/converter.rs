@@ -1,6 +1,9 @@
-//! Writes a Protobuf message as JSON, led by its descriptor.
-//! A field can occur repeatedly and in any order, so each message is indexed before it is written.
-//! A `OccurrenceRange` is a range of that index: the occurrences in one message, or of one field.
+//! Converts a binary Protobuf message to JSON, using its descriptor.
+//!
+//! On the wire, a field can occur repeatedly and in any order, but JSON needs all its values
+//! together. So each message is first scanned into an index of field *occurrences*, sorted by field
+//! number, and then written. An [`OccurrenceRange`] is a part of that index: `message` has the
+//! occurrences in one message, and `found` has the occurrences of one field.
 
 use std::collections::BTreeMap;
 
@@ -65,7 +68,8 @@ impl<'body> ProtobufConverter<'body> {
         }
     }
 
-    /// Indexes the fields of a message while `write` needs them.
+    /// Indexes the encoded message in `fields`, calls `write` with its occurrences, and removes
+    /// them from the index again.
     pub(super) fn with_fields(
         &mut self,
         descriptor: &MessageDescriptor,
@@ -80,6 +84,7 @@ impl<'body> ProtobufConverter<'body> {
         Ok(())
     }
 
+    /// Writes an indexed message as an object, or in the special form of a well-known type.
     pub(super) fn write_message(
         &mut self,
         descriptor: &MessageDescriptor,
@@ -93,6 +98,7 @@ impl<'body> ProtobufConverter<'body> {
         self.json.close("}")
     }
 
+    /// Writes the fields and extensions of an indexed message, without the braces around them.
     pub(super) fn write_members(
         &mut self,
         descriptor: &MessageDescriptor,
@@ -105,7 +111,8 @@ impl<'body> ProtobufConverter<'body> {
                 self.offset = message_offset;
                 return Err(self.note_failed_field(field.full_name(), DecodeCause::MissingField));
             }
-            // Without presence, a missing field is how the wire spells a zero.
+            // A field without presence is omitted on the wire if it is zero, so its zero is
+            // written.
             if !found.is_empty() || !field.supports_presence() {
                 self.json.key(field.name())?;
                 self.write_field(&field.kind(), field.cardinality(), found)
@@ -123,7 +130,8 @@ impl<'body> ProtobufConverter<'body> {
         Ok(())
     }
 
-    /// The occurrences of a field that count. A member of a `oneof` clears the others.
+    /// Returns the occurrences of a field. In a `oneof`, only the occurrences after the last
+    /// occurrence of another member count.
     pub(super) fn occurrences(
         &self,
         field: &FieldDescriptor,
@@ -156,7 +164,7 @@ impl<'body> ProtobufConverter<'body> {
         }
     }
 
-    /// The value of a singular field that is not a message: the last one wins.
+    /// Returns the value of a singular scalar field: its last occurrence, or zero if it is missing.
     pub(super) fn last_value(
         &mut self,
         kind: &Kind,
@@ -254,6 +262,7 @@ impl<'body> ProtobufConverter<'body> {
         Ok(())
     }
 
+    /// Reads the value of the occurrence at this position of the index.
     fn value_at(&mut self, position: usize) -> Result<WireValue<'body>, DecodeCause> {
         self.offset = self.index.offset(position).ok_or(DecodeCause::Truncated)?;
         let mut input = self.body;
@@ -267,6 +276,7 @@ impl<'body> ProtobufConverter<'body> {
     }
 }
 
+/// Reads the key of an encoded map entry.
 fn key_of<'body>(
     kind: &Kind,
     mut entry: ByteCursor<'body>,

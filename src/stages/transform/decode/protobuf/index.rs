@@ -1,7 +1,8 @@
-//! Where the fields of the open messages are in the body.
+//! An index of where each field occurs in a binary Protobuf payload.
 //!
 //! On the wire, fields come in any order and any number of times. JSON needs all occurrences of a
-//! field together, so a message is indexed before it is written.
+//! field together, so a message is indexed before it is written: `open` it, `push` each occurrence,
+//! `sort`, look up each `field`, and `close` it.
 
 use std::ops::Range;
 
@@ -13,6 +14,7 @@ pub(super) struct OccurrenceIndex {
     capacity: usize,
 }
 
+/// A field number, and the offset in the payload at which that field occurs.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Occurrence {
     number: u32,
@@ -23,8 +25,8 @@ struct Occurrence {
 pub(super) type OccurrenceRange = Range<usize>;
 
 impl OccurrenceIndex {
-    /// An item of an array takes two bytes of JSON or more, so a body with more occurrences than
-    /// half of the limit is too large.
+    /// Creates an index for at most `output_limit / 2` occurrences. An array item takes at least
+    /// two bytes of JSON, so a payload with more occurrences counts as too large.
     pub(super) const fn new(output_limit: usize) -> Self {
         Self {
             occurrences: Vec::new(),
@@ -32,7 +34,7 @@ impl OccurrenceIndex {
         }
     }
 
-    /// Begins a message. The result is for [`Self::sort`] and [`Self::close`].
+    /// Begins a message. Returns the position `first` for [`Self::sort`] and [`Self::close`].
     pub(super) const fn open(&self) -> usize {
         self.occurrences.len()
     }
@@ -46,7 +48,7 @@ impl OccurrenceIndex {
         Ok(())
     }
 
-    /// Groups the occurrences of the innermost message by field. Those of a field keep their order.
+    /// Sorts the innermost message by field number and then by offset, and returns its range.
     pub(super) fn sort(&mut self, first: usize) -> OccurrenceRange {
         let message = self.occurrences.get_mut(first..).unwrap_or_default();
         message.sort_unstable();
@@ -78,6 +80,7 @@ impl OccurrenceIndex {
         occurrence.offset.try_into().ok()
     }
 
+    /// Returns the first position in `span` for which `is_before` is false, by binary search.
     fn end_of(&self, span: &OccurrenceRange, is_before: impl Fn(&Occurrence) -> bool) -> usize {
         let occurrences = self.occurrences.get(span.clone()).unwrap_or_default();
         span.start + occurrences.partition_point(is_before)

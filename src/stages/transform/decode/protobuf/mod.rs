@@ -27,7 +27,7 @@ use crate::base::text::counted;
 use crate::message::proposal::declared::Declared;
 use crate::message::record::{PathStep, ValueType};
 
-/// The type of the bodies of a rule.
+/// The Protobuf message type with which a rule decodes its payloads.
 #[derive(Clone)]
 pub(crate) struct MessageType(MessageDescriptor);
 
@@ -41,7 +41,8 @@ impl MessageType {
         paths::type_at(&self.0, steps)
     }
 
-    /// The value at a path, with its fields up to `depth` levels deep.
+    /// Returns the column type of the value at a path, with its fields up to `depth` levels deep.
+    /// Returns `None` if the schema does not describe that value.
     pub(crate) fn declared_at(&self, steps: &[PathStep], depth: usize) -> Option<Declared> {
         let node = paths::node_at(&self.0, steps).ok()??;
         Some(columns::declared(&node, depth))
@@ -63,9 +64,9 @@ impl fmt::Debug for MessageType {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct UnknownFields {
     pub(crate) count: usize,
-    /// The type of the message in which the first was found.
+    /// The type of the message that has the first unknown field.
     pub(crate) message: String,
-    /// The number of the first.
+    /// The number of the first unknown field.
     pub(crate) number: u32,
 }
 

@@ -1,4 +1,5 @@
-//! Follows a field path through a schema, the way the converter lays a message out as JSON.
+//! Looks up a field path, such as `payload.items[0].sku`, in a Protobuf schema. This finds misspelt
+//! paths, and the type that a value will have in the decoded JSON, without any message.
 
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 
@@ -6,19 +7,21 @@ use super::well_known::WellKnown;
 use crate::base::text::nearest;
 use crate::message::record::{PathStep, ValueType};
 
-/// No message of the type has a value at the path.
+/// The error for a path that the schema does not have.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct NotInSchema {
     /// A field with a similar name, at the step that fails.
     pub(crate) nearest: Option<String>,
 }
 
+/// Whether a field is singular, repeated or a map, with the type of its values.
 pub(super) enum FieldShape {
     Single(Kind),
     List(Kind),
     Map(Kind),
 }
 
+/// Returns the JSON type of the value at a path below the message `root`.
 pub(super) fn type_at(
     root: &MessageDescriptor,
     steps: &[PathStep],
@@ -30,7 +33,8 @@ pub(super) fn type_at(
     })
 }
 
-/// `None` within a well-known type or an extension.
+/// Returns the shape of the value at a path. Returns `None` if the path leads into an extension or
+/// a well-known type, such as `Struct`, whose content is not checked.
 pub(super) fn node_at(
     root: &MessageDescriptor,
     steps: &[PathStep],

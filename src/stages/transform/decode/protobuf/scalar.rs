@@ -1,4 +1,4 @@
-//! The values of Protobuf that are not messages.
+//! Converts Protobuf's scalar values and enums from the wire format to JSON.
 
 use prost_reflect::{EnumDescriptor, Kind};
 
@@ -7,7 +7,7 @@ use crate::stages::transform::decode::error::DecodeCause;
 use crate::stages::transform::decode::reader::ByteCursor;
 use crate::stages::transform::decode::writer::{BoundedJsonWriter, name_of_non_finite};
 
-/// A value of a type that the keys of a map can have.
+/// A boolean, an integer or a string: the scalar types that can also be the key of a map.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum KeyScalar<'body> {
     Boolean(bool),
@@ -17,8 +17,9 @@ pub(super) enum KeyScalar<'body> {
 }
 
 impl<'body> KeyScalar<'body> {
-    /// A number that does not fit its type is an error. Other decoders drop the upper bits, which
-    /// changes the value when the producer's schema has a wider type.
+    /// Interprets a wire value as `kind`. A number that does not fit the type is an error. Other
+    /// decoders drop the upper bits, which changes the value when the producer's schema has a wider
+    /// type.
     pub(super) fn read(kind: &Kind, value: WireValue<'body>) -> Result<Self, DecodeCause> {
         use WireValue::{Delimited, Fixed32, Fixed64, Varint};
 
@@ -61,6 +62,7 @@ impl<'body> KeyScalar<'body> {
     }
 }
 
+/// Writes a scalar or an enum as JSON. NaN and infinity become strings, and bytes become base64.
 pub(super) fn write(
     kind: &Kind,
     value: WireValue<'_>,
@@ -83,7 +85,7 @@ pub(super) fn write(
     }
 }
 
-/// The value of a field that is not on the wire. It also tells the wire type of the kind.
+/// Returns the default value of a missing field. Its variant is the wire type of `kind`.
 pub(super) fn zero(kind: &Kind) -> WireValue<'static> {
     match kind {
         Kind::Bool
@@ -134,6 +136,7 @@ fn write_item(
     write(kind, value, json)
 }
 
+/// Writes the name of an enum value, or its number if the schema lacks the value.
 fn write_enum(
     descriptor: &EnumDescriptor,
     number: i32,
@@ -152,6 +155,7 @@ fn narrow<Narrow: TryFrom<Wide>, Wide>(number: Wide) -> Result<Narrow, DecodeCau
     number.try_into().map_err(|_| DecodeCause::OutOfRange)
 }
 
+/// Decodes the ZigZag encoding of `sint32` and `sint64`.
 const fn zigzag(bits: u64) -> i64 {
     (bits >> 1).cast_signed() ^ -(bits & 1).cast_signed()
 }

@@ -69,6 +69,8 @@ pub(super) fn load(settings: &ProtobufSettings) -> Result<MessageDescriptor, Sch
         .ok_or_else(|| unknown_message(&pool, name))
 }
 
+/// Reads a descriptor set. Adds the well-known types if the set imports them without containing
+/// them.
 fn read_descriptor_set(path: &Path) -> Result<DescriptorPool, SchemaError> {
     let bytes =
         Input::File(path)
@@ -109,6 +111,7 @@ fn read_descriptor_set(path: &Path) -> Result<DescriptorPool, SchemaError> {
     Ok(pool)
 }
 
+/// Returns the error for an unknown message type, which suggests the most similar name.
 fn unknown_message(pool: &DescriptorPool, name: &str) -> SchemaError {
     // People often leave the package out.
     let distance = |message: &MessageDescriptor| {

@@ -9,6 +9,7 @@ use protox::{Compiler, Error};
 use super::schema::{MAX_FILE_BYTES, NO_EDITIONS, SchemaError};
 use crate::base::input::{Input, expand_home};
 
+/// Compiles `files` and their imports, and returns the descriptors of all their types.
 pub(super) fn compile(
     files: &[PathBuf],
     import_paths: &[PathBuf],
@@ -46,7 +47,8 @@ pub(super) fn compile(
 struct ImportDirectories(Vec<PathBuf>);
 
 impl ImportDirectories {
-    /// Returns the name by which other files import this one. Under another name it would be
+    /// Adds the directory of `file`, unless the file is below an import directory already. Returns
+    /// the name by which other files import the file. Under any other name the file would be
     /// compiled twice, and its types would clash.
     fn add(&mut self, file: &Path) -> Result<PathBuf, SchemaError> {
         let path = locate(file).map_err(|error| unreadable("proto_files", file, error))?;
@@ -92,8 +94,8 @@ impl FileResolver for ImportDirectories {
     }
 }
 
-/// The absolute path of an existing file. A link to the file itself is not followed: Kubernetes
-/// mounts each file of a ConfigMap as one.
+/// Returns the absolute path of an existing file. Symbolic links are resolved only in its
+/// directory, because Kubernetes mounts each file of a ConfigMap as a link.
 fn locate(file: &Path) -> std::io::Result<PathBuf> {
     let file = std::path::absolute(expand_home(file))?;
     file.metadata()?;

@@ -1,4 +1,8 @@
-//! The types of `google.protobuf` that have a spelling of their own in JSON.
+//! Writes the well-known types of `google.protobuf` in their special JSON forms, such as a
+//! `Timestamp` as an RFC 3339 string.
+//!
+//! The parameter `message` locates the fields of the message to write, in the converter's index of
+//! the payload.
 
 use prost_reflect::{DescriptorPool, Kind, MessageDescriptor};
 
@@ -73,6 +77,7 @@ fn seconds_and_nanos(
     }
 }
 
+/// Writes a `Value` as the member of its `oneof` that is set, or as `null`.
 fn write_value(
     converter: &mut ProtobufConverter<'_>,
     descriptor: &MessageDescriptor,
@@ -96,7 +101,8 @@ fn write_value(
     converter.json.raw("null")
 }
 
-/// A type that the schema lacks is an error: as base64, its fields would escape a mask.
+/// Writes an `Any` as an object with `@type` and the decoded content. A type that the schema lacks
+/// is an error, because the transform could not mask fields in content that stays base64.
 fn write_any(
     converter: &mut ProtobufConverter<'_>,
     descriptor: &MessageDescriptor,

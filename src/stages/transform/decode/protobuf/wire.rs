@@ -57,6 +57,7 @@ pub(super) fn read_varint(input: &mut ByteCursor<'_>) -> Result<u64, DecodeCause
     Err(DecodeCause::Malformed)
 }
 
+/// Reads a field's tag, and returns the field number and the wire type.
 fn read_key(input: &mut ByteCursor<'_>) -> Result<(u32, u64), DecodeCause> {
     let key = read_varint(input)?;
     match u32::try_from(key >> 3) {
@@ -84,6 +85,8 @@ fn read_value<'body>(
     })
 }
 
+/// Reads up to the end tag of a proto2 group, and returns the bytes before that tag. `open_groups`
+/// is the depth of nesting.
 fn read_group<'body>(
     input: &mut ByteCursor<'body>,
     group_number: u32,
