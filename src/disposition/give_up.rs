@@ -117,11 +117,16 @@ impl WaitLimits {
         } else {
             configured_or_default
         };
+        let (unclear, busy) = if exemption.is_none() {
+            (unclear, configured)
+        } else {
+            (None, None)
+        };
         Self {
             at_fault,
-            unclear: unclear.filter(|_| exemption.is_none()),
-            busy: configured.filter(|_| exemption.is_none()),
-            refused: unclear.filter(|_| exemption.is_none()),
+            unclear,
+            busy,
+            refused: unclear,
             missing_parent: match exemption {
                 None | Some(Exemption::Strict) if sink.waits_for_routes => configured_or_default,
                 None => configured,

@@ -99,10 +99,10 @@ pub(crate) fn next_step(
     // Give up on a record that is at fault and has waited long enough.
     history.is_at_fault = is_at_fault(&history, cause, rules);
     let grace = grace_end(&history, fault, rules);
-    let deadline = history
-        .deadline(&rules.limits, observation.clock_start)
-        .filter(|_| history.is_at_fault)
-        .map(|deadline| deadline.max(grace.unwrap_or(deadline)));
+    let deadline = match history.deadline(&rules.limits, observation.clock_start) {
+        Some(deadline) if history.is_at_fault => Some(deadline.max(grace.unwrap_or(deadline))),
+        Some(_) | None => None,
+    };
     if observation.is_counted && deadline.is_some_and(|deadline| deadline <= observation.now) {
         return match cause {
             RetryCause::Unclear => RetryDecision::Exhausted(history),
@@ -133,10 +133,12 @@ pub(crate) fn next_step(
         let deadline = deadline.filter(|deadline| *deadline > observation.now);
         due = due.min(deadline.unwrap_or(due));
     }
-    // A wait for a row ends with a try, which the backoff must not postpone.
-    let last_try = history
-        .parent_deadline()
-        .or_else(|| grace.filter(|_| rules.strict));
+    // The wait for a parent row ends with a last try, which the backoff must not postpone.
+    let last_try = if rules.strict {
+        history.parent_deadline().or(grace)
+    } else {
+        history.parent_deadline()
+    };
     if let Some(last_try) = last_try.filter(|time| *time > observation.now) {
         due = due.min(last_try);
     }

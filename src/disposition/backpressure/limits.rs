@@ -246,7 +246,9 @@ impl RequestLimits {
         if epoch != self.epoch {
             return;
         }
-        if let Some(adapted) = self.adapted.as_mut().filter(|_| feedback.accepted > 0) {
+        if feedback.accepted > 0
+            && let Some(adapted) = &mut self.adapted
+        {
             adapted.increase(to_float(feedback.accepted), now);
             adapted.rate = adapted.rate.min(self.ceiling.unwrap_or(f64::MAX));
         }

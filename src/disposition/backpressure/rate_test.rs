@@ -79,8 +79,9 @@ impl RateTest {
             } if feedback.accepted == 0 => {
                 // Nothing was accepted. Only throttled batches at a low rate count.
                 let is_batch_without_pause = feedback.is_batch && feedback.retry_after.is_none();
-                *throttled_batches +=
-                    feedback.throttled * usize::from(is_batch_without_pause && low_rate.is_some());
+                if is_batch_without_pause && low_rate.is_some() {
+                    *throttled_batches += feedback.throttled;
+                }
             }
             Self::Watching {
                 throttled_batches: throttled_batches @ 1..,

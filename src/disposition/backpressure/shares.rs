@@ -245,7 +245,9 @@ impl CapacityShares {
                 feedback.throttled = 0;
             }
             let pauses_all = feedback.throttled > 0 && self.sink.is_heavily_throttled();
-            feedback.retry_after = feedback.retry_after.filter(|_| pauses_all);
+            if !pauses_all {
+                feedback.retry_after = None;
+            }
         }
         self.sink
             .adapt(feedback, retry_class, ticket.sink_epoch, now);

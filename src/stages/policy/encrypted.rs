@@ -48,7 +48,10 @@ fn read(body: &JsonBody<'_>) -> Option<NatsSinksEnvelope> {
     // In strict JSON no key occurs twice, so the map loses nothing.
     let mut envelope: BTreeMap<String, Map<String, Value>> =
         serde_json::from_str(body.text()?).ok()?;
-    let fields = envelope.remove(FIELD).filter(|_| envelope.is_empty())?;
+    let fields = envelope.remove(FIELD)?;
+    if !envelope.is_empty() {
+        return None;
+    }
     serde_json::from_value(Value::Object(fields)).ok()
 }
 

@@ -59,8 +59,8 @@ impl RuleCounters {
                 )
             }),
             keep_paths,
-            // Skipping all messages of a subject is what this rule is for.
-            keep: keep.filter(|_| !rule.skips_all()),
+            // A `keep` that is written as `false` skips everything on purpose, and needs no warning.
+            keep: if rule.skips_all() { None } else { keep },
             payload_paths,
             set_paths,
             redactions: redactions.collect(),

@@ -32,11 +32,12 @@ impl HashKey {
     pub(super) fn read(source: &SecretSource) -> Result<Self, HashKeyError> {
         let secret = source.read_verbatim()?;
         let key = secret.expose().as_bytes();
-        let keyed = Hmac::new_from_slice(key).ok();
-        keyed
-            .filter(|_| key.len() >= MIN_KEY_BYTES)
+        if key.len() < MIN_KEY_BYTES {
+            return Err(HashKeyError::TooShort);
+        }
+        Hmac::new_from_slice(key)
             .map(Self)
-            .ok_or(HashKeyError::TooShort)
+            .map_err(|_| HashKeyError::TooShort)
     }
 
     /// The hash in lower-case hexadecimal.

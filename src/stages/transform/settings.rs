@@ -592,7 +592,11 @@ impl TransformSettings {
 
     /// The key of `hash`, if a rule needs it.
     pub(super) fn needed_key(&self) -> Option<&SecretSource> {
-        self.hash_key.as_ref().filter(|_| self.hashes())
+        if self.hashes() {
+            self.hash_key.as_ref()
+        } else {
+            None
+        }
     }
 
     fn hashes(&self) -> bool {

@@ -121,9 +121,10 @@ fn not_in_schema(key: &str, path: &str, missing: &NotInSchema) -> Flaw {
 fn why_impossible(found: &ValueType, comparison: &Comparison) -> Option<(String, String)> {
     let literal = &comparison.literal;
     let (kind, remedy) = match (found, literal) {
-        (ValueType::Enum(values), _) => {
-            return why_not_in_enum(values, literal).filter(|_| comparison.is_equality);
+        (ValueType::Enum(values), _) if comparison.is_equality => {
+            return why_not_in_enum(values, literal);
         }
+        (ValueType::Enum(_), _) => return None,
         // Protobuf writes these floats as text.
         (ValueType::Number, Literal::Text(text))
             if matches!(text.as_str(), "NaN" | "Infinity" | "-Infinity") =>

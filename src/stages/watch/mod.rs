@@ -44,9 +44,13 @@ pub(super) fn mismatches(
     horizon: Horizon,
 ) -> Vec<RuleMismatch> {
     let mismatch = |reading: &MatchReport| {
-        // A stream can still have messages of subjects that it no longer captures.
-        let flaw = flaws.iter().find(|flaw| flaw.key == reading.key);
-        let text = match flaw.filter(|_| reading.counts.matched == 0) {
+        // A match disproves a flaw: a stream can have messages of subjects it no longer captures.
+        let flaw = if reading.counts.matched == 0 {
+            flaws.iter().find(|flaw| flaw.key == reading.key)
+        } else {
+            None
+        };
+        let text = match flaw {
             Some(flaw) if flaw.kind == FlawKind::ForOtherPipelines => return None,
             Some(flaw) => flaw.seen.clone(),
             None => reading.warning(horizon)?,

@@ -248,12 +248,8 @@ impl RuleRun<'_> {
             result => result.map_err(|failure| self.step_rejection("keep", &failure, record))?,
         };
         // A delete that passes would hide a condition that is false for every value.
-        if let Some(counter) = self
-            .rule
-            .counters
-            .keep
-            .as_ref()
-            .filter(|_| !record.is_delete())
+        if let Some(counter) = &self.rule.counters.keep
+            && !record.is_delete()
         {
             counter.note(usize::from(is_kept), self.weight);
         }
@@ -381,7 +377,9 @@ impl RuleRun<'_> {
     }
 
     fn count_matches(&self, paths: &PathCounters, record: &Record) {
-        if let Some(weight) = self.weight.filter(|_| !self.has_made_delete()) {
+        if let Some(weight) = self.weight
+            && !self.has_made_delete()
+        {
             paths.examine(record, None, weight);
         }
     }

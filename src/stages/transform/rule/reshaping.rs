@@ -22,10 +22,12 @@ impl RuleRun<'_> {
         record: &Record,
         edited: Option<String>,
     ) -> Result<Option<String>, Box<Rejection>> {
-        let only = self.rule.settings.only.as_ref();
-        let Some(only) = only.filter(|_| !record.is_delete()) else {
+        let Some(only) = &self.rule.settings.only else {
             return Ok(edited);
         };
+        if record.is_delete() {
+            return Ok(edited);
+        }
         let json = self.current_json("only", record, edited.as_deref())?;
         let kept = only.apply(json);
         let kept = kept.map_err(|error| self.edit_rejection("only", error))?;

@@ -69,10 +69,10 @@ pub(super) fn node_at(
 impl FieldShape {
     pub(super) fn of(field: &FieldDescriptor) -> Self {
         let kind = field.kind();
-        match kind.as_message().filter(|_| field.is_map()) {
-            Some(entry) => Self::Map(entry.map_entry_value_field().kind()),
-            None if field.is_list() => Self::List(kind),
-            None => Self::Single(kind),
+        match kind.as_message() {
+            Some(entry) if field.is_map() => Self::Map(entry.map_entry_value_field().kind()),
+            _ if field.is_list() => Self::List(kind),
+            _ => Self::Single(kind),
         }
     }
 }
