@@ -43,7 +43,7 @@ pub enum KeyError {
     },
     /// Not a point of the curve.
     #[error(
-        "it is not an ed25519 public key, since it is not a point of the curve; is it the private key, or was it cut?"
+        "it is not an ed25519 public key, since it is not a point of the curve; is it the private key, or was it truncated?"
     )]
     NoPoint,
     /// A point of small order, for which anybody can make signatures.
@@ -78,7 +78,7 @@ pub enum KeyFault {
     #[error(transparent)]
     Unread(#[from] SecretError),
     /// The text there is not a key.
-    #[error("{place} has no key of the algorithm")]
+    #[error("{place} does not contain a valid key for the rule's algorithm")]
     NoKey {
         /// The file, environment variable or credential that has the text.
         place: String,

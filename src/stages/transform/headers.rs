@@ -81,7 +81,7 @@ impl HeaderAssignment {
             checks.require(
                 earlier.all(|other| !other.name.eq_ignore_ascii_case(name)),
                 &[&key],
-                "names a header twice, since its case does not count",
+                "names a header twice, since header names are case-insensitive",
                 "set each header once",
             );
             assignments.push(Self {

@@ -245,7 +245,7 @@ impl TransformTable {
         if settings.hashes() && settings.hash_key.is_none() {
             checks.refuse_together(
                 &["hash_key_file", "hash_key_env", "hash_key_credential"],
-                "is missing, and a rule has hash",
+                "is missing, but a rule uses hash, which needs a key",
                 "create a key with openssl rand -hex 32 > hash.key, and set hash_key_file to that file",
             );
         }

@@ -47,7 +47,7 @@ impl EditTarget {
         }
         if name.contains('*') {
             return Err(InvalidValue::new(
-                "has a *, which is no wildcard in the name of a header",
+                "has a *, but header names cannot have wildcards",
                 "list each header",
             ));
         }

@@ -347,7 +347,7 @@ fn mistakes_in_a_rule_are_refused_with_their_key() {
         ("mask = ['payload']", "mask[0]: is not the path"),
         ("remove = ['payload.a[0]']", "would move the later items"),
         ("remove = ['headers[\"Nats-Msg-Id\"]']", "header of NATS"),
-        ("remove = ['headers[\"X-*\"]']", "no wildcard"),
+        ("remove = ['headers[\"X-*\"]']", "cannot have wildcards"),
         (
             "mask = ['payload.a[*]']\nremove = ['payload.a[1].b']",
             "remove[0]: overlaps payload.a[*] in mask",
