@@ -123,7 +123,8 @@ impl CurrentBinding {
         self.is_rebinding_forbidden.load(Ordering::Acquire)
     }
 
-    /// Waits for a binding other than the one that has `ended`. `None`: none will come.
+    /// Waits for a binding other than `ended`, and returns it. Returns `None` if jetsink is
+    /// stopping and no such binding exists.
     pub(super) async fn next(
         &self,
         ended: Option<&Arc<ActiveBinding>>,
@@ -147,7 +148,7 @@ impl CurrentBinding {
         self.crash_limit.load(Ordering::Acquire)
     }
 
-    /// Whether the durable of the current or the last binding has the ack policy `all`.
+    /// Returns whether the durable of the current or the last binding has the ack policy `all`.
     pub(super) fn is_ack_all(&self) -> bool {
         self.latest()
             .is_some_and(|bound| bound.durable.settles_together)
@@ -161,9 +162,12 @@ impl CurrentBinding {
         )
     }
 
-    /// Asks whether the stream still has these messages.
+    /// Returns for each message whether the stream still has it.
     pub(super) async fn presence(&self, messages: &[Identity]) -> Vec<Presence> {
-        let Some(bound) = self.latest().filter(|_| !messages.is_empty()) else {
+        if messages.is_empty() {
+            return Vec::new();
+        }
+        let Some(bound) = self.latest() else {
             return vec![Presence::Unknown; messages.len()];
         };
         let mut presences = bound.watch.presence(messages.to_vec()).await;

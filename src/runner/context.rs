@@ -1,4 +1,4 @@
-//! What all parts of one runner share.
+//! The state that the event loop of one pipeline shares with all its parts and tasks.
 
 use std::sync::Arc;
 
@@ -17,12 +17,16 @@ use crate::telemetry::Metrics;
 pub(super) struct RunnerContext {
     pub(super) settings: DeliverySettings,
     pub(super) metrics: Arc<Metrics>,
+    /// Tracks whether the pipeline has been idle for so long that its timers slow down.
     pub(super) activity: Activity,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) delays: Delays,
+    /// The durable that is bound now, and the connection to it.
     pub(super) binding: CurrentBinding,
+    /// Every message that is in memory and not settled yet.
     pub(super) unacked: UnackedMessages,
-    /// Notified when a task has freed permits, or has changed something that stops the pulls.
+    /// Wakes the event loop when a task has freed memory, or has changed something that stops the
+    /// pulls.
     pub(super) wake_loop: Notify,
 }
 

@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 
 use crate::base::backoff::{Backoff, Rng};
 
-/// Draws delays.
+/// Computes randomized delays. All tasks of a runner share its random number generator.
 #[derive(Debug)]
 pub(super) struct Delays {
     retry: Backoff,
@@ -26,7 +26,7 @@ impl Delays {
         self.draw(|rng| self.retry.delay(failures.max(1), rng))
     }
 
-    /// A delay of another backoff.
+    /// Computes the delay of a backoff other than `delivery.retry`, with the shared generator.
     pub(super) fn draw(&self, delay: impl FnOnce(&mut Rng) -> Duration) -> Duration {
         delay(&mut self.rng.lock())
     }

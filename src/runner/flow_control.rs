@@ -1,4 +1,4 @@
-//! How much the loop can pull, and why it is not ready.
+//! Decides how much the event loop may pull, and reports why the pipeline is paused or not ready.
 //!
 //! Each message in a batch takes one *permit*, and pulls ask for the free permits at most. If
 //! failing messages have taken all permits, single messages are pulled into the *reserve*, the
@@ -76,7 +76,8 @@ impl FlowControl {
         self.stopping.is_some()
     }
 
-    /// Whether pulling has stopped for a cause outside of the loop. Readiness names these causes.
+    /// Returns whether pulling has stopped for a cause outside of the loop. Readiness names these
+    /// causes.
     pub(super) const fn is_held_up(&self) -> bool {
         matches!(
             self.pause,
@@ -142,6 +143,7 @@ impl FlowControl {
         free.messages == 0 || free.bytes < self.batch_bytes
     }
 
+    /// Updates the cause of the pause, adds the paused time to the metrics, and logs a change.
     fn update_pause(&mut self, view: &FlowInputs<'_>) {
         let now = Instant::now();
         if let Some(pause) = self.pause {
@@ -165,8 +167,8 @@ impl FlowControl {
         }
     }
 
-    /// Whether jetsink pulls one message beyond its permits: the waiting messages have used them
-    /// up, and only another message can show who is to blame.
+    /// Returns whether jetsink pulls one message beyond its permits: the waiting messages have used
+    /// them up, and only another message can show who is to blame.
     fn uses_reserve(&self, view: &FlowInputs<'_>, free: Budget) -> bool {
         if !self.is_full(free) {
             return false;
@@ -179,7 +181,7 @@ impl FlowControl {
         }
     }
 
-    /// Why jetsink pulls nothing: the first cause in the order of [`Pause`].
+    /// Returns the first cause that stops the pulls, in the order of [`Pause`], if there is any.
     fn find_pause(&self, view: &FlowInputs<'_>) -> Option<Pause> {
         let FlowInputs {
             intake,
@@ -208,7 +210,7 @@ impl FlowControl {
             .find_map(|(applies, pause)| applies.then_some(pause))
     }
 
-    /// Why the loop is not ready, in words for operators.
+    /// Returns why the loop is not ready, in words for operators.
     fn not_ready_reasons(&self, view: &FlowInputs<'_>) -> Vec<(NotReady, Arc<str>)> {
         let FlowInputs {
             output,
@@ -240,8 +242,8 @@ impl FlowControl {
     }
 }
 
-/// How many more messages can come, if `free` permits are left. Messages that are suspected of
-/// crashing the process, or the trial of an open breaker, allow only a few.
+/// Returns how many more messages can come, if `free` permits are left. Messages that are suspected
+/// of crashing the process, or the trial of an open breaker, allow only a few.
 fn room(view: &FlowInputs<'_>, free: usize) -> usize {
     let cap = view.intake.cap();
     if view.breaker.is_open() {

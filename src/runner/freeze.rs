@@ -50,7 +50,7 @@ pub(super) enum FreezeRecovery {
 }
 
 impl FreezeDetector {
-    /// Watches for freezes that are longer than this ack wait, or for none.
+    /// Starts to watch for freezes that are longer than `ack_wait`. `None` turns the detection off.
     pub(super) fn watch(&self, ack_wait: Option<Duration>, now: Instant) {
         self.state.lock().watch = ack_wait.map(|ack_wait| FreezeWatch {
             ack_wait,
@@ -58,7 +58,8 @@ impl FreezeDetector {
         });
     }
 
-    /// Notes that the process runs. Returns the step of the recovery, if there is one.
+    /// Notes that the process is running, and begins a recovery if the previous check was more than
+    /// an ack wait ago. Returns the current step of the recovery, if any.
     pub(super) fn check(&self, now: Instant) -> Option<FreezeRecovery> {
         let mut state = self.state.lock();
         let was_frozen = state.watch.as_mut().is_some_and(|watch| {
@@ -82,7 +83,7 @@ impl FreezeDetector {
         self.state.lock().recovery.is_some()
     }
 
-    /// When the loop must run again.
+    /// Returns the time at which the loop must run again.
     pub(super) fn next_check(&self, now: Instant) -> Option<Instant> {
         let state = self.state.lock();
         match state.recovery {

@@ -75,7 +75,8 @@ impl Monitor {
         self.next_request = None;
     }
 
-    /// When the next regular request is due. A quiet pipeline postpones it.
+    /// Returns the time at which the next regular request is due. A pipeline that has long been
+    /// idle asks less often.
     pub(super) fn next_wake(&self) -> Option<Instant> {
         let due = self.next_request?;
         let pace = self.context.activity.quiet_pace();
@@ -105,7 +106,7 @@ impl Monitor {
         });
     }
 
-    /// Waits for a response. `None`: it belongs to an earlier binding. Cancel-safe.
+    /// Waits for a response. Returns `None` if it belongs to an earlier binding. Cancel-safe.
     pub(super) async fn next_response(&mut self) -> Result<Option<DurablePoll>, RunError> {
         let Some(response) = self.requests.join_next().await else {
             return std::future::pending().await;
@@ -166,12 +167,12 @@ impl Monitor {
         self.next_request = self.next_request.map(|_| now + delay);
     }
 
-    /// Deliveries have come, or a round has ended.
+    /// Notes that messages are moving: deliveries have come, or a write has ended.
     pub(super) fn note_progress(&mut self, now: Instant) {
         self.standstill.note_progress(now);
     }
 
-    /// The text for readiness while nothing moves.
+    /// Returns the text for readiness while nothing moves.
     pub(super) fn standstill(&self) -> Option<Arc<str>> {
         self.standstill.detail()
     }

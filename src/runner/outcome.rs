@@ -1,4 +1,5 @@
-//! How a run ends.
+//! The results with which the runner's event loop returns: a graceful stop, or the end of its
+//! *binding*, the attachment to one durable over one connection.
 
 use tokio::task::JoinError;
 
@@ -25,7 +26,7 @@ pub enum RunError {
 }
 
 impl RunError {
-    /// A task of the runner has panicked.
+    /// Returns the error for a task of the runner that has panicked.
     pub(super) fn task_failed(error: &JoinError) -> Self {
         Self::Bug(error.to_string())
     }

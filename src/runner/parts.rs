@@ -1,4 +1,5 @@
-//! Makes the parts of a runner and connects them.
+//! Creates the parts of a runner and connects them, for the event loop or for a command that writes
+//! messages without it.
 
 use std::sync::Arc;
 
@@ -19,19 +20,25 @@ use super::writer::SinkWriter;
 use crate::base::activity::Activity;
 use crate::telemetry::Metrics;
 
-/// The parts before they are put to use. Each has only the others that it calls.
+/// The connected parts. Each part refers only to the parts that it calls.
 pub(super) struct RunnerParts {
+    /// Pulls messages.
     pub(super) intake: Intake,
+    /// Checks and writes messages in batches.
     pub(super) output: Output,
+    /// Stops the flow while too many messages are rejected.
     pub(super) breaker: Breaker,
+    /// Shows the state of the rejected messages.
     pub(super) dead_letters: DeadLetters,
+    /// Publishes the dead letters.
     pub(super) publish_queue: PublishQueue,
+    /// Sends acks, terms and naks.
     pub(super) settler: Arc<Settler>,
     pub(super) context: Arc<RunnerContext>,
 }
 
 impl RunnerParts {
-    /// `seed` is for jitter.
+    /// Creates the parts without starting any task. `seed` determines the jitter of retry delays.
     pub(super) fn new(
         ports: &Ports,
         settings: DeliverySettings,
@@ -62,6 +69,7 @@ impl RunnerParts {
         let writer = Arc::new(SinkWriter::new(sink, &context, &settler));
         let attribution = FailureAttribution::new(&context, &writer, &settler, &parking);
         let max_bytes = settings.batch_bytes.min(sink.limits().max_bytes);
+        // A rejected message holds back newer messages of its key only if a failed message does.
         let key_order = attribution
             .key_order
             .clone()

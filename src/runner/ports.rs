@@ -1,4 +1,5 @@
-//! The ports that a runner uses for its whole life.
+//! The *ports* of a runner: the traits through which it reaches the outside, so that tests can
+//! replace them.
 
 use std::sync::Arc;
 
@@ -6,7 +7,7 @@ use crate::base::clock::Clock;
 use crate::delivery::{Gate, Sink};
 use crate::telemetry::Spans;
 
-/// What the loop uses for its whole life. [`Binding`](super::Binding) has the rest.
+/// The ports that outlive a connection. [`Binding`](super::Binding) has the ports to NATS.
 #[derive(Clone)]
 pub struct Ports {
     /// The checks before the sink.

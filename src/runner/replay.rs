@@ -61,7 +61,7 @@ pub(crate) enum Added {
     Rejected(Box<Rejected>),
 }
 
-/// What has become of the records of a batch. Those in no list are not stored.
+/// The results of a batch. A record that is in none of the lists is not stored.
 #[derive(Debug, Default)]
 pub(crate) struct Flushed {
     pub(crate) stored: Vec<Committed>,
@@ -86,7 +86,8 @@ pub(crate) struct WriteError {
 pub(crate) struct RecallError;
 
 impl Replay {
-    /// `rate_limit` is `delivery.rate_limit`. `order` applies within each batch.
+    /// Creates a replay. `rate_limit` is `delivery.rate_limit`, and `order` applies within each
+    /// batch.
     pub(crate) fn new(
         ports: Ports,
         rate_limit: Option<f64>,
@@ -121,7 +122,7 @@ impl Replay {
         self
     }
 
-    /// Whether the batch can take this message. It cannot have the same message twice.
+    /// Returns whether the batch can take this message. It cannot have the same message twice.
     pub(crate) fn has_room_for(&self, envelope: &Envelope) -> bool {
         let limits = self.sink.limits();
         let identity = envelope.identity();
@@ -184,6 +185,8 @@ impl Replay {
         flushed
     }
 
+    /// Writes one record, and repeats that a few times while the destination throttles. Returns an
+    /// error if the record is neither stored nor refused.
     async fn retry_alone(
         &self,
         mut record: Admitted,
@@ -192,17 +195,20 @@ impl Replay {
         let mut pauses = (1..=THROTTLED_RETRIES).map(Duration::from_secs);
         while let Some((retry, detail)) = self.round(vec![record], flushed).await.pop() {
             let is_throttled = retry.history.cause() == Some(RetryCause::Throttled);
-            let Some(pause) = pauses.next().filter(|_| is_throttled) else {
-                let sink = self.sink.name();
-                return Err(WriteError { sink, detail });
-            };
-            sleep(pause).await;
+            match pauses.next() {
+                Some(pause) if is_throttled => sleep(pause).await,
+                Some(_) | None => {
+                    let sink = self.sink.name();
+                    return Err(WriteError { sink, detail });
+                }
+            }
             record = retry.record;
         }
         Ok(())
     }
 
-    /// Runs one round. Returns the records that are neither stored nor refused, with their errors.
+    /// Tries once to store the records. Adds the stored and the refused records to `flushed`, and
+    /// returns the others with their errors.
     async fn round(
         &self,
         records: Vec<Admitted>,

@@ -17,7 +17,7 @@ use crate::delivery::ConsumerFacts;
 /// The state of the loop when the state of the durable was read.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct LoopState {
-    /// Messages in memory, without the parked ones.
+    /// The messages in memory, without the rejected messages that wait for dead letters.
     pub(super) in_flight: usize,
     /// The loop waits on purpose.
     pub(super) waits: bool,
@@ -55,25 +55,25 @@ impl StandstillDetector {
         }
     }
 
-    /// A durable is bound.
+    /// Starts to watch a newly bound durable.
     pub(super) fn begin(&mut self, max_ack_pending: Option<usize>, now: Instant) {
         self.max_ack_pending = max_ack_pending;
         self.note_progress(now);
     }
 
-    /// A message moved, so the loop does not stand still.
+    /// Notes that a message has moved, which ends a standstill.
     pub(super) fn note_progress(&mut self, now: Instant) {
         self.last_progress = now;
         self.starved_position = None;
         self.detail = None;
     }
 
-    /// What readiness says while nothing moves.
+    /// Returns what readiness says while nothing moves.
     pub(super) fn detail(&self) -> Option<Arc<str>> {
         self.detail.clone()
     }
 
-    /// When to read the state of the durable again.
+    /// Returns the delay until the state of the durable is read again.
     pub(super) fn next_check(&self, interval: Duration, in_flight: usize) -> Duration {
         match (self.starved_position, in_flight) {
             (Some(_), _) if self.detail.is_none() => interval.min(RECHECK_INTERVAL),
@@ -82,8 +82,8 @@ impl StandstillDetector {
         }
     }
 
-    /// Checks whether messages move. The loop gets no messages if some waited and none was
-    /// delivered between two checks in a row.
+    /// Updates the text for readiness. The loop stands still if its writes take too long, or if it
+    /// is *starved*: the durable has pending messages, but has not moved between two checks.
     pub(super) fn check(&mut self, facts: ConsumerFacts, loop_state: LoopState, now: Instant) {
         let before = self.starved_position.take();
         if loop_state.waits || facts.paused {

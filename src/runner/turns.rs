@@ -35,16 +35,16 @@ impl Turns {
     }
 }
 
-/// What a pipeline has pulled and not passed to its sink yet.
+/// The state of the messages that a pipeline has pulled and not passed to its sink yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum GatheredBatch {
     Empty,
-    /// It waits for more messages, because of `delivery.linger`.
+    /// The batch waits for more messages, because of `delivery.linger`.
     Lingering,
-    /// It takes the messages that the server has now, and is then written.
+    /// The batch takes the messages that the server has now, and is then written.
     Due,
     Full,
-    /// A message that cannot spare a delivery.
+    /// The batch has a suspect, which must be written at once and alone.
     Suspect,
 }
 
@@ -109,7 +109,7 @@ impl ProbationTurn {
         }
     }
 
-    /// Queues the pipeline, moves its turn on, or ends it.
+    /// Returns what the pipeline may do now. Joins the queue if the pipeline has work and no turn.
     pub(super) fn next_step(&mut self, workload: ProbationWorkload, now: Instant) -> ProbationStep {
         if let Some(step) = self.continue_turn(workload, now) {
             return step;
@@ -129,7 +129,7 @@ impl ProbationTurn {
             .unwrap_or(ProbationStep::Wait)
     }
 
-    /// Advances the current turn. `None`: the pipeline is outside the queue now.
+    /// Advances the current turn. Returns `None` if the pipeline is outside the queue now.
     fn continue_turn(
         &mut self,
         workload: ProbationWorkload,
@@ -148,6 +148,8 @@ impl ProbationTurn {
         }
     }
 
+    /// Keeps pulling until the batch or the time is used up, and then begins the write. Returns
+    /// `None`, which ends the turn, if there is nothing to write yet.
     fn continue_pulling(
         &mut self,
         until: Instant,
@@ -182,6 +184,8 @@ impl ProbationTurn {
         Some(ProbationStep::Write)
     }
 
+    /// Waits for the writes. Returns `None`, which ends the turn, once they are done or have
+    /// stalled.
     fn continue_writing(
         &mut self,
         mut writing: Writing,
@@ -205,7 +209,7 @@ impl ProbationTurn {
         Some(ProbationStep::Wait)
     }
 
-    /// The server has no message now, so this turn sends no more pulls.
+    /// Ends the pulls of this turn, because the server has no message now.
     pub(super) fn note_empty_pull(&mut self, now: Instant) {
         if let TurnState::Pulling { until, .. } = &mut self.state {
             *until = now.min(*until);
@@ -217,12 +221,13 @@ impl ProbationTurn {
         self.state = TurnState::Outside;
     }
 
-    /// Whether other pipelines have kept this one from pulling for longer than a usual turn.
+    /// Returns whether other pipelines have kept this one from pulling for longer than a usual
+    /// turn.
     pub(super) fn is_held_up(&self, now: Instant) -> bool {
         matches!(self.state, TurnState::Waiting { since, .. } if now >= since + PULL_TIME)
     }
 
-    /// When the turn can move on without an event.
+    /// Returns the time at which the turn can move on without an event.
     pub(super) fn next_wake(&self, now: Instant) -> Option<Instant> {
         let wake = match &self.state {
             TurnState::Outside | TurnState::Waiting { .. } => None,
@@ -232,7 +237,7 @@ impl ProbationTurn {
         wake.filter(|wake| *wake > now)
     }
 
-    /// Returns when a turn that the pipeline waits for begins. Cancel-safe.
+    /// Waits until the pipeline's turn begins. Cancel-safe.
     pub(super) async fn begins(&mut self) {
         let TurnState::Waiting { lock, .. } = &mut self.state else {
             return pending().await;

@@ -31,7 +31,7 @@ const MAX_NAMED_PARTITIONS: usize = 5;
 /// waiting message keeps all later messages unsettled.
 const WITNESS_RESERVE: usize = 256;
 
-/// How much is in memory, or how much can be in memory at most.
+/// An amount of messages in memory: either the current usage, or its limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct MemoryLoad {
     /// Messages and bytes of batches.
@@ -48,6 +48,7 @@ pub(super) struct WaitingLimit {
     pub(super) needed_ack_pending: Option<usize>,
 }
 
+/// The bookkeeping for one message in memory. Its payload is in a queue or a write.
 #[derive(Debug)]
 struct UnackedMessage {
     lease: Lease,
@@ -163,7 +164,7 @@ impl UnackedMessages {
         self.lock().untried_in_waiting_room = count;
     }
 
-    /// How many messages may be in memory beyond the permits of the batches now.
+    /// Returns how many messages may be in memory beyond the permits of the batches now.
     pub(super) fn waiting_room_in_use(&self) -> usize {
         self.lock().waiting_room_in_use()
     }
@@ -182,7 +183,7 @@ impl UnackedMessages {
         is_full.then_some(contents.waiting_room)
     }
 
-    /// Adds a delivery.
+    /// Adds a delivery. If the message is in memory already, the delivery is kept as its copy.
     pub(super) fn arrive(&self, received: Received, now: Instant) -> Arrival {
         let weight = received.envelope().weight();
         let mut contents = self.lock();
@@ -238,8 +239,8 @@ impl UnackedMessages {
         }
     }
 
-    /// How often the message was delivered; `None` when it must stay in memory. It can only be
-    /// given back to the durable that delivered it.
+    /// Returns how often the message was delivered; `None` when it must stay in memory. It can only
+    /// be given back to the durable that delivered it.
     pub(super) fn deliveries_if_redeliverable(
         &self,
         identity: &Identity,
@@ -250,7 +251,7 @@ impl UnackedMessages {
         (!entry.only_copy && entry.lease.incarnation() == incarnation).then_some(entry.deliveries)
     }
 
-    /// Whether the newest delivery of the message arrived before this time.
+    /// Returns whether the newest delivery of the message arrived before this time.
     pub(super) fn arrived_before(&self, identity: &Identity, time: Instant) -> bool {
         self.lock()
             .entries
@@ -258,7 +259,7 @@ impl UnackedMessages {
             .is_some_and(|entry| entry.last_arrival < time)
     }
 
-    /// Keeps these messages in memory until they are stored.
+    /// Notes that the stream may have removed these messages, so they must never be given back.
     pub(super) fn mark_only_copy(&self, identities: impl IntoIterator<Item = Identity>) {
         let _bytes = self.mark(identities, |entry| entry.only_copy = true);
     }
@@ -339,8 +340,8 @@ impl UnackedMessages {
             .collect()
     }
 
-    /// Whether a message with this stream sequence is in memory, whatever its stored time is.
-    /// Searches all entries.
+    /// Returns whether a message with this stream sequence is in memory, whatever its stored time
+    /// is. Searches all entries.
     pub(super) fn holds_sequence(&self, sequence: u64) -> bool {
         self.lock()
             .entries
@@ -379,7 +380,7 @@ impl UnackedMessages {
         self.lock().waiting.insert(identity, wait);
     }
 
-    /// Works with the list of waiting messages.
+    /// Runs `work` on the list of failed messages, under the lock.
     pub(super) fn with_waiting<T>(&self, work: impl FnOnce(&mut RetryWaits) -> T) -> T {
         work(&mut self.lock().waiting)
     }
@@ -409,8 +410,8 @@ impl UnackedMessages {
             .waiting += 1;
     }
 
-    /// The text for readiness about the partitions for which messages wait; `None` when there is no
-    /// such partition.
+    /// Returns the text for readiness about the partitions for which messages wait; `None` when
+    /// there is no such partition.
     pub(super) fn describe_down_partitions(&self) -> Option<String> {
         let contents = self.lock();
         let (first, DownPartition { waiting, detail }) = contents.partitions.first_key_value()?;
@@ -469,7 +470,7 @@ impl UnackedMessages {
         usage.messages >= bounds.messages || usage.bytes >= bounds.bytes
     }
 
-    /// The batch permits that are free.
+    /// Returns how many more messages and bytes the batches can take.
     pub(super) fn free(&self) -> Budget {
         let contents = self.lock();
         let (usage, bounds) = (contents.usage.batches, contents.limits().batches);
@@ -489,12 +490,12 @@ impl UnackedMessages {
         }
     }
 
-    /// Whether one more message fits if it uses the room for parked ones.
+    /// Returns whether one more message fits if it uses the room for parked ones.
     pub(super) fn has_reserve(&self) -> bool {
         self.room_with_reserve() > 0
     }
 
-    /// Whether more than half of the room that witnesses can use is free.
+    /// Returns whether more than half of the room that witnesses can use is free.
     pub(super) fn has_half_the_reserve(&self) -> bool {
         let contents = self.lock();
         let (usage, bounds) = (contents.usage, contents.limits());
@@ -508,8 +509,8 @@ impl UnackedMessages {
             && usage.batches.bytes + usage.parked.bytes < max_bytes
     }
 
-    /// How many more messages fit if they use the room for parked ones. None once the bytes are
-    /// used up.
+    /// Returns how many more messages fit if they may use the reserve, or 0 if the bytes are used
+    /// up.
     pub(super) fn room_with_reserve(&self) -> usize {
         let contents = self.lock();
         let (usage, bounds) = (contents.usage, contents.limits());
@@ -521,13 +522,13 @@ impl UnackedMessages {
             .saturating_sub(usage.batches.messages + usage.parked.messages)
     }
 
-    /// How many messages fit in memory, with the parked ones.
+    /// Returns how many messages fit in memory, with the parked ones.
     pub(super) fn capacity(&self) -> usize {
         let bounds = self.lock().bounds;
         bounds.batches.messages + bounds.parked.messages
     }
 
-    /// How much is in memory.
+    /// Returns how much is in memory.
     pub(super) fn usage(&self) -> MemoryLoad {
         self.lock().usage
     }

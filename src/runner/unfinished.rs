@@ -15,7 +15,8 @@ use crate::telemetry::Metrics;
 pub(super) struct UnfinishedMessages(Vec<(Identity, Presence)>);
 
 impl UnfinishedMessages {
-    /// Asks the stream about them, until `deadline` at the latest.
+    /// Lists the unstored messages in memory, and asks the stream whether it still has them.
+    /// Without a response by `deadline`, their presence is unknown.
     pub(super) async fn find(
         unacked: &UnackedMessages,
         binding: &CurrentBinding,
@@ -31,7 +32,7 @@ impl UnfinishedMessages {
         self.0.len()
     }
 
-    /// Whether the stream certainly has all of them.
+    /// Returns whether the stream certainly has all of them.
     pub(super) fn are_on_the_stream(&self) -> bool {
         self.0
             .iter()

@@ -1,4 +1,5 @@
-//! Which messages wait for their next try, and why.
+//! Lists the failed messages that wait for their next try, with their errors, so that readiness and
+//! the log can name them. The messages themselves are in the retry queues.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,9 +25,9 @@ pub(super) struct RetryWait {
     error: Arc<str>,
     cause: Option<RetryCause>,
     failures: u32,
-    /// The message has failed without another message having a part in that.
+    /// Whether the message has had a failure that no other message of its batch can have caused.
     has_failed_alone: bool,
-    /// Its destination stores nothing.
+    /// Whether the message waits because its destination, such as a table or URL, stores nothing.
     is_for_destination: bool,
     is_logged: bool,
 }
@@ -71,13 +72,13 @@ impl RetryWait {
         }
     }
 
-    /// Says whether the message waits because its destination stores nothing.
+    /// Sets whether the message waits because its destination stores nothing.
     pub(super) const fn for_destination(mut self, is_for_destination: bool) -> Self {
         self.is_for_destination = is_for_destination;
         self
     }
 
-    /// Whether an operator should know about the message.
+    /// Returns whether an operator should know about the message.
     fn is_notable(&self, is_paused: bool, now: Instant) -> bool {
         let keeps_failing = match self.cause {
             Some(RetryCause::Unclear | RetryCause::SinkDown | RetryCause::Throttled)
@@ -118,7 +119,8 @@ impl RetryWaits {
         }
     }
 
-    /// Whether the message has failed more than once, or waits for a destination that fails.
+    /// Returns whether the message has failed more than once, or waits for a destination that
+    /// fails.
     pub(super) fn has_failed_again(&self, identity: &Identity) -> bool {
         self.0
             .get(identity)
@@ -134,7 +136,8 @@ impl RetryWaits {
         self.0.len()
     }
 
-    /// Sums up the messages. Each appears in [`WaitingSummary::unlogged`] only once.
+    /// Summarizes the waiting messages. Each appears in [`WaitingSummary::unlogged`] only once.
+    /// `is_paused` says that the destination has asked for a pause.
     pub(super) fn summarize(&mut self, is_paused: bool, now: Instant) -> WaitingSummary {
         let mut count = 0;
         let mut sequences = Vec::new();

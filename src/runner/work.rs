@@ -1,4 +1,5 @@
-//! A message on its way to the sink.
+//! The item that the runner's queues and batches hold: a new message, or a checked record that an
+//! earlier *round* (an attempt to write a batch) did not store.
 
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use crate::delivery::{Admitted, Received, Settlement};
 use crate::disposition::RetryHistory;
 use crate::message::envelope::Envelope;
 
-/// A record on its way to the sink.
+/// A message on its way to the sink.
 #[derive(Debug)]
 pub(super) enum Work {
     /// The checks have not seen this message yet.
@@ -28,11 +29,15 @@ pub(super) struct PendingRetry {
 }
 
 impl PendingRetry {
-    /// When the record last failed; `None` if it has only failed together with others.
+    /// Returns the time at which the record last failed; `None` if it has only failed together with
+    /// others.
     pub(super) fn tried_alone_at(&self) -> Option<Instant> {
         let history = &self.history;
         let was_alone = history.max_batch_size == 1 || history.has_failed_alone();
-        history.last.filter(|_| was_alone).map(|last| last.at)
+        if !was_alone {
+            return None;
+        }
+        history.last.map(|last| last.at)
     }
 }
 
@@ -43,7 +48,7 @@ impl From<PendingRetry> for Work {
 }
 
 impl Work {
-    /// A record that has passed the checks, and has no failures.
+    /// Wraps a record that has passed the checks and has never failed.
     pub(super) fn untried(record: Admitted) -> Self {
         Self::from(PendingRetry {
             record,
@@ -67,7 +72,7 @@ impl Work {
         }
     }
 
-    /// See [`as_retry`](Self::as_retry).
+    /// Returns the record with its history, or `None` for a new message.
     pub(super) fn into_retry(self) -> Option<PendingRetry> {
         match self {
             Self::New(_) => None,

@@ -48,9 +48,10 @@ pub(super) struct Backfill {
     /// The request for the state of the durable, if a request is in flight.
     checks: JoinSet<Option<BackfillCheck>>,
     last_check: Option<Instant>,
-    /// No pull was open when the current check began, and nothing has arrived since.
+    /// Whether no delivery can be in transit: no pull was open when the current check began, and
+    /// nothing has arrived since.
     has_stable_counts: bool,
-    /// When a message of the range last arrived. `None` once the log has said why none does.
+    /// When a message of the range last arrived. It becomes `None` once the wait has been logged.
     last_progress: Option<Instant>,
     /// Since when the sink refuses every message, while there is no dead-letter stream.
     refusing_since: Option<Instant>,
@@ -76,6 +77,7 @@ pub(super) struct MessagesInMemory {
     pub(super) is_idle: bool,
 }
 
+/// A message after the range. Only the means to extend its ack wait and to give it back are kept.
 #[derive(Debug)]
 struct LaterMessage {
     lease: Lease,
@@ -86,7 +88,7 @@ struct LaterMessage {
 #[derive(Debug)]
 struct BackfillCheck {
     facts: ConsumerFacts,
-    /// Messages of the range that were in memory when it began.
+    /// The messages of the range that were in memory when the request began.
     in_memory: MessagesInMemory,
     end: Option<BackfillEnd>,
 }
@@ -109,7 +111,7 @@ impl Backfill {
         }
     }
 
-    /// Forgets what was read through the last binding.
+    /// Continues with a newly bound durable, and forgets the estimates from the previous binding.
     pub(super) fn bind(&mut self, durable: &Durable) {
         self.remaining = RemainingMessages::unknown(self.last.sequence);
         self.ack_wait = durable.ack_wait;
@@ -122,7 +124,7 @@ impl Backfill {
         }
     }
 
-    /// `None` while the backfill has work to do.
+    /// Returns why the backfill has ended, or `None` while it has work to do.
     pub(super) const fn end(&self) -> Option<BackfillEnd> {
         self.end
     }
@@ -146,7 +148,7 @@ impl Backfill {
         }
     }
 
-    /// How many messages the open pulls can ask for together.
+    /// Returns how many messages the open pulls can ask for together.
     pub(super) fn wanted(&self) -> usize {
         self.remaining.wanted(Instant::now())
     }
@@ -174,7 +176,7 @@ impl Backfill {
         deliveries
     }
 
-    /// How many messages after the range have arrived.
+    /// Returns how many messages after the range have arrived.
     pub(super) fn messages_beyond_range(&self) -> usize {
         self.later.len()
     }
@@ -185,7 +187,7 @@ impl Backfill {
         later.into_values().map(|later| later.nak).collect()
     }
 
-    /// When the next check is due. `None` while one is in flight.
+    /// Returns the time at which the next check is due. Returns `None` while one is in flight.
     pub(super) fn next_check(&self, in_memory: MessagesInMemory, now: Instant) -> Option<Instant> {
         let period = if in_memory.is_idle {
             IDLE_CHECK_INTERVAL
@@ -233,6 +235,7 @@ impl Backfill {
         });
     }
 
+    /// Returns the leases of the later messages if their next in-progress reply is due.
     fn due_leases(&mut self, now: Instant) -> Vec<Lease> {
         if now < self.leases_extended + self.ack_wait / LEASES_PER_ACK_WAIT {
             return Vec::new();
@@ -255,6 +258,7 @@ impl Backfill {
         Ok(())
     }
 
+    /// Applies the result of a check: ends the backfill, or corrects the estimate of what remains.
     fn accept(&mut self, check: &BackfillCheck, now: Instant) {
         self.end = self.end.or(check.end);
         if self.end.is_some() {
@@ -284,8 +288,8 @@ impl Backfill {
     }
 }
 
-/// Ends the backfill if the server will deliver nothing more of the range. This process holds
-/// `held` messages that it will not settle.
+/// Returns why the backfill must end, or `None` if the server can still deliver a part of the
+/// range. This process has `held` messages that it will not settle.
 fn end_with_rejected(
     durable: &Durable,
     facts: &ConsumerFacts,
@@ -306,7 +310,8 @@ fn end_with_rejected(
     }
 }
 
-/// Whether the durable has settled all its messages up to `last`, while this process holds `later`.
+/// Returns whether the durable has settled all its messages up to `last`, while this process holds
+/// `later`.
 async fn is_settled(
     bound: &ActiveBinding,
     facts: &ConsumerFacts,

@@ -1,4 +1,5 @@
-//! How many messages of a range can still arrive. Pure.
+//! Estimates how many messages can still arrive in a *backfill*, a run that ends at a given stream
+//! sequence.
 //!
 //! A pull cannot name a last sequence, and each message that it brings in vain costs that message
 //! a delivery (adr/0016). So a backfill asks for no more messages than its range can have left.
@@ -36,7 +37,7 @@ pub(super) struct RemainingMessages {
 }
 
 impl RemainingMessages {
-    /// Allows no pull before the first [`correct`](Self::correct).
+    /// Creates an estimate that allows no pull before the first [`correct`](Self::correct).
     pub(super) const fn unknown(last: u64) -> Self {
         Self {
             last,
@@ -59,13 +60,14 @@ impl RemainingMessages {
         self.elsewhere = elsewhere.min(self.last.saturating_sub(facts.ack_floor));
     }
 
-    /// Notes that the range is not settled, whatever the numbers say.
+    /// Raises an estimate of zero to one message, because the range is known to be unsettled.
     pub(super) const fn expect_more(&mut self) {
         if self.undelivered == 0 && self.elsewhere == 0 {
             self.elsewhere = 1;
         }
     }
 
+    /// Lowers the estimate after a delivery, and updates the mean gap between sequences.
     pub(super) fn note_arrival(&mut self, sequence: u64, now: Instant) {
         if let Some((before, _)) = self.latest.replace((sequence, now)) {
             let gap = sequence.saturating_sub(before).max(1);
@@ -88,7 +90,7 @@ impl RemainingMessages {
         self.delivered = self.delivered.max(sequence);
     }
 
-    /// How many messages the open pulls can ask for together.
+    /// Returns how many messages the open pulls can ask for together.
     pub(super) fn wanted(&self, now: Instant) -> usize {
         let is_pause_over = self
             .latest
@@ -104,7 +106,7 @@ impl RemainingMessages {
         usize::try_from(wanted.min(self.estimate_from_gaps())).unwrap_or(usize::MAX)
     }
 
-    /// How many messages follow the latest one in the range, if the gaps stay as they are.
+    /// Returns how many messages follow the latest one in the range, if the gaps stay as they are.
     fn estimate_from_gaps(&self) -> u64 {
         let position = self.latest.map_or(0, |(sequence, _)| sequence);
         let sequences = self.last.saturating_sub(position);

@@ -23,7 +23,7 @@ use crate::delivery::{Admitted, Rejected};
 use crate::diagnostics::NotReady;
 use crate::runner::work::Work;
 
-/// What the loop knows about rejected messages.
+/// The event loop's view of the rejected messages that wait for their dead letters.
 #[derive(Debug)]
 pub(super) struct DeadLetters {
     parking: Arc<Parking>,
@@ -36,7 +36,7 @@ impl DeadLetters {
         }
     }
 
-    /// A new binding can perhaps publish, so the problems of the last binding no longer count.
+    /// Forgets the publish errors after the durable was bound again, since publishing may work now.
     pub(super) fn note_new_binding(&self) {
         self.parking.clear_problems();
     }
@@ -47,29 +47,32 @@ impl DeadLetters {
         incoming.into_iter().map(|incoming| incoming.rejected)
     }
 
-    /// Takes the refused messages that get another write, oldest first.
+    /// Takes the messages that get another write, oldest first. The sink had refused them, and the
+    /// dead-letter stream refuses their letters.
     pub(super) fn take_readmitted(&self) -> Vec<Work> {
         let mut records = self.parking.take_readmitted();
         records.sort_unstable_by_key(Admitted::identity);
         records.into_iter().map(Work::untried).collect()
     }
 
-    /// Why dead letters are not confirmed, for readiness.
+    /// Returns why dead letters are not confirmed, for readiness.
     pub(super) fn problems(&self) -> BTreeMap<NotReady, Arc<str>> {
         self.parking.problems()
     }
 
-    /// Whether rejected messages keep batch permits, since the parking limit is reached.
+    /// Returns whether rejected messages have exceeded their own memory limit, which stops the
+    /// pulls.
     pub(super) fn is_parking_full(&self) -> bool {
         self.parking.backlog().unparked > 0
     }
 
-    /// How many rejected messages are withheld, or wait for a stream that does not confirm.
+    /// Returns how many rejected messages make no progress, because `dead_letter.breaker` withholds
+    /// their letters or the stream does not confirm them.
     pub(super) fn stalled(&self) -> usize {
         self.parking.backlog().stalled
     }
 
-    /// Whether rejected messages wait because there is no dead-letter stream at all.
+    /// Returns whether rejected messages wait because there is no dead-letter stream at all.
     pub(super) fn lack_stream(&self) -> bool {
         self.stalled() > 0
             && self

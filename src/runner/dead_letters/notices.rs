@@ -146,7 +146,8 @@ impl RejectionLog {
         }
     }
 
-    /// Whether a line can be written now. Returns the number of lines left out since the last one.
+    /// Returns the number of omitted lines if a line of this kind is due. Otherwise counts the line
+    /// as omitted, and returns `None`.
     fn may_log(&self, kind: RejectionLineKind, now: Instant) -> Option<u64> {
         let mut kinds = self.last.lock();
         let Some(line) = kinds.get_mut(&kind) else {
@@ -167,6 +168,7 @@ impl RejectionLog {
         Some(std::mem::take(&mut line.left_out))
     }
 
+    /// Takes the counts of omitted lines for each kind whose interval has passed.
     fn overdue(&self, now: Instant) -> Vec<(RejectionLineKind, u64)> {
         let mut kinds = self.last.lock();
         let is_overdue =

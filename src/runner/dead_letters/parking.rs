@@ -1,4 +1,5 @@
-//! Where rejected messages wait for the publish queue.
+//! Passes rejected messages from any task to the publish queue, which publishes their dead letters,
+//! and passes that queue's state back to the event loop.
 //!
 //! A *parked* message counts against a separate memory limit and frees its *permit*, its room among
 //! the batches, so pulling continues. While `dead_letter.breaker` is open, dead letters are
@@ -92,6 +93,7 @@ impl Parking {
         self.enqueue(Box::new(rejected), is_overtaken);
     }
 
+    /// Counts the rejection unless the message was rejected before, and wakes the publish queue.
     fn enqueue(&self, mut rejected: Box<Rejected>, is_overtaken: bool) {
         let was_open = self.rejections.is_tripped();
         let mut withheld = false;
@@ -163,6 +165,8 @@ impl Parking {
         self.wake_publisher.notify_one();
     }
 
+    /// Passes a refused record to the event loop for another write, because its dead letter cannot
+    /// be published.
     pub(super) fn add_readmitted(&self, record: Admitted) {
         self.context.unacked.note_readmitted(record.identity());
         self.state.lock().readmitted.push(record);

@@ -209,7 +209,8 @@ impl PublishQueue {
         }
     }
 
-    /// When the queue has work, if nothing else happens before.
+    /// Returns the time at which the next publish or readmission is due, or `None` if only an event
+    /// can bring work.
     fn next_wake(&self) -> Option<Instant> {
         if self.publishing.len() >= MAX_IN_FLIGHT {
             return None;
@@ -221,7 +222,7 @@ impl PublishQueue {
             .min()
     }
 
-    /// Handles one result, and all others that are ready.
+    /// Handles the result of a publish, and the results of all other publishes that have ended.
     fn handle_results(&mut self, first: PublishResult) {
         let before = self.confirmed.len();
         let mut has_confirmed_oldest = false;
@@ -269,6 +270,7 @@ impl PublishQueue {
         self.parking.wake_loop();
     }
 
+    /// Reports a failed publish, and schedules the next try of its letter.
     fn note_failure(
         &mut self,
         mut rejected: Box<Rejected>,
@@ -340,8 +342,7 @@ impl PublishQueue {
         self.report_backlog();
     }
 
-    /// There is room among the parked messages again: waiting messages give their batch permits
-    /// back.
+    /// Parks the waiting messages that did not fit earlier, after settlements have made room.
     fn park_again(&mut self) {
         let is_stream_failing = self.schedule.is_stream_failing();
         let scheduled = self.schedule.letters_mut().map(|letter| {
@@ -380,8 +381,7 @@ impl PublishQueue {
         self.parking.wake_loop();
     }
 
-    /// Too many rejected messages wait for the dead-letter stream: jetsink stops pulling. Logs this
-    /// once, and once when jetsink pulls again.
+    /// Tells the log and readiness when the parking limit begins or ceases to stop the pulls.
     fn update_parking_full(&mut self, is_full: bool) {
         if is_full == self.is_parking_full {
             return;
@@ -407,8 +407,8 @@ impl PublishQueue {
     }
 }
 
-/// How a failure is counted and reported, and the delay until the next try if only this dead letter
-/// has the problem.
+/// Returns the metric label and the readiness reason of a failure. If the failure concerns only
+/// this dead letter, it also returns the fixed delay until the next try.
 const fn classify_failure(error: &DeadLetterError) -> (PublishFailure, NotReady, Option<Duration>) {
     use NotReady::{DeadLetterNotConfigured, DeadLetterUnavailable as Unavailable};
     match error {

@@ -13,7 +13,7 @@ use parking_lot::{Mutex, MutexGuard};
 use crate::base::reason::Stage;
 use crate::runner::settings::BreakerSettings;
 
-/// Counts the results of the last messages. The rounds report to it, and the loop asks it.
+/// Counts the rejections among the last messages, and trips the breaker when there are too many.
 #[derive(Debug)]
 pub(in crate::runner) struct RejectionWindow {
     settings: Option<BreakerSettings>,
@@ -49,7 +49,7 @@ impl RejectionWindow {
         }
     }
 
-    /// Whether rejections are withheld.
+    /// Returns whether the breaker is open, so that dead letters are withheld.
     pub(in crate::runner) fn is_tripped(&self) -> bool {
         self.tripped.load(Ordering::Acquire)
     }
@@ -97,7 +97,7 @@ impl RejectionWindow {
         true
     }
 
-    /// How many of the last messages were rejected.
+    /// Returns how many of the last messages were rejected.
     pub(in crate::runner) fn counts(&self) -> RejectionCounts {
         let results = self.lock();
         RejectionCounts {
@@ -106,7 +106,7 @@ impl RejectionWindow {
         }
     }
 
-    /// Whether a full window had few enough rejections since the last call.
+    /// Returns whether a full window had few enough rejections since the last call.
     pub(in crate::runner) fn take_recovery(&self) -> bool {
         std::mem::take(&mut self.lock().has_recovered)
     }
@@ -152,8 +152,8 @@ impl RecentChecks {
         }
     }
 
-    /// The sink refused a message that had passed the checks, so its earlier result is removed. Any
-    /// passed message of the window will do, since only the number counts.
+    /// Removes a passed message from the window, because the sink has refused a message that was
+    /// counted as passed. Any entry will do, since only the number counts.
     fn remove_one_pass(&mut self) {
         if let Some(index) = self.window.iter().rposition(|rejected| !rejected) {
             self.window.remove(index);

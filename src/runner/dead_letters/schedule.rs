@@ -1,13 +1,13 @@
 //! Decides which dead letter is published next. Pure: the caller passes the time.
 //!
 //! Letters start oldest first. One failure does not show whether the letter or the stream is to
-//! blame: the stream can refuse one letter for its size and confirm all others. So each failed letter
-//! has its own growing delay. While the stream confirms nothing, one letter at a time is tried, also
-//! with growing delays. New letters and failed letters have separate delays, so letters that fail
-//! again and again do not hold up the new ones.
+//! blame: the stream can refuse one letter for its size and confirm all others. So each failed
+//! letter has its own growing delay. While the stream confirms nothing, one letter at a time is
+//! tried, also with growing delays. New letters and failed letters have separate delays, so letters
+//! that fail again and again do not hold up the new ones.
 //!
-//! A newer letter must not be the one that finds the stream working again, because it would overtake
-//! all others. So each such try follows a try of the oldest failed letter.
+//! A newer letter must not be the one that finds the stream working again, because it would
+//! overtake all others. So each such try follows a try of the oldest failed letter.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use super::waiting_letter::WaitingLetter;
 use crate::message::envelope::Identity;
 
-/// When new dead letters, or failed letters, can be tried.
+/// The backoff of one group of letters: the new letters, or the failed letters.
 struct PublishBackoff {
     /// Failures in a row. 0 means that the stream confirms.
     failures: u32,
@@ -32,8 +32,8 @@ impl PublishBackoff {
         self.failures == 0 || (self.in_flight == 0 && self.next <= now)
     }
 
-    /// When a dead letter that is due at `due` can be tried. `None`: the result of another try must
-    /// come first.
+    /// Returns the time at which a dead letter that is due at `due` can be tried. Returns `None` if
+    /// the result of another try must come first.
     fn next_wake(&self, due: Instant) -> Option<Instant> {
         if self.failures == 0 {
             Some(due)
@@ -128,7 +128,7 @@ impl PublishSchedule {
         Some((letter, kind))
     }
 
-    /// The older of the next retry and the next new letter, as far as their delays are over.
+    /// Returns the letter to publish next: the older of the due retry and the due new letter.
     fn next_due(&self, now: Instant) -> Option<(Identity, TryKind)> {
         let mut next = None;
         if let Some((due, identity)) = self.failed.keys().next()
@@ -146,6 +146,7 @@ impl PublishSchedule {
         next
     }
 
+    /// Returns the key of the oldest failed letter whose failure may lie with the stream.
     fn oldest_failed(&self) -> Option<(Instant, Identity)> {
         self.failed
             .iter()
@@ -154,6 +155,7 @@ impl PublishSchedule {
             .min_by_key(|(_, identity)| *identity)
     }
 
+    /// Returns the backoff that applies to this kind of try, if any.
     const fn pace(&mut self, kind: TryKind) -> Option<&mut PublishBackoff> {
         match kind {
             TryKind::First => Some(&mut self.first_tries),
@@ -162,7 +164,7 @@ impl PublishSchedule {
         }
     }
 
-    /// When the next publish can start, if nothing else happens before.
+    /// Returns the time at which the next publish can start, if nothing else happens before.
     pub(super) fn next_wake(&self) -> Option<Instant> {
         if matches!(self.oldest_first, OldestFirst::InFlight(_)) {
             return None;
@@ -191,7 +193,8 @@ impl PublishSchedule {
         was_oldest
     }
 
-    /// Notes a confirmation. If the stream has confirmed the oldest letter, all others follow.
+    /// Resets the backoffs after a confirmation. If the confirmed letter `was_oldest`, the stream
+    /// works again, so all letters that failed because of the stream become due.
     pub(super) fn note_success(&mut self, was_oldest: bool, now: Instant) {
         self.first_tries.note_success(now);
         self.retries.note_success(now);
@@ -227,7 +230,8 @@ impl PublishSchedule {
         true
     }
 
-    /// Whether the stream has failed more than once in a row, so that new letters will wait long.
+    /// Returns whether the stream has failed more than once in a row, so that new letters will wait
+    /// long.
     pub(super) const fn is_stream_failing(&self) -> bool {
         self.first_tries.failures > 1
     }

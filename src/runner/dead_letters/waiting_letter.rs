@@ -1,4 +1,7 @@
 //! A rejected message that waits for its dead letter.
+//!
+//! The message is *parked* if possible: it then counts against a separate memory limit, and frees
+//! its *permit*, its room among the batches, so that pulling continues.
 
 use crate::base::reason::Stage;
 use crate::delivery::{Order, Rejected};
@@ -10,14 +13,15 @@ pub(super) struct WaitingLetter {
     pub(super) state: LetterState,
 }
 
-/// What has happened to a dead letter so far.
+/// The history of a dead letter's publishes.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct LetterState {
     /// Whether the message has given its batch permit back.
     pub(super) is_parked: bool,
     /// How many publishes have failed.
     pub(super) failures: u32,
-    /// Whether the last failure says nothing about other letters, as for a letter that is too large.
+    /// Whether the last failure says nothing about other letters, as for a letter that is too
+    /// large.
     pub(super) has_own_problem: bool,
     /// Whether a failed publish can have stored the letter all the same.
     pub(super) may_be_stored: bool,
@@ -40,12 +44,13 @@ impl WaitingLetter {
         }
     }
 
-    /// Whether the sink can get the message again without harm: the message must not end up both
-    /// stored and dead-lettered, and must not break an order.
+    /// Returns whether the sink can get the message again without harm: the message must not end up
+    /// both stored and dead-lettered, and must not break an order.
     pub(super) fn may_write_again(&self, settings: &DeliverySettings) -> bool {
         let has_order = settings.strict
             || settings.keeps_order_of_keys()
             || (settings.last_write_wins && settings.order != Order::Any);
+        // A message that still claims its key has kept all newer messages of that key waiting.
         let holds_claim = self.rejected.claimed_key().is_some() && !self.state.is_overtaken;
         self.rejected.rejection().stage == Stage::Sink
             && !self.state.may_be_stored

@@ -1,4 +1,7 @@
-//! Tells a backfill what is in memory, and whether rejected messages keep it from going on.
+//! Checks whether a *backfill*, a run that ends at a given stream sequence, can continue.
+//!
+//! Without a dead-letter stream, rejected messages can never be settled and stay in memory. A
+//! daemon would wait for the stream, but a backfill must end once these messages block it.
 
 use super::Runner;
 use crate::runner::backfill::MessagesInMemory;
@@ -20,6 +23,7 @@ impl Runner {
         }
     }
 
+    /// Returns how many messages are in memory, and whether none of them can make progress.
     pub(super) fn backfill_memory(&self) -> MessagesInMemory {
         let count = self.messages_in_memory();
         let all_lack_stream =
@@ -30,7 +34,7 @@ impl Runner {
         }
     }
 
-    /// Whether messages that wait for a missing dead-letter stream prevent further pulls.
+    /// Returns whether messages that wait for a missing dead-letter stream prevent further pulls.
     fn is_blocked_by_rejected(&self, in_memory: MessagesInMemory) -> bool {
         if !self.dead_letters.lack_stream() {
             return false;

@@ -1,4 +1,7 @@
 //! Gives messages that cannot be stored here back to the server, if other daemons pull.
+//!
+//! This *handover* has two steps. When messages have been stuck for an ack wait, jetsink requests
+//! the state of the durable. If the response shows waiting pulls, it sends the naks.
 
 use tokio::time::Instant;
 use tracing::info;
@@ -9,7 +12,7 @@ use crate::runner::monitor::PollReason;
 use crate::runner::retry::HoldReason;
 
 impl Runner {
-    /// Why messages wait here that another daemon could write.
+    /// Returns why this daemon cannot store its messages, or `None` if it can.
     fn why_messages_wait(&self) -> Option<&'static str> {
         if self.output.status().hold == Some(HoldReason::Outage) {
             Some("the sink is down")

@@ -75,7 +75,7 @@ pub struct Runner {
     probation_turn: ProbationTurn,
     /// The range of messages after which the run ends. `None`: the run continues until a stop.
     backfill: Option<Box<Backfill>>,
-    /// What the background tasks need; `None` once they run.
+    /// The inputs of the background tasks, until the first binding starts them.
     unstarted: Option<Box<(PublishQueue, Arc<dyn Sink>)>>,
     /// Tasks that never end.
     background: JoinSet<()>,
@@ -132,12 +132,13 @@ impl Runner {
         self.backfill = Some(Box::new(Backfill::new(last)));
     }
 
-    /// Why the backfill of [`end_after`](Self::end_after) has ended, if it has.
+    /// Returns why the backfill of [`end_after`](Self::end_after) has ended, if it has.
     pub(crate) fn backfill_end(&self) -> Option<BackfillEnd> {
         self.backfill.as_deref().and_then(Backfill::end)
     }
 
-    /// Whether jetsink has given up on a sink that refuses everything, and has stored nothing since.
+    /// Returns whether jetsink has given up on a sink that refuses everything, and has stored
+    /// nothing since.
     pub(crate) fn has_given_up(&self) -> bool {
         self.output.has_given_up()
     }
@@ -241,13 +242,14 @@ impl Runner {
         }
     }
 
-    /// How many more messages the end of a backfill allows.
+    /// Returns how many more messages a backfill may pull, or `usize::MAX` without a backfill.
     fn backfill_limit(&self) -> usize {
         let backfill = self.backfill.as_deref();
         backfill.map_or(usize::MAX, Backfill::wanted)
     }
 
-    /// Whether records may be waiting behind a rejected message whose dead letter is stalled.
+    /// Returns whether records may be waiting behind a rejected message whose dead letter is
+    /// stalled.
     fn has_keys_behind_dead_letters(&self) -> bool {
         self.output.has_followers() && self.dead_letters.stalled() > 0
     }
@@ -281,7 +283,8 @@ impl Runner {
         Ok(())
     }
 
-    /// Cancel-safe: its only await point is the select.
+    /// Pulls as much as is allowed, waits for the first event of any part, and handles it. It is
+    /// cancel-safe, because its only await point is the select.
     async fn handle_next_event(&mut self) -> Result<(), RunError> {
         let normal_budget = self.update_flow();
         let budget = self.advance_probation(normal_budget);
@@ -382,18 +385,19 @@ impl Runner {
         }
     }
 
-    /// When the loop must wake without an event.
+    /// Returns the earliest time at which a timer of any part is due.
     fn next_wake(&self) -> Instant {
         let now = Instant::now();
         let output_wake =
             self.output
                 .next_wake(self.round_limits(), self.breaker.next_trial(), now);
         let monitor_wake = self.monitor.next_wake().filter(|wake| *wake > now);
-        let backfill_wake = self
-            .backfill
-            .as_ref()
-            .filter(|_| self.context.binding.get().is_some())
-            .and_then(|backfill| backfill.next_check(self.backfill_memory(), now));
+        let backfill_wake = match &self.backfill {
+            Some(backfill) if self.context.binding.get().is_some() => {
+                backfill.next_check(self.backfill_memory(), now)
+            }
+            Some(_) | None => None,
+        };
         let tick = if self.context.activity.is_quiet() {
             QUIET_TICK_INTERVAL
         } else {
@@ -409,6 +413,7 @@ impl Runner {
             .fold(now + tick, Instant::min)
     }
 
+    /// Takes the result of a pull, which can be empty, and passes the messages to the intake.
     fn accept_deliveries(&mut self, deliveries: Vec<Received>) {
         let now = Instant::now();
         if deliveries.is_empty() {
@@ -427,6 +432,8 @@ impl Runner {
         self.intake.accept(deliveries, &mut self.output, now);
     }
 
+    /// Counts the end of a round as progress, and ends the breaker's trial if the round was that
+    /// trial.
     fn note_round(&mut self) {
         let now = Instant::now();
         self.monitor.note_progress(now);
@@ -435,7 +442,7 @@ impl Runner {
         }
     }
 
-    /// What a catch-up must know to tell whether older messages are missing and can arrive.
+    /// Returns the facts that a catch-up needs to tell whether missing messages can arrive.
     fn pull_conditions(&self) -> PullConditions {
         PullConditions {
             may_pull: !self.flow_control.is_paused()

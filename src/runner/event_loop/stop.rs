@@ -102,7 +102,8 @@ impl Runner {
         Ok((drained, unfinished))
     }
 
-    /// Returns whether everything has left the memory before the deadline.
+    /// Runs the event loop without new pulls until all messages are stored or given back. Returns
+    /// false if the deadline comes first.
     async fn drain(
         &mut self,
         deadline: Instant,
@@ -131,6 +132,8 @@ impl Runner {
         drained.await.unwrap_or(Ok(false))
     }
 
+    /// Gives back all queued messages if no write can proceed, and otherwise only the failed
+    /// messages.
     fn give_back_what_cannot_be_written(&mut self) {
         if self.context.binding.get().is_none() {
             return;
@@ -144,6 +147,7 @@ impl Runner {
         }
     }
 
+    /// Returns whether the stop has no pull, write or settlement left to wait for.
     fn has_drained(&self, stalled: StalledLetters) -> bool {
         let output = self.output.status();
         let MemoryLoad { batches, parked } = self.context.unacked.usage();

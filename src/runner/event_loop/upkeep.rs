@@ -1,4 +1,8 @@
-//! What runs between the events: health, metrics, probes, and the requests about the durable.
+//! The event loop's routine work: it updates health and metrics, probes the sink, and reads the
+//! state of the durable.
+//!
+//! It also drives the *breaker* (`dead_letter.breaker`), which stops the pulls and withholds dead
+//! letters after too many rejections. A *trial* of a few new messages can close it again.
 
 use tokio::time::Instant;
 
@@ -27,7 +31,8 @@ impl Runner {
         Ok(())
     }
 
-    /// Lets the pipeline become quiet while it has nothing to do, and a new message would reach it.
+    /// Notes whether the pipeline is idle, so that its timers can slow down. It counts as idle only
+    /// if a new message would reach it.
     fn note_activity(&self, facts: &ConsumerFacts, now: Instant) {
         let health = self.flow_control.health();
         let has_work = facts.pending > 0 || facts.ack_pending > 0 || self.messages_in_memory() > 0;
@@ -48,7 +53,7 @@ impl Runner {
         }
     }
 
-    /// What the monitor needs to tell a deliberate wait from a standstill.
+    /// Returns the facts that the monitor needs to tell a deliberate wait from a standstill.
     fn loop_state(&self) -> LoopState {
         let usage = self.context.unacked.usage();
         // A message without its dead letter holds up the acknowledgements of those after it.
@@ -100,6 +105,7 @@ impl Runner {
         metrics.suspicion_pull_cap.set(pull_cap);
     }
 
+    /// Opens the breaker if it has tripped, and begins its next trial when that is due.
     fn update_breaker(&mut self) {
         let output = self.output.status();
         let now = Instant::now();

@@ -54,8 +54,8 @@ const REDELIVERY_MARGIN: Duration = Duration::from_secs(1);
 const MAX_PROBATION: Duration = Duration::from_secs(300);
 
 impl CrashLoopGuard {
-    /// After a start or a reconnect the first pull asks for one message, since the server sends
-    /// redeliveries first.
+    /// Creates a guard that allows one message at first. The server sends redeliveries first, so
+    /// the first message is the most likely to cause a crash.
     pub(super) const fn new(ceiling: usize, crash_limit: u64) -> Self {
         Self {
             cap: 1,
@@ -65,7 +65,8 @@ impl CrashLoopGuard {
         }
     }
 
-    /// Notes what was unsettled when this process or its client began.
+    /// Begins a probation if the messages that an earlier process or connection left unsettled
+    /// suggest repeated crashes.
     pub(super) fn note_left_behind(&mut self, left_behind: LeftBehind, now: Instant) {
         let needs_probation = match left_behind.death {
             Death::OfProcess { redelivered } => {
@@ -94,7 +95,7 @@ impl CrashLoopGuard {
         }
     }
 
-    /// Whether jetsink pulls one message at a time after crashes.
+    /// Returns whether jetsink pulls one message at a time after crashes.
     pub(super) const fn is_on_probation(&self) -> bool {
         self.probation.is_some()
     }
@@ -104,8 +105,8 @@ impl CrashLoopGuard {
         self.cap = 1;
     }
 
-    /// Notes the ack floor of the durable, and whether redelivered messages are unsettled that are
-    /// not in memory.
+    /// Ends the probation if the ack floor has passed its messages. `has_missing` says that
+    /// redelivered messages are unsettled, and are not in memory.
     pub(super) fn note_durable(&mut self, ack_floor: u64, has_missing: bool) {
         self.probation
             .take_if(|probation| probation.delivered <= ack_floor);
@@ -114,7 +115,7 @@ impl CrashLoopGuard {
         }
     }
 
-    /// Whether a message with this delivery count must be written alone.
+    /// Returns whether a message with this delivery count must be written alone.
     pub(super) fn is_suspect(&self, deliveries: u64) -> bool {
         if self.is_on_probation() {
             !can_spare_a_delivery(deliveries, self.crash_limit)
@@ -141,16 +142,16 @@ impl CrashLoopGuard {
         };
     }
 
-    /// How many messages can be in memory now.
+    /// Returns how many messages can be in memory now.
     pub(super) const fn cap(&self) -> usize {
         self.cap
     }
 
-    /// How many more messages can arrive while `in_flight` are in memory. `attempted` of them were
-    /// already handed to the sink, and the process still runs, so they are not to blame. They do
-    /// not count, since a message that waits for its next try must not stop all others. But on
-    /// probation they count until all earlier ack waits have ended: a suspect must not wait
-    /// for its next try while another one crashes the process.
+    /// Returns how many more messages can arrive while `in_flight` are in memory. `attempted` of
+    /// them were already handed to the sink, and the process still runs, so they are not to blame.
+    /// They do not count, since a message that waits for its next try must not stop all others. But
+    /// on probation they count until all earlier ack waits have ended: a suspect must not wait for
+    /// its next try while another one crashes the process.
     pub(super) fn room(&self, in_flight: usize, attempted: usize, now: Instant) -> usize {
         let all_count = self
             .probation

@@ -62,7 +62,7 @@ pub(super) struct Intake {
     parking: Arc<Parking>,
 }
 
-/// What the intake has waited for.
+/// The event that has ended a call of [`Intake::next_event`].
 #[derive(Debug)]
 pub(super) enum IntakeEvent {
     /// A pull has returned these deliveries, perhaps none.
@@ -143,7 +143,8 @@ impl Intake {
         self.ending.is_some()
     }
 
-    /// Why the binding ends now, if it has waited for its open pulls.
+    /// Returns the reason for [ending the binding](Self::end_after_open_pulls) once no pull is
+    /// open.
     pub(super) fn take_binding_end(&mut self) -> Option<SourceError> {
         self.ending.take_if(|_| self.source.open_pulls() == 0)
     }
@@ -276,8 +277,8 @@ impl Intake {
         }
     }
 
-    /// Decides where a delivery goes: to the sink, to the dead-letter stream, or first to the
-    /// question whether the sink has it already.
+    /// Passes a delivery on to the output, to the dead letters, or to a task that asks the sink
+    /// whether it has the message. A catch-up or a probation holds the delivery back first.
     fn route(&mut self, received: Received, output: &mut Output, now: Instant) {
         // A verdict is a rejection that the source has attached, as for a message past
         // `max_deliver`.
@@ -407,7 +408,7 @@ impl Intake {
         }
     }
 
-    /// Whether no pull is open, and no message is in the care of the intake.
+    /// Returns whether no pull is open, and no message is in the care of the intake.
     pub(super) fn is_idle(&self) -> bool {
         !self.has_open_pulls() && self.tasks.is_empty() && self.pending_lookups.is_empty()
     }
@@ -460,23 +461,24 @@ impl Intake {
         }
     }
 
-    /// Whether jetsink pulls one message at a time after crashes.
+    /// Returns whether jetsink pulls one message at a time after crashes.
     pub(super) const fn is_on_probation(&self) -> bool {
         self.crash_loop_guard.is_on_probation()
     }
 
-    /// How many messages the batches can have together.
+    /// Returns how many messages the batches can have together.
     pub(super) const fn permits(&self) -> usize {
         self.permits
     }
 
-    /// How many messages can be in memory now: fewer than the permits after a start or a crash.
+    /// Returns how many messages can be in memory now: fewer than the permits after a start or a
+    /// crash.
     pub(super) const fn cap(&self) -> usize {
         self.crash_loop_guard.cap()
     }
 
-    /// How many more messages the cap allows, if `attempted` of those in memory have been in a
-    /// write.
+    /// Returns how many more messages the cap allows, if `attempted` of those in memory have been
+    /// in a write.
     pub(super) fn room(&self, attempted: usize) -> usize {
         let in_flight = self.context.unacked.usage().batches.messages;
         let room = self

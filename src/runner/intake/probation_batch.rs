@@ -18,7 +18,7 @@ pub(super) struct ProbationBatch {
     others: Vec<Received>,
     /// The size of `others`.
     bytes: usize,
-    /// When `others` has lingered long enough.
+    /// When `others` has waited for `delivery.linger`.
     due: Option<Instant>,
     /// The limits of a batch.
     limits: Budget,
@@ -54,7 +54,7 @@ impl ProbationBatch {
         self.suspects.len() + self.others.len()
     }
 
-    /// What [`release_next`](Self::release_next) would pass on.
+    /// Returns the state of the batch that [`release_next`](Self::release_next) would pass on.
     pub(super) fn next_batch(&self, now: Instant) -> GatheredBatch {
         let is_full = self.others.len() >= self.limits.messages || self.bytes >= self.limits.bytes;
         match self.due {

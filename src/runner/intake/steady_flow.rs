@@ -1,4 +1,7 @@
 //! Reads a steady flow once for each batch, instead of waking the loop for each message.
+//!
+//! A partial batch *lingers*: it waits a moment for more messages. Without a backlog, reading each
+//! message as it arrives would cost CPU time and would not start that batch sooner.
 
 use futures_util::FutureExt as _;
 use tokio::time::{Instant, sleep_until};
@@ -15,14 +18,16 @@ pub(super) struct SteadyFlow {
 }
 
 impl SteadyFlow {
-    /// Notes the last delivery of a pull. A redelivery does not tell how many others follow.
+    /// Notes from the last delivery of a pull whether the server has a backlog. A redelivery does
+    /// not tell how many messages follow, so it counts as a backlog.
     pub(super) fn note(&mut self, newest: Option<&Envelope>, now: Instant) {
         let has_caught_up =
             newest.is_some_and(|newest| newest.pending == 0 && newest.delivery_count == 1);
         self.caught_up_at = has_caught_up.then_some(now);
     }
 
-    /// Waits for a pull. Cancel-safe.
+    /// Returns the result of `pull`. While a batch lingers, it first lets deliveries collect.
+    /// Cancel-safe.
     pub(super) async fn read<T>(
         &self,
         mut pull: BoxFuture<'_, T>,
@@ -38,8 +43,9 @@ impl SteadyFlow {
         pull.await
     }
 
-    /// When to read the next delivery; `None` means at once. A batch can become full during a long
-    /// linger, so no delivery waits for longer than [`MIN_BATCH_INTERVAL`].
+    /// Returns the time at which to read the next delivery; `None` means at once. A batch can
+    /// become full during a long linger, so no delivery waits for longer than
+    /// [`MIN_BATCH_INTERVAL`].
     fn next_read(&self, lingers_until: Option<Instant>, now: Instant) -> Option<Instant> {
         let next_read = lingers_until?.min(self.caught_up_at? + MIN_BATCH_INTERVAL);
         (next_read > now).then_some(next_read)

@@ -1,4 +1,6 @@
-//! Messages that must be neither checked nor written.
+//! Settles the messages that must be neither checked nor written, because they may crash the
+//! process or the server has given up on them. Each gets a dead letter, unless the sink already has
+//! it.
 
 use std::sync::Arc;
 use std::time::Duration;

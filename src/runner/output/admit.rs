@@ -1,4 +1,6 @@
-//! The first part of a round: the checks of new messages.
+//! Checks the new messages of a batch before they are written. The *gate* runs the checks, the
+//! transform and the encryption, and admits, skips or rejects each message. This is the first step
+//! of a *round*, the task that checks, writes and settles one batch.
 //!
 //! Fast checks run in the task of the round. Slow ones (a public-key signature takes tens of
 //! microseconds) would delay all other tasks of the thread. So they run on the blocking pool, in
@@ -32,14 +34,15 @@ use crate::runner::work::{PendingRetry, Work};
 /// How many messages one task of the blocking pool checks. This takes some milliseconds.
 const CHUNK_SIZE: usize = 64;
 
-/// What the checks have made of a batch, without the rejected messages.
+/// The messages of a batch after the checks, without the rejected messages.
 #[derive(Debug, Default)]
 pub(super) struct Admission {
     /// The messages that jetsink can write to the sink.
     pub(super) records: Vec<Admitted>,
+    /// The earlier failures of the `records`. New messages have no entry.
     pub(super) histories: HashMap<Identity, RetryHistory>,
     pub(super) skipped: Vec<Skipped>,
-    /// The messages that follow `records`, in their order.
+    /// The messages that must wait until `records` are written, in their order.
     pub(super) postponed: Vec<Work>,
     has_rejected: bool,
     log: CheckLog,
@@ -54,16 +57,17 @@ pub(super) enum CheckThreads {
     One,
 }
 
-/// The result of the checks for a new message; or a message that they have not run for.
+/// The result of the checks for one message.
 #[derive(Debug)]
 enum CheckedWork {
     New(Screened),
-    /// It passed them before, and is written again.
+    /// The record passed the checks in an earlier round, and is written again.
     Again(Box<PendingRetry>),
+    /// The message is unchecked, because the transform has reached its limit of bytes.
     Postponed(Work),
 }
 
-/// A gate, and how many bytes its transform may still make.
+/// A gate that stops checking new messages once its transform has produced `max_bytes`.
 struct LimitedGate {
     gate: Arc<dyn Gate>,
     added_bytes: AtomicUsize,
@@ -104,7 +108,8 @@ impl Checker {
         }
     }
 
-    /// Checks the new messages. Rejected ones are parked.
+    /// Checks the new messages of a batch, and passes rejected messages to the dead-letter queue.
+    /// Returns all other messages.
     pub(super) async fn admit(&self, work: Vec<Work>, threads: CheckThreads) -> Admission {
         let mut admission = Admission {
             records: Vec::with_capacity(work.len()),
@@ -181,7 +186,8 @@ impl Checker {
         }
     }
 
-    /// Takes a record that has a history, or that must not overtake a postponed message.
+    /// Adds a record with its history to the admission. Behind a postponed message, the record is
+    /// postponed too, to keep the order.
     fn queue(&self, admission: &mut Admission, retry: PendingRetry) {
         if !admission.postponed.is_empty() {
             return admission.postponed.push(retry.into());
@@ -262,6 +268,7 @@ impl LimitedGate {
     }
 }
 
+/// Checks chunks of messages in parallel on the blocking pool. Returns the results in order.
 async fn check_on_the_pool(
     gate: LimitedGate,
     gate_threads: &Semaphore,

@@ -1,12 +1,14 @@
-//! When to ask the server whether other daemons pull. If they do, they get the messages that cannot
-//! be written here, so that a full disk here does not delay them. If they do not, jetsink keeps the
-//! messages: naks would only raise their delivery counts.
+//! The timer of a *handover*, in which jetsink gives the messages that it cannot write back to the
+//! server, so that a full disk here does not keep other daemons from storing them.
+//!
+//! When the timer expires, the event loop asks the server whether other daemons pull. If none does,
+//! jetsink keeps the messages, because naks would only raise their delivery counts.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The timer for that question. It runs for one ack wait.
+/// Decides when to ask whether other daemons pull. The timer runs for one ack wait.
 #[derive(Debug, Default)]
 pub(in crate::runner) struct Handover {
     /// When to ask next. `None` while the server is asked, and before the first binding.
@@ -18,6 +20,7 @@ pub(in crate::runner) struct Handover {
 }
 
 impl Handover {
+    /// Takes over the ack wait of a newly bound durable, and starts the timer unless it is running.
     pub(super) fn bind(&mut self, ack_wait: Duration, now: Instant) {
         self.ack_wait = ack_wait;
         self.due.get_or_insert(now + ack_wait);
@@ -40,7 +43,7 @@ impl Handover {
         self.due.is_some_and(|due| due <= now)
     }
 
-    /// Whether the question is due, or in flight.
+    /// Returns whether the question is due, or in flight.
     pub(super) fn is_imminent(&self, now: Instant) -> bool {
         self.due.is_none_or(|due| due <= now)
     }

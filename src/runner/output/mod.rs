@@ -62,7 +62,7 @@ pub(super) struct Output {
 enum OutputPhase {
     Running,
     Stopping,
-    /// The stop has no time to send all messages in memory, or has given older ones back.
+    /// The stop writes no more: its time is up, or it has given older messages back.
     OutOfTime,
 }
 
@@ -72,29 +72,30 @@ enum FinishedTask {
     Round(RoundOutcome),
     /// A request has ended after its round.
     LateRequest(RoundOutcome),
-    /// Records that are at fault were given up, except these: the sink does not say whether it has
-    /// them.
+    /// jetsink has given up on failing records, except for these. They stay, because the sink did
+    /// not say whether it has stored them.
     Undecided(Vec<Work>),
     /// Settlements that belong to no round were sent.
     Settled,
     /// Messages were given back to the server, except these.
     Kept(Vec<Work>),
+    /// A probe during a hold has ended.
     HoldProbe(Result<(), Fault>),
     /// A probe after writes that failed with an unclear error.
     OutageProbe(Result<(), Fault>),
 }
 
-/// What the output has waited for, and handled.
+/// The kind of event that [`Output::next_event`] has handled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum OutputEvent {
     RoundEnded,
     Other,
 }
 
-/// How the other parts limit new rounds.
+/// The limits that the other parts of the runner put on new rounds.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RoundLimits {
-    /// Only the trial of the breaker can run: one small round at a time.
+    /// Whether too many messages were rejected, so that only one small round may run at a time.
     pub(super) is_breaker_open: bool,
     /// Whether a batch that is not full may wait for more messages although the sink is idle.
     pub(super) may_linger: bool,
@@ -130,7 +131,7 @@ impl Output {
         }
     }
 
-    /// The rounds, for a caller that runs them without the loop.
+    /// Returns the executor, for a caller that runs rounds without the event loop.
     pub(super) fn into_rounds(self) -> Arc<RoundExecutor> {
         self.rounds
     }
@@ -157,7 +158,7 @@ impl Output {
         self.queues.put_back(work);
     }
 
-    /// Queues messages that are written alone, in this order.
+    /// Queues *suspects*: messages that may crash the process, and so are written alone.
     pub(super) fn push_suspects(&mut self, suspects: Vec<Received>) {
         self.queues.suspects.extend(suspects);
     }
@@ -263,7 +264,7 @@ impl Output {
         }
     }
 
-    /// How long a batch that is not full waits for more messages. `None`: no more can come.
+    /// Returns how long a partial batch waits for more messages, or `None` if no more can come.
     fn linger(&self, limits: RoundLimits) -> Option<Duration> {
         let in_flight = self.context.unacked.permits_in_use();
         let can_pull_more = limits.may_linger && in_flight < limits.intake_cap;
@@ -272,11 +273,12 @@ impl Output {
         may_come.then_some(self.context.settings.linger)
     }
 
-    /// Until when only a full batch can begin.
+    /// Returns the time until which partial batches wait for more messages.
     pub(super) fn lingers_until(&self, limits: RoundLimits) -> Option<Instant> {
         self.queues.lanes.lingers_until(self.linger(limits))
     }
 
+    /// Spawns the round of a batch, and counts the reason why the batch was closed.
     fn start(&mut self, batch: ReadyBatch, purpose: RoundPurpose, limits: RoundLimits) {
         self.context.metrics.batches.increment(match batch.limit {
             Some(limit) => limit,
@@ -290,8 +292,8 @@ impl Output {
             .spawn(async move { FinishedTask::Round(rounds.run(batch, purpose).await) });
     }
 
-    /// When the output needs the loop to wake up, although no task has ended. `next_trial` is that
-    /// of an open breaker, until which no round starts.
+    /// Returns the time at which the output next has work, unless a task ends first. While the
+    /// breaker is open after too many rejections, no round starts before its `next_trial`.
     pub(super) fn next_wake(
         &self,
         limits: RoundLimits,
@@ -423,7 +425,7 @@ impl Output {
         }
     }
 
-    /// Whether a record in memory has perhaps failed at the sink, and can fail again.
+    /// Returns whether a record in memory has perhaps failed at the sink, and can fail again.
     fn may_fail_again(&self) -> bool {
         self.running.is_writing()
             || self.running.late_requests() > 0
@@ -488,7 +490,7 @@ impl Output {
         &mut self.handover
     }
 
-    /// Whether a waiting message could go to another daemon.
+    /// Returns whether a waiting message could go to another daemon.
     pub(super) fn has_work_to_hand_over(&self) -> bool {
         let mut retries = self.queues.failed();
         retries.any(|retry| self.rounds.settler.may_nak(&retry.record.identity()))
@@ -518,13 +520,13 @@ impl Output {
         }
     }
 
-    /// Lets the messages be written that have arrived during a routine probe.
+    /// Stops waiting for the probe of an idle sink, so that queued messages are written at once.
     pub(super) fn skip_routine_probe(&mut self) {
         self.hold.skip_routine_probe();
     }
 
-    /// Whether the stop can write no more: the sink is down or too slow, or a strict lane or a
-    /// key waits.
+    /// Returns whether the stop can write no more: the sink is down or too slow, or a strict lane
+    /// or a key waits.
     pub(super) fn is_blocked(&self) -> bool {
         self.hold.is_active()
             || self.scheduler.health().is_trials_only
@@ -567,7 +569,8 @@ impl Output {
         self.give_back(work);
     }
 
-    /// Gives these messages back. Those that the stream perhaps no longer has are queued.
+    /// Gives messages back to the server. A message that the stream may have removed is queued
+    /// again.
     pub(super) fn give_back(&mut self, work: Vec<Work>) {
         self.start_giving_back(work, Redelivery::Now);
     }

@@ -1,8 +1,11 @@
 //! Counts the tasks that the output has started and that have not ended yet.
+//!
+//! Most of them are *rounds*, each of which checks, writes and settles one batch. The counts decide
+//! how many more rounds may start.
 
 use super::round::RoundPurpose;
 
-/// What a task of the output does.
+/// The kinds of task that are counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum OutputTask {
     Round(RoundPurpose),
@@ -20,7 +23,8 @@ pub(super) struct RunningRounds {
     other_rounds: usize,
     late_requests: usize,
     giving_back: usize,
-    /// Whether the running round has messages out of their order, so that newer messages wait.
+    /// Whether the running round must run alone, because newer messages must not overtake its
+    /// messages.
     is_exclusive: bool,
 }
 
@@ -50,13 +54,13 @@ impl RunningRounds {
         self.is_exclusive = true;
     }
 
-    /// How many more rounds can begin, if `limit` rounds can run at once.
+    /// Returns how many more rounds can begin, if `limit` rounds can run at once.
     pub(super) const fn free(&self, limit: usize) -> usize {
         let limit = if self.is_exclusive { 1 } else { limit };
         limit.saturating_sub(self.retries + self.other_rounds)
     }
 
-    /// How many of the free rounds can retry records. New messages keep half of the rounds,
+    /// Returns how many of the free rounds can retry records. New messages keep half of the rounds,
     /// because waiting records can be slow to fail.
     pub(super) fn free_for_retries(&self, limit: usize) -> usize {
         let share = limit.div_ceil(2).saturating_sub(self.retries);

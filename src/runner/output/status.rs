@@ -1,4 +1,8 @@
 //! The state of the [`Output`], as the other parts of the loop and the operator see it.
+//!
+//! The output queues messages in ordered *lanes*, and writes each batch in a task called a *round*.
+//! In a *hold* it writes nothing until a probe of the sink passes. If probes pass but writes fail,
+//! it writes only *trials*, single messages that test the sink.
 
 use std::sync::Arc;
 
@@ -15,7 +19,7 @@ const UNCLEAR_ERRORS_ADVICE: &str = "jetsink waits as in an outage. If the messa
     for an HTTP endpoint, with their status as a \
     refusal: statuses = { 500 = \"refused\" }";
 
-/// What the output is doing. A hold and the restriction to trials can overlap.
+/// A snapshot of the output's state. A hold and the restriction to trials can overlap.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::runner) struct OutputStatus {
     /// Why no write can begin before a probe has passed.
@@ -42,7 +46,7 @@ pub(in crate::runner) struct OutputProblems {
 }
 
 impl OutputStatus {
-    /// Whether new messages can be stored here, as far as jetsink knows.
+    /// Returns whether new messages can be stored here, as far as jetsink knows.
     pub(in crate::runner) const fn can_write(self) -> bool {
         match self.hold {
             Some(HoldReason::RoutineProbe) => true,
@@ -65,14 +69,14 @@ impl Output {
         }
     }
 
-    /// Whether messages wait here that another daemon can perhaps store.
+    /// Returns whether all writes fail here, so that another daemon should get the messages.
     pub(in crate::runner) fn nothing_succeeds(&self) -> bool {
-        // The next holder of the pin would only begin the wait again.
+        // On a pinned durable, the next daemon would get the same refusals and restart the wait.
         self.scheduler.nothing_succeeds()
             && !(self.handover.is_pinned && self.waits_after_refusals())
     }
 
-    /// Whether messages wait for the repair of a sink that responds, and refuses them.
+    /// Returns whether messages wait for the repair of a sink that responds, and refuses them.
     pub(in crate::runner) fn waits_after_refusals(&self) -> bool {
         let refusals = &self.rounds.refusals;
         self.hold.reason() != Some(HoldReason::Outage)
@@ -80,13 +84,13 @@ impl Output {
             && !refusals.has_given_up()
     }
 
-    /// Whether the wait after refusals has ended, and the sink has stored nothing since.
+    /// Returns whether the wait after refusals has ended, and the sink has stored nothing since.
     pub(in crate::runner) fn has_given_up(&self) -> bool {
         self.rounds.refusals.has_given_up()
     }
 
-    /// How many more messages the output wants. It wants none while it tests the sink, or is about
-    /// to hand its messages over.
+    /// Returns how many more messages the output can use: none during a hold or a running trial, or
+    /// just before it gives its messages to other daemons.
     pub(in crate::runner) fn wanted(&self) -> usize {
         let hands_over = self.nothing_succeeds() && self.handover.is_imminent(Instant::now());
         if self.hold.is_active() || hands_over {
@@ -99,8 +103,8 @@ impl Output {
         }
     }
 
-    /// Whether the output is slow because of the destination, and not stuck: a long write makes
-    /// progress, or the next try is not due yet.
+    /// Returns whether the output is slow because of the destination, and not stuck: a long write
+    /// makes progress, or the next try is not due yet.
     pub(in crate::runner) fn waits_for_destination(&self) -> bool {
         if self.running.is_writing() {
             self.rounds.writer.is_progressing()
@@ -111,18 +115,19 @@ impl Output {
         }
     }
 
-    /// How many waiting records have been in a round before.
+    /// Returns how many waiting records have been in a round before.
     pub(in crate::runner) fn attempted_count(&self) -> usize {
         self.queues.pending_retries().count() + self.running.late_requests()
     }
 
-    /// Whether records wait for an older message of their key.
+    /// Returns whether records wait for an older message of their key.
     pub(in crate::runner) fn has_followers(&self) -> bool {
         !self.queues.followers.is_empty()
     }
 
-    /// How many records use the waiting room while they wait for an older record of their
-    /// destination. One slow or failing destination must not take the permits of all others.
+    /// Returns how many records queue behind an older record of their destination. They use the
+    /// *waiting room*, the extra memory for failed messages, so that one slow destination does not
+    /// take the memory of all others.
     pub(in crate::runner) fn followers_in_waiting_room(&self) -> usize {
         if self.context.settings.has_destination_queues() {
             self.queues.followers.len()
@@ -131,7 +136,8 @@ impl Output {
         }
     }
 
-    /// The subject whose lane holds more than its share of `permits`, if one does.
+    /// Returns a subject whose lane holds more than its share of `permits`, the number of messages
+    /// that all batches may have together.
     pub(in crate::runner) fn subject_over_share(&self, permits: usize) -> Option<&str> {
         self.queues.lanes.subject_over_share(permits)
     }
@@ -164,7 +170,8 @@ impl Output {
         }
     }
 
-    /// The text with advice, if a record waits for its parent row.
+    /// Returns `text` with advice about missing parent rows, or `None` if no record lacks its
+    /// parent.
     fn with_parent_advice(&self, text: &str) -> Option<Arc<str>> {
         let mut retries = self.queues.pending_retries();
         retries
@@ -175,13 +182,17 @@ impl Output {
             })
     }
 
-    /// The text for readiness while the sink is down, or new messages fail and none is stored.
+    /// Returns the text for readiness while the sink is down, or new messages fail and none is
+    /// stored.
     fn sink_down(&self) -> Option<Arc<str>> {
         self.hold.sink_down().or_else(|| {
             let seems_down = self.scheduler.health().seems_down || self.waits_after_refusals();
             // The failed messages may have gone to other daemons.
             let still_fails = seems_down && self.may_fail_again();
-            let error = self.scheduler.last_error().filter(|_| still_fails)?;
+            if !still_fails {
+                return None;
+            }
+            let error = self.scheduler.last_error()?;
             if let Some(text) = self.with_parent_advice(&error) {
                 return Some(text);
             }

@@ -4,6 +4,9 @@
 //! stored since the previous try. The record is *at fault* once chance cannot explain these
 //! failures. If waiting records fill the memory, the flow pauses, so this file also tells the loop
 //! when to pull a further witness, and tells readiness when the pause ends.
+//!
+//! A *follower* is a record that has not failed itself, but queues behind an older record of its
+//! destination. A *trial* is a write of one record that tests a failing destination.
 
 use std::sync::Arc;
 
@@ -113,6 +116,7 @@ impl Output {
         (!work.is_empty()).then_some(work)
     }
 
+    /// Runs `work` on the waiting records while the write statistics are locked.
     fn with_waiting_records<T>(
         &mut self,
         now: Instant,
@@ -173,12 +177,14 @@ impl Output {
         }
     }
 
-    /// Whether no batch can be pulled, because the records that wait have used up the memory.
+    /// Returns whether no batch can be pulled, because the records that wait have used up the
+    /// memory.
     fn is_filled_by_waiting(&self) -> bool {
         let waiting = self.context.unacked.with_waiting(|waiting| waiting.len());
         waiting > 0 && self.is_filled_by(waiting + self.queues.followers.len())
     }
 
+    /// Returns whether the memory is full, and these `waiting` messages are the cause.
     fn is_filled_by(&self, waiting: usize) -> bool {
         let free = self.context.unacked.free();
         let in_memory = self.context.unacked.usage().batches.messages;
@@ -188,8 +194,8 @@ impl Output {
         is_memory_full && (nearly_all_wait || self.queues.lanes.is_blocked())
     }
 
-    /// What ends the pause of the flow. `None`: waiting records cause no pause, or nothing at all
-    /// is stored.
+    /// Returns what will end the pause that waiting records cause, for readiness. Returns `None` if
+    /// there is no such pause, if the whole sink fails, or if the end needs no explanation.
     pub(super) fn pause_end(&self) -> Option<PauseEnd> {
         if !self.is_filled_by_waiting() || self.status().is_trials_only {
             return None;
@@ -208,13 +214,13 @@ impl Output {
         }
     }
 
-    /// Whether a record has an unclear failure, about which further witnesses can decide.
+    /// Returns whether a record has an unclear failure, about which further witnesses can decide.
     fn has_undecided_record(&self) -> bool {
         let mut retries = self.queues.retries.iter();
         retries.any(|retry| retry.history.cause() == Some(RetryCause::Unclear))
     }
 
-    /// Whether the waiting records can only be decided if another message comes.
+    /// Returns how urgently the waiting records need a new message as a witness.
     pub(in crate::runner) fn witness_demand(&self) -> WitnessDemand {
         if self.running.is_writing() {
             return WitnessDemand::None;
@@ -248,8 +254,8 @@ impl Output {
         }
     }
 
-    /// An ordered destination has a single failed record. If the destination hangs, that record is
-    /// nearly always in flight, and so in none of the queues.
+    /// Returns whether a destination that keeps its order and does not respond needs a witness. Its
+    /// only failed record is nearly always in flight, so a search of the queues would miss it.
     fn hanging_destination_needs_witness(&self) -> bool {
         let now = Instant::now();
         if self.followers_in_waiting_room() == 0

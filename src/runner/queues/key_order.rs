@@ -69,7 +69,8 @@ impl ClaimEntry {
 }
 
 impl KeyOrder {
-    /// `None` if the sink has no keys, or the settings ask for more order or for none.
+    /// Returns `None` if no claims are needed: the sink has no keys, no order is required, or
+    /// `delivery.strict` already keeps the order of all messages.
     pub(in crate::runner) fn new(
         sink: &Arc<dyn Sink>,
         settings: &DeliverySettings,
@@ -94,11 +95,13 @@ impl KeyOrder {
         self.rule
     }
 
-    /// False if only a slow request holds up its destination, and any other failure is overtaken.
+    /// Returns whether a failed record keeps its claim. If not, newer records wait only for a slow
+    /// request, and overtake a record that has failed.
     pub(in crate::runner) const fn survives_failures(&self) -> bool {
         self.survives_failures
     }
 
+    /// Returns the hash of the record's key, or `None` if the record has no key.
     fn key_of(&self, record: &Admitted) -> Option<u64> {
         record.claimed_key().or_else(|| {
             let key = self.sink.order_key(record.record())?;
@@ -115,7 +118,7 @@ impl KeyOrder {
         hasher.finish()
     }
 
-    /// The claims, without those that have ended.
+    /// Locks the claims, and first removes the ended claims that could block a record.
     fn current_claims(&self) -> MutexGuard<'_, ClaimsByKey> {
         let mut claims = self.claims.lock();
         if !claims.is_empty() {
@@ -181,7 +184,7 @@ impl KeyOrder {
         });
     }
 
-    /// Since when the record has claimed its key.
+    /// Returns since when the record has claimed its key.
     pub(in crate::runner) fn claimed_since(&self, record: &Admitted) -> Option<Instant> {
         let claims = self.claims.lock();
         Some(
@@ -192,7 +195,7 @@ impl KeyOrder {
         )
     }
 
-    /// Whether this record has a claim, and an older record has one on the same key.
+    /// Returns whether both this record and an older record claim the same key.
     pub(in crate::runner) fn is_follower(&self, record: &Admitted) -> bool {
         let claims = self.claims.lock();
         let key_claims = record.claimed_key().and_then(|key| claims.get(&key));

@@ -64,7 +64,7 @@ impl Queues {
         }
     }
 
-    /// Whether no record may overtake a failed record of its key.
+    /// Returns whether no record may overtake a failed record of its key.
     pub(super) fn keeps_key_order(&self) -> bool {
         self.key_order
             .as_ref()
@@ -110,7 +110,8 @@ impl Queues {
         self.lanes.put_first(for_lanes, Instant::now());
     }
 
-    /// A record with a claim that has not failed returns to its lane only through `followers`.
+    /// Returns whether the record belongs in `followers`. That includes every untried record with a
+    /// claim, because `release_followers` returns such records to their lane in the right order.
     fn waits_for_key(&self, retry: &PendingRetry) -> bool {
         self.key_order.as_ref().is_some_and(|key_order| {
             let is_untried = retry.history.last.is_none() && retry.record.claimed_key().is_some();
@@ -145,8 +146,8 @@ impl Queues {
         taken
     }
 
-    /// Takes the failed records with these stream sequences. Others are left alone, so a forgotten
-    /// entry does no harm when a new stream uses its sequence again.
+    /// Takes the failed records with these stream sequences. A record that has not failed stays, so
+    /// an outdated entry in `delivery.dead_letter_sequences` does no harm to a recreated stream.
     pub(super) fn take_failed_by_sequence(&mut self, sequences: &[u64]) -> Vec<PendingRetry> {
         let is_listed = |retry: &PendingRetry| {
             retry.history.last.is_some() && sequences.contains(&retry.record.identity().sequence)
@@ -161,7 +162,7 @@ impl Queues {
         from_lanes.chain(self.take_failed_if(is_listed)).collect()
     }
 
-    /// The records that wait outside of the lanes.
+    /// Returns the failed records in the retries and the backlogs.
     pub(super) fn failed(&self) -> impl Iterator<Item = &PendingRetry> {
         self.retries.iter().chain(self.backlogs.values().flatten())
     }
@@ -213,7 +214,7 @@ impl Queues {
             .chain(self.lanes.pending_retries())
     }
 
-    /// Whether a record has failed for a cause that concerns more than its partition.
+    /// Returns whether a record has failed for a cause that concerns more than its partition.
     pub(super) fn has_sink_wide_failure(&self) -> bool {
         let mut causes = self
             .pending_retries()

@@ -5,6 +5,9 @@
 //! open, dead letters are withheld (`dead_letters/rejections.rs`). Their messages can leave no room
 //! for newer ones, which could show that the cause is gone. Then the oldest few get their dead
 //! letters.
+//!
+//! From time to time, a *trial* lets a few new messages through. If enough of them pass the checks,
+//! the breaker closes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -63,23 +66,24 @@ impl Breaker {
         }
     }
 
-    /// Whether `dead_letter.breaker` lets only its trials through.
+    /// Returns whether `dead_letter.breaker` lets only its trials through.
     pub(in crate::runner) const fn is_open(&self) -> bool {
         !self.rejections.is_closed()
     }
 
-    /// The text for readiness while the breaker is open.
+    /// Returns the text for readiness while the breaker is open.
     pub(in crate::runner) fn detail(&self) -> Option<Arc<str>> {
         self.detail.clone()
     }
 
-    /// When the next trial can begin. `None` during a trial, and while the breaker is closed.
+    /// Returns the time at which the next trial can begin. `None` during a trial, and while the
+    /// breaker is closed.
     pub(in crate::runner) const fn next_trial(&self) -> Option<Instant> {
         self.rejections.next_trial()
     }
 
-    /// Whether the open breaker lets nothing be pulled or checked: no trial has begun, or the
-    /// output `is_writing` its round.
+    /// Returns whether the open breaker blocks all pulls and checks. It does so between trials, and
+    /// while the output `is_writing` the messages of a trial.
     pub(in crate::runner) const fn is_waiting_for_trial(&self, is_writing: bool) -> bool {
         self.is_open() && (self.next_trial().is_some() || is_writing)
     }
@@ -122,8 +126,8 @@ impl Breaker {
         }
     }
 
-    /// Ends the trial after a round, and closes the breaker if it has passed. `None`: there is no
-    /// trial, or it has checked no message yet.
+    /// Ends the trial after a round, and closes the breaker if it has passed. Returns `None` if
+    /// there is no trial, or it has checked no message yet.
     pub(in crate::runner) fn end_trial(&mut self, now: Instant) -> Option<TrialResult> {
         if !self.rejections.is_half_open() {
             return None;

@@ -41,7 +41,7 @@ impl Circuit {
         matches!(self.state, CircuitState::HalfOpen)
     }
 
-    /// When the next trial is due. `None` unless the circuit is open.
+    /// Returns the time at which the next trial is due. Returns `None` unless the circuit is open.
     pub(super) const fn next_trial(&self) -> Option<Instant> {
         match self.state {
             CircuitState::Open { until } => Some(until),
@@ -65,7 +65,8 @@ impl Circuit {
         self.state = CircuitState::Open { until };
     }
 
-    /// Begins a trial if the pause is over. The caller ends it with `open` or `close`.
+    /// Begins a trial, a single attempt after the pause, and returns true if the pause is over. The
+    /// caller ends the trial with `open` or `close`.
     pub(super) fn begin_trial(&mut self, now: Instant) -> bool {
         let is_due = self.next_trial().is_some_and(|due| due <= now);
         if is_due {

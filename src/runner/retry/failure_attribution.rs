@@ -50,14 +50,14 @@ pub(in crate::runner) struct FailureAttribution {
     parking: Arc<Parking>,
 }
 
-/// The records of one write.
+/// The facts about a write that are needed to assess its failures.
 pub(in crate::runner) struct AssessedWrite<'a> {
     pub(in crate::runner) histories: &'a HashMap<Identity, RetryHistory>,
     /// The write had only one record.
     pub(in crate::runner) is_single: bool,
 }
 
-/// What became of the records that are not stored, except those that are rejected.
+/// The decisions about the unstored records of a write, without the rejected records.
 #[derive(Debug, Default)]
 pub(in crate::runner) struct FailureAssessment {
     pub(in crate::runner) waiting: Vec<PendingRetry>,
@@ -67,11 +67,12 @@ pub(in crate::runner) struct FailureAssessment {
     /// Why the sink cannot be reached, if it cannot.
     pub(in crate::runner) hold: Option<String>,
     pub(in crate::runner) has_failure: bool,
-    /// Whether a failure concerns more than one partition, or a destination that is known to fail.
+    /// Whether a failure may concern the whole sink, and not only one partition or a destination
+    /// that is known to fail.
     pub(in crate::runner) may_be_outage: bool,
 }
 
-/// What the failures of one write have in common.
+/// The values that all failures of one write share.
 struct WriteContext {
     now: Instant,
     rules: RetryRules,
@@ -93,7 +94,7 @@ impl AssessedWrite<'_> {
         self.histories.get(&identity).copied().unwrap_or_default()
     }
 
-    /// Whether the record's history has this property.
+    /// Returns whether the record's history has this property.
     fn history_matches(
         &self,
         identity: Identity,
@@ -102,12 +103,12 @@ impl AssessedWrite<'_> {
         !self.histories.is_empty() && self.histories.get(&identity).is_some_and(property)
     }
 
-    /// Whether no other record had a part in this record's failure.
+    /// Returns whether no other record had a part in this record's failure.
     fn is_individual(&self, record: &Admitted) -> bool {
         self.is_single || record.failed_individually()
     }
 
-    /// `shared_failures`: how many records of the write failed together.
+    /// Returns whether the record failed by itself, or as one of `shared_failures` records.
     fn scope_of(&self, record: &Admitted, shared_failures: usize) -> FailureScope {
         match (self.is_single, record.failed_individually()) {
             (true, _) => FailureScope::OnlyRecord,
@@ -116,7 +117,8 @@ impl AssessedWrite<'_> {
         }
     }
 
-    /// The first tries that the write has stored: those of records without `is_retry`.
+    /// Counts the stored records that were first tries: first deliveries whose history does not
+    /// match `is_retry`.
     fn stored_first_tries(
         &self,
         committed: &[Committed],
@@ -178,7 +180,7 @@ impl FailureAttribution {
         }
     }
 
-    /// `delivery.retry.limit`, if that setting decides about this failure.
+    /// Returns `delivery.retry.limit` if that setting decides about this failure.
     fn retry_limit(
         &self,
         write: &AssessedWrite<'_>,
@@ -267,7 +269,7 @@ impl FailureAttribution {
         assessment
     }
 
-    /// Whether the record waits behind an older, unstored record of its key.
+    /// Returns whether the record waits behind an older, unstored record of its key.
     fn is_follower(&self, record: &Admitted) -> bool {
         let key_order = self.key_order.as_ref();
         key_order.is_some_and(|key_order| key_order.is_follower(record))
@@ -290,7 +292,7 @@ impl FailureAttribution {
             }
             let is_first = record.envelope().delivery_count <= 1
                 && !write.history_matches(identity, has_failed_alone);
-            if let Some(tries) = all_tries.as_mut().filter(|_| is_first) {
+            if is_first && let Some(tries) = &mut all_tries {
                 tries.add(record.destination(), false);
             }
         }
@@ -379,6 +381,7 @@ impl FailureAttribution {
         }
     }
 
+    /// Logs the first failure of a write, unless a failure was logged recently.
     fn log(&self, failed: &FailedRecords) {
         let Some((record, fault)) = failed.first() else {
             return;
@@ -501,8 +504,9 @@ impl FailureAttribution {
         next_step(history, fault, &observation, &rules, delay_of)
     }
 
-    /// Whether jetsink has given up on the record's destination while the record was queued behind
-    /// older ones. Such a record gets a single try, so that the limit does not begin again for each.
+    /// Returns whether jetsink has given up on the record's destination while the record was queued
+    /// behind older ones. Such a record gets a single try, so that the limit does not begin again
+    /// for each.
     fn has_queued_past_limit(
         &self,
         record: &Admitted,
@@ -510,10 +514,10 @@ impl FailureAttribution {
         rules: &RetryRules,
     ) -> bool {
         let has_limit = cause == RetryCause::Unclear || rules.limits.busy.is_some();
-        let key_order = self
-            .key_order
-            .as_ref()
-            .filter(|_| has_limit && self.context.settings.has_destination_queues());
+        if !has_limit || !self.context.settings.has_destination_queues() {
+            return false;
+        }
+        let key_order = self.key_order.as_ref();
         let queued_since = key_order.and_then(|key_order| key_order.claimed_since(record));
         queued_since.is_some_and(|since| {
             self.write_stats
@@ -523,6 +527,7 @@ impl FailureAttribution {
         })
     }
 
+    /// Carries out the decision about a record: rejects the record, or adds it to the assessment.
     async fn carry_out(
         &self,
         record: Admitted,
@@ -668,8 +673,9 @@ fn note_redeliveries(
     }
 }
 
-/// A record behind an older one of its key gathers no failures. It can still be the cause of a
-/// shared failure, so it takes part in the halving of its batch.
+/// Returns the history of a failed record that waits behind an older record of its key. The failure
+/// does not count against the record. But the record may have caused a shared failure, so its next
+/// batch is halved.
 fn follower_history(
     write: &AssessedWrite<'_>,
     record: &Admitted,
@@ -697,7 +703,7 @@ impl WriteContext {
             .or_insert_with(|| context.delays.retry(step))
     }
 
-    /// The text of an error, without a copy for each record.
+    /// Returns the text of an error, without a copy for each record.
     fn intern(&mut self, detail: &str) -> Arc<str> {
         if *self.detail != *detail {
             self.detail = detail.into();

@@ -24,16 +24,17 @@ const EVICTION_DIVISOR: usize = 8;
 /// redelivered messages can take the room of the witnesses.
 const WITNESS_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Whether the waiting records, which have used up the memory, want another message pulled.
+/// How urgently the waiting records, which have filled the memory, need a new message as a witness.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::runner) enum WitnessDemand {
     None,
-    /// A later witness will be worth more, so room must be left for it.
+    /// A witness would help, but some memory must stay free for later witnesses.
     Useful,
+    /// No decision is possible without a witness.
     Needed,
 }
 
-/// The waiting records, with what decides about them.
+/// The queues of the waiting records, with the statistics and the rules that end their waits.
 pub(in crate::runner) struct WaitingRecords<'a> {
     pub(in crate::runner) queues: &'a mut Queues,
     pub(in crate::runner) write_stats: &'a mut WriteStats,
@@ -208,7 +209,7 @@ impl WaitingRecords<'_> {
     }
 }
 
-/// The earliest time at which the limit ends the wait of a record. `None`: it ends no wait.
+/// Returns the earliest time at which `delivery.give_up_after` ends the wait of a record, if any.
 pub(in crate::runner) fn first_deadline(
     queues: &Queues,
     write_stats: &WriteStats,
@@ -233,8 +234,7 @@ pub(in crate::runner) fn first_deadline(
     destination_deadlines.chain(message_deadlines).min()
 }
 
-/// Whether another stored message would let a record, or its destination, fail in a way that
-/// counts.
+/// Returns whether a record or its destination needs a witness before its next failure can count.
 pub(in crate::runner) fn lacks_witness(queues: &Queues, write_stats: &WriteStats) -> bool {
     let WriteStats {
         destinations,

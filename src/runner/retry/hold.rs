@@ -72,7 +72,7 @@ impl Hold {
         self.is_active().then_some(self.reason)
     }
 
-    /// The text for readiness while the sink counts as down.
+    /// Returns the text for readiness while the sink counts as down.
     pub(in crate::runner) fn sink_down(&self) -> Option<Arc<str>> {
         self.sink_down.clone()
     }
@@ -118,11 +118,12 @@ impl Hold {
         }
     }
 
-    /// Whether a probe is due. The caller must start it, and pass on its result.
+    /// Returns whether a probe is due. The caller must start it, and pass on its result.
     pub(in crate::runner) fn take_due_probe(&mut self, now: Instant) -> bool {
         self.circuit.begin_trial(now)
     }
 
+    /// Ends the hold if the probe has passed, and otherwise schedules the next probe.
     pub(in crate::runner) fn note_probe(&mut self, result: Result<(), Fault>) -> HoldChange {
         if !self.is_active() {
             return HoldChange::None;
@@ -152,6 +153,7 @@ impl Hold {
         HoldChange::None
     }
 
+    /// Keeps the error for readiness, and schedules the next probe after a growing delay.
     fn pause(&mut self, detail: &str) {
         self.sink_down = Some(detail.into());
         self.circuit.open(Instant::now(), |failures| {
@@ -159,7 +161,7 @@ impl Hold {
         });
     }
 
-    /// The sink has stored a record, so the delays of the next hold start from the shortest.
+    /// Resets the delay between probes, because the sink has stored a record.
     pub(in crate::runner) const fn note_commit(&mut self) {
         self.circuit.reset_backoff();
     }

@@ -36,7 +36,7 @@ struct Incident {
     last_refusal: Instant,
 }
 
-/// What a write has stored.
+/// A write that has stored at least one message.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SuccessfulWrite {
     /// When the round of the write began.
@@ -74,7 +74,8 @@ impl MassRefusal {
         self.newest_waiting = 0;
     }
 
-    /// Notes a refusal. Returns whether its message waits.
+    /// Notes a refusal, and returns whether its message must wait. A redriven dead letter has
+    /// failed before, so its refusal does not count against the sink.
     pub(super) fn note_refused(&mut self, sequence: u64, is_redriven: bool, now: Instant) -> bool {
         self.end_incident_if_over(now);
         self.last_refusal = Some(now);
@@ -88,6 +89,7 @@ impl MassRefusal {
         waits
     }
 
+    /// Counts a refusal, and begins or prolongs an incident if there are too many in a row.
     fn count(&mut self, sequence: u64, now: Instant) {
         if sequence <= self.released_up_to {
             self.released += 1;
@@ -108,6 +110,8 @@ impl MassRefusal {
         }
     }
 
+    /// Forgets the incident once the sink works and has had no mass refusal for the length of the
+    /// limit.
     fn end_incident_if_over(&mut self, now: Instant) {
         let quiet_time = self.limit.unwrap_or(DEFAULT_LIMIT);
         if !self.is_open() {
@@ -116,22 +120,24 @@ impl MassRefusal {
         }
     }
 
-    /// Whether the sink is suspected: it has stored nothing since a mass refusal.
+    /// Returns whether the sink is suspected: it has stored nothing since a mass refusal.
     pub(super) const fn is_open(&self) -> bool {
         self.counted > MAX_IN_A_ROW
     }
 
-    /// Whether a refused message has to wait now.
+    /// Returns whether a refused message has to wait now.
     pub(super) fn must_wait(&self, sequence: u64, now: Instant) -> bool {
         self.is_open() && sequence > self.released_up_to && !self.is_past_limit(now)
     }
 
-    /// When the wait of the current incident ends. `None`: there is no incident, or no limit.
+    /// Returns the time at which the wait of the current incident ends. Returns `None` if there is
+    /// no incident, or no limit.
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.incident?.began.checked_add(self.limit?)
     }
 
-    /// Whether no message was refused for the length of the limit. This concerns only readiness.
+    /// Returns whether no message was refused for the length of the limit. This concerns only
+    /// readiness.
     pub(super) fn have_refusals_ceased(&self, now: Instant) -> bool {
         self.last_refusal
             .zip(self.limit)

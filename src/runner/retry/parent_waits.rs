@@ -1,5 +1,6 @@
-//! Gives the records without parent rows their waits, and rejects those whose wait is over.
-//! `disposition/missing_parents.rs` decides how long they wait.
+//! Handles rows that violate a foreign key. Another pipeline may still write the missing *parent
+//! row*, so such a record waits, and is rejected only when its wait is over.
+//! `disposition/missing_parents.rs` decides how long it waits.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -36,9 +37,10 @@ impl ParentWaits {
         }
     }
 
-    /// Notes the wait of each record of a write in its history, and rejects the records whose wait
-    /// is over. Returns all other failures. With a `limit`, each missing parent must be that of its
-    /// own record, and not a failure of the whole batch. `setting` names the limit.
+    /// Starts or continues the wait of each record that lacks its parent, and rejects the records
+    /// whose wait is over. Returns the failures of all records that were not rejected. With a
+    /// `limit`, the caller must already have found out which records of a failed batch lack their
+    /// parents. `setting` is the name of that limit, for the dead letter.
     pub(in crate::runner) fn sort_out(
         &self,
         committed: &[Committed],

@@ -37,12 +37,13 @@ pub(in crate::runner) struct Refusals {
     parking: Arc<Parking>,
 }
 
-/// What a round knows about the refusals of its writes.
+/// The state that the writes of one batch, a *round*, share about their refusals.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::runner) struct RoundRefusals {
     /// When the round began.
     pub(in crate::runner) began: Instant,
-    /// Whether no refused message of this round waits, for example after a test row has passed.
+    /// Whether refused messages are rejected without a wait, for example because the sink has shown
+    /// that it still accepts a known good record.
     pub(in crate::runner) are_final: bool,
 }
 
@@ -72,18 +73,20 @@ impl Refusals {
         move |sequence| state.must_wait(sequence, now)
     }
 
-    /// Whether the sink has stored nothing since a mass refusal.
+    /// Returns whether the sink has stored nothing since a mass refusal.
     pub(in crate::runner) fn is_open(&self) -> bool {
         self.state.lock().is_open()
     }
 
-    /// Whether the limit has passed, and the sink has stored nothing since the mass refusal.
+    /// Returns whether the limit has passed, and the sink has stored nothing since the mass
+    /// refusal.
     pub(in crate::runner) fn has_given_up(&self) -> bool {
         let state = self.state.lock();
         state.is_open() && state.is_past_limit(Instant::now())
     }
 
-    /// The text for readiness after the limit, until the sink stores a message or the refusals end.
+    /// Returns the text for readiness after the limit, until the sink stores a message or the
+    /// refusals end.
     pub(in crate::runner) fn past_limit(&self) -> Option<&'static str> {
         (self.has_given_up() && !self.state.lock().have_refusals_ceased(Instant::now()))
             .then_some(PAST_LIMIT_TEXT)
@@ -138,6 +141,7 @@ impl Refusals {
         others
     }
 
+    /// Notes the stored records of a write as evidence that the sink works.
     fn note_stored(&self, committed: &[Committed], failed: &FailedRecords, began: Instant) {
         let sequences = committed.iter().map(|record| record.identity().sequence);
         let Some(newest) = sequences.max() else {
@@ -155,13 +159,14 @@ impl Refusals {
         self.state.lock().note_stored(stored, Instant::now());
     }
 
-    /// Whether one of these records would wait. Tries that on a copy of the state.
+    /// Returns whether any refused record would have to wait, without changing the state.
     fn would_wait(&self, failed: &FailedRecords) -> bool {
         let mut state = *self.state.lock();
         refused(failed).any(|record| self.note_refused(&mut state, record, Instant::now()))
     }
 
-    /// Returns whether the record waits.
+    /// Counts the refusal in `state` if a repair could help, and returns whether the record must
+    /// wait.
     fn note_refused(&self, state: &mut MassRefusal, record: &Admitted, now: Instant) -> bool {
         let headers = &record.envelope().headers;
         let is_redriven = headers.get(REDRIVE_COUNT_HEADER).is_some();
@@ -176,7 +181,8 @@ impl Refusals {
         self.context.settings.breaker.is_none() && !is_unencodable
     }
 
-    /// The fault under which a refused record waits.
+    /// Converts a refusal into an outage of the sink, so that its record waits and is tried again.
+    /// The text says when the wait ends.
     pub(in crate::runner) fn as_outage(&self, refusal: &Fault, limits: &WaitLimits) -> Fault {
         let deadline = self.state.lock().deadline();
         let end = match (deadline, limits.exemption) {

@@ -1,4 +1,5 @@
-//! When failed messages are tried again (docs/internals/guarantees.md#blame).
+//! Decides when failed messages get another *round*, an attempt to write a batch
+//! (docs/internals/guarantees.md#blame).
 //!
 //! A failed message is tried again once. Each further try waits until the sink has stored something
 //! else: only then can it tell anything about the message. While nothing is stored, trials find out
@@ -119,7 +120,7 @@ impl RetryScheduler {
         self.write_stats.lock().last_error.clone()
     }
 
-    /// Whether messages wait here that another daemon can perhaps store.
+    /// Returns whether the sink seems down, or has failed a trial and stored nothing since.
     pub(in crate::runner) fn nothing_succeeds(&self) -> bool {
         // The first failure is the write that opened the circuit.
         let has_failed_trial = self.circuit.failures() > 1;
@@ -127,8 +128,8 @@ impl RetryScheduler {
         health.seems_down || (has_failed_trial && self.series.successes == health.successes)
     }
 
-    /// How many more messages the next trial wants to choose from. `None` while ordinary batches
-    /// are written too.
+    /// Returns how many more messages the next trial wants to choose from. Returns `None` while
+    /// ordinary batches are written too.
     pub(in crate::runner) fn wanted_for_trial(&self, queues: &Queues) -> Option<usize> {
         let lanes = &queues.lanes;
         self.health().is_trials_only.then(|| {
@@ -148,14 +149,14 @@ impl RetryScheduler {
         self.series.is_shared = true;
     }
 
-    /// When a trial can become due.
+    /// Returns the time at which a trial can become due.
     pub(in crate::runner) fn wake_times(&self) -> impl Iterator<Item = Instant> {
         let next_trial = self.circuit.next_trial();
         next_trial.into_iter().chain([self.series.next_new_message])
     }
 
-    /// Whether the waiting records can only be decided if another message comes. Records whose
-    /// partition is down count only if their wait `has_limit`.
+    /// Returns whether the waiting records can only be decided if another message comes. Records
+    /// whose partition is down count only if their wait `has_limit`.
     pub(in crate::runner) fn needs_witness(
         &self,
         queues: &Queues,
@@ -239,11 +240,12 @@ impl RetryScheduler {
         }
     }
 
-    /// The probe that [`FollowUp::needs_probe`] asked for has ended.
+    /// Notes the end of the probe that [`FollowUp::needs_probe`] asked for.
     pub(in crate::runner) const fn end_probe(&mut self) {
         self.is_probing = false;
     }
 
+    /// Begins a new series of trials with the shortest delay, if the sink has stored something.
     fn restart_after_success(&mut self, now: Instant) {
         let successes = self.health().successes;
         if successes == self.series.successes {
@@ -267,8 +269,8 @@ impl RetryScheduler {
         }
     }
 
-    /// After a hold, every record that only met the outage gets its next try. It comes before all
-    /// newer ones, so an outage does not change the order.
+    /// Returns the records that failed only because the sink was down to their lanes, after a probe
+    /// has passed. They go before all newer messages, so an outage does not change the order.
     pub(in crate::runner) fn retry_after_hold(&mut self, queues: &mut Queues, now: Instant) {
         self.allow_trial();
         if !self.health().is_trials_only {
@@ -374,7 +376,7 @@ impl RetryScheduler {
         Some(work)
     }
 
-    /// Takes the record with the lowest `key` among those that only a trial can move.
+    /// Takes the record with the lowest `key` among the due records that get no ordinary retry.
     fn take_waiting<Key: Ord>(
         &self,
         queues: &mut Queues,
@@ -392,8 +394,9 @@ impl RetryScheduler {
     }
 }
 
-/// How many untried messages a trial takes beside these waiting ones. A refusal comes quickly, and
-/// often from a sink that works, so each refused trial searches further for a good message.
+/// Returns how many untried messages a trial takes beside these waiting ones. A refusal comes
+/// quickly, and often from a sink that works, so each refused trial searches further for a good
+/// message.
 pub(in crate::runner) fn trial_width<'a>(waiting: impl Iterator<Item = &'a RetryHistory>) -> usize {
     let refusals = waiting
         .filter(|history| history.was_refused)
@@ -417,8 +420,8 @@ fn return_to_lanes(queues: &mut Queues, now: Instant, is_ready: impl Fn(&Pending
         .put_first(returning.map(Work::from).collect(), now);
 }
 
-/// Whether the record gets an ordinary retry. Otherwise another failure would show nothing new, and
-/// the record waits for a witness or a trial.
+/// Returns whether the record gets an ordinary retry. Otherwise another failure would show nothing
+/// new, and the record waits for a witness or a trial.
 fn has_reason_to_retry(history: &RetryHistory, health: SinkHealth) -> bool {
     if history.was_refused {
         // Until its wait ends, a refused record takes part only in trials.

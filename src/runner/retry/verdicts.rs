@@ -1,4 +1,8 @@
 //! Gives up on records that the sink has neither stored nor refused.
+//!
+//! Such a record becomes a dead letter when its attempts are exhausted, its destination has failed
+//! for too long, or the operator asks for it. A write that seemed to fail may have stored the
+//! record, so the sink is asked first where that is possible.
 
 use std::sync::Arc;
 
@@ -11,7 +15,7 @@ use crate::runner::context::RunnerContext;
 use crate::runner::dead_letters::{Parking, RejectionEvent};
 use crate::runner::writer::SinkWriter;
 
-/// Hands such records to the dead letters, each with its reason.
+/// Rejects the records that jetsink gives up on, each with its reason code.
 pub(in crate::runner) struct Verdicts {
     writer: Arc<SinkWriter>,
     parking: Arc<Parking>,
@@ -21,9 +25,9 @@ pub(in crate::runner) struct Verdicts {
 /// What has become of a record whose attempts are exhausted.
 pub(in crate::runner) enum Exhaustion {
     Rejected,
-    /// The sink has it, although its writes failed.
+    /// The sink has the record, although its writes seemed to fail.
     Stored(Committed),
-    /// The sink does not say whether it has it.
+    /// The sink did not say whether it has the record, so the record keeps waiting.
     Undecided(Admitted),
 }
 
@@ -84,7 +88,8 @@ impl Verdicts {
         self.destination_failed_with(record, &error);
     }
 
-    /// The same for a record that has no error of its own.
+    /// Rejects a record with the given error of its destination. The record may never have been
+    /// sent.
     pub(in crate::runner) fn destination_failed_with(&self, record: Admitted, error: &str) {
         let detail = format!(
             "its destination kept failing for longer than delivery.give_up_after; the last error: {error}"

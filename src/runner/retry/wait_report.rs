@@ -73,22 +73,25 @@ impl WaitReport {
             .map_or(0, |since| now.duration_since(since).as_secs());
         metrics.waiting_age.set(age);
         let has_cause = summary.text.is_some() || summary.has_partition_down;
-        let room = unacked.waiting_room_if_full().filter(|_| has_cause);
-        let pause = pause.filter(|_| has_cause);
-        let pause = pause.map(|end| self.describe(end));
-        let remedy = room.and_then(|room| room.needed_ack_pending).map(|needed| format!("the durable's max_ack_pending limits how many messages can wait: raise it to {needed}"));
-        let parts: Vec<_> = summary
-            .text
-            .into_iter()
-            .chain(pause)
-            .chain(remedy)
-            .collect();
+        let mut parts = Vec::from_iter(summary.text);
+        if has_cause {
+            let full_room = unacked.waiting_room_if_full();
+            if let Some(end) = pause {
+                parts.push(self.describe(end));
+            }
+            if let Some(needed) = full_room.and_then(|room| room.needed_ack_pending) {
+                parts.push(format!(
+                    "the durable's max_ack_pending limits how many messages can wait: raise it to {needed}"
+                ));
+            }
+        }
         // While the sink cannot be reached, every message waits for that one reason.
         self.text = (!parts.is_empty() && !is_sink_down).then(|| parts.join("; ").into());
         self.refreshed = now;
         summary.unlogged.iter().for_each(log);
     }
 
+    /// Returns the text about a pause of the flow, which stays the same until its end changes.
     fn describe(&mut self, end: PauseEnd) -> String {
         if let Some((_, text)) = self.pause.as_ref().filter(|(known, _)| *known == end) {
             return text.clone();

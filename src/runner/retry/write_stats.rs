@@ -1,6 +1,6 @@
-//! What the sink has stored and failed lately. These statistics tell an outage of the whole sink
-//! from a failing destination or a bad message. They are only evidence: the caller decides whether
-//! a record is retried or becomes a dead letter.
+//! Statistics of the sink's recent writes. They tell an outage of the whole sink from a failing
+//! destination or a bad message. They are only evidence: the caller decides whether a record is
+//! retried or becomes a dead letter.
 //!
 //! A failure's cause is *unclear* if the error does not say whether the record or the sink is to
 //! blame. Otherwise the sink is *busy*: it throttles, or says that it or one partition is down.
@@ -63,7 +63,8 @@ pub(in crate::runner) struct SinkHealth {
     pub(super) successes: u64,
     /// Whether so many new messages have failed in a row that jetsink suspects the sink.
     pub(in crate::runner) seems_down: bool,
-    /// Whether only trials are written. A strict lane waits for its first record instead.
+    /// Whether only single messages are written to test the sink. With `delivery.strict`, the first
+    /// failed record is retried instead.
     pub(in crate::runner) is_trials_only: bool,
 }
 
@@ -136,8 +137,9 @@ impl WriteStats {
         }
     }
 
-    /// Whether a redelivered message has probably been waiting before a restart: such messages
-    /// fail, and the sink has stored others. Thousands of them can come before the first new one.
+    /// Returns whether a redelivered message has probably been waiting before a restart: such
+    /// messages fail, and the sink has stored others. Thousands of them can come before the first
+    /// new one.
     pub(in crate::runner) const fn probably_failed_before_restart(&self, deliveries: u64) -> bool {
         deliveries > 1 && self.redeliveries_fail_despite_successes()
     }
@@ -146,7 +148,8 @@ impl WriteStats {
         self.redeliveries_fail && self.successes > 0
     }
 
-    /// How much a new message's failure in a write that stored nothing says against the whole sink.
+    /// Returns how much a new message's failure adds to `failures_in_a_row`, if its write stored
+    /// nothing.
     pub(in crate::runner) fn weight_of(&self, cause: RetryCause, now: Instant) -> u32 {
         let is_partly_down = self
             .partly_down_at
@@ -171,7 +174,7 @@ impl WriteStats {
         self.outage_began.get_or_insert(now);
     }
 
-    /// Whether the whole sink has seemed down since it last stored a message.
+    /// Returns whether the whole sink has seemed down since it last stored a message.
     pub(in crate::runner) const fn has_outage(&self) -> bool {
         self.outage_began.is_some()
     }

@@ -1,5 +1,6 @@
-//! Keeps the server from redelivering the messages in memory. One timer covers all of them: queued,
-//! writing, parked and publishing (adr/0008).
+//! Keeps the server from redelivering the messages in memory. A message's *lease* is its running
+//! ack wait, which an in-progress reply restarts. One timer covers all messages, whether they are
+//! queued, being written or waiting for a dead letter (adr/0008).
 
 use std::time::Duration;
 
@@ -54,7 +55,7 @@ pub(super) async fn extend_leases(context: &RunnerContext, ownership: Option<&Ow
             context.metrics.leases_extended.add(due.len());
             is_confirmed = bound.acker.extend(due, confirm).await || ownership.is_none();
         }
-        if let Some(ownership) = ownership.filter(|_| is_confirmed) {
+        if is_confirmed && let Some(ownership) = ownership {
             ownership.confirmed(now, bound.durable.ack_wait);
         }
         // A quiet pipeline has no messages, but ownership must stay current for the next one.
@@ -64,7 +65,7 @@ pub(super) async fn extend_leases(context: &RunnerContext, ownership: Option<&Ow
         let wake = Instant::now() + (lease_interval / CHECKS_PER_LEASE).max(MIN_CHECK_INTERVAL);
         sleep_until(wake).await;
         let was_frozen = wake.elapsed() > lease_interval;
-        if let Some(ownership) = ownership.filter(|_| was_frozen) {
+        if was_frozen && let Some(ownership) = ownership {
             ownership.note_freeze();
         }
     }

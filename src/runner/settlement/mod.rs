@@ -1,5 +1,5 @@
-//! Settlement: ends the stay of a message in memory with an ack, a term or a nak, and extends its
-//! lease until then.
+//! *Settles* messages: sends the server an ack, a term or a nak, and removes the message from
+//! memory. Until then, in-progress replies extend the message's *lease*, its ack wait.
 //!
 //! The server can redeliver a message that is still in memory. Such a *copy* is not written, but
 //! settled with the proof of the first delivery. Giving a message back raises its delivery count,
@@ -174,35 +174,38 @@ impl Settler {
         self.sender.send(settlements.collect()).await;
     }
 
-    /// Whether the server leaves settlements unconfirmed. Pulling stops until it confirms them.
+    /// Returns whether the server leaves settlements unconfirmed. Pulling stops until it confirms
+    /// them.
     pub(super) fn has_unconfirmed(&self) -> bool {
         self.sender.has_unconfirmed()
     }
 
-    /// Whether the ack policy is `all`, so that one ack settles a message and all before it.
+    /// Returns whether the ack policy is `all`, so that one ack settles a message and all before
+    /// it.
     pub(super) fn is_ack_all(&self) -> bool {
         self.context.binding.is_ack_all()
     }
 
-    /// Whether every message can still be redriven after its dead letter.
+    /// Returns whether every message can still be redriven after its dead letter.
     pub(super) fn dead_letters_preserve_messages(&self) -> bool {
         self.context.binding.publisher().preserves_messages()
     }
 
-    /// Whether the message can be left to the bound durable for redelivery, whatever its delivery
-    /// count.
+    /// Returns whether the message can be left to the bound durable for redelivery, whatever its
+    /// delivery count.
     pub(super) fn can_be_redelivered(&self, identity: &Identity) -> bool {
         self.deliveries_if_redeliverable(identity).is_some()
     }
 
-    /// Whether a nak can give this message back without bringing it near the crash limit.
+    /// Returns whether a nak can give this message back without bringing it near the crash limit.
     pub(super) fn may_nak(&self, identity: &Identity) -> bool {
         let crash_limit = self.context.binding.crash_limit();
         self.deliveries_if_redeliverable(identity)
             .is_some_and(|deliveries| count_allows_nak(deliveries, crash_limit))
     }
 
-    /// Whether jetsink can drop this message, because its redelivery stays below the crash limit.
+    /// Returns whether jetsink can drop this message, because its redelivery stays below the crash
+    /// limit.
     pub(super) fn may_drop(&self, identity: &Identity) -> bool {
         let crash_limit = self.context.binding.crash_limit();
         self.deliveries_if_redeliverable(identity)
@@ -283,7 +286,7 @@ impl Settler {
         self.ownership.clone()
     }
 
-    /// Notices when the process has extended no lease because it was frozen.
+    /// Returns the detector that notices when the process stood still for longer than the ack wait.
     pub(super) const fn freeze(&self) -> &Arc<FreezeDetector> {
         &self.freeze
     }

@@ -21,8 +21,8 @@ pub(in crate::runner) struct Ownership {
 }
 
 impl Ownership {
-    /// `None` if the sink does not need it, or if jetsink sends no in-progress. The configuration
-    /// warns of the latter.
+    /// Returns `None` if the sink needs no ownership, or if `delivery.in_progress` is off. The
+    /// configuration warns of the latter.
     pub(super) fn new(guarantee: Guarantee, settings: &DeliverySettings) -> Option<Self> {
         let is_needed = guarantee == Guarantee::OnceWithOneWriter && settings.in_progress;
         let until = watch::Sender::new(Instant::now());

@@ -1,5 +1,9 @@
-//! Sends settlements to the server, and makes sure that they arrive
-//! (docs/internals/guarantees.md#acknowledgements).
+//! Sends *settlements* (acks, terms and naks) to the server, and repeats acks and terms until the
+//! server confirms them (docs/internals/guarantees.md#acknowledgements).
+//!
+//! A settlement can outlive its *binding*, the attachment to one durable over one connection. It is
+//! then sent through the next binding, unless the durable's *incarnation* has changed, which means
+//! that the durable was recreated or restored.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

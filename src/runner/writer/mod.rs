@@ -1,4 +1,8 @@
-//! Every call of the output to the sink, each with its timeout and under the rate limit.
+//! Calls the sink to write, probe or look up messages, with timeouts and under the rate limit.
+//!
+//! Some sinks store duplicates if two daemons write a message at once. They need *ownership*: the
+//! certainty that the server gives the message to no other daemon. Their writes are aborted when
+//! that certainty ends.
 
 mod write_timer;
 
@@ -30,7 +34,7 @@ const OWNERSHIP_LOST: &str = "the server does not confirm in-progress in time, s
     can get the messages and jetsink aborts their write; if this repeats, check the connection to \
     NATS and the CPU time of both sides, or raise the ack wait";
 
-/// How a write has ended.
+/// The result of a write.
 pub(super) enum WriteEnd {
     /// Each record has a result, except the records whose requests are still in flight.
     Reported(WriteOutcome, Vec<InFlight>),
@@ -101,8 +105,8 @@ impl SinkWriter {
         &self.pacer
     }
 
-    /// Writes the records as one batch. Its timeout includes those of the `batches_ahead` that it
-    /// waits for.
+    /// Writes the records as one batch, and returns the result of each. The sink first awaits
+    /// `turn`, the end of the `batches_ahead`, so the timeout grows with their number.
     pub(super) async fn write(
         &self,
         records: Vec<Admitted>,
@@ -159,6 +163,7 @@ impl SinkWriter {
         WriteEnd::Reported(written, in_flight)
     }
 
+    /// Waits until the ownership ends. Never returns for a sink that needs no ownership.
     async fn ownership_ended(&self) {
         match &self.ownership {
             Some(ownership) => ownership.ended().await,
@@ -166,6 +171,7 @@ impl SinkWriter {
         }
     }
 
+    /// Reports an aborted write, and returns its records after a retry delay.
     async fn end_without_ownership(&self, aborted: WriteOutcome, began: Instant) -> WriteEnd {
         if self.log_throttle.is_due() {
             warn!(count = aborted.failed.len(), "{OWNERSHIP_LOST}");
@@ -207,7 +213,8 @@ impl SinkWriter {
         result
     }
 
-    /// Whether the sink certainly still stores what it has stored before.
+    /// Returns true if the sink confirms that it would still accept a record that it stored
+    /// earlier.
     pub(super) async fn still_accepts(&self) -> bool {
         let accepts = if self.context.settings.give_up_after == Some(GiveUpAfter::Never) {
             self.sink.certainly_accepts()
@@ -217,7 +224,8 @@ impl SinkWriter {
         timeout(self.timeout, accepts).await == Ok(Some(true))
     }
 
-    /// Has the sink write a known good record and undo the write. `None`: the result is unknown.
+    /// Has the sink write a known good record and undo the write. Returns `None` if the result is
+    /// unknown.
     pub(super) async fn rehearse(&self) -> Option<bool> {
         timeout(self.timeout, self.sink.rehearse()).await.ok()?
     }
@@ -227,19 +235,21 @@ impl SinkWriter {
         self.timer.began(now);
     }
 
+    /// Stops timing a call. Wakes the event loop if readiness no longer reports slow writes.
     pub(super) fn end_call(&self, has_timed_out: bool) {
         if self.timer.ended(has_timed_out, Instant::now()) {
             self.context.wake_loop.notify_one();
         }
     }
 
-    /// Whether the sink has had no call for so long that it must be probed.
+    /// Returns whether the sink has had no call for so long that it must be probed.
     pub(super) fn needs_idle_probe(&self, now: Instant) -> bool {
         let quiet = self.context.activity.quiet_pace();
         self.probes_when_idle && self.timer.needs_idle_probe(quiet, now)
     }
 
-    /// Whether a long write is healthy: the destination has asked for a pause, or accepts requests.
+    /// Returns whether a long write is healthy: the destination has asked for a pause, or accepts
+    /// requests.
     pub(super) fn is_progressing(&self) -> bool {
         self.pacer.paused_until().is_some() || self.pacer.last_progress().elapsed() < self.timeout
     }
@@ -249,7 +259,7 @@ impl SinkWriter {
         self.timer.check(self.pacer.last_progress(), Instant::now());
     }
 
-    /// The text for readiness while writes take too long.
+    /// Returns the text for readiness while writes take too long.
     pub(super) fn slow_writes(&self) -> Option<Arc<str>> {
         self.timer.slow()
     }

@@ -18,15 +18,15 @@ const IDLE_PROBE_INTERVAL: Duration = Duration::from_secs(6);
 /// After this time readiness reports a slow write. The write continues until its own deadline.
 const SLOW_WRITE_THRESHOLD: Duration = Duration::from_secs(8);
 
-/// The running writes. The loop and its rounds share them.
+/// Times the running writes. The event loop and the writing tasks share it.
 #[derive(Debug)]
 pub(super) struct WriteTimer(Mutex<WriteTimes>);
 
 #[derive(Debug)]
 struct WriteTimes {
     in_flight: usize,
-    /// Since this time writes are running and none has ended, except those that reached their
-    /// deadline.
+    /// Since when writes have been running without any of them ending. A timeout does not count as
+    /// an end.
     busy_since: Option<Instant>,
     /// The text for readiness, if writes take too long.
     slow: Option<Arc<str>>,
@@ -51,7 +51,8 @@ impl WriteTimer {
         self.0.lock()
     }
 
-    /// Whether an idle sink must be probed.
+    /// Returns whether the sink has been unused for long enough to need a probe. `quiet` has the
+    /// longer interval of a pipeline that has been idle for minutes.
     pub(super) fn needs_idle_probe(&self, quiet: Option<QuietPace>, now: Instant) -> bool {
         let interval = quiet.map_or(IDLE_PROBE_INTERVAL, |pace| pace.probe);
         now.duration_since(self.state().last_response) >= interval
@@ -111,7 +112,7 @@ impl WriteTimer {
         }
     }
 
-    /// The text for readiness while writes take too long.
+    /// Returns the text for readiness while writes take too long.
     pub(super) fn slow(&self) -> Option<Arc<str>> {
         self.state().slow.clone()
     }

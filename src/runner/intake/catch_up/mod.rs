@@ -6,8 +6,8 @@
 //! arrivals are collected instead of written. When the server counts no unsettled message that is
 //! not in memory, they go to the sink, sorted.
 //!
-//! Where only destinations keep their order, several daemons may share an unpinned durable. A daemon
-//! then catches up only at its start, and only until it sees another client.
+//! Where only destinations keep their order, several daemons may share an unpinned durable. A
+//! daemon then catches up only at its start, and only until it sees another client.
 //!
 //! This file has the states and the requests. `wait.rs` decides what to pull and when to give up.
 
@@ -35,10 +35,11 @@ use crate::runner::work::Work;
 pub(in crate::runner) struct CatchUp {
     order: Order,
     strict: bool,
-    /// The durable that is bound, or was last. `None`: its order is not kept across deliveries.
+    /// The identity and the rules of the latest durable. It is `None` if that durable needs no
+    /// catch-up after a gap.
     durable: Option<(Incarnation, CatchUpRules)>,
     state: CatchUpState,
-    /// `None` unless the present wait is the one at startup on a durable that may be shared.
+    /// Set only during the wait at startup on a durable that other daemons may share.
     startup: Option<ClientsAtStartup>,
     /// The consumer sequence of the last delivery. `None`: the next delivery counts as a gap.
     last_delivery: Option<u64>,
@@ -76,7 +77,7 @@ pub(in crate::runner) struct CatchUpPoll {
     in_memory_before: BTreeSet<Identity>,
 }
 
-/// What the rest of the loop does at the time of a response.
+/// The state of the rest of the event loop when the server's count arrives.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::runner) struct PullConditions {
     /// Nothing but the catch-up limits the pulls.
@@ -128,7 +129,7 @@ impl CatchUp {
         }
     }
 
-    /// The durable is gone, so nothing that is missing will come.
+    /// Ends a wait and passes on the collected messages, because their durable is gone.
     pub(in crate::runner) fn forget_durable(&mut self, output: &mut Output) {
         output.put_back(self.end_wait());
         self.last_delivery = Some(0);
@@ -138,7 +139,8 @@ impl CatchUp {
         self.durable.is_some()
     }
 
-    /// Checks the numbers of deliveries. Call it before any of them is [held](Self::hold).
+    /// Begins a wait if the deliveries have a gap in their numbers, or include a redelivery. Call
+    /// it before any of them is [held](Self::hold).
     pub(in crate::runner) fn observe(&mut self, deliveries: &[Received], now: Instant) {
         let of_durable = self.durable.map(|(_, rules)| rules);
         let Some(rules) = of_durable.or_else(|| self.wait().map(CatchUpWait::rules)) else {
@@ -188,20 +190,22 @@ impl CatchUp {
         None
     }
 
-    /// A pull has failed, which may have lost redeliveries.
+    /// Notes a failed pull or a new binding, either of which may have lost redeliveries.
     pub(super) fn note_interruption(&mut self) {
         if let CatchUpState::Waiting(wait) = &mut self.state {
             wait.note_interruption();
         }
     }
 
-    /// Messages were given back. That leaves no gap, although they are missing now.
+    /// Makes the next delivery count as a gap. Messages that were given back are missing now,
+    /// although the numbers of the deliveries do not show that.
     pub(in crate::runner) fn note_given_back(&mut self) {
         self.last_delivery = None;
         self.requests = JoinSet::new();
     }
 
-    /// How many messages the open pulls can ask for together. `None`: nothing is missing.
+    /// Returns how many messages the open pulls can ask for together. Returns `None` if nothing is
+    /// missing.
     pub(in crate::runner) fn wanted(&self, now: Instant) -> Option<usize> {
         self.wait()
             .map(|wait| wait.wanted(self.context.unacked.room_with_reserve(), now))
@@ -232,7 +236,7 @@ impl CatchUp {
         });
     }
 
-    /// Waits for a response. `None`: the request has failed. Cancel-safe.
+    /// Waits for a response. Returns `None` if the request has failed. Cancel-safe.
     pub(super) async fn next_response(&mut self) -> Result<Option<CatchUpPoll>, RunError> {
         let Some(response) = self.requests.join_next().await else {
             return std::future::pending().await;
@@ -301,6 +305,8 @@ impl CatchUp {
         None
     }
 
+    /// Returns whether the wait at startup has seen another client. Before jetsink's first pull,
+    /// any pull that waits at the server belongs to another client.
     fn is_shared_at_startup(&mut self, facts: &ConsumerFacts) -> bool {
         if self.startup == Some(ClientsAtStartup::BeforeFirstPull) {
             self.startup = Some(if facts.waiting_pulls == 0 {
@@ -342,6 +348,8 @@ impl CatchUp {
         }
     }
 
+    /// Passes on the collected messages although older messages are missing, and suspends catching
+    /// up.
     fn give_up(
         &mut self,
         why: CatchUpFailure,
@@ -377,7 +385,7 @@ impl CatchUp {
         }
     }
 
-    /// Returns the collected messages in the order of the stream.
+    /// Ends the wait, and returns the collected messages in the order of the stream.
     fn end_wait(&mut self) -> Vec<Work> {
         self.state = CatchUpState::Flowing;
         self.startup = None;
@@ -398,12 +406,13 @@ impl CatchUp {
         self.collected.len()
     }
 
-    /// Whether a collected message is close to the crash limit. The next response ends the wait.
+    /// Returns whether a collected message is close to the crash limit. The next response ends the
+    /// wait.
     pub(super) fn has_suspect(&self) -> bool {
         self.wait().is_some_and(CatchUpWait::has_suspect)
     }
 
-    /// When the loop must wake for a pull or a request.
+    /// Returns the time at which the loop must wake for a pull or a request.
     pub(in crate::runner) fn next_wake(&self, now: Instant) -> Option<Instant> {
         self.wait()?
             .wake_times()
@@ -412,7 +421,7 @@ impl CatchUp {
             .min()
     }
 
-    /// The text for readiness.
+    /// Returns the text for readiness.
     pub(in crate::runner) fn detail(&self) -> Option<Arc<str>> {
         self.wait()?.detail()
     }

@@ -32,11 +32,12 @@ const MAX_INTERVAL: Duration = Duration::from_millis(500);
 /// The delivery count of a message at its first redelivery.
 const FIRST_REDELIVERY: u64 = 2;
 
-/// What the durable and the settings mean for a wait.
+/// The limits of a wait, derived from the durable and the settings.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CatchUpRules {
     /// After this time the server redelivers every message that nobody works on.
     pub(super) max_wait: Duration,
+    /// The pause in pulling after a new message has come instead of a redelivery.
     probe_interval: Duration,
     crash_limit: u64,
     /// The durable allows no more unsettled messages than fit in memory.
@@ -61,7 +62,7 @@ impl CatchUpRules {
         }
     }
 
-    /// Whether a message with this delivery count can share the memory with others.
+    /// Returns whether a message with this delivery count can share the memory with others.
     pub(super) const fn may_collect(&self, deliveries: u64) -> bool {
         can_spare_a_delivery(deliveries, self.crash_limit)
     }
@@ -173,7 +174,8 @@ impl CatchUpWait {
         }
     }
 
-    /// On a shared durable the gaps never end, so there they do not prolong the wait.
+    /// Notes that further deliveries were lost, which prolongs the wait on a pinned durable. On a
+    /// shared durable the gaps never end, so they are ignored.
     pub(super) const fn note_gap(&mut self) {
         self.is_interrupted |= self.rules.is_pinned;
     }
@@ -189,6 +191,7 @@ impl CatchUpWait {
         self.next_request = now + MAX_INTERVAL;
     }
 
+    /// Schedules the next pull: at once after a redelivery, and after a pause otherwise.
     pub(super) fn note_delivery(&mut self, is_redelivery: bool, now: Instant) {
         self.standing_by_since = None;
         if is_redelivery {
@@ -200,7 +203,8 @@ impl CatchUpWait {
         }
     }
 
-    /// A message with this delivery count has come that was not in memory.
+    /// Notes the arrival of a message that was not in memory. If it is a redelivery, one message
+    /// fewer is missing.
     pub(super) fn note_collected(&mut self, deliveries: u64, now: Instant) {
         if deliveries <= 1 {
             return;
@@ -216,7 +220,7 @@ impl CatchUpWait {
         }
     }
 
-    /// How many messages the open pulls can ask for together, if `room` more fit in memory.
+    /// Returns how many messages the open pulls can ask for together, if `room` more fit in memory.
     pub(super) fn wanted(&self, room: usize, now: Instant) -> usize {
         if now < self.next_pull {
             return 0;
@@ -263,6 +267,7 @@ impl CatchUpWait {
         }
     }
 
+    /// Adapts the pull size, the deadlines and the text for readiness to a new count.
     fn update(&mut self, unsettled_count: UnsettledCount, now: Instant) {
         self.missing = unsettled_count.missing;
         if self.pull_size != PullSize::None {
@@ -299,12 +304,12 @@ impl CatchUpWait {
         }
     }
 
-    /// When a pull or a request can become due.
+    /// Returns the time at which a pull or a request can become due.
     pub(super) const fn wake_times(&self) -> [Instant; 3] {
         [self.next_pull, self.next_request, self.due]
     }
 
-    /// Whether a collected message is close to the crash limit.
+    /// Returns whether a collected message is close to the crash limit.
     pub(super) fn has_suspect(&self) -> bool {
         self.pull_size == PullSize::None
     }

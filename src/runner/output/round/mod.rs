@@ -53,6 +53,7 @@ pub(in crate::runner) struct RoundExecutor {
     pub(super) settler: Arc<Settler>,
     /// `delivery.strict`.
     strict: bool,
+    /// Whether batches for other destinations may overtake a request that gets no response.
     overtakes_slow_batches: bool,
     /// How a failed record comes again, if it does not stay in memory.
     redelivery: Redelivery,
@@ -65,8 +66,7 @@ struct Round<'a> {
     executor: &'a RoundExecutor,
     /// The claims on keys. `None` unless each key keeps its order; a replay has no order to keep.
     key_order: Option<&'a KeyOrder>,
-    /// With concurrent requests, these keep the claims of written records until the round has
-    /// acknowledged them. After a crash, a record would otherwise return behind a newer one.
+    /// Prolongs the key claims of concurrently written records until the round has settled them.
     claim_guards: Vec<KeyClaim>,
     /// Whether the round only takes the response to a request of an earlier round.
     is_late: bool,

@@ -32,8 +32,8 @@ pub(in crate::runner) struct RoundOutcome {
     pub(in crate::runner) retries: Vec<Work>,
     /// Records whose requests are still in flight, with their earlier failures.
     pub(in crate::runner) in_flight: Vec<(InFlight, HashMap<Identity, RetryHistory>)>,
-    /// Committed messages of a replay, or whose acknowledgement must wait for earlier ones. The
-    /// next round does not wait for it.
+    /// Stored messages that the round has not acknowledged: those of a replay, or of a durable
+    /// with the ack policy `all`, where an ack must wait for all earlier messages.
     pub(in crate::runner) unacknowledged: Vec<Committed>,
     /// Messages that the transform has skipped. No round waits for their acknowledgement.
     pub(in crate::runner) skipped: Vec<Skipped>,
