@@ -10,7 +10,7 @@ use crate::base::error::chain;
 use crate::cli::output::{self, Format, json_for_terminal, on_one_line};
 use crate::cli::{Done, EXIT_CONFIG, block_on, directory};
 use crate::config::directory::Checked;
-use crate::operations::audit::Request;
+use crate::operations::audit::AuditRequest;
 
 /// The result of one pipeline, in both formats.
 struct PipelineAudit {
@@ -42,7 +42,7 @@ impl PipelineAudit {
 }
 
 /// Returns the highest exit code of the pipelines.
-pub(super) fn run(arguments: &Arguments, request: &Request) -> Done {
+pub(super) fn run(arguments: &Arguments, request: &AuditRequest) -> Done {
     directory::refuse_flags(&[
         ("--sequence", arguments.sequence.is_some()),
         ("--repair", !arguments.repair.is_empty()),
@@ -74,7 +74,7 @@ pub(super) fn run(arguments: &Arguments, request: &Request) -> Done {
 
 fn audit_file(
     arguments: &Arguments,
-    request: &Request,
+    request: &AuditRequest,
     file: &Checked,
 ) -> Result<PipelineAudit, ExitCode> {
     let settings = match file {

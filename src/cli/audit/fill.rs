@@ -9,11 +9,11 @@ use crate::cli::connect;
 use crate::cli::output::{self, Format};
 use crate::cli::progress::TerminalProgress;
 use crate::config::Settings;
-use crate::operations::audit::{AuditError, FillPlan, FillReport, Request};
+use crate::operations::audit::{AuditError, AuditRequest, FillPlan, FillReport};
 
 pub(super) async fn run(
     arguments: &Arguments,
-    request: &Request,
+    request: &AuditRequest,
     mut settings: Settings,
 ) -> Result<ExitCode, CommandError> {
     let connection = connect(&mut settings, "audit", Arc::new(())).await;

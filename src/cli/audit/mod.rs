@@ -22,7 +22,9 @@ use super::progress::TerminalProgress;
 use super::{ConfigFile, Done, EXIT_CONFIG, EXIT_DATA, EXIT_UNAVAILABLE, block_on, connect, fail};
 use crate::base::error::chain;
 use crate::config::Settings;
-use crate::operations::audit::{AuditError, Auditor, Destinations, OtherDaemons, Report, Request};
+use crate::operations::audit::{
+    AuditError, AuditReport, AuditRequest, Auditor, OtherDaemons, SinkReaders,
+};
 use crate::sinks::ReadBackError;
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -110,7 +112,7 @@ fn hidden(flag: Arg) -> Arg {
 
 impl Arguments {
     /// Whether the exit code is 0.
-    fn is_clean(&self, report: &Report) -> bool {
+    fn is_clean(&self, report: &AuditReport) -> bool {
         report.has_succeeded() && (report.tally.is_complete() || !self.strict)
     }
 
@@ -166,7 +168,7 @@ impl CommandError {
 
 pub(super) fn run(arguments: &Arguments) -> Done {
     let mut flags = arguments.flags.clone();
-    let request = Request {
+    let request = AuditRequest {
         sequences: arguments.sequence.clone(),
         since: flags.take_since(),
     };
@@ -201,15 +203,15 @@ pub(super) fn run(arguments: &Arguments) -> Done {
 
 async fn audit(
     arguments: &Arguments,
-    request: &Request,
+    request: &AuditRequest,
     mut settings: Settings,
-) -> Result<Report, CommandError> {
+) -> Result<AuditReport, CommandError> {
     let other_daemons = if arguments.assume_one_daemon {
         OtherDaemons::None
     } else {
         OtherDaemons::AsConfigured
     };
-    let destinations = Destinations::open(&settings, other_daemons)?;
+    let destinations = SinkReaders::open(&settings, other_daemons)?;
     let connection = connect(&mut settings, "audit", Arc::new(())).await;
     let connection = connection.map_err(AuditError::Nats)?;
     let progress = TerminalProgress::default();

@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 use crate::base::terminal::{Colours, Tone};
 use crate::base::text::counted;
 use crate::cli::output::{self, Format, on_one_line};
-use crate::operations::audit::{Doubt, Outcome, Report};
+use crate::operations::audit::{AuditOutcome, AuditReport, UncheckedCause};
 
 /// The most ranges of sequences in a list, in text and in JSON.
 const TEXT_RANGES: usize = 50;
@@ -33,28 +33,28 @@ struct DoubtText {
     note: &'static str,
 }
 
-const fn text_of(doubt: Doubt) -> DoubtText {
+const fn text_of(doubt: UncheckedCause) -> DoubtText {
     match doubt {
-        Doubt::Unreadable => DoubtText {
+        UncheckedCause::Unreadable => DoubtText {
             json_name: "unreadable",
             cause: "data is unreadable",
             note: "The data that the warnings name may hold the records. Make it readable, or move \
                 it away if it is beyond repair, and audit again.",
         },
-        Doubt::OtherDaemon => DoubtText {
+        UncheckedCause::OtherDaemon => DoubtText {
             json_name: "other_daemon",
             cause: "another daemon may have them",
             note: "Each daemon has a destination of its own. Audit beside each of them: a message \
                 is missing only if all lack it. If no other daemon has stored these messages, add \
                 --assume-one-daemon.",
         },
-        Doubt::UnknownKey => DoubtText {
+        UncheckedCause::UnknownKey => DoubtText {
             json_name: "unknown_key",
             cause: "a newer row may have their key",
             note: "The key of a newer row is not known, or only the database can compare it. Look \
                 the keys of these messages up in the destination.",
         },
-        Doubt::InFlight => DoubtText {
+        UncheckedCause::InFlight => DoubtText {
             json_name: "in_flight",
             cause: "some are unsettled",
             note: "The server does not say which messages are unsettled. Audit again when those \
@@ -64,7 +64,7 @@ const fn text_of(doubt: Doubt) -> DoubtText {
 }
 
 pub(super) struct Printer<'a> {
-    pub(super) report: &'a Report,
+    pub(super) report: &'a AuditReport,
     /// Whether the exit code is 0.
     pub(super) is_clean: bool,
     /// The command that repairs, without its `--repair`.
@@ -88,9 +88,9 @@ impl Printer<'_> {
             (false, _) => "not clean",
         };
         let mut counts = Vec::new();
-        for (outcome, _, name) in Outcome::NAMES {
+        for (outcome, _, name) in AuditOutcome::NAMES {
             let count = tally.count(outcome);
-            if count > 0 || outcome == Outcome::Stored {
+            if count > 0 || outcome == AuditOutcome::Stored {
                 counts.push(format!("{count} {name}"));
             }
         }
@@ -106,7 +106,7 @@ impl Printer<'_> {
     pub(super) fn json(&self) -> Value {
         let report = self.report;
         let tally = &report.tally;
-        let counts = Outcome::NAMES
+        let counts = AuditOutcome::NAMES
             .iter()
             .map(|(outcome, name, _)| ((*name).to_owned(), tally.count(*outcome).into()));
         let list = |sequences| ranges(sequences).take(JSON_RANGES).collect::<Vec<_>>();
@@ -146,7 +146,7 @@ impl Printer<'_> {
     }
 
     fn text(&self) -> String {
-        let Report {
+        let AuditReport {
             stream,
             durable,
             sink,
@@ -211,17 +211,17 @@ impl Printer<'_> {
     fn table(&self) -> impl Iterator<Item = String> {
         let tally = &self.report.tally;
         let rare = [
-            Outcome::Superseded,
-            Outcome::Discarded,
-            Outcome::Redriven,
-            Outcome::NotConsumed,
-            Outcome::Unchecked,
+            AuditOutcome::Superseded,
+            AuditOutcome::Discarded,
+            AuditOutcome::Redriven,
+            AuditOutcome::NotConsumed,
+            AuditOutcome::Unchecked,
         ];
-        let outcomes = Outcome::NAMES.into_iter();
+        let outcomes = AuditOutcome::NAMES.into_iter();
         outcomes.filter_map(move |(outcome, _, name)| {
             let count = tally.count(outcome);
             let mut line = format!("  {name:<24}{:>13}", HumanCount(count).to_string());
-            if outcome == Outcome::Gone && count > 0 {
+            if outcome == AuditOutcome::Gone && count > 0 {
                 line.push_str(&format!(
                     "  ({} stored, {} dead-lettered, {} discarded, {} without a trace)",
                     HumanCount(tally.gone_stored),

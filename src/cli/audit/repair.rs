@@ -4,7 +4,7 @@ use super::CommandError;
 use crate::base::text::counted;
 use crate::cli::output::{self, on_one_line};
 use crate::config::Settings;
-use crate::operations::audit::{Outcome, RepairPlan};
+use crate::operations::audit::{AuditOutcome, RepairPlan};
 
 /// Returns whether the repair may run. A plan that writes nothing needs no response.
 pub(super) fn confirm(
@@ -31,9 +31,9 @@ pub(super) fn confirm(
 fn preview(plan: &RepairPlan) -> Vec<String> {
     let warnings = plan.tally.warnings.texts();
     let mut lines: Vec<_> = warnings.map(|text| format!("warning: {text}")).collect();
-    for (outcome, _, name) in Outcome::NAMES {
+    for (outcome, _, name) in AuditOutcome::NAMES {
         let count = plan.tally.count(outcome);
-        if outcome != Outcome::Missing && count > 0 {
+        if outcome != AuditOutcome::Missing && count > 0 {
             lines.push(format!("leaving out {}: {name}", counted(count, "message")));
         }
     }

@@ -12,18 +12,18 @@ use std::sync::Arc;
 
 use roaring::RoaringTreemap;
 
-use super::destinations::Destinations;
-use super::discarded::Discards;
-use super::expectation::Expectations;
-use super::in_flight::InFlight;
-use super::letters::DeadLetters;
+use super::destinations::SinkReaders;
+use super::discarded::DiscardSources;
+use super::expectation::RecordPredictor;
+use super::in_flight::MessagesAboveFloor;
+use super::letters::AuditedDeadLetters;
 use super::messages::{StoredMessages, sequences_between};
-use super::report::Report;
-use super::snapshot::{Snapshot, Start};
-use super::successors::{self, Copies};
-use super::tally::{Doubt, Tally};
-use super::window::{Status, Unaccounted, WINDOW_SEQUENCES, Window};
-use super::{AuditError, Request};
+use super::report::AuditReport;
+use super::snapshot::{AuditSnapshot, DurableStart};
+use super::successors::{self, RedrivenCopyIndex};
+use super::tally::{AuditTally, UncheckedCause};
+use super::window::{AuditWindow, SequenceStatus, UnaccountedSequences, WINDOW_SEQUENCES};
+use super::{AuditError, AuditRequest};
 use crate::base::clock::Timestamp;
 use crate::config::Settings;
 use crate::jetstream::api::nanoseconds;
@@ -41,13 +41,13 @@ pub(crate) struct Auditor<'a> {
     pub(super) connection: &'a Connection,
     pub(super) settings: &'a Settings,
     pub(super) progress: &'a dyn Progress,
-    pub(super) snapshot: Arc<Snapshot>,
+    pub(super) snapshot: Arc<AuditSnapshot>,
     pub(super) stream: StoredMessages<'a>,
-    pub(super) letters: Option<DeadLetters<'a>>,
-    pub(super) expectations: Expectations,
-    pub(super) copies: Copies,
-    pub(super) destinations: Destinations,
-    discards: Discards<'a>,
+    pub(super) letters: Option<AuditedDeadLetters<'a>>,
+    pub(super) predictor: RecordPredictor,
+    pub(super) copies: RedrivenCopyIndex,
+    pub(super) sink_readers: SinkReaders,
+    discards: DiscardSources<'a>,
 }
 
 impl<'a> Auditor<'a> {
@@ -55,14 +55,15 @@ impl<'a> Auditor<'a> {
     pub(crate) async fn new(
         connection: &'a Connection,
         settings: &'a Settings,
-        destinations: Destinations,
+        sink_readers: SinkReaders,
         discard_files: Vec<PathBuf>,
         progress: &'a dyn Progress,
     ) -> Result<Self, AuditError> {
         let stream = &settings.consumer.stream;
-        let snapshot = Arc::new(Snapshot::take(connection, stream, &settings.pipelines()).await?);
+        let snapshot =
+            Arc::new(AuditSnapshot::take(connection, stream, &settings.pipelines()).await?);
         let letters = match &settings.dead_letter {
-            Some(letters) => Some(DeadLetters::open(connection, letters, progress).await?),
+            Some(letters) => Some(AuditedDeadLetters::open(connection, letters, progress).await?),
             None => None,
         };
         Ok(Self {
@@ -71,22 +72,22 @@ impl<'a> Auditor<'a> {
             progress,
             stream: StoredMessages::open(connection, stream, progress).await?,
             letters,
-            expectations: Expectations::new(settings, &snapshot, destinations.shape.clone())?,
-            copies: Copies::default(),
-            discards: Discards::in_files(discard_files),
+            predictor: RecordPredictor::new(settings, &snapshot, sink_readers.shape.clone())?,
+            copies: RedrivenCopyIndex::default(),
+            discards: DiscardSources::in_files(discard_files),
             snapshot,
-            destinations,
+            sink_readers,
         })
     }
 
     /// Accounts for the requested messages.
-    pub(crate) async fn run(&mut self, request: &Request) -> Result<Report, AuditError> {
+    pub(crate) async fn run(&mut self, request: &AuditRequest) -> Result<AuditReport, AuditError> {
         let sequences = self.range(request).await?;
         let tally = self.audit(&sequences).await?;
-        Ok(Report::new(self, sequences, tally))
+        Ok(AuditReport::new(self, sequences, tally))
     }
 
-    async fn range(&mut self, request: &Request) -> Result<RoaringTreemap, AuditError> {
+    async fn range(&mut self, request: &AuditRequest) -> Result<RoaringTreemap, AuditError> {
         let named = request.sequences.clone().unwrap_or(0..=u64::MAX);
         let mut first = *named.start();
         if first == 0 {
@@ -119,10 +120,12 @@ impl<'a> Auditor<'a> {
         let mut earliest = u64::MAX;
         for durable in &self.snapshot.durables {
             earliest = earliest.min(match durable.start {
-                Start::Sequence(first) => first,
-                Start::Time(time) | Start::Creation(time) => Some(self.first_since(time).await?)
-                    .filter(|first| *first > first_in_stream)
-                    .unwrap_or(1),
+                DurableStart::Sequence(first) => first,
+                DurableStart::Time(time) | DurableStart::Creation(time) => {
+                    Some(self.first_since(time).await?)
+                        .filter(|first| *first > first_in_stream)
+                        .unwrap_or(1)
+                }
             });
         }
         Ok(earliest.max(first_in_stream.saturating_sub(LOOKBACK_SEQUENCES)))
@@ -152,9 +155,12 @@ impl<'a> Auditor<'a> {
     }
 
     /// Finds the outcome of each sequence.
-    pub(super) async fn audit(&mut self, sequences: &RoaringTreemap) -> Result<Tally, AuditError> {
-        let mut tally = Tally::default();
-        let Unaccounted {
+    pub(super) async fn audit(
+        &mut self,
+        sequences: &RoaringTreemap,
+    ) -> Result<AuditTally, AuditError> {
+        let mut tally = AuditTally::default();
+        let UnaccountedSequences {
             settled: mut absent,
             mut in_flight,
         } = self.match_records(sequences, &mut tally).await?;
@@ -163,15 +169,15 @@ impl<'a> Auditor<'a> {
                 .await?;
             absent |= &messages.without_trace;
         }
-        let mut absent = Box::pin(successors::account_for(self, absent, &mut tally)).await?;
-        let doubt = self.doubt(&tally);
+        let mut absent = Box::pin(successors::tally_replaced(self, absent, &mut tally)).await?;
+        let unchecked_cause = self.unchecked_cause(&tally);
         for messages in in_flight.values() {
-            messages.take_uncertain(&mut absent, doubt, &mut tally);
+            messages.take_uncertain(&mut absent, unchecked_cause, &mut tally);
         }
-        tally.add_absent(&absent, doubt);
+        tally.add_absent(&absent, unchecked_cause);
         Box::pin(successors::find_repeated(self, &mut tally)).await?;
         self.find_lost_messages(&mut tally).await?;
-        for warning in &self.destinations.warnings {
+        for warning in &self.sink_readers.warnings {
             tally.warnings.add(warning.clone());
         }
         let name = self.snapshot.stream_name();
@@ -183,24 +189,24 @@ impl<'a> Auditor<'a> {
     }
 
     /// Why a message without a record need not be missing.
-    fn doubt(&self, tally: &Tally) -> Option<Doubt> {
+    fn unchecked_cause(&self, tally: &AuditTally) -> Option<UncheckedCause> {
         if tally.has_unread_data {
-            return Some(Doubt::Unreadable);
+            return Some(UncheckedCause::Unreadable);
         }
-        let may_be_elsewhere = self.destinations.may_be_elsewhere;
-        may_be_elsewhere.then_some(Doubt::OtherDaemon)
+        let may_be_elsewhere = self.sink_readers.may_be_elsewhere;
+        may_be_elsewhere.then_some(UncheckedCause::OtherDaemon)
     }
 
     /// Counts the messages that records, dead letters and discards account for.
     async fn match_records(
         &mut self,
         sequences: &RoaringTreemap,
-        tally: &mut Tally,
-    ) -> Result<Unaccounted, AuditError> {
+        tally: &mut AuditTally,
+    ) -> Result<UnaccountedSequences, AuditError> {
         let backlog = sequences & &self.known_backlog();
         tally.add_unsettled(backlog.len());
         let mut remaining = sequences - &backlog;
-        let mut unaccounted = Unaccounted::default();
+        let mut unaccounted = UnaccountedSequences::default();
         while let Some(first) = remaining.min() {
             let last = first.saturating_add(WINDOW_SEQUENCES - 1);
             let part = &remaining & &sequences_between(first, last);
@@ -223,9 +229,9 @@ impl<'a> Auditor<'a> {
     async fn count_unsettled(
         &mut self,
         index: u16,
-        in_flight: &mut InFlight,
+        in_flight: &mut MessagesAboveFloor,
         audited: &RoaringTreemap,
-        tally: &mut Tally,
+        tally: &mut AuditTally,
     ) -> Result<(), AuditError> {
         let snapshot = Arc::clone(&self.snapshot);
         let Some(durable) = snapshot.durables.get(usize::from(index)) else {
@@ -252,7 +258,7 @@ impl<'a> Auditor<'a> {
     async fn has_no_trace(&mut self, sequence: u64) -> Result<bool, AuditError> {
         let sequences = sequences_between(sequence, sequence);
         let found = self
-            .match_records(&sequences, &mut Tally::default())
+            .match_records(&sequences, &mut AuditTally::default())
             .await?;
         let mut in_flight = found.in_flight.values();
         Ok(in_flight.any(|messages| messages.without_trace.contains(sequence)))
@@ -260,7 +266,7 @@ impl<'a> Auditor<'a> {
 
     /// Finds the lost messages among those without a trace. Each dead letter that has left its
     /// stream can explain one such message.
-    async fn find_lost_messages(&self, tally: &mut Tally) -> Result<(), AuditError> {
+    async fn find_lost_messages(&self, tally: &mut AuditTally) -> Result<(), AuditError> {
         if tally.missing.is_empty() && tally.untraced.is_empty() {
             return Ok(());
         }
@@ -277,14 +283,14 @@ impl<'a> Auditor<'a> {
             !mirror.filter_subject.is_empty() || !mirror.subject_transforms.is_empty()
         });
         if let Some(durable) = self.snapshot.unfiltered_durable()
-            && self.expectations.all_leave_a_trace()
-            && self.doubt(tally).is_none()
+            && self.predictor.all_leave_a_trace()
+            && self.unchecked_cause(tally).is_none()
             && !has_own_gaps
-            && !self.destinations.has_ledger()
+            && !self.sink_readers.has_ledger()
         {
             let first = match durable.start {
-                Start::Sequence(first) => first,
-                Start::Time(_) | Start::Creation(_) => 1,
+                DurableStart::Sequence(first) => first,
+                DurableStart::Time(_) | DurableStart::Creation(_) => 1,
             };
             tally.find_lost(first..=durable.ack_floor(), removed_letters);
         }
@@ -306,9 +312,9 @@ impl<'a> Auditor<'a> {
         &mut self,
         first: u64,
         sequences: &RoaringTreemap,
-    ) -> Result<Window, AuditError> {
+    ) -> Result<AuditWindow, AuditError> {
         let last = sequences.max().unwrap_or(first);
-        let mut window = Window::new(first, last, self.snapshot.earliest_timestamp());
+        let mut window = AuditWindow::new(first, last, self.snapshot.earliest_timestamp());
         let mut messages = self.stream.read("reading the stream", sequences);
         while let Some(message) = messages.next().await? {
             self.copies.note(&message, &self.snapshot);
@@ -318,8 +324,10 @@ impl<'a> Auditor<'a> {
             };
             let status = self.snapshot.status_of(identity, &message.subject);
             let records = match status {
-                Status::Delivered(_) => self.expectations.records(message),
-                Status::Gone | Status::NotConsumed | Status::Undelivered => 0,
+                SequenceStatus::Delivered(_) => self.predictor.records(message),
+                SequenceStatus::Gone
+                | SequenceStatus::NotConsumed
+                | SequenceStatus::Undelivered => 0,
             };
             window.add_message(identity, status, records);
         }
@@ -350,7 +358,7 @@ impl<'a> Auditor<'a> {
             stream_created: Timestamp(self.snapshot.stream.created_at()),
             stream_existed_at: self.snapshot.existed_at,
         };
-        let reading = self.destinations.read(&scope, self.progress, visitor);
+        let reading = self.sink_readers.read(&scope, self.progress, visitor);
         Ok(reading.await?)
     }
 }

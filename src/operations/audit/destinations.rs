@@ -21,7 +21,7 @@ pub(crate) enum OtherDaemons {
 }
 
 /// Reads the records of one configuration.
-pub(crate) struct Destinations {
+pub(crate) struct SinkReaders {
     /// `None` for the directory of a partition that only other machines have.
     readers: Vec<Option<Box<dyn ReadBack>>>,
     pub(super) shape: RecordShape,
@@ -31,7 +31,7 @@ pub(crate) struct Destinations {
     pub(super) warnings: Vec<String>,
 }
 
-impl Destinations {
+impl SinkReaders {
     /// This needs no server, so a caller can find out before it connects.
     pub(crate) fn open(settings: &Settings, others: OtherDaemons) -> Result<Self, AuditError> {
         let mut pipelines = settings.pipelines();
@@ -83,7 +83,7 @@ impl Destinations {
         progress: &dyn Progress,
         visitor: &mut dyn RecordVisitor,
     ) -> Result<(), ReadBackError> {
-        let mut visitor = WithProgress {
+        let mut visitor = ProgressVisitor {
             visitor,
             records: 0,
             phase: PhaseGuard::begin(progress, "reading the sink", None),
@@ -116,13 +116,13 @@ fn open_reader(pipeline: &Settings) -> Result<Box<dyn ReadBack>, ReadBackError> 
 }
 
 /// Shows how many records have passed.
-struct WithProgress<'a> {
+struct ProgressVisitor<'a> {
     visitor: &'a mut dyn RecordVisitor,
     records: u64,
     phase: PhaseGuard<'a>,
 }
 
-impl RecordVisitor for WithProgress<'_> {
+impl RecordVisitor for ProgressVisitor<'_> {
     fn record(&mut self, record: StoredRecord) {
         self.records += 1;
         if self.records.is_multiple_of(PROGRESS_STEP) {

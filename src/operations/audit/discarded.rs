@@ -8,9 +8,9 @@ use tokio::task::block_in_place;
 
 use super::AuditError;
 use super::messages::StoredMessages;
-use super::snapshot::Snapshot;
-use super::tally::Warnings;
-use super::window::{Letter, Window};
+use super::snapshot::AuditSnapshot;
+use super::tally::AuditWarnings;
+use super::window::{AuditWindow, DeadLetterStatus};
 use crate::base::clock::Timestamp;
 use crate::base::input::expand_home;
 use crate::nats::{ApiError, Connection, NatsError};
@@ -22,14 +22,14 @@ use crate::sinks::RecordVisitor as _;
 const MAX_LINE_BYTES: u64 = 4 << 20;
 
 /// The stream with the records of discards, and the audit files that the operator has named.
-pub(super) struct Discards<'a> {
+pub(super) struct DiscardSources<'a> {
     stream: Option<StoredMessages<'a>>,
     files: Vec<PathBuf>,
     /// Why the stream cannot be read, although it may exist.
     unreadable: Option<ApiError>,
 }
 
-impl<'a> Discards<'a> {
+impl<'a> DiscardSources<'a> {
     pub(super) const fn in_files(files: Vec<PathBuf>) -> Self {
         Self {
             stream: None,
@@ -66,8 +66,8 @@ impl<'a> Discards<'a> {
     /// Notes the discards of this pipeline in the window.
     pub(super) async fn add_to_window(
         &self,
-        snapshot: &Snapshot,
-        window: &mut Window,
+        snapshot: &AuditSnapshot,
+        window: &mut AuditWindow,
     ) -> Result<(), AuditError> {
         for path in &self.files {
             block_in_place(|| add_from_file(path, snapshot, window)).map_err(|cause| {
@@ -98,7 +98,7 @@ impl<'a> Discards<'a> {
     }
 
     /// Says so if messages may look missing because the stream was not read.
-    pub(super) fn warn_if_unread(&self, warnings: &mut Warnings) {
+    pub(super) fn warn_if_unread(&self, warnings: &mut AuditWarnings) {
         if let Some(cause) = &self.unreadable {
             warnings.add(format!(
                 "stream {} was not read, so a message whose dead letter was discarded looks missing: {cause}",
@@ -108,7 +108,11 @@ impl<'a> Discards<'a> {
     }
 }
 
-fn add_from_file(path: &Path, snapshot: &Snapshot, window: &mut Window) -> io::Result<()> {
+fn add_from_file(
+    path: &Path,
+    snapshot: &AuditSnapshot,
+    window: &mut AuditWindow,
+) -> io::Result<()> {
     let mut file = BufReader::new(File::open(expand_home(path))?);
     let mut line = Vec::new();
     let (mut has_text, mut has_record) = (false, false);
@@ -136,13 +140,13 @@ fn add_from_file(path: &Path, snapshot: &Snapshot, window: &mut Window) -> io::R
 fn add_discard(
     message: &DiscardedMessage,
     discarded_at: Timestamp,
-    snapshot: &Snapshot,
-    window: &mut Window,
+    snapshot: &AuditSnapshot,
+    window: &mut AuditWindow,
 ) {
     if snapshot.owns_letter(Some(&message.stream), message.consumer.as_deref()) {
         let sequence = message.stream_sequence;
         window.add_letter(
-            Letter::Discarded,
+            DeadLetterStatus::Discarded,
             sequence,
             message.stored_at(),
             discarded_at,

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::destinations::Destinations;
-use super::snapshot::Snapshot;
+use super::destinations::SinkReaders;
+use super::snapshot::AuditSnapshot;
 use crate::base::subject::without_partition;
 use crate::config::Settings;
 use crate::message::envelope::{Body, Envelope, SourceNames};
@@ -16,8 +16,8 @@ use crate::sinks::{RecordShape, RowKey};
 use crate::stages::GateError;
 
 /// Predicts the records of messages.
-pub(super) struct Expectations {
-    snapshot: Arc<Snapshot>,
+pub(super) struct RecordPredictor {
+    snapshot: Arc<AuditSnapshot>,
     /// For a message that no audited durable delivers.
     source: Arc<SourceNames>,
     shape: RecordShape,
@@ -30,7 +30,7 @@ pub(super) struct Expectations {
 
 /// The hashes of a [`RowKey`] and its destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Key {
+pub(super) enum HashedRowKey {
     /// The message gives no row.
     None,
     /// Only the database knows which keys are equal to this key.
@@ -41,10 +41,10 @@ pub(super) enum Key {
     },
 }
 
-impl Expectations {
+impl RecordPredictor {
     pub(super) fn new(
         settings: &Settings,
-        snapshot: &Arc<Snapshot>,
+        snapshot: &Arc<AuditSnapshot>,
         shape: RecordShape,
     ) -> Result<Self, GateError> {
         let consumer = &settings.consumer;
@@ -119,20 +119,20 @@ impl Expectations {
     }
 
     /// The key of the message's row.
-    pub(super) fn key(&self, message: StreamMessage, destinations: &Destinations) -> Key {
+    pub(super) fn key(&self, message: StreamMessage, sink_readers: &SinkReaders) -> HashedRowKey {
         let Some(previewer) = self.previewer.as_ref().filter(|_| self.has_keys()) else {
-            return Key::None;
+            return HashedRowKey::None;
         };
         let durable = self.snapshot.durable_of(&message.subject);
         let durable = durable.map_or(0, |durable| durable.index);
         let preview = previewer.preview(self.envelope(message), SinkCheck::Nothing);
         let Outcome::Stored(stored) = preview.outcome else {
-            return Key::None;
+            return HashedRowKey::None;
         };
-        match destinations.key(durable, &stored.record) {
-            None => Key::None,
-            Some((_, RowKey::Unknown)) => Key::Unknown,
-            Some((destination, RowKey::Known { exact, folded })) => Key::Known {
+        match sink_readers.key(durable, &stored.record) {
+            None => HashedRowKey::None,
+            Some((_, RowKey::Unknown)) => HashedRowKey::Unknown,
+            Some((destination, RowKey::Known { exact, folded })) => HashedRowKey::Known {
                 exact: self.hasher.hash_one((destination, exact)),
                 folded: self.hasher.hash_one((destination, folded)),
             },

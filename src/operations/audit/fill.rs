@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use serde::Serialize;
 
-use super::expectation::Expectations;
+use super::expectation::RecordPredictor;
 use super::messages::{StoredMessages, sequences_between};
-use super::snapshot::Snapshot;
-use super::{AuditError, Request};
+use super::snapshot::AuditSnapshot;
+use super::{AuditError, AuditRequest};
 use crate::base::clock::Timestamp;
 use crate::config::Settings;
 use crate::message::envelope::SourceNames;
@@ -24,9 +24,9 @@ const BATCH_BYTES: usize = 8 << 20;
 
 /// A fill whose columns are checked. Nothing is written before [`run`](Self::run).
 pub(crate) struct FillPlan<'a> {
-    snapshot: Arc<Snapshot>,
+    snapshot: Arc<AuditSnapshot>,
     stream: StoredMessages<'a>,
-    expectations: Expectations,
+    predictor: RecordPredictor,
     previewer: Previewer,
     progress: &'a dyn Progress,
     columns: Vec<Box<dyn ColumnFill>>,
@@ -67,12 +67,13 @@ impl<'a> FillPlan<'a> {
     pub(crate) async fn new(
         connection: &'a Connection,
         settings: &Settings,
-        request: &Request,
+        request: &AuditRequest,
         names: &[String],
         progress: &'a dyn Progress,
     ) -> Result<Self, AuditError> {
         let consumer = &settings.consumer;
-        let snapshot = Snapshot::take(connection, &consumer.stream, &settings.pipelines()).await?;
+        let snapshot =
+            AuditSnapshot::take(connection, &consumer.stream, &settings.pipelines()).await?;
         let snapshot = Arc::new(snapshot);
         let state = &snapshot.stream.state;
         let named = request.sequences.clone().unwrap_or(0..=u64::MAX);
@@ -102,7 +103,7 @@ impl<'a> FillPlan<'a> {
         };
         Ok(Self {
             stream: StoredMessages::open(connection, &consumer.stream, progress).await?,
-            expectations: Expectations::new(settings, &snapshot, RecordShape::OnePerMessage)?,
+            predictor: RecordPredictor::new(settings, &snapshot, RecordShape::OnePerMessage)?,
             previewer: Previewer::open(settings, Stages::All, Keys::All)?,
             snapshot,
             progress,
@@ -125,7 +126,7 @@ impl<'a> FillPlan<'a> {
     pub(crate) async fn run(mut self) -> Result<FillReport, AuditError> {
         let sequences = sequences_between(self.report.first_sequence, self.report.last_sequence);
         let mut messages = self.stream.read("filling", &sequences);
-        let mut writer = Writer {
+        let mut writer = FillWriter {
             columns: &mut self.columns,
             reports: &mut self.report.columns,
             progress: self.progress,
@@ -138,7 +139,7 @@ impl<'a> FillPlan<'a> {
             }
             self.report.messages += 1;
             let sequence = message.sequence;
-            let envelope = self.expectations.envelope(message);
+            let envelope = self.predictor.envelope(message);
             match self.previewer.preview(envelope, SinkCheck::Nothing).outcome {
                 Outcome::Stored(stored) => writer.add(stored.record).await?,
                 Outcome::Skipped => {}
@@ -161,7 +162,7 @@ impl<'a> FillPlan<'a> {
 }
 
 /// Gives batches of messages to each column.
-struct Writer<'a> {
+struct FillWriter<'a> {
     columns: &'a mut [Box<dyn ColumnFill>],
     reports: &'a mut [ColumnReport],
     progress: &'a dyn Progress,
@@ -169,7 +170,7 @@ struct Writer<'a> {
     bytes: usize,
 }
 
-impl Writer<'_> {
+impl FillWriter<'_> {
     async fn add(&mut self, record: Record) -> Result<(), AuditError> {
         self.bytes += record.payload.len();
         self.batch.push(record);

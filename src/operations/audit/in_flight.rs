@@ -3,11 +3,11 @@
 
 use roaring::RoaringTreemap;
 
-use super::tally::{Doubt, Outcome, Tally};
+use super::tally::{AuditOutcome, AuditTally, UncheckedCause};
 
 /// The messages above the ack floor of one durable whose outcome depends on their acknowledgement.
 #[derive(Debug, Default)]
-pub(super) struct InFlight {
+pub(super) struct MessagesAboveFloor {
     /// The messages that have neither their records nor a dead letter.
     pub(super) without_trace: RoaringTreemap,
     /// The messages with two records. A failed write can cause that until the daemon cuts it off.
@@ -16,15 +16,15 @@ pub(super) struct InFlight {
     pub(super) unsettled: u64,
 }
 
-impl InFlight {
+impl MessagesAboveFloor {
     /// Counts the messages as unsettled if the server's number allows it. Those that remain in
     /// `without_trace` are too many for that.
-    pub(super) fn count_unsettled(&mut self, tally: &mut Tally) {
+    pub(super) fn count_unsettled(&mut self, tally: &mut AuditTally) {
         let spare = self.unsettled.saturating_sub(self.without_trace.len());
         let outcome = if self.doubled.len() <= spare {
-            Outcome::Unsettled
+            AuditOutcome::Unsettled
         } else {
-            Outcome::Doubled
+            AuditOutcome::Doubled
         };
         for sequence in std::mem::take(&mut self.doubled) {
             tally.add(sequence, outcome);
@@ -40,8 +40,8 @@ impl InFlight {
     pub(super) fn take_uncertain(
         &self,
         absent: &mut RoaringTreemap,
-        doubt: Option<Doubt>,
-        tally: &mut Tally,
+        unchecked_cause: Option<UncheckedCause>,
+        tally: &mut AuditTally,
     ) {
         if self.unsettled == 0 {
             return;
@@ -52,10 +52,13 @@ impl InFlight {
             tally.add_unsettled(uncertain.len());
             return;
         }
-        if doubt.is_none() {
+        if unchecked_cause.is_none() {
             tally.missing_in_flight += uncertain.len() - self.unsettled;
         }
-        tally.add_absent(&uncertain, Some(doubt.unwrap_or(Doubt::InFlight)));
+        tally.add_absent(
+            &uncertain,
+            Some(unchecked_cause.unwrap_or(UncheckedCause::InFlight)),
+        );
     }
 }
 
@@ -65,17 +68,21 @@ mod tests {
     use crate::operations::audit::messages::sequences_between;
 
     /// The tally of the messages 1 to 5 without a trace. Later messages account for `superseded`.
-    fn tally_of(unsettled: u64, superseded: u64, doubt: Option<Doubt>) -> Tally {
-        let mut in_flight = InFlight {
+    fn tally_of(
+        unsettled: u64,
+        superseded: u64,
+        unchecked_cause: Option<UncheckedCause>,
+    ) -> AuditTally {
+        let mut in_flight = MessagesAboveFloor {
             without_trace: sequences_between(1, 5),
             unsettled,
-            ..InFlight::default()
+            ..MessagesAboveFloor::default()
         };
-        let mut tally = Tally::default();
+        let mut tally = AuditTally::default();
         in_flight.count_unsettled(&mut tally);
         let mut absent = &in_flight.without_trace - sequences_between(1, superseded);
-        in_flight.take_uncertain(&mut absent, doubt, &mut tally);
-        tally.add_absent(&absent, doubt);
+        in_flight.take_uncertain(&mut absent, unchecked_cause, &mut tally);
+        tally.add_absent(&absent, unchecked_cause);
         tally
     }
 
@@ -83,7 +90,7 @@ mod tests {
     fn as_many_messages_as_the_server_counts_are_unsettled() {
         for (unsettled, superseded) in [(5, 0), (2, 3)] {
             let tally = tally_of(unsettled, superseded, None);
-            assert_eq!(tally.count(Outcome::Unsettled), unsettled);
+            assert_eq!(tally.count(AuditOutcome::Unsettled), unsettled);
             assert!(tally.is_complete() && !tally.has_faults());
         }
     }
@@ -91,15 +98,15 @@ mod tests {
     #[test]
     fn more_messages_prove_a_fault_but_none_is_known_to_be_missing() {
         let tally = tally_of(2, 0, None);
-        assert_eq!(tally.unchecked[&Doubt::InFlight].len(), 5);
+        assert_eq!(tally.unchecked[&UncheckedCause::InFlight].len(), 5);
         assert_eq!(tally.missing_in_flight, 3);
         assert!(tally.missing.is_empty() && tally.has_faults());
     }
 
     #[test]
     fn they_prove_nothing_if_another_daemon_may_have_them() {
-        let tally = tally_of(2, 0, Some(Doubt::OtherDaemon));
-        assert_eq!(tally.unchecked[&Doubt::OtherDaemon].len(), 5);
+        let tally = tally_of(2, 0, Some(UncheckedCause::OtherDaemon));
+        assert_eq!(tally.unchecked[&UncheckedCause::OtherDaemon].len(), 5);
         assert!(!tally.has_faults());
     }
 
@@ -110,16 +117,16 @@ mod tests {
 
     #[test]
     fn doubled_records_count_unless_they_can_be_of_a_failed_write() {
-        for (unsettled, outcome) in [(3, Outcome::Unsettled), (2, Outcome::Doubled)] {
-            let mut in_flight = InFlight {
+        for (unsettled, outcome) in [(3, AuditOutcome::Unsettled), (2, AuditOutcome::Doubled)] {
+            let mut in_flight = MessagesAboveFloor {
                 without_trace: RoaringTreemap::from_iter([1]),
                 doubled: sequences_between(2, 3),
                 unsettled,
             };
-            let mut tally = Tally::default();
+            let mut tally = AuditTally::default();
             in_flight.count_unsettled(&mut tally);
             assert!(tally.count(outcome) >= 2, "{unsettled}");
-            assert_eq!(tally.has_faults(), outcome == Outcome::Doubled);
+            assert_eq!(tally.has_faults(), outcome == AuditOutcome::Doubled);
         }
     }
 }

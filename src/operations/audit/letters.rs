@@ -2,8 +2,8 @@
 
 use super::AuditError;
 use super::messages::StoredMessages;
-use super::snapshot::Snapshot;
-use super::window::{Letter, Window};
+use super::snapshot::AuditSnapshot;
+use super::window::{AuditWindow, DeadLetterStatus};
 use crate::base::clock::Timestamp;
 use crate::dead_letter::{Form, is_newer, summarise};
 use crate::nats::{Connection, NatsError, PublisherSettings, find_capturing_stream};
@@ -11,13 +11,13 @@ use crate::operations::progress::Progress;
 use crate::sinks::RecordVisitor as _;
 
 /// The dead-letter stream.
-pub(super) struct DeadLetters<'a> {
+pub(super) struct AuditedDeadLetters<'a> {
     connection: &'a Connection,
     stream: String,
     messages: StoredMessages<'a>,
 }
 
-impl<'a> DeadLetters<'a> {
+impl<'a> AuditedDeadLetters<'a> {
     pub(super) async fn open(
         connection: &'a Connection,
         settings: &PublisherSettings,
@@ -45,8 +45,8 @@ impl<'a> DeadLetters<'a> {
     /// Notes the dead letters of this durable in the window. Other pipelines can share the stream.
     pub(super) async fn add_to_window(
         &self,
-        snapshot: &Snapshot,
-        window: &mut Window,
+        snapshot: &AuditSnapshot,
+        window: &mut AuditWindow,
     ) -> Result<(), AuditError> {
         let sequences = self.messages.present_sequences().await?;
         let mut messages = self.messages.read("reading dead letters", &sequences);
@@ -67,7 +67,7 @@ impl<'a> DeadLetters<'a> {
                 && letter.form != Form::LaterPart
             {
                 window.add_letter(
-                    Letter::Present,
+                    DeadLetterStatus::Present,
                     sequence,
                     letter.stored_at,
                     message.stored_at,

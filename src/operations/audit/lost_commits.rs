@@ -8,7 +8,7 @@ use tokio::task::yield_now;
 use tokio::time::timeout;
 use tracing::{debug, info};
 
-use super::{AuditError, Auditor, Destinations, OtherDaemons};
+use super::{AuditError, Auditor, OtherDaemons, SinkReaders};
 use crate::base::clock::Timestamp;
 use crate::config::Settings;
 use crate::delivery::BoxFuture;
@@ -62,9 +62,9 @@ async fn search(
         stream_created: created,
         stream_existed_at: age.map_or(created, |age| age.existed_at),
     };
-    let mut destinations = Destinations::open(settings, OtherDaemons::AsConfigured)?;
+    let mut sink_readers = SinkReaders::open(settings, OtherDaemons::AsConfigured)?;
     // An empty ledger proves nothing, since it can be newer than the durable.
-    let newest = newest_entry(&mut destinations, scope).await?;
+    let newest = newest_entry(&mut sink_readers, scope).await?;
     let Some(newest) = newest.filter(|newest| last - newest > bound.info.num_ack_pending) else {
         return Ok(None);
     };
@@ -76,15 +76,21 @@ async fn search(
     // The user may lack the permissions of an audit, which must not affect the pipeline's readiness.
     let connection = Connection::open(&settings.connection, Arc::new(())).await?;
     let plan = Box::pin(async {
-        let mut auditor =
-            Auditor::new(&connection, settings, destinations, Vec::new(), &Unattended).await?;
+        let mut auditor = Auditor::new(
+            &connection,
+            settings,
+            sink_readers,
+            Vec::new(),
+            &SilentProgress,
+        )
+        .await?;
         auditor.plan_repair(&ranges).await
     })
     .await;
     connection.close(CLOSE_TIMEOUT).await;
     let plan = plan?;
-    if let Some(doubt) = plan.tally.warnings.texts().next() {
-        return Err(ReadBackError::Unavailable(doubt.to_owned()).into());
+    if let Some(warning) = plan.tally.warnings.texts().next() {
+        return Err(ReadBackError::Unavailable(warning.to_owned()).into());
     }
     Ok((plan.writable() > 0).then(|| describe_lost_commits(first, last)))
 }
@@ -92,7 +98,7 @@ async fn search(
 /// The highest sequence of the scope that has an entry. It is usually near the end, so the search
 /// goes backwards in growing steps.
 async fn newest_entry(
-    destinations: &mut Destinations,
+    sink_readers: &mut SinkReaders,
     mut scope: ReadScope,
 ) -> Result<Option<u64>, AuditError> {
     let mut end = *scope.sequences.end();
@@ -102,7 +108,9 @@ async fn newest_entry(
         scope.sequences = before + 1..=end;
         let times = scope.stream_existed_at..=Timestamp(i64::MAX);
         let mut entries = SequenceCollector::new(scope.sequences.clone(), times);
-        destinations.read(&scope, &Unattended, &mut entries).await?;
+        sink_readers
+            .read(&scope, &SilentProgress, &mut entries)
+            .await?;
         if let Some(newest) = entries.found.max() {
             return Ok(Some(newest));
         }
@@ -115,9 +123,9 @@ async fn newest_entry(
 }
 
 /// The progress of an audit that nobody watches.
-struct Unattended;
+struct SilentProgress;
 
-impl Progress for Unattended {
+impl Progress for SilentProgress {
     fn begin(&self, _phase: &'static str, _total: Option<u64>) {}
 
     fn advance(&self, _done: u64) {}

@@ -16,7 +16,7 @@ pub(super) struct StoredMessages<'a> {
 }
 
 /// The messages of a set of sequences, in their order.
-pub(super) struct Messages<'a> {
+pub(super) struct StoredMessageScan<'a> {
     scan: Scan<'a>,
     sequences: &'a RoaringTreemap,
     /// How many messages were returned.
@@ -44,8 +44,8 @@ impl<'p> StoredMessages<'p> {
         &'a self,
         phase: &'static str,
         sequences: &'a RoaringTreemap,
-    ) -> Messages<'a> {
-        Messages {
+    ) -> StoredMessageScan<'a> {
+        StoredMessageScan {
             scan: self.scanner.set(sequences),
             sequences,
             count: 0,
@@ -76,7 +76,7 @@ impl<'p> StoredMessages<'p> {
     }
 }
 
-impl Messages<'_> {
+impl StoredMessageScan<'_> {
     /// The next message; `None` at the end.
     pub(super) async fn next(&mut self) -> Result<Option<StreamMessage>, NatsError> {
         let message = self.scan.next().await?;

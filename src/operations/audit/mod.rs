@@ -39,12 +39,12 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
 pub(crate) use self::auditor::Auditor;
-pub(crate) use self::destinations::{Destinations, OtherDaemons};
+pub(crate) use self::destinations::{OtherDaemons, SinkReaders};
 pub(crate) use self::fill::{FillPlan, FillReport};
 pub(crate) use self::lost_commits::find_lost_commits;
 pub(crate) use self::repair::RepairPlan;
-pub(crate) use self::report::Report;
-pub(crate) use self::tally::{Doubt, Outcome};
+pub(crate) use self::report::AuditReport;
+pub(crate) use self::tally::{AuditOutcome, UncheckedCause};
 use crate::base::clock::Timestamp;
 use crate::base::text::counted;
 use crate::nats::{ApiError, NatsError};
@@ -53,7 +53,7 @@ use crate::stages::GateError;
 
 /// The messages to audit.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Request {
+pub(crate) struct AuditRequest {
     /// A range that begins at 0 begins at the start of the durable.
     pub(crate) sequences: Option<RangeInclusive<u64>>,
     /// The audit begins shortly before this time.

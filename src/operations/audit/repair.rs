@@ -8,8 +8,8 @@ use roaring::RoaringTreemap;
 
 use super::AuditError;
 use super::auditor::Auditor;
-use super::report::Report;
-use super::tally::Tally;
+use super::report::AuditReport;
+use super::tally::AuditTally;
 use crate::base::clock::Timestamp;
 use crate::config::Settings;
 use crate::delivery::{Rejected, Rejection};
@@ -26,7 +26,7 @@ use crate::stages::Gate;
 pub(crate) struct RepairPlan {
     named: RoaringTreemap,
     /// The audit of the named messages.
-    pub(crate) tally: Tally,
+    pub(crate) tally: AuditTally,
     /// The missing messages that the pipeline would accept, for each durable.
     writable: BTreeMap<u16, RoaringTreemap>,
     /// How many missing messages it would not accept.
@@ -84,7 +84,7 @@ impl Auditor<'_> {
         while let Some(message) = messages.next().await? {
             let durable = self.snapshot.durable_of(&message.subject);
             let durable = durable.map_or(0, |durable| durable.index);
-            let envelope = self.expectations.envelope(message);
+            let envelope = self.predictor.envelope(message);
             let planned = PlannedMessage {
                 sequence: envelope.stream_sequence,
                 stored_at: envelope.stored_at,
@@ -109,7 +109,7 @@ impl Auditor<'_> {
     }
 
     /// Writes the messages of the plan, and audits the named messages again.
-    pub(crate) async fn repair(&mut self, plan: RepairPlan) -> Result<Report, AuditError> {
+    pub(crate) async fn repair(&mut self, plan: RepairPlan) -> Result<AuditReport, AuditError> {
         let mut tally = plan.tally;
         let mut written = 0;
         for (durable, pipeline) in (0..=u16::MAX).zip(self.settings.pipelines()) {
@@ -120,9 +120,9 @@ impl Auditor<'_> {
         if !plan.writable.is_empty() {
             tally = self.audit(&plan.named).await?;
         }
-        Ok(Report {
+        Ok(AuditReport {
             repaired: Some(written),
-            ..Report::new(self, plan.named, tally)
+            ..AuditReport::new(self, plan.named, tally)
         })
     }
 
@@ -163,7 +163,7 @@ impl Auditor<'_> {
         let mut messages = self.stream.read("writing", &missing);
         loop {
             let envelope = messages.next().await?;
-            let envelope = envelope.map(|message| self.expectations.envelope(message));
+            let envelope = envelope.map(|message| self.predictor.envelope(message));
             let has_room = envelope
                 .as_ref()
                 .is_some_and(|next| replay.has_room_for(next));

@@ -3,10 +3,10 @@
 use roaring::RoaringTreemap;
 
 use super::auditor::Auditor;
-use super::tally::{Outcome, Tally};
+use super::tally::{AuditOutcome, AuditTally};
 
 #[derive(Debug)]
-pub(crate) struct Report {
+pub(crate) struct AuditReport {
     pub(crate) stream: String,
     /// With partitions, the names of their durables begin with this.
     pub(crate) durable: String,
@@ -16,13 +16,13 @@ pub(crate) struct Report {
     /// Where records go, as the end of a sentence.
     pub(crate) destination: String,
     pub(crate) sequences: RoaringTreemap,
-    pub(crate) tally: Tally,
+    pub(crate) tally: AuditTally,
     /// How many messages a repair has written; `None` for a plain audit.
     pub(crate) repaired: Option<u64>,
 }
 
-impl Report {
-    pub(super) fn new(auditor: &Auditor<'_>, sequences: RoaringTreemap, tally: Tally) -> Self {
+impl AuditReport {
+    pub(super) fn new(auditor: &Auditor<'_>, sequences: RoaringTreemap, tally: AuditTally) -> Self {
         let durables = auditor.snapshot.durables.iter();
         Self {
             stream: auditor.snapshot.stream_name().to_owned(),
@@ -56,6 +56,6 @@ impl Report {
     /// How many messages have neither a record nor a reason to lack one.
     pub(crate) fn unrepaired(&self) -> u64 {
         let tally = &self.tally;
-        tally.missing.len() + tally.untraced.len() + tally.count(Outcome::Unchecked)
+        tally.missing.len() + tally.untraced.len() + tally.count(AuditOutcome::Unchecked)
     }
 }

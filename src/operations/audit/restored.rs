@@ -7,9 +7,9 @@ use roaring::RoaringTreemap;
 
 use super::AuditError;
 use super::auditor::Auditor;
-use super::expectation::Key;
-use super::successors::Candidate;
-use super::superseded::{NewerRows, Succession};
+use super::expectation::HashedRowKey;
+use super::successors::UnaccountedMessage;
+use super::superseded::{NewerRows, RowEvidence};
 use crate::base::clock::Timestamp;
 use crate::message::envelope::Identity;
 use crate::sinks::ReadScope;
@@ -70,11 +70,11 @@ impl EarlierStream {
                 continue;
             };
             let is_consumed = auditor.snapshot.durable_of(&message.subject).is_some();
-            let key = auditor.expectations.key(message, &auditor.destinations);
-            if key != Key::None {
+            let key = auditor.predictor.key(message, &auditor.sink_readers);
+            if key != HashedRowKey::None {
                 rows.add(original, key);
             }
-            if key != Key::None || !is_consumed {
+            if key != HashedRowKey::None || !is_consumed {
                 unknown.remove(original.sequence);
             }
         }
@@ -125,12 +125,12 @@ impl RestoredMessages {
     }
 
     /// What the rows of earlier streams say about each of the candidates.
-    pub(super) async fn successions(
+    pub(super) async fn evidence_by_candidate(
         &self,
         auditor: &mut Auditor<'_>,
-        candidates: &[Candidate],
-    ) -> Result<Vec<Succession>, AuditError> {
-        let mut successions = vec![Succession::None; candidates.len()];
+        candidates: &[UnaccountedMessage],
+    ) -> Result<Vec<RowEvidence>, AuditError> {
+        let mut evidence_by_candidate = vec![RowEvidence::None; candidates.len()];
         // The sequence of each candidate in the stream that is being read.
         let mut versions = vec![None; candidates.len()];
         for (index, stream) in self.streams.iter().enumerate() {
@@ -146,12 +146,14 @@ impl RestoredMessages {
             };
             let mut rows = NewerRows::for_candidates(candidates);
             auditor
-                .destinations
+                .sink_readers
                 .read(&scope, auditor.progress, &mut rows)
                 .await?;
             stream.read_keys(auditor, &mut rows).await?;
-            for ((candidate, version), succession) in
-                candidates.iter().zip(&mut versions).zip(&mut successions)
+            for ((candidate, version), evidence) in candidates
+                .iter()
+                .zip(&mut versions)
+                .zip(&mut evidence_by_candidate)
             {
                 // A message of an earlier stream is older than all rows of this one.
                 let as_older = version.and(Some(0));
@@ -160,11 +162,13 @@ impl RestoredMessages {
                     .filter(|_| candidate.is_restored)
                     .or(as_older);
                 if let Some(version) = *version {
-                    *succession = rows.succession_at(version, candidate.key).min(*succession);
+                    *evidence = rows
+                        .evidence_for_sequence(version, candidate.key)
+                        .min(*evidence);
                 }
             }
         }
-        Ok(successions)
+        Ok(evidence_by_candidate)
     }
 }
 

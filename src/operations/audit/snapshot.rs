@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::AuditError;
-use super::window::{Delivery, Status};
+use super::window::{DeliveryStatus, SequenceStatus};
 use crate::base::clock::Timestamp;
 use crate::base::subject::SubjectPattern;
 use crate::config::Settings;
@@ -18,29 +18,29 @@ use crate::nats::{ApiError, Connection, NatsError, StreamMessage};
 const START_MARGIN: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
-pub(super) struct Snapshot {
+pub(super) struct AuditSnapshot {
     /// One for each audited partition, in their order; one without partitions.
-    pub(super) durables: Vec<Durable>,
+    pub(super) durables: Vec<AuditedDurable>,
     pub(super) stream: StreamInfo,
     /// The earliest time at which the stream is known to have existed.
     pub(super) existed_at: Timestamp,
 }
 
 #[derive(Debug)]
-pub(super) struct Durable {
-    /// Its position in [`Snapshot::durables`].
+pub(super) struct AuditedDurable {
+    /// Its position in [`AuditSnapshot::durables`].
     pub(super) index: u16,
     pub(super) source: Arc<SourceNames>,
     pub(super) partition: Option<u32>,
     pub(super) info: ConsumerInfo,
-    pub(super) start: Start,
+    pub(super) start: DurableStart,
     /// Parsed once; none for all subjects.
     filters: Vec<SubjectPattern>,
 }
 
 /// Where the durable began.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Start {
+pub(super) enum DurableStart {
     Sequence(u64),
     Time(Timestamp),
     /// At the end of the stream when the durable was created. The server does not say which
@@ -50,14 +50,14 @@ pub(super) enum Start {
 
 /// Where a message is, relative to the start of the durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Position {
+enum StartRelation {
     Before,
     /// So close to the start that its time does not tell.
     Near,
     After,
 }
 
-impl Snapshot {
+impl AuditSnapshot {
     /// `pipelines` read the stream of this name.
     pub(super) async fn take(
         connection: &Connection,
@@ -67,7 +67,7 @@ impl Snapshot {
         // The durables come first, so that their positions are within the stream.
         let mut durables = Vec::new();
         for (index, pipeline) in (0..=u16::MAX).zip(pipelines) {
-            durables.push(Durable::read(connection, index, pipeline).await?);
+            durables.push(AuditedDurable::read(connection, index, pipeline).await?);
         }
         let stream = connection.stream(stream).await?;
         let ages = durables
@@ -91,7 +91,7 @@ impl Snapshot {
     }
 
     /// The durable whose filters let this subject pass.
-    pub(super) fn durable_of(&self, subject: &str) -> Option<&Durable> {
+    pub(super) fn durable_of(&self, subject: &str) -> Option<&AuditedDurable> {
         let mut durables = self.durables.iter();
         durables.find(|durable| durable.delivers(subject))
     }
@@ -105,7 +105,7 @@ impl Snapshot {
     }
 
     /// The one durable, if it gets every message of the stream.
-    pub(super) fn unfiltered_durable(&self) -> Option<&Durable> {
+    pub(super) fn unfiltered_durable(&self) -> Option<&AuditedDurable> {
         let [durable] = self.durables.as_slice() else {
             return None;
         };
@@ -120,19 +120,19 @@ impl Snapshot {
             && durable.is_none_or(|name| durables.any(|known| known.source.consumer == name))
     }
 
-    pub(super) fn status_of(&self, message: Identity, subject: &str) -> Status {
+    pub(super) fn status_of(&self, message: Identity, subject: &str) -> SequenceStatus {
         let Some(durable) = self.durable_of(subject) else {
-            return Status::NotConsumed;
+            return SequenceStatus::NotConsumed;
         };
         let position = durable.start.position_of(message);
-        if position == Position::Before {
-            Status::NotConsumed
+        if position == StartRelation::Before {
+            SequenceStatus::NotConsumed
         } else if message.sequence > durable.last_delivered() {
-            Status::Undelivered
+            SequenceStatus::Undelivered
         } else {
-            Status::Delivered(Delivery {
+            SequenceStatus::Delivered(DeliveryStatus {
                 durable: durable.index,
-                is_near_start: position == Position::Near,
+                is_near_start: position == StartRelation::Near,
                 is_above_floor: message.sequence > durable.ack_floor(),
             })
         }
@@ -149,7 +149,7 @@ impl Snapshot {
     }
 }
 
-impl Durable {
+impl AuditedDurable {
     async fn read(
         connection: &Connection,
         index: u16,
@@ -177,7 +177,7 @@ impl Durable {
             index,
             source: SourceNames::shared(stream, name),
             partition: pipeline.consumer.partition,
-            start: Start::of(&info),
+            start: DurableStart::of(&info),
             filters,
             info,
         })
@@ -198,7 +198,7 @@ impl Durable {
     }
 }
 
-impl Start {
+impl DurableStart {
     fn of(durable: &ConsumerInfo) -> Self {
         let config = &durable.config;
         match (config.deliver_policy.as_str(), &config.opt_start_time) {
@@ -209,12 +209,16 @@ impl Start {
         }
     }
 
-    fn position_of(self, message: Identity) -> Position {
+    fn position_of(self, message: Identity) -> StartRelation {
         match self {
-            Self::Sequence(first) if message.sequence < first => Position::Before,
-            Self::Time(time) | Self::Creation(time) if message.stored_at < time => Position::Before,
-            Self::Creation(time) if message.stored_at < time.plus(START_MARGIN) => Position::Near,
-            Self::Sequence(_) | Self::Time(_) | Self::Creation(_) => Position::After,
+            Self::Sequence(first) if message.sequence < first => StartRelation::Before,
+            Self::Time(time) | Self::Creation(time) if message.stored_at < time => {
+                StartRelation::Before
+            }
+            Self::Creation(time) if message.stored_at < time.plus(START_MARGIN) => {
+                StartRelation::Near
+            }
+            Self::Sequence(_) | Self::Time(_) | Self::Creation(_) => StartRelation::After,
         }
     }
 }

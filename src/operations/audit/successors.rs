@@ -7,12 +7,12 @@ use roaring::RoaringTreemap;
 
 use super::AuditError;
 use super::auditor::Auditor;
-use super::expectation::Key;
+use super::expectation::HashedRowKey;
 use super::messages::sequences_between;
 use super::restored::RestoredMessages;
-use super::snapshot::Snapshot;
-use super::superseded::{self, Succession};
-use super::tally::{Doubt, Outcome, Tally, Trace};
+use super::snapshot::AuditSnapshot;
+use super::superseded::{self, RowEvidence};
+use super::tally::{AuditOutcome, AuditTally, MessageTrace, UncheckedCause};
 use crate::message::envelope::{Identity, Origin};
 use crate::nats::StreamMessage;
 
@@ -21,14 +21,14 @@ const GROUP_SIZE: usize = 250_000;
 
 /// The redriven copies in the stream that the durable delivers.
 #[derive(Debug, Default)]
-pub(super) struct Copies {
+pub(super) struct RedrivenCopyIndex {
     found: RoaringTreemap,
     /// The sequences that need not be read again.
     searched: RoaringTreemap,
 }
 
-impl Copies {
-    pub(super) fn note(&mut self, message: &StreamMessage, snapshot: &Snapshot) {
+impl RedrivenCopyIndex {
+    pub(super) fn note(&mut self, message: &StreamMessage, snapshot: &AuditSnapshot) {
         if Origin::of_redriven(&message.headers, snapshot.stream_name()).is_some()
             && snapshot.durable_of(&message.subject).is_some()
         {
@@ -43,16 +43,16 @@ impl Copies {
 
 /// A message without an outcome so far.
 #[derive(Debug)]
-pub(super) struct Candidate {
+pub(super) struct UnaccountedMessage {
     pub(super) sequence: u64,
     /// The message itself, or the first original if it is a copy. A row has the sequence of that.
     pub(super) original: Identity,
-    pub(super) key: Key,
+    pub(super) key: HashedRowKey,
     /// `original` is a restored message.
     pub(super) is_restored: bool,
 }
 
-impl Candidate {
+impl UnaccountedMessage {
     /// `copies` has the sequence of the newest copy of each original.
     fn is_redriven(&self, copies: &HashMap<Identity, u64>) -> bool {
         let copy = copies.get(&self.original);
@@ -61,14 +61,14 @@ impl Candidate {
 }
 
 /// Counts those of the messages that a later message accounts for, or may. Returns the others.
-pub(super) async fn account_for(
+pub(super) async fn tally_replaced(
     auditor: &mut Auditor<'_>,
     mut sequences: RoaringTreemap,
-    tally: &mut Tally,
+    tally: &mut AuditTally,
 ) -> Result<RoaringTreemap, AuditError> {
-    let has_keys = auditor.expectations.has_keys();
+    let has_keys = auditor.predictor.has_keys();
     if has_keys && !sequences.is_empty() {
-        auditor.destinations.prepare_keys().await?;
+        auditor.sink_readers.prepare_keys().await?;
     }
     let mut absent = RoaringTreemap::new();
     let mut restored = None;
@@ -76,7 +76,7 @@ pub(super) async fn account_for(
         let group: RoaringTreemap = sequences.iter().take(GROUP_SIZE).collect();
         sequences -= &group;
         let mut candidates = read_candidates(auditor, &group, tally).await?;
-        let mut doubtful = RoaringTreemap::new();
+        let mut undecidable = RoaringTreemap::new();
         if has_keys {
             mark_copies_of_restored(auditor, &mut candidates).await?;
             if restored.is_none() && candidates.iter().any(|candidate| candidate.is_restored) {
@@ -84,21 +84,23 @@ pub(super) async fn account_for(
             }
             // A row only moves from an earlier stream to the present one, so that is read last.
             let mut earlier = match &restored {
-                Some(restored) => restored.successions(auditor, &candidates).await?,
+                Some(restored) => restored.evidence_by_candidate(auditor, &candidates).await?,
                 None => Vec::new(),
             }
             .into_iter();
             let rows = superseded::read_rows(auditor, &candidates).await?;
             candidates.retain(|candidate| {
-                let earlier = earlier.next().unwrap_or(Succession::None);
-                let succession = rows.succession_of(candidate).min(earlier);
-                match succession {
-                    Succession::Stored => tally.add(candidate.sequence, Outcome::Stored),
-                    Succession::Superseded => tally.add(candidate.sequence, Outcome::Superseded),
-                    Succession::Unknown => drop(doubtful.insert(candidate.sequence)),
-                    Succession::None => {}
+                let earlier = earlier.next().unwrap_or(RowEvidence::None);
+                let evidence = rows.evidence_for(candidate).min(earlier);
+                match evidence {
+                    RowEvidence::Stored => tally.add(candidate.sequence, AuditOutcome::Stored),
+                    RowEvidence::Superseded => {
+                        tally.add(candidate.sequence, AuditOutcome::Superseded)
+                    }
+                    RowEvidence::Unknown => drop(undecidable.insert(candidate.sequence)),
+                    RowEvidence::None => {}
                 }
-                matches!(succession, Succession::Unknown | Succession::None)
+                matches!(evidence, RowEvidence::Unknown | RowEvidence::None)
             });
         }
         remove_redriven(auditor, &mut candidates, tally).await?;
@@ -107,8 +109,11 @@ pub(super) async fn account_for(
             candidates = read_candidates(auditor, &sequences_of(&candidates), tally).await?;
         }
         let remaining = sequences_of(&candidates);
-        tally.add_absent(&(&remaining & &doubtful), Some(Doubt::UnknownKey));
-        absent |= remaining - doubtful;
+        tally.add_absent(
+            &(&remaining & &undecidable),
+            Some(UncheckedCause::UnknownKey),
+        );
+        absent |= remaining - undecidable;
         absent.optimize();
     }
     Ok(absent)
@@ -117,10 +122,10 @@ pub(super) async fn account_for(
 /// Finds the redriven copies whose message has another record too.
 pub(super) async fn find_repeated(
     auditor: &Auditor<'_>,
-    tally: &mut Tally,
+    tally: &mut AuditTally,
 ) -> Result<(), AuditError> {
     let copies = &auditor.copies.found & &tally.recorded;
-    if copies.is_empty() || auditor.expectations.has_keys() || auditor.destinations.has_ledger() {
+    if copies.is_empty() || auditor.predictor.has_keys() || auditor.sink_readers.has_ledger() {
         return Ok(());
     }
     let mut stored = tally.recorded.clone();
@@ -136,7 +141,7 @@ pub(super) async fn find_repeated(
     Ok(())
 }
 
-fn sequences_of(candidates: &[Candidate]) -> RoaringTreemap {
+fn sequences_of(candidates: &[UnaccountedMessage]) -> RoaringTreemap {
     let sequences = candidates.iter().map(|candidate| candidate.sequence);
     sequences.collect()
 }
@@ -145,22 +150,22 @@ fn sequences_of(candidates: &[Candidate]) -> RoaringTreemap {
 async fn read_candidates(
     auditor: &Auditor<'_>,
     sequences: &RoaringTreemap,
-    tally: &mut Tally,
-) -> Result<Vec<Candidate>, AuditError> {
+    tally: &mut AuditTally,
+) -> Result<Vec<UnaccountedMessage>, AuditError> {
     let mut candidates = Vec::new();
     let mut messages = auditor
         .stream
         .read("reading messages without a record", sequences);
     while let Some(message) = messages.next().await? {
-        candidates.push(Candidate {
+        candidates.push(UnaccountedMessage {
             sequence: message.sequence,
             original: original_of(&message, &auditor.snapshot),
             is_restored: auditor.snapshot.before_restores(&message).is_some(),
-            key: auditor.expectations.key(message, &auditor.destinations),
+            key: auditor.predictor.key(message, &auditor.sink_readers),
         });
     }
     for sequence in sequences - sequences_of(&candidates) {
-        tally.add_gone(sequence, Trace::Nothing);
+        tally.add_gone(sequence, MessageTrace::Nothing);
     }
     Ok(candidates)
 }
@@ -168,7 +173,7 @@ async fn read_candidates(
 /// Marks the redriven copies of restored messages, whose own headers do not show the restore.
 async fn mark_copies_of_restored(
     auditor: &Auditor<'_>,
-    candidates: &mut [Candidate],
+    candidates: &mut [UnaccountedMessage],
 ) -> Result<(), AuditError> {
     let originals: RoaringTreemap = candidates
         .iter()
@@ -195,8 +200,8 @@ async fn mark_copies_of_restored(
 /// Finds a later copy of each candidate. The copy has an outcome of its own.
 async fn remove_redriven(
     auditor: &mut Auditor<'_>,
-    candidates: &mut Vec<Candidate>,
-    tally: &mut Tally,
+    candidates: &mut Vec<UnaccountedMessage>,
+    tally: &mut AuditTally,
 ) -> Result<(), AuditError> {
     let originals = || candidates.iter().map(|candidate| candidate.original);
     let Some(oldest) = originals().min() else {
@@ -218,7 +223,7 @@ async fn remove_redriven(
     candidates.retain(|candidate| {
         let is_redriven = candidate.is_redriven(&newest);
         if is_redriven {
-            tally.add(candidate.sequence, Outcome::Redriven);
+            tally.add(candidate.sequence, AuditOutcome::Redriven);
         }
         !is_redriven
     });
@@ -246,7 +251,7 @@ async fn copies_after(
     Ok(later & &auditor.copies.found)
 }
 
-fn original_of(message: &StreamMessage, snapshot: &Snapshot) -> Identity {
+fn original_of(message: &StreamMessage, snapshot: &AuditSnapshot) -> Identity {
     let own = Identity {
         sequence: message.sequence,
         stored_at: message.stored_at,
@@ -269,10 +274,10 @@ mod tests {
         for (sequence, original, is_redriven) in
             [(5, 5, true), (7, 5, true), (9, 5, false), (6, 6, false)]
         {
-            let candidate = Candidate {
+            let candidate = UnaccountedMessage {
                 sequence,
                 original: identity(original),
-                key: Key::None,
+                key: HashedRowKey::None,
                 is_restored: false,
             };
             assert_eq!(candidate.is_redriven(&copies), is_redriven, "{sequence}");

@@ -9,8 +9,8 @@ use roaring::RoaringTreemap;
 
 use super::AuditError;
 use super::auditor::Auditor;
-use super::expectation::Key;
-use super::successors::Candidate;
+use super::expectation::HashedRowKey;
+use super::successors::UnaccountedMessage;
 use crate::base::clock::Timestamp;
 use crate::message::envelope::Identity;
 use crate::sinks::{RecordTime, RecordVisitor, StoredRecord};
@@ -18,7 +18,7 @@ use crate::sinks::{RecordTime, RecordVisitor, StoredRecord};
 /// What the rows say about a message that has no row with its own sequence. The lesser value
 /// says more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Succession {
+pub(super) enum RowEvidence {
     /// It is a copy, and the row has the sequence of its original.
     Stored,
     Superseded,
@@ -43,10 +43,10 @@ pub(super) struct NewerRows {
 }
 
 impl NewerRows {
-    pub(super) fn for_candidates(candidates: &[Candidate]) -> Self {
+    pub(super) fn for_candidates(candidates: &[UnaccountedMessage]) -> Self {
         let mut rows = Self::default();
         for candidate in candidates {
-            if let Key::Known { exact, folded } = candidate.key {
+            if let HashedRowKey::Known { exact, folded } = candidate.key {
                 rows.by_key.insert(exact, None);
                 rows.by_folded_key.insert(folded, (exact, 0));
             }
@@ -64,8 +64,8 @@ impl NewerRows {
     }
 
     /// Notes the message of a row.
-    pub(super) fn add(&mut self, message: Identity, key: Key) {
-        let Key::Known { exact, folded } = key else {
+    pub(super) fn add(&mut self, message: Identity, key: HashedRowKey) {
+        let HashedRowKey::Known { exact, folded } = key else {
             return self.add_unknown(message.sequence);
         };
         if let Some(row) = self.by_key.get_mut(&exact) {
@@ -78,32 +78,32 @@ impl NewerRows {
         }
     }
 
-    pub(super) fn succession_of(&self, candidate: &Candidate) -> Succession {
+    pub(super) fn evidence_for(&self, candidate: &UnaccountedMessage) -> RowEvidence {
         // A message that was published to the stream wins against each restored message.
         if candidate.is_restored
-            && let Key::Known { exact, .. } = candidate.key
+            && let HashedRowKey::Known { exact, .. } = candidate.key
             && let Some(Some(row)) = self.by_key.get(&exact)
             && self.sequences.contains(row.sequence)
             && !self.restored.contains(row.sequence)
         {
-            return Succession::Superseded;
+            return RowEvidence::Superseded;
         }
-        self.succession_at(candidate.original.sequence, candidate.key)
+        self.evidence_for_sequence(candidate.original.sequence, candidate.key)
     }
 
     /// For a message whose row would have the sequence `version`.
-    pub(super) fn succession_at(&self, version: u64, key: Key) -> Succession {
+    pub(super) fn evidence_for_sequence(&self, version: u64, key: HashedRowKey) -> RowEvidence {
         if self.sequences.contains(version) {
-            return Succession::Stored;
+            return RowEvidence::Stored;
         }
         let newest_possible = match key {
-            Key::None => 0,
-            Key::Unknown => self.sequences.max().unwrap_or_default(),
-            Key::Known { exact, folded } => {
+            HashedRowKey::None => 0,
+            HashedRowKey::Unknown => self.sequences.max().unwrap_or_default(),
+            HashedRowKey::Known { exact, folded } => {
                 let row = self.by_key.get(&exact).copied().flatten();
                 let row = row.map_or(0, |row| row.sequence);
                 if row > version && self.sequences.contains(row) {
-                    return Succession::Superseded;
+                    return RowEvidence::Superseded;
                 }
                 let similar = self.by_folded_key.get(&folded);
                 let similar = similar.filter(|(key, _)| *key != exact);
@@ -111,9 +111,9 @@ impl NewerRows {
             }
         };
         if newest_possible > version {
-            Succession::Unknown
+            RowEvidence::Unknown
         } else {
-            Succession::None
+            RowEvidence::None
         }
     }
 }
@@ -131,9 +131,9 @@ impl RecordVisitor for NewerRows {
 /// The timestamps of messages, by their sequences, for which no row with that time has been seen.
 /// After a server has lost writes, a row with the sequence can be that of a lost message.
 #[derive(Debug)]
-struct Unconfirmed(HashMap<u64, Timestamp>);
+struct UnconfirmedRows(HashMap<u64, Timestamp>);
 
-impl RecordVisitor for Unconfirmed {
+impl RecordVisitor for UnconfirmedRows {
     fn record(&mut self, record: StoredRecord) {
         let expected = self.0.get(&record.sequence);
         if expected.is_some_and(|time| record.stored_at.fits(*time)) {
@@ -147,18 +147,18 @@ impl RecordVisitor for Unconfirmed {
 /// Reads the rows from the oldest candidate on, and then their messages.
 pub(super) async fn read_rows(
     auditor: &mut Auditor<'_>,
-    candidates: &[Candidate],
+    candidates: &[UnaccountedMessage],
 ) -> Result<NewerRows, AuditError> {
     let mut rows = NewerRows::for_candidates(candidates);
     let originals = || candidates.iter().map(|candidate| candidate.original);
-    let first_rival = |candidate: &Candidate| {
+    let first_relevant_row = |candidate: &UnaccountedMessage| {
         if candidate.is_restored {
             0
         } else {
             candidate.original.sequence
         }
     };
-    let Some(oldest) = candidates.iter().map(first_rival).min() else {
+    let Some(oldest) = candidates.iter().map(first_relevant_row).min() else {
         return Ok(rows);
     };
     auditor.read_sink(oldest..=u64::MAX, &mut rows).await?;
@@ -167,7 +167,7 @@ pub(super) async fn read_rows(
         let expected = originals().chain(rows.by_key.values().copied().flatten());
         let expected = expected.filter(|message| rows.sequences.contains(message.sequence));
         let times = expected.map(|message| (message.sequence, message.stored_at));
-        let mut unconfirmed = Unconfirmed(times.collect());
+        let mut unconfirmed = UnconfirmedRows(times.collect());
         auditor
             .read_sink(oldest..=u64::MAX, &mut unconfirmed)
             .await?;
@@ -194,9 +194,9 @@ async fn read_keys(auditor: &Auditor<'_>, rows: &mut NewerRows) -> Result<(), Au
             stored_at: message.stored_at,
         };
         let is_consumed = auditor.snapshot.durable_of(&message.subject).is_some();
-        let key = auditor.expectations.key(message, &auditor.destinations);
+        let key = auditor.predictor.key(message, &auditor.sink_readers);
         // Other pipelines can share the table, and their messages need not give a key here.
-        if is_consumed || key != Key::None {
+        if is_consumed || key != HashedRowKey::None {
             rows.add(identity, key);
         }
     }
@@ -209,16 +209,16 @@ async fn read_keys(auditor: &Auditor<'_>, rows: &mut NewerRows) -> Result<(), Au
 mod tests {
     use super::*;
 
-    const KEY: Key = Key::Known {
+    const KEY: HashedRowKey = HashedRowKey::Known {
         exact: 1,
         folded: 1,
     };
     /// As `KEY`, but in another letter case.
-    const SIMILAR_KEY: Key = Key::Known {
+    const SIMILAR_KEY: HashedRowKey = HashedRowKey::Known {
         exact: 2,
         folded: 1,
     };
-    const OTHER_KEY: Key = Key::Known {
+    const OTHER_KEY: HashedRowKey = HashedRowKey::Known {
         exact: 3,
         folded: 3,
     };
@@ -231,8 +231,8 @@ mod tests {
     }
 
     /// For the message 8, which is a copy of the message 5, and a table with one row.
-    fn succession(key: Key, row: u64, key_of_row: Key) -> Succession {
-        let candidate = Candidate {
+    fn evidence(key: HashedRowKey, row: u64, key_of_row: HashedRowKey) -> RowEvidence {
+        let candidate = UnaccountedMessage {
             sequence: 8,
             original: identity(5),
             is_restored: false,
@@ -241,27 +241,31 @@ mod tests {
         let mut rows = NewerRows::for_candidates(std::slice::from_ref(&candidate));
         rows.record(identity(row).into());
         rows.add(identity(row), key_of_row);
-        rows.succession_of(&candidate)
+        rows.evidence_for(&candidate)
     }
 
     #[test]
     fn only_a_newer_row_of_its_key_supersedes_a_message() {
-        assert_eq!(succession(KEY, 7, KEY), Succession::Superseded);
-        assert_eq!(succession(KEY, 3, KEY), Succession::None);
-        assert_eq!(succession(KEY, 7, OTHER_KEY), Succession::None);
-        assert_eq!(succession(Key::None, 7, KEY), Succession::None);
+        assert_eq!(evidence(KEY, 7, KEY), RowEvidence::Superseded);
+        assert_eq!(evidence(KEY, 3, KEY), RowEvidence::None);
+        assert_eq!(evidence(KEY, 7, OTHER_KEY), RowEvidence::None);
+        assert_eq!(evidence(HashedRowKey::None, 7, KEY), RowEvidence::None);
     }
 
     #[test]
     fn a_copy_is_stored_in_the_row_of_its_original() {
-        assert_eq!(succession(KEY, 5, KEY), Succession::Stored);
+        assert_eq!(evidence(KEY, 5, KEY), RowEvidence::Stored);
     }
 
     #[test]
     fn a_newer_row_that_may_have_the_key_leaves_the_outcome_open() {
-        for (key, key_of_row) in [(KEY, SIMILAR_KEY), (KEY, Key::Unknown), (Key::Unknown, KEY)] {
-            assert_eq!(succession(key, 7, key_of_row), Succession::Unknown);
-            assert_eq!(succession(key, 3, key_of_row), Succession::None);
+        for (key, key_of_row) in [
+            (KEY, SIMILAR_KEY),
+            (KEY, HashedRowKey::Unknown),
+            (HashedRowKey::Unknown, KEY),
+        ] {
+            assert_eq!(evidence(key, 7, key_of_row), RowEvidence::Unknown);
+            assert_eq!(evidence(key, 3, key_of_row), RowEvidence::None);
         }
     }
 }

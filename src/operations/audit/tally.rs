@@ -12,7 +12,7 @@ const MAX_WARNINGS: usize = 20;
 
 /// What has become of a sequence. Each has exactly one outcome.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Outcome {
+pub(crate) enum AuditOutcome {
     Stored,
     /// The row of its key is from a newer message.
     Superseded,
@@ -31,7 +31,7 @@ pub(crate) enum Outcome {
     Doubled,
 }
 
-impl Outcome {
+impl AuditOutcome {
     /// Each outcome with its name in JSON and in text.
     pub(crate) const NAMES: [(Self, &'static str, &'static str); 12] = [
         (Self::Stored, "stored", "stored"),
@@ -51,7 +51,7 @@ impl Outcome {
 
 /// Why a message without a record could not be checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Doubt {
+pub(crate) enum UncheckedCause {
     /// Data that may hold its record could not be read.
     Unreadable,
     /// Another daemon may have stored it on its own disk.
@@ -64,7 +64,7 @@ pub(crate) enum Doubt {
 
 /// What is left of a message that is no longer on the stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Trace {
+pub(super) enum MessageTrace {
     Record,
     DeadLetter,
     Discard,
@@ -72,13 +72,13 @@ pub(super) enum Trace {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Tally {
-    counts: BTreeMap<Outcome, u64>,
+pub(crate) struct AuditTally {
+    counts: BTreeMap<AuditOutcome, u64>,
     pub(crate) missing: RoaringTreemap,
     pub(crate) doubled: RoaringTreemap,
     /// The messages that could not be checked, by cause. No set is empty.
-    pub(crate) unchecked: BTreeMap<Doubt, RoaringTreemap>,
-    /// At least this many of the messages with [`Doubt::InFlight`] are missing.
+    pub(crate) unchecked: BTreeMap<UncheckedCause, RoaringTreemap>,
+    /// At least this many of the messages with [`UncheckedCause::InFlight`] are missing.
     pub(crate) missing_in_flight: u64,
     /// Of the messages that are no longer on the stream: how many the sink has.
     pub(crate) gone_stored: u64,
@@ -99,45 +99,52 @@ pub(crate) struct Tally {
     pub(super) last_before_durable: Option<u64>,
     /// Data that may hold records or dead letters was not read. A warning names it.
     pub(crate) has_unread_data: bool,
-    pub(crate) warnings: Warnings,
+    pub(crate) warnings: AuditWarnings,
 }
 
-impl Tally {
-    pub(crate) fn count(&self, outcome: Outcome) -> u64 {
+impl AuditTally {
+    pub(crate) fn count(&self, outcome: AuditOutcome) -> u64 {
         self.counts.get(&outcome).copied().unwrap_or_default()
     }
 
-    pub(super) fn add(&mut self, sequence: u64, outcome: Outcome) {
+    pub(super) fn add(&mut self, sequence: u64, outcome: AuditOutcome) {
         *self.counts.entry(outcome).or_default() += 1;
-        if outcome == Outcome::Missing {
+        if outcome == AuditOutcome::Missing {
             self.missing.insert(sequence);
-        } else if outcome == Outcome::Doubled {
+        } else if outcome == AuditOutcome::Doubled {
             self.doubled.insert(sequence);
         }
     }
 
-    pub(super) fn add_gone(&mut self, sequence: u64, trace: Trace) {
-        self.add(sequence, Outcome::Gone);
+    pub(super) fn add_gone(&mut self, sequence: u64, trace: MessageTrace) {
+        self.add(sequence, AuditOutcome::Gone);
         match trace {
-            Trace::Record => self.gone_stored += 1,
-            Trace::DeadLetter => self.gone_dead_lettered += 1,
-            Trace::Discard => self.gone_discarded += 1,
-            Trace::Nothing => drop(self.untraced.insert(sequence)),
+            MessageTrace::Record => self.gone_stored += 1,
+            MessageTrace::DeadLetter => self.gone_dead_lettered += 1,
+            MessageTrace::Discard => self.gone_discarded += 1,
+            MessageTrace::Nothing => drop(self.untraced.insert(sequence)),
         }
     }
 
     pub(super) fn add_unsettled(&mut self, count: u64) {
-        *self.counts.entry(Outcome::Unsettled).or_default() += count;
+        *self.counts.entry(AuditOutcome::Unsettled).or_default() += count;
     }
 
     /// Counts messages that nothing accounts for. They are missing unless there is a doubt.
-    pub(super) fn add_absent(&mut self, sequences: &RoaringTreemap, doubt: Option<Doubt>) {
+    pub(super) fn add_absent(
+        &mut self,
+        sequences: &RoaringTreemap,
+        unchecked_cause: Option<UncheckedCause>,
+    ) {
         if sequences.is_empty() {
             return;
         }
-        let (outcome, list) = match doubt {
-            Some(doubt) => (Outcome::Unchecked, self.unchecked.entry(doubt).or_default()),
-            None => (Outcome::Missing, &mut self.missing),
+        let (outcome, list) = match unchecked_cause {
+            Some(unchecked_cause) => (
+                AuditOutcome::Unchecked,
+                self.unchecked.entry(unchecked_cause).or_default(),
+            ),
+            None => (AuditOutcome::Missing, &mut self.missing),
         };
         *list |= sequences;
         *self.counts.entry(outcome).or_default() += sequences.len();
@@ -160,8 +167,9 @@ impl Tally {
         let first = self.last_before_durable.unwrap_or(first);
         let between = sequences_between(first.max(*settled.start()), last.min(*settled.end()));
         let candidates = &self.untraced & &between;
-        let discarded = self.count(Outcome::Discarded) + self.gone_discarded;
-        let unexplained = removed_letters.saturating_sub(discarded + self.count(Outcome::Redriven));
+        let discarded = self.count(AuditOutcome::Discarded) + self.gone_discarded;
+        let unexplained =
+            removed_letters.saturating_sub(discarded + self.count(AuditOutcome::Redriven));
         if candidates.len() <= unexplained {
             return;
         }
@@ -183,7 +191,7 @@ impl Tally {
         let lists = [&self.missing, &self.doubled, &self.lost];
         lists.iter().any(|list| !list.is_empty())
             || self.missing_in_flight > 0
-            || self.unchecked.contains_key(&Doubt::Unreadable)
+            || self.unchecked.contains_key(&UncheckedCause::Unreadable)
     }
 
     /// Stores runs of sequences as ranges.
@@ -201,12 +209,12 @@ impl Tally {
 
 /// A bounded set of warnings.
 #[derive(Debug, Default)]
-pub(crate) struct Warnings {
+pub(crate) struct AuditWarnings {
     texts: BTreeSet<String>,
     is_truncated: bool,
 }
 
-impl Warnings {
+impl AuditWarnings {
     pub(super) fn add(&mut self, warning: String) {
         self.texts.insert(warning);
         if self.texts.len() > MAX_WARNINGS {
@@ -231,14 +239,14 @@ mod tests {
     use super::*;
 
     /// The messages 3 and 6 have records, and the others of 1 to 8 have left no trace.
-    fn with_gaps() -> Tally {
-        let mut tally = Tally::default();
+    fn with_gaps() -> AuditTally {
+        let mut tally = AuditTally::default();
         for sequence in 1..=8 {
             if sequence == 3 || sequence == 6 {
                 tally.note_record(sequence);
-                tally.add_gone(sequence, Trace::Record);
+                tally.add_gone(sequence, MessageTrace::Record);
             } else {
-                tally.add_gone(sequence, Trace::Nothing);
+                tally.add_gone(sequence, MessageTrace::Nothing);
             }
         }
         tally
@@ -263,25 +271,25 @@ mod tests {
             assert_eq!(tally.lost.len(), lost);
         }
         let mut tally = with_gaps();
-        tally.add(9, Outcome::Discarded);
+        tally.add(9, AuditOutcome::Discarded);
         tally.find_lost(1..=9, 2);
         assert_eq!(tally.lost.len(), 2);
     }
 
     #[test]
     fn of_the_doubts_only_unreadable_data_is_a_fault() {
-        for (doubt, is_fault) in [
-            (Doubt::Unreadable, true),
-            (Doubt::OtherDaemon, false),
-            (Doubt::UnknownKey, false),
+        for (unchecked_cause, is_fault) in [
+            (UncheckedCause::Unreadable, true),
+            (UncheckedCause::OtherDaemon, false),
+            (UncheckedCause::UnknownKey, false),
         ] {
-            let mut tally = Tally::default();
-            tally.add_absent(&RoaringTreemap::new(), Some(doubt));
+            let mut tally = AuditTally::default();
+            tally.add_absent(&RoaringTreemap::new(), Some(unchecked_cause));
             assert!(tally.is_complete());
-            tally.add_absent(&sequences_between(1, 2), Some(doubt));
-            assert_eq!(tally.count(Outcome::Unchecked), 2);
+            tally.add_absent(&sequences_between(1, 2), Some(unchecked_cause));
+            assert_eq!(tally.count(AuditOutcome::Unchecked), 2);
             assert!(tally.missing.is_empty() && !tally.is_complete());
-            assert_eq!(tally.has_faults(), is_fault, "{doubt:?}");
+            assert_eq!(tally.has_faults(), is_fault, "{unchecked_cause:?}");
         }
     }
 }

@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use roaring::RoaringTreemap;
 
-use super::in_flight::InFlight;
-use super::tally::{Outcome, Tally, Trace, Warnings};
+use super::in_flight::MessagesAboveFloor;
+use super::tally::{AuditOutcome, AuditTally, AuditWarnings, MessageTrace};
 use crate::base::clock::Timestamp;
 use crate::message::envelope::Identity;
 use crate::sinks::{RecordTime, RecordVisitor, StoredRecord};
@@ -19,7 +19,7 @@ pub(super) const WINDOW_SEQUENCES: u64 = 2_000_000;
 
 /// What the stream and the durables say about a sequence.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Status {
+pub(super) enum SequenceStatus {
     /// The stream does not have the message.
     #[default]
     Gone,
@@ -27,12 +27,12 @@ pub(super) enum Status {
     NotConsumed,
     /// Its durable has not reached it.
     Undelivered,
-    Delivered(Delivery),
+    Delivered(DeliveryStatus),
 }
 
 /// What is known about a message that its durable has reached.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Delivery {
+pub(super) struct DeliveryStatus {
     /// The position of the durable among the audited ones.
     pub(super) durable: u16,
     /// The message may be before the start of the durable, since its time does not tell.
@@ -43,7 +43,7 @@ pub(super) struct Delivery {
 
 /// What the dead-letter stream says about a message. The greater value wins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Letter {
+pub(super) enum DeadLetterStatus {
     #[default]
     None,
     Discarded,
@@ -51,51 +51,56 @@ pub(super) enum Letter {
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Slot {
+struct SequenceSlot {
     /// The timestamp of the message. If it is gone: that of the first record with its sequence.
     stored_at: Timestamp,
-    status: Status,
+    status: SequenceStatus,
     /// How many records it must have; 0 if it is skipped.
     expected: u16,
     found: u16,
     is_doubled: bool,
-    letter: Letter,
+    letter: DeadLetterStatus,
 }
 
 #[derive(Debug)]
-pub(super) struct Window {
+pub(super) struct AuditWindow {
     first: u64,
-    slots: Vec<Slot>,
+    slots: Vec<SequenceSlot>,
     /// Records with an earlier timestamp are from an earlier stream of this name.
     earliest: Timestamp,
     has_unread_data: bool,
-    warnings: Warnings,
+    warnings: AuditWarnings,
 }
 
 /// The messages whose outcome a window cannot tell.
 #[derive(Debug, Default)]
-pub(super) struct Unaccounted {
+pub(super) struct UnaccountedSequences {
     /// The settled messages that have neither their records nor a dead letter.
     pub(super) settled: RoaringTreemap,
     /// The messages above the ack floor, by the index of their durable.
-    pub(super) in_flight: BTreeMap<u16, InFlight>,
+    pub(super) in_flight: BTreeMap<u16, MessagesAboveFloor>,
 }
 
-impl Window {
+impl AuditWindow {
     /// `first` and `last` are less than [`WINDOW_SEQUENCES`] apart.
     pub(super) fn new(first: u64, last: u64, earliest: Timestamp) -> Self {
         let length = usize::try_from(last - first + 1).unwrap_or_default();
         Self {
             first,
-            slots: vec![Slot::default(); length],
+            slots: vec![SequenceSlot::default(); length],
             earliest,
             has_unread_data: false,
-            warnings: Warnings::default(),
+            warnings: AuditWarnings::default(),
         }
     }
 
     /// Notes a message that the stream has. Call this before adding records and dead letters.
-    pub(super) fn add_message(&mut self, message: Identity, status: Status, records: usize) {
+    pub(super) fn add_message(
+        &mut self,
+        message: Identity,
+        status: SequenceStatus,
+        records: usize,
+    ) {
         if let Some(slot) = self.slot(message.sequence) {
             slot.stored_at = message.stored_at;
             slot.status = status;
@@ -107,7 +112,7 @@ impl Window {
     /// letters lack. `noted_at` is when the letter was published or discarded.
     pub(super) fn add_letter(
         &mut self,
-        letter: Letter,
+        letter: DeadLetterStatus,
         sequence: u64,
         original: Option<Timestamp>,
         noted_at: Timestamp,
@@ -116,7 +121,7 @@ impl Window {
         let Some(slot) = self.slot(sequence) else {
             return;
         };
-        let is_of_message = match (slot.status == Status::Gone, original) {
+        let is_of_message = match (slot.status == SequenceStatus::Gone, original) {
             (true, original) => original.unwrap_or(noted_at) >= earliest,
             (false, Some(original)) => original == slot.stored_at,
             (false, None) => noted_at >= slot.stored_at,
@@ -137,8 +142,8 @@ impl Window {
     pub(super) fn finish(
         mut self,
         sequences: &RoaringTreemap,
-        tally: &mut Tally,
-        unaccounted: &mut Unaccounted,
+        tally: &mut AuditTally,
+        unaccounted: &mut UnaccountedSequences,
     ) {
         // The durables that have left a trace of a message near their start.
         let mut started = BTreeSet::new();
@@ -150,28 +155,35 @@ impl Window {
                 tally.note_record(sequence);
             }
             match slot.status {
-                Status::Gone if slot.is_doubled => tally.add(sequence, Outcome::Doubled),
-                Status::Gone => tally.add_gone(sequence, slot.trace()),
-                Status::Undelivered => tally.add(sequence, Outcome::Unsettled),
-                Status::NotConsumed => {
-                    tally.add(sequence, slot.outcome().unwrap_or(Outcome::NotConsumed));
+                SequenceStatus::Gone if slot.is_doubled => {
+                    tally.add(sequence, AuditOutcome::Doubled)
                 }
-                Status::Delivered(delivery) => {
-                    if delivery.is_near_start && slot.trace() != Trace::Nothing {
+                SequenceStatus::Gone => tally.add_gone(sequence, slot.trace()),
+                SequenceStatus::Undelivered => tally.add(sequence, AuditOutcome::Unsettled),
+                SequenceStatus::NotConsumed => {
+                    tally.add(
+                        sequence,
+                        slot.outcome().unwrap_or(AuditOutcome::NotConsumed),
+                    );
+                }
+                SequenceStatus::Delivered(delivery) => {
+                    if delivery.is_near_start && slot.trace() != MessageTrace::Nothing {
                         started.insert(delivery.durable);
                     }
                     let is_consumed =
                         !delivery.is_near_start || started.contains(&delivery.durable);
                     match (slot.outcome(), is_consumed) {
-                        (Some(Outcome::Doubled), _) if delivery.is_above_floor => {
+                        (Some(AuditOutcome::Doubled), _) if delivery.is_above_floor => {
                             unaccounted.of_durable(delivery).doubled.insert(sequence);
                         }
                         (Some(outcome), _) => tally.add(sequence, outcome),
                         (None, false) if delivery.is_above_floor => {
-                            tally.add(sequence, Outcome::Unsettled);
+                            tally.add(sequence, AuditOutcome::Unsettled);
                         }
-                        (None, false) => tally.add(sequence, Outcome::NotConsumed),
-                        (None, true) if slot.expected == 0 => tally.add(sequence, Outcome::Skipped),
+                        (None, false) => tally.add(sequence, AuditOutcome::NotConsumed),
+                        (None, true) if slot.expected == 0 => {
+                            tally.add(sequence, AuditOutcome::Skipped)
+                        }
                         (None, true) => unaccounted.add(sequence, delivery),
                     }
                 }
@@ -183,19 +195,19 @@ impl Window {
         tally.compact();
     }
 
-    fn slot(&mut self, sequence: u64) -> Option<&mut Slot> {
+    fn slot(&mut self, sequence: u64) -> Option<&mut SequenceSlot> {
         let index = usize::try_from(sequence.checked_sub(self.first)?).ok()?;
         self.slots.get_mut(index)
     }
 }
 
-impl RecordVisitor for Window {
+impl RecordVisitor for AuditWindow {
     fn record(&mut self, record: StoredRecord) {
         let earliest = self.earliest;
         let Some(slot) = self.slot(record.sequence) else {
             return;
         };
-        if slot.status == Status::Gone && slot.found == 0 {
+        if slot.status == SequenceStatus::Gone && slot.found == 0 {
             // Nothing else tells which message had this sequence.
             slot.stored_at = match record.stored_at {
                 RecordTime::Exact(time) => time,
@@ -208,7 +220,7 @@ impl RecordVisitor for Window {
         }
         if record.stored_at.fits(slot.stored_at) {
             // Without the message, rows of two keys can be from before and after a loss of writes.
-            let may_differ = slot.status == Status::Gone
+            let may_differ = slot.status == SequenceStatus::Gone
                 && matches!(record.stored_at, RecordTime::NotEarlier(_));
             slot.is_doubled |= (slot.found > 0 && !may_differ) || record.has_duplicates;
             slot.found = slot.found.max(record.items.try_into().unwrap_or(u16::MAX));
@@ -225,12 +237,12 @@ impl RecordVisitor for Window {
     }
 }
 
-impl Unaccounted {
-    fn of_durable(&mut self, delivery: Delivery) -> &mut InFlight {
+impl UnaccountedSequences {
+    fn of_durable(&mut self, delivery: DeliveryStatus) -> &mut MessagesAboveFloor {
         self.in_flight.entry(delivery.durable).or_default()
     }
 
-    fn add(&mut self, sequence: u64, delivery: Delivery) {
+    fn add(&mut self, sequence: u64, delivery: DeliveryStatus) {
         if delivery.is_above_floor {
             self.of_durable(delivery).without_trace.insert(sequence);
         } else {
@@ -239,25 +251,25 @@ impl Unaccounted {
     }
 }
 
-impl Slot {
-    const fn trace(self) -> Trace {
+impl SequenceSlot {
+    const fn trace(self) -> MessageTrace {
         match (self.found, self.letter) {
-            (1.., _) => Trace::Record,
-            (0, Letter::Present) => Trace::DeadLetter,
-            (0, Letter::Discarded) => Trace::Discard,
-            (0, Letter::None) => Trace::Nothing,
+            (1.., _) => MessageTrace::Record,
+            (0, DeadLetterStatus::Present) => MessageTrace::DeadLetter,
+            (0, DeadLetterStatus::Discarded) => MessageTrace::Discard,
+            (0, DeadLetterStatus::None) => MessageTrace::Nothing,
         }
     }
 
     /// What its records and its dead letter say about a message that the stream has.
-    const fn outcome(self) -> Option<Outcome> {
+    const fn outcome(self) -> Option<AuditOutcome> {
         let is_complete = self.found > 0 && self.found >= self.expected;
         match (is_complete, self.letter) {
-            (true, _) if self.is_doubled => Some(Outcome::Doubled),
-            (true, _) => Some(Outcome::Stored),
-            (false, Letter::Present) => Some(Outcome::DeadLettered),
-            (false, Letter::Discarded) => Some(Outcome::Discarded),
-            (false, Letter::None) => None,
+            (true, _) if self.is_doubled => Some(AuditOutcome::Doubled),
+            (true, _) => Some(AuditOutcome::Stored),
+            (false, DeadLetterStatus::Present) => Some(AuditOutcome::DeadLettered),
+            (false, DeadLetterStatus::Discarded) => Some(AuditOutcome::Discarded),
+            (false, DeadLetterStatus::None) => None,
         }
     }
 }
