@@ -10,7 +10,7 @@ use toml::Spanned;
 use crate::base::input::expand_home;
 use crate::base::reason::{ReasonCode, Stage};
 use crate::cli::message::{Document, HeaderLines, MessageError, read_bytes, read_text};
-use crate::operations::cases::{Case, ExpectedRow, METADATA_FIELDS};
+use crate::operations::cases::{ExpectedRow, METADATA_FIELDS, TestCase};
 use crate::operations::signing::SignWith;
 
 /// Why the cases cannot be read.
@@ -62,7 +62,7 @@ struct RawCase {
 }
 
 /// Reads the cases. Files that they name are relative to the directory of the file.
-pub(super) fn read(path: &Path) -> Result<Vec<Case>, CasesError> {
+pub(super) fn read(path: &Path) -> Result<Vec<TestCase>, CasesError> {
     let text = &read_text(path).map_err(CasesError::Unreadable)?;
     let file = CaseFile { path, text };
     let document: Cases = toml::from_str(text).map_err(|error| {
@@ -109,7 +109,7 @@ impl CaseFile<'_> {
         }
     }
 
-    fn case(&self, raw: Spanned<RawCase>) -> Result<Case, CasesError> {
+    fn case(&self, raw: Spanned<RawCase>) -> Result<TestCase, CasesError> {
         let at = raw.span().start;
         let raw = raw.into_inner();
         let invalid = |what: String| self.error_at(at, what);
@@ -163,7 +163,7 @@ impl CaseFile<'_> {
             );
             return Err(invalid(what));
         }
-        Ok(Case {
+        Ok(TestCase {
             message,
             name: raw.name,
             sign: raw.sign.map(|sign| sign.beside(self.path)),

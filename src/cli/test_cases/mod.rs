@@ -13,7 +13,7 @@ use super::output::{self, Format, on_one_line};
 use super::{ConfigFile, Done, EXIT_CONFIG, fail, refuse_input};
 use crate::base::error::chain;
 use crate::base::text::counted;
-use crate::operations::cases::{CaseResult, Evaluator};
+use crate::operations::cases::{CaseEvaluator, CaseResult};
 use crate::operations::finding::FindingReport;
 
 #[derive(Debug, Args)]
@@ -34,7 +34,7 @@ pub(super) struct Arguments {
 pub(super) fn run(arguments: &Arguments) -> Done {
     let settings = arguments.file.load()?.settings;
     let cases = file::read(&arguments.cases).map_err(refuse_input)?;
-    let evaluator = Evaluator::open(&settings, arguments.without_keys).map_err(|error| {
+    let evaluator = CaseEvaluator::open(&settings, arguments.without_keys).map_err(|error| {
         let hint = "if the keys are not available here, add --without-keys: hash then acts as mask, and cases with assume_signed = true skip the signature check";
         fail(EXIT_CONFIG, &format!("cannot load the rules: {}\n{hint}", chain(&error)))
     })?;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::{Case, METADATA_FIELDS, rows};
+use super::{METADATA_FIELDS, TestCase, rows};
 use crate::base::json::{self, Members};
 use crate::base::text::on_one_line;
 use crate::message::envelope::{Envelope, Metadata};
@@ -15,14 +15,14 @@ const STORED_PAYLOAD: &str = "stored_payload";
 
 /// One field that differs.
 #[derive(Debug, PartialEq, Eq, Serialize)]
-pub(crate) struct Difference {
+pub(crate) struct CaseDifference {
     pub(crate) field: String,
     pub(crate) expected: Value,
     pub(crate) found: Value,
 }
 
 /// Everything that differs from what the case expects, except the outcome.
-pub(super) fn all(case: &Case, envelope: &Envelope, preview: &Preview) -> Vec<Difference> {
+pub(super) fn all(case: &TestCase, envelope: &Envelope, preview: &Preview) -> Vec<CaseDifference> {
     let mut differences = of_metadata(&case.metadata, envelope, &preview.metadata);
     differences.extend(of_payload(case, preview));
     if let Outcome::Stored(stored) = &preview.outcome {
@@ -41,7 +41,7 @@ fn of_metadata(
     expected: &BTreeMap<String, Value>,
     envelope: &Envelope,
     metadata: &Metadata,
-) -> Vec<Difference> {
+) -> Vec<CaseDifference> {
     let parsed = |text: &Option<String>| {
         text.as_ref()
             .and_then(|text| serde_json::from_str(text).ok())
@@ -63,7 +63,7 @@ fn of_metadata(
             Some(text) => text.into(),
             None => expected.clone(),
         };
-        Difference {
+        CaseDifference {
             field: field.clone(),
             expected,
             found: found(field),
@@ -75,14 +75,14 @@ fn of_metadata(
 }
 
 /// How the body that the sink gets differs from `stored_payload`.
-fn of_payload(case: &Case, preview: &Preview) -> Option<Difference> {
+fn of_payload(case: &TestCase, preview: &Preview) -> Option<CaseDifference> {
     let expected = case.stored_payload.as_ref()?;
     let found = preview.plain_body.as_ref()?;
     let is_equal = match (json::strict(expected.as_bytes()), json::strict(found)) {
         (Some(expected), Some(found)) => normalized(expected) == normalized(found),
         (None, _) | (_, None) => expected.as_bytes() == found,
     };
-    (!is_equal).then(|| Difference {
+    (!is_equal).then(|| CaseDifference {
         field: STORED_PAYLOAD.to_owned(),
         expected: expected.as_str().into(),
         found: String::from_utf8_lossy(found).into(),
@@ -90,12 +90,12 @@ fn of_payload(case: &Case, preview: &Preview) -> Option<Difference> {
 }
 
 /// How the headers that the sink gets differ from `stored_headers`.
-fn of_headers(case: &Case, stored: &Envelope) -> impl Iterator<Item = Difference> {
+fn of_headers(case: &TestCase, stored: &Envelope) -> impl Iterator<Item = CaseDifference> {
     case.stored_headers.iter().filter_map(|(name, expected)| {
         let values = stored.headers.all_ignoring_case(name);
         let values: Vec<_> = values.map(|value| String::from_utf8_lossy(value)).collect();
         let found = values.join(", ");
-        (found != *expected).then(|| Difference {
+        (found != *expected).then(|| CaseDifference {
             field: format!("stored_headers.{name}"),
             expected: expected.as_str().into(),
             found: found.into(),
@@ -121,7 +121,7 @@ fn normalized(text: &str) -> String {
     }
 }
 
-impl Difference {
+impl CaseDifference {
     /// In words.
     pub(crate) fn text(&self) -> String {
         if let (STORED_PAYLOAD, Value::String(expected), Value::String(found)) =

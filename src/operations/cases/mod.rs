@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use serde_json::Value;
 
-use self::difference::Difference;
+use self::difference::CaseDifference;
 use super::finding::FindingReport;
 use super::message::Message;
 use super::preview::{Keys, Outcome, Preview, Previewer, SinkCheck, Stages};
@@ -25,7 +25,7 @@ use crate::stages::explain::for_subject;
 
 /// One case: a message, and the expected result of the checks.
 #[derive(Debug)]
-pub(crate) struct Case {
+pub(crate) struct TestCase {
     pub(crate) name: String,
     pub(crate) message: Message,
     /// The key that signs the message before the checks.
@@ -74,7 +74,7 @@ pub(crate) struct CaseResult {
     /// Why they could not run.
     pub(crate) error: Option<String>,
     /// The metadata, stored payload, table or rows that differ from the expected ones.
-    pub(crate) differences: Vec<Difference>,
+    pub(crate) differences: Vec<CaseDifference>,
 }
 
 /// Why a case cannot be previewed.
@@ -91,13 +91,13 @@ enum CaseError {
 }
 
 /// The stages of a configuration, with or without keys.
-pub(crate) struct Evaluator<'a> {
+pub(crate) struct CaseEvaluator<'a> {
     settings: &'a Settings,
     /// `None` where no key is read: each case then opens the rules for its subject.
     previewer: Option<Previewer>,
 }
 
-impl<'a> Evaluator<'a> {
+impl<'a> CaseEvaluator<'a> {
     pub(crate) fn open(settings: &'a Settings, without_keys: bool) -> Result<Self, GateError> {
         let open = || Previewer::open(settings, Stages::All, Keys::ExceptEncryption);
         Ok(Self {
@@ -106,7 +106,7 @@ impl<'a> Evaluator<'a> {
         })
     }
 
-    pub(crate) fn evaluate(&self, case: &Case) -> CaseResult {
+    pub(crate) fn evaluate(&self, case: &TestCase) -> CaseResult {
         let signature_assumed = self.previewer.is_none() && case.assume_signed;
         let mut result = CaseResult {
             name: case.name.clone(),
@@ -133,7 +133,7 @@ impl<'a> Evaluator<'a> {
 
     fn preview(
         &self,
-        case: &Case,
+        case: &TestCase,
         signature_assumed: bool,
     ) -> Result<(Envelope, Preview), CaseError> {
         let mut message = case.message.clone();
@@ -169,7 +169,7 @@ impl<'a> Evaluator<'a> {
     }
 }
 
-impl Case {
+impl TestCase {
     /// The sink is asked only if the case expects something of it.
     fn sink_check(&self) -> SinkCheck {
         let expects_refusal = self.expect == ReasonCode::SinkRefused.as_str();

@@ -2,15 +2,15 @@
 
 use serde_json::Value;
 
-use super::difference::Difference;
-use super::{Case, ExpectedRow};
+use super::difference::CaseDifference;
+use super::{ExpectedRow, TestCase};
 use crate::base::time::WrittenTime;
 use crate::sinks::{RowValue, TableRows};
 
-pub(super) fn compare(case: &Case, found: &TableRows) -> Vec<Difference> {
+pub(super) fn compare(case: &TestCase, found: &TableRows) -> Vec<CaseDifference> {
     let mut differences = Vec::new();
     if case.table.is_some() && case.table != found.table {
-        differences.push(Difference {
+        differences.push(CaseDifference {
             field: "table".into(),
             expected: case.table.clone().into(),
             found: found.table.clone().into(),
@@ -20,7 +20,7 @@ pub(super) fn compare(case: &Case, found: &TableRows) -> Vec<Difference> {
         return differences;
     };
     if expected.len() != found.rows.len() {
-        differences.push(Difference {
+        differences.push(CaseDifference {
             field: "rows".into(),
             expected: expected.len().into(),
             found: found.rows.len().into(),
@@ -32,7 +32,7 @@ pub(super) fn compare(case: &Case, found: &TableRows) -> Vec<Difference> {
     differences
 }
 
-fn compare_row(index: usize, expected: &ExpectedRow, row: &[RowValue]) -> Vec<Difference> {
+fn compare_row(index: usize, expected: &ExpectedRow, row: &[RowValue]) -> Vec<CaseDifference> {
     let differences = expected.iter().filter_map(|(column, expected)| {
         let found = match row.iter().find(|cell| cell.column == *column) {
             Some(cell) if is_equal(expected, cell.value.as_deref().unwrap_or_default()) => {
@@ -42,7 +42,7 @@ fn compare_row(index: usize, expected: &ExpectedRow, row: &[RowValue]) -> Vec<Di
             Some(cell) => cell.value.clone().into(),
             None => "no such column".into(),
         };
-        Some(Difference {
+        Some(CaseDifference {
             field: format!("rows[{index}].{column}"),
             expected: as_text(expected).into(),
             found,
