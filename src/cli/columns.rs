@@ -19,7 +19,7 @@ use crate::base::text::on_one_line;
 use crate::config::Settings;
 use crate::config::draft::Draft;
 use crate::operations::columns::{
-    DEFAULT_SAMPLE_SIZE, Proposal, ProposedSetting, Proposer, Unsuitable,
+    ColumnProposer, DEFAULT_SAMPLE_SIZE, Proposal, ProposedSetting, UnsuitableConfiguration,
 };
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -54,8 +54,8 @@ pub(super) fn run(arguments: &Arguments) -> Done {
     }
     let settings = draft.for_run().load()?.settings;
     let (proposer, sink) = match placeholder {
-        Some(_) => (Proposer::without_destination(&settings), ANY_SINK),
-        None => (Proposer::open(&settings), settings.sink.name()),
+        Some(_) => (ColumnProposer::without_destination(&settings), ANY_SINK),
+        None => (ColumnProposer::open(&settings), settings.sink.name()),
     };
     let proposal = propose(proposer, settings, arguments.messages)?;
     report_notes(&proposal);
@@ -77,7 +77,7 @@ fn for_file(arguments: &Arguments) -> Done {
     let settings = &draft.loaded.settings;
     let sink = settings.sink.name();
     let proposal = propose(
-        Proposer::open(settings),
+        ColumnProposer::open(settings),
         settings.clone(),
         arguments.messages,
     )?;
@@ -116,7 +116,7 @@ fn note(text: &str) {
 
 /// Samples the stream. A failure has been reported.
 pub(super) fn propose(
-    proposer: Result<Proposer, Unsuitable>,
+    proposer: Result<ColumnProposer, UnsuitableConfiguration>,
     mut settings: Settings,
     messages: u64,
 ) -> Result<Proposal, ExitCode> {

@@ -12,7 +12,7 @@ use crate::cli::{EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, connect, fail, refuse}
 use crate::config::Settings;
 use crate::message::record::ValueType;
 use crate::operations::arguments::ColumnFlag;
-use crate::operations::columns::Proposer;
+use crate::operations::columns::ColumnProposer;
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -58,7 +58,7 @@ impl PipelineFlags {
     }
 
     fn sample_types(&self, mut settings: Settings) -> Result<Vec<Option<DataType>>, ExitCode> {
-        let proposer = Proposer::open(&settings).map_err(refuse)?;
+        let proposer = ColumnProposer::open(&settings).map_err(refuse)?;
         let values: Vec<_> = self.column.iter().map(|column| &column.value).collect();
         let types = block_on(Box::pin(async {
             let connection = connect(&mut settings, "columns", Arc::new(())).await?;

@@ -27,7 +27,7 @@ use crate::base::error::chain;
 use crate::base::text::on_one_line;
 use crate::config::Settings;
 use crate::jetstream::preflight::{never_exhausts, unwatchable};
-use crate::operations::columns::{DEFAULT_SAMPLE_SIZE, Proposer};
+use crate::operations::columns::{ColumnProposer, DEFAULT_SAMPLE_SIZE};
 
 #[derive(Debug, Args)]
 pub(super) struct Arguments {
@@ -137,7 +137,7 @@ fn write_one_file(arguments: &Arguments) -> Done {
 
 fn add_proposal(text: &mut Text, settings: Settings) -> Result<(), ExitCode> {
     let sink = settings.sink.name();
-    let proposer = Proposer::open(&settings).map(Proposer::mirroring_buckets);
+    let proposer = ColumnProposer::open(&settings).map(ColumnProposer::mirroring_buckets);
     let proposal = columns::propose(proposer, settings, DEFAULT_SAMPLE_SIZE)?;
     // A file that cannot run would only stand in the way of the corrected command.
     if let Some(misfit) = &proposal.misfit {

@@ -11,7 +11,7 @@ use crate::cli::flags::{EXIT_USAGE, PipelineFlags, SurveyError, Text};
 use crate::cli::{Done, EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, connect, fail, output};
 use crate::nats::{Connection, NatsError};
 use crate::operations::columns::{
-    DEFAULT_SAMPLE_SIZE, NoSample, Proposal, Proposer, has_builtin_columns,
+    ColumnProposer, DEFAULT_SAMPLE_SIZE, Proposal, SampleError, has_builtin_columns,
 };
 use crate::operations::subject_tables::{
     SubjectExclusion, SubjectTable, TableSearch, TableSearchError,
@@ -204,7 +204,7 @@ impl SubjectPipeline {
             return leave_out("its rule in transform.rules needs decode = \"debezium\"".to_owned());
         }
         let proposer =
-            Proposer::open(&settings).map_err(|error| fail(EXIT_CONFIG, &chain(&error)))?;
+            ColumnProposer::open(&settings).map_err(|error| fail(EXIT_CONFIG, &chain(&error)))?;
         let proposal = proposer.propose_for(
             table.existing.as_ref(),
             connection,
@@ -213,8 +213,8 @@ impl SubjectPipeline {
         );
         let proposal = match proposal.await {
             Ok(proposal) => proposal,
-            Err(NoSample::Nats(error)) => return Err(server_failure(error)),
-            Err(error @ (NoSample::Empty(_) | NoSample::NonePasses(_))) => {
+            Err(SampleError::Nats(error)) => return Err(server_failure(error)),
+            Err(error @ (SampleError::Empty(_) | SampleError::NonePasses(_))) => {
                 return leave_out(error.to_string());
             }
         };

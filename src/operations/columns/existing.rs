@@ -1,7 +1,7 @@
 //! The proposal for a table that exists: its own columns and key, and a ledger if it needs one.
 
-use super::lines::Line;
-use super::proposal::Sample;
+use super::lines::ProposedColumn;
+use super::proposal::MessageSample;
 use super::supply::{SuppliedValue, SuppliedValues};
 use super::text::{Proposal, TableMisfit};
 use crate::base::text::counted;
@@ -19,7 +19,7 @@ const MAX_TABLE_BYTES_IN_LEDGER: usize = 40;
 
 /// A sample, and the table that is to store it.
 pub(super) struct TableFit<'a> {
-    pub(super) sample: &'a Sample,
+    pub(super) sample: &'a MessageSample,
     pub(super) outline: &'a TableOutline,
     pub(super) table: &'a ExistingTable,
     pub(super) is_bucket: bool,
@@ -28,7 +28,7 @@ pub(super) struct TableFit<'a> {
 }
 
 /// A column, and the value that the messages supply for it.
-type Pair<'a> = (&'a ExistingColumn, SuppliedValue<'a>);
+type SuppliedColumn<'a> = (&'a ExistingColumn, SuppliedValue<'a>);
 
 impl<'a> TableFit<'a> {
     /// `ledger` is the name for a ledger, should the table need one.
@@ -37,14 +37,14 @@ impl<'a> TableFit<'a> {
             .sample
             .lines(self.outline, self.is_bucket)
             .into_columns();
-        let pairs = self.pairs(&lines);
+        let supplied_columns = self.supplied_columns(&lines);
         let mut proposal = Proposal {
-            key: self.key(&pairs).unwrap_or_default(),
+            key: self.key(&supplied_columns).unwrap_or_default(),
             ledger: self.needs_ledger().then_some(ledger),
-            misfit: self.misfit(&pairs),
+            misfit: self.misfit(&supplied_columns),
             ..Proposal::default()
         };
-        for (column, value) in &pairs {
+        for (column, value) in &supplied_columns {
             let path = toml_string(&value.path);
             let setting = match self.options(column, value).join(", ").as_str() {
                 "" => path,
@@ -52,7 +52,7 @@ impl<'a> TableFit<'a> {
             };
             proposal.columns += &format!("{} = {setting}\n", toml_key(&column.name));
         }
-        self.list_unstored_fields(&lines, &pairs, &mut proposal);
+        self.list_unstored_fields(&lines, &supplied_columns, &mut proposal);
         if !self.uses_ledger() && !self.has_columns_of_jetsink() {
             proposal.notes.push(format!(
                 "table {} lacks jetsink's own columns; jetsink check --connect prints the SQL that adds them",
@@ -62,7 +62,7 @@ impl<'a> TableFit<'a> {
         proposal
     }
 
-    fn pairs(&self, lines: &[Line]) -> Vec<Pair<'a>> {
+    fn supplied_columns(&self, lines: &[ProposedColumn]) -> Vec<SuppliedColumn<'a>> {
         let has_rows = self.outline.rows.is_some();
         let values = SuppliedValues::new(self.sample, lines, has_rows, self.is_bucket);
         let bucket_key = self.bucket_key(&values);
@@ -76,7 +76,7 @@ impl<'a> TableFit<'a> {
         };
         let columns = self.table.columns.iter();
         columns
-            .filter(|column| self.is_open(column))
+            .filter(|column| self.accepts_message_value(column))
             .filter_map(pair)
             .collect()
     }
@@ -132,7 +132,7 @@ impl<'a> TableFit<'a> {
     }
 
     /// Whether neither the database nor jetsink fills the column by itself.
-    fn is_open(&self, column: &ExistingColumn) -> bool {
+    fn accepts_message_value(&self, column: &ExistingColumn) -> bool {
         let name = column.name.as_str();
         let is_of_jetsink = match name {
             _ if self.uses_ledger() => false,
@@ -149,13 +149,15 @@ impl<'a> TableFit<'a> {
     }
 
     /// The primary key if the messages supply all of it, or else the only such unique index.
-    fn key(&self, pairs: &[Pair<'_>]) -> Option<Vec<String>> {
+    fn key(&self, supplied_columns: &[SuppliedColumn<'_>]) -> Option<Vec<String>> {
         let can_replace_rows = self.uses_ledger() || self.has_all(&VERSION_COLUMNS);
         if !self.outline.key.is_empty() || !can_replace_rows {
             return None;
         }
         let is_supplied = |name: &String| {
-            let pair = pairs.iter().find(|(column, _)| column.name == *name);
+            let pair = supplied_columns
+                .iter()
+                .find(|(column, _)| column.name == *name);
             self.is_configured(name)
                 || pair.is_some_and(|(column, value)| {
                     value.is_always_set || column.fallback == ColumnFallback::Error
@@ -174,16 +176,18 @@ impl<'a> TableFit<'a> {
         only(&indexes).cloned()
     }
 
-    fn misfit(&self, pairs: &[Pair<'_>]) -> Option<TableMisfit> {
+    fn misfit(&self, supplied_columns: &[SuppliedColumn<'_>]) -> Option<TableMisfit> {
         let table = self.table.name.clone();
-        if pairs.is_empty() && self.outline.values.is_empty() {
+        if supplied_columns.is_empty() && self.outline.values.is_empty() {
             return Some(TableMisfit::NoColumn(table));
         }
         let is_unsupplied = |column: &&ExistingColumn| {
             (column.fallback == ColumnFallback::Error || self.outline.key.contains(&column.name))
-                && self.is_open(column)
+                && self.accepts_message_value(column)
                 && !self.is_configured(&column.name)
-                && !pairs.iter().any(|(paired, _)| paired.name == column.name)
+                && !supplied_columns
+                    .iter()
+                    .any(|(paired, _)| paired.name == column.name)
         };
         let columns = self.table.columns.iter().filter(is_unsupplied);
         let columns: Vec<_> = columns.map(|column| column.name.clone()).collect();
@@ -243,15 +247,20 @@ impl<'a> TableFit<'a> {
     }
 
     /// Adds a comment for each field that no column stores, in the form that a new column needs.
-    fn list_unstored_fields(&self, lines: &[Line], pairs: &[Pair<'_>], proposal: &mut Proposal) {
+    fn list_unstored_fields(
+        &self,
+        lines: &[ProposedColumn],
+        supplied_columns: &[SuppliedColumn<'_>],
+        proposal: &mut Proposal,
+    ) {
         let configured = self
             .outline
             .values
             .iter()
             .filter_map(|(_, value)| value.as_path());
         let mut stored: Vec<_> = configured.map(ToString::to_string).collect();
-        stored.extend(pairs.iter().map(|(_, value)| value.path.clone()));
-        let is_unstored = |line: &&Line| {
+        stored.extend(supplied_columns.iter().map(|(_, value)| value.path.clone()));
+        let is_unstored = |line: &&ProposedColumn| {
             let mut remainders = stored
                 .iter()
                 .filter_map(|path| line.path.strip_prefix(path.as_str()));

@@ -1,5 +1,5 @@
 use super::existing::{TableFit, ledger_name};
-use super::proposal::Sample;
+use super::proposal::MessageSample;
 use super::text::{Proposal, TableMisfit};
 use crate::base::clock::Timestamp;
 use crate::sinks::TableOutline;
@@ -34,16 +34,16 @@ fn table(definitions: &str) -> ExistingTable {
 }
 
 #[derive(Default)]
-struct Case {
+struct FitScenario {
     key: Vec<String>,
     has_ledger: bool,
     has_changes: bool,
     is_bucket: bool,
 }
 
-impl Case {
+impl FitScenario {
     fn propose(&self, definitions: &str, bodies: &[&str]) -> Proposal {
-        let mut sample = Sample::default();
+        let mut sample = MessageSample::default();
         for body in bodies {
             sample.add(body.as_bytes(), NOW);
         }
@@ -65,7 +65,7 @@ impl Case {
 
 #[test]
 fn columns_keep_the_names_of_the_table_and_other_fields_become_comments() {
-    let proposal = Case::default().propose(
+    let proposal = FitScenario::default().propose(
         "OrderId, seen time, buyer_name, address, state default, total computed, remark",
         &[
             r#"{"order_id":1,"seen":1698240615123,"buyer":{"name":"a"},"address":{"zip":1},"total":1,"gift":true}"#,
@@ -99,7 +99,7 @@ fn a_key_must_be_complete_and_a_ledger_is_for_tables_without_columns_of_jetsink(
         ),
     ] {
         let bodies = [r#"{"a":1,"b":2,"rare":3}"#, r#"{"a":1,"b":2}"#];
-        let proposal = Case::default().propose(definitions, &bodies);
+        let proposal = FitScenario::default().propose(definitions, &bodies);
         assert_eq!(proposal.key.join(" "), key, "{definitions}");
         assert_eq!(proposal.ledger.is_some(), has_ledger, "{definitions}");
         assert_eq!(proposal.misfit, None, "{definitions}");
@@ -108,10 +108,10 @@ fn a_key_must_be_complete_and_a_ledger_is_for_tables_without_columns_of_jetsink(
 
 #[test]
 fn a_configured_key_and_ledger_win() {
-    let case = Case {
+    let case = FitScenario {
         key: vec!["b".to_owned()],
         has_ledger: true,
-        ..Case::default()
+        ..FitScenario::default()
     };
     let proposal = case.propose("a primary, b", &[r#"{"a":1,"b":2}"#]);
     assert!(proposal.settings().is_empty());
@@ -119,9 +119,9 @@ fn a_configured_key_and_ledger_win() {
 
 #[test]
 fn the_copy_of_a_source_table_gets_neither_defaults_nor_another_key() {
-    let case = Case {
+    let case = FitScenario {
         has_changes: true,
-        ..Case::default()
+        ..FitScenario::default()
     };
     let proposal = case.propose("a unique, b default, payload", &[r#"{"a":1,"b":null}"#]);
     assert_eq!(proposal.columns, "a = \"payload.a\"\nb = \"payload.b\"\n");
@@ -130,9 +130,9 @@ fn the_copy_of_a_source_table_gets_neither_defaults_nor_another_key() {
 
 #[test]
 fn the_key_of_a_bucket_goes_into_a_unique_column_without_a_default() {
-    let case = Case {
+    let case = FitScenario {
         is_bucket: true,
-        ..Case::default()
+        ..FitScenario::default()
     };
     let proposal = case.propose("id primary default, name unique, value", &[r#"{"name":1}"#]);
     assert_eq!(proposal.columns, "name = \"kv_key\"\nvalue = \"payload\"\n");
@@ -141,7 +141,11 @@ fn the_key_of_a_bucket_goes_into_a_unique_column_without_a_default() {
 
 #[test]
 fn a_table_that_would_take_no_row_is_a_misfit() {
-    let misfit = |definitions| Case::default().propose(definitions, &[r#"{"a":1}"#]).misfit;
+    let misfit = |definitions| {
+        FitScenario::default()
+            .propose(definitions, &[r#"{"a":1}"#])
+            .misfit
+    };
     assert!(matches!(misfit("b"), Some(TableMisfit::NoColumn(_))));
     assert!(matches!(
         misfit("a, b required"),

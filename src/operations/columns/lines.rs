@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::proposal::Field;
+use super::proposal::SampledField;
 use crate::base::value::DataType;
 use crate::message::proposal::names::{
     RESERVED, is_system_column, numbered, snake_case, toml_key, toml_string,
@@ -15,16 +15,16 @@ use crate::sinks::TableOutline;
 const NAMED_PATHS: [&str; 3] = ["subject", "message_id", "kv_key"];
 
 /// The proposal while it is written.
-pub(super) struct Lines<'a> {
+pub(super) struct NewTableColumns<'a> {
     table: &'a TableOutline,
     is_bucket: bool,
-    lines: Vec<Line>,
+    lines: Vec<ProposedColumn>,
     /// The names that no field gets: those of jetsink's columns, and of the key of a bucket.
     reserved: BTreeSet<String>,
 }
 
 /// A column of a new table.
-pub(super) struct Line {
+pub(super) struct ProposedColumn {
     pub(super) name: String,
     /// The field path of its value.
     pub(super) path: String,
@@ -38,13 +38,13 @@ pub(super) struct Line {
 
 /// The body or an item.
 #[derive(Clone, Copy)]
-struct Root<'a> {
+struct FieldRoot<'a> {
     path: &'a str,
     /// How many of them the sample has.
     count: usize,
 }
 
-impl<'a> Lines<'a> {
+impl<'a> NewTableColumns<'a> {
     pub(super) fn new(table: &'a TableOutline, is_bucket: bool) -> Self {
         let mut reserved: BTreeSet<_> = RESERVED.map(str::to_owned).into();
         reserved.extend(table.reserved.iter().cloned());
@@ -71,7 +71,7 @@ impl<'a> Lines<'a> {
 
     /// The column for bodies that are not JSON.
     pub(super) fn add_whole_body(&mut self, data_type: &str) {
-        self.lines.push(Line {
+        self.lines.push(ProposedColumn {
             name: self.unused_name("body", "payload"),
             path: "payload".to_owned(),
             value: format!("{{ from = \"payload\", type = \"{data_type}\" }}"),
@@ -105,12 +105,12 @@ impl<'a> Lines<'a> {
     }
 
     /// A column for each field within `root`, whose field path is `path`.
-    pub(super) fn add_fields(&mut self, root: &Field, path: &str) {
+    pub(super) fn add_fields(&mut self, root: &SampledField, path: &str) {
         let count = root.values;
-        self.add(root, Root { path, count }, path, "");
+        self.add(root, FieldRoot { path, count }, path, "");
     }
 
-    fn add(&mut self, field: &Field, root: Root<'_>, path: &str, name: &str) {
+    fn add(&mut self, field: &SampledField, root: FieldRoot<'_>, path: &str, name: &str) {
         let array = self.table.rows.as_ref().and_then(|rows| rows.as_path());
         if array.is_some_and(|array| FieldPath::parse(path).is_ok_and(|parsed| parsed == *array)) {
             return;
@@ -134,7 +134,7 @@ impl<'a> Lines<'a> {
             (None, None) => field.shape.options(name),
         };
         let note = note(field, root.count);
-        self.lines.push(Line {
+        self.lines.push(ProposedColumn {
             name: self.unused_name(name, root.path),
             path: path.to_owned(),
             value: format!("{{ from = {}, {options} }}{note}", toml_string(path)),
@@ -144,7 +144,7 @@ impl<'a> Lines<'a> {
     }
 
     /// All columns, however wide their row is.
-    pub(super) fn into_columns(mut self) -> Vec<Line> {
+    pub(super) fn into_columns(mut self) -> Vec<ProposedColumn> {
         self.complete_key();
         self.add_subject();
         self.lines
@@ -154,7 +154,8 @@ impl<'a> Lines<'a> {
     pub(super) fn finish(mut self) -> String {
         let notes = self.complete_key();
         self.add_subject();
-        let is_needed = |line: &Line| !line.is_in_body || self.table.key.contains(&line.name);
+        let is_needed =
+            |line: &ProposedColumn| !line.is_in_body || self.table.key.contains(&line.name);
         let limits = &self.table.limits;
         let needed = self.lines.iter().filter(|line| is_needed(line));
         let mut width =
@@ -201,8 +202,8 @@ impl<'a> Lines<'a> {
         notes
     }
 
-    fn text_line(&self, name: &str, path: &str) -> Line {
-        Line {
+    fn text_line(&self, name: &str, path: &str) -> ProposedColumn {
+        ProposedColumn {
             name: name.to_owned(),
             path: path.to_owned(),
             value: format!("{{ from = {}, type = \"text\" }}", toml_string(path)),
@@ -239,7 +240,7 @@ impl<'a> Lines<'a> {
 }
 
 /// The comment after the line of a field, in a sample of `count` bodies or items.
-fn note(field: &Field, count: usize) -> String {
+fn note(field: &SampledField, count: usize) -> String {
     let remark = field.shape.remark().filter(|_| field.declared.is_none());
     match (field.values, remark) {
         (0, _) => "  # always null".to_owned(),

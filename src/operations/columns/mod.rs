@@ -16,7 +16,7 @@ mod text;
 mod types;
 
 use self::existing::{IDENTITY_COLUMNS, TableFit, ledger_name};
-use self::proposal::{MAX_DEPTH, Sample};
+use self::proposal::{MAX_DEPTH, MessageSample};
 pub(crate) use self::text::{Proposal, ProposedSetting};
 use super::preview::{Keys, Outcome, Previewer, SinkCheck, Stages};
 use super::sample::{self, Selection};
@@ -47,7 +47,7 @@ pub(crate) const DEFAULT_SAMPLE_SIZE: u64 = 1000;
 
 /// Why a configuration can have no columns from the body.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Unsuitable {
+pub(crate) enum UnsuitableConfiguration {
     #[error(
         "the {0} sink has no table; choose a database as sink.type, or Parquet as the format of objects"
     )]
@@ -62,7 +62,7 @@ pub(crate) enum Unsuitable {
 
 /// Why there is no sample.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum NoSample {
+pub(crate) enum SampleError {
     #[error(transparent)]
     Nats(#[from] NatsError),
     #[error("stream {0} has no message with a payload for this durable; publish some first")]
@@ -74,7 +74,7 @@ pub(crate) enum NoSample {
 }
 
 /// Proposes the columns for one configuration.
-pub(crate) struct Proposer {
+pub(crate) struct ColumnProposer {
     /// Columns see a message after the transform. `None` if the configuration has none.
     transform: Option<Previewer>,
     table: TableOutline,
@@ -82,17 +82,19 @@ pub(crate) struct Proposer {
     mirrors_buckets: bool,
 }
 
-impl Proposer {
+impl ColumnProposer {
     /// Reads no key: a masked value has the same type as a hashed one.
-    pub(crate) fn open(settings: &Settings) -> Result<Self, Unsuitable> {
+    pub(crate) fn open(settings: &Settings) -> Result<Self, UnsuitableConfiguration> {
         let Some(table) = settings.sink.chosen().table_outline() else {
-            return Err(Unsuitable::NoTable(settings.sink.name()));
+            return Err(UnsuitableConfiguration::NoTable(settings.sink.name()));
         };
         Self::for_table(table, settings)
     }
 
     /// Proposes columns that suit any database, whatever the sink of the settings is.
-    pub(crate) fn without_destination(settings: &Settings) -> Result<Self, Unsuitable> {
+    pub(crate) fn without_destination(
+        settings: &Settings,
+    ) -> Result<Self, UnsuitableConfiguration> {
         let table = TableOutline {
             supports_rows: true,
             ..TableOutline::default()
@@ -100,10 +102,13 @@ impl Proposer {
         Self::for_table(table, settings)
     }
 
-    fn for_table(table: TableOutline, settings: &Settings) -> Result<Self, Unsuitable> {
+    fn for_table(
+        table: TableOutline,
+        settings: &Settings,
+    ) -> Result<Self, UnsuitableConfiguration> {
         let encryption = &settings.gate.encryption;
         if let Some(index) = encryption.rule_within(&settings.consumer.filter_subjects) {
-            return Err(Unsuitable::Encrypted(index));
+            return Err(UnsuitableConfiguration::Encrypted(index));
         }
         let open = || Previewer::open(settings, Stages::TransformOnly, Keys::SignaturesOnly);
         let has_transform = !settings.gate.transform.is_off();
@@ -133,7 +138,7 @@ impl Proposer {
         connection: &Connection,
         settings: &Settings,
         messages: u64,
-    ) -> Result<Proposal, NoSample> {
+    ) -> Result<Proposal, SampleError> {
         let (table, note) = match self.table.existing_table().await {
             Ok(table) => (table, None),
             Err(ReadBackError::Unsupported) => (None, None),
@@ -158,7 +163,7 @@ impl Proposer {
         connection: &Connection,
         settings: &Settings,
         messages: u64,
-    ) -> Result<Proposal, NoSample> {
+    ) -> Result<Proposal, SampleError> {
         let sample = self.sample(connection, settings, messages).await?;
         let origin = format!(
             "From {} of stream {}",
@@ -182,11 +187,11 @@ impl Proposer {
         connection: &Connection,
         settings: &Settings,
         messages: u64,
-    ) -> Result<Sample, NoSample> {
+    ) -> Result<MessageSample, SampleError> {
         let stream = &settings.consumer.stream;
-        let mut sample = Sample::default();
+        let mut sample = MessageSample::default();
         // A delete has little more than its key, but one of Debezium still names all fields.
-        let mut deleted_rows = Sample::default();
+        let mut deleted_rows = MessageSample::default();
         let add = |record: &Record| {
             if !record.ends_key() && !record.is_delete() {
                 self.add(record, &mut sample);
@@ -204,8 +209,8 @@ impl Proposer {
         }
         if sample.messages() == 0 {
             return Err(match self.transform {
-                Some(_) => NoSample::NonePasses(stream.clone()),
-                None => NoSample::Empty(stream.clone()),
+                Some(_) => SampleError::NonePasses(stream.clone()),
+                None => SampleError::Empty(stream.clone()),
             });
         }
         self.apply_schemas(settings, &mut sample);
@@ -241,7 +246,7 @@ impl Proposer {
         .await
     }
 
-    fn apply_schemas(&self, settings: &Settings, sample: &mut Sample) {
+    fn apply_schemas(&self, settings: &Settings, sample: &mut MessageSample) {
         let filters = settings.consumer.filter_subjects.iter();
         let filters: Vec<_> = filters
             .filter_map(|filter| SubjectPattern::parse(filter).ok())
@@ -267,12 +272,12 @@ impl Proposer {
         }
     }
 
-    fn suits_rows(&self, sample: &Sample) -> bool {
+    fn suits_rows(&self, sample: &MessageSample) -> bool {
         self.table.supports_rows && self.table.rows.is_none() && sample.has_only_batches()
     }
 
     /// The columns of a table that stays as it is.
-    fn fit(&self, sample: &Sample, settings: &Settings, table: &ExistingTable) -> Proposal {
+    fn fit(&self, sample: &MessageSample, settings: &Settings, table: &ExistingTable) -> Proposal {
         let consumer = &settings.consumer;
         let mut outline = self.table.clone();
         let has_rows = self.suits_rows(sample) && table.column("item_index").is_some();
@@ -301,7 +306,7 @@ impl Proposer {
     /// A column for each field, in a new table or as an addition to the `existing` one.
     fn all_fields(
         &self,
-        sample: &Sample,
+        sample: &MessageSample,
         settings: &Settings,
         existing: Option<&ExistingTable>,
     ) -> Proposal {
@@ -351,7 +356,7 @@ impl Proposer {
             || self.secret_headers.covers(header))
     }
 
-    fn add(&self, record: &Record, sample: &mut Sample) {
+    fn add(&self, record: &Record, sample: &mut MessageSample) {
         let has_id = record.headers.iter().any(|(name, _)| name == "Nats-Msg-Id");
         sample.message_ids += usize::from(has_id);
         sample.add(&record.payload, record.stored_at);

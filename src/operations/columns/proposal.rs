@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::lines::Lines;
+use super::lines::NewTableColumns;
 use crate::base::clock::Timestamp;
 use crate::base::json;
 use crate::base::text::counted;
@@ -25,10 +25,10 @@ const PORTABLE_PRECISION: u8 = 38;
 
 /// What the messages have contained so far.
 #[derive(Default)]
-pub(super) struct Sample {
-    pub(super) body: Field,
+pub(super) struct MessageSample {
+    pub(super) body: SampledField,
     /// The items of the array that `rows` names, or else of the bodies that are arrays.
-    pub(super) item: Field,
+    pub(super) item: SampledField,
     /// How many arrays they come from.
     arrays: usize,
     headers: BTreeSet<String>,
@@ -45,7 +45,7 @@ pub(super) struct Sample {
 
 /// A field, or the body.
 #[derive(Default)]
-pub(super) struct Field {
+pub(super) struct SampledField {
     /// How many messages have a value other than null.
     pub(super) values: usize,
     pub(super) shape: Shape,
@@ -59,7 +59,7 @@ pub(super) struct Field {
     is_leaf: bool,
 }
 
-impl Sample {
+impl MessageSample {
     /// Adds a message. One without a body, such as a delete of a key-value bucket, says nothing.
     pub(super) fn add(&mut self, body: &[u8], stored_at: Timestamp) {
         match JsonBody::new(body).skipping_byte_order_mark().text() {
@@ -133,8 +133,12 @@ impl Sample {
     }
 
     /// The columns of a new table. `is_bucket`: the stream is a key-value bucket.
-    pub(super) fn lines<'a>(&self, table: &'a TableOutline, is_bucket: bool) -> Lines<'a> {
-        let mut lines = Lines::new(table, is_bucket);
+    pub(super) fn lines<'a>(
+        &self,
+        table: &'a TableOutline,
+        is_bucket: bool,
+    ) -> NewTableColumns<'a> {
+        let mut lines = NewTableColumns::new(table, is_bucket);
         if self.keeps_whole_body(is_bucket) {
             lines.add_whole_body(if self.binaries > 0 { "bytes" } else { "text" });
         } else {
@@ -187,7 +191,7 @@ fn widened(newer: DataType, older: &DataType) -> DataType {
     DataType::Decimal(Some(Digits { precision, scale }))
 }
 
-impl Field {
+impl SampledField {
     /// Whether it is an object whose fields get columns. PHP writes a time as an object too.
     pub(super) fn has_columns_within(&self) -> bool {
         self.declared.is_none()

@@ -1,7 +1,7 @@
 //! Finds the value that the sampled messages supply for a column of an existing table.
 
-use super::lines::Line;
-use super::proposal::{Field, Sample};
+use super::lines::ProposedColumn;
+use super::proposal::{MessageSample, SampledField};
 use crate::message::proposal::names::snake_case;
 use crate::message::record::child_path;
 
@@ -11,7 +11,7 @@ pub(super) struct SuppliedValue<'a> {
     name: String,
     pub(super) path: String,
     /// `None` for a value that is no field of the body or of an item.
-    pub(super) field: Option<&'a Field>,
+    pub(super) field: Option<&'a SampledField>,
     /// Whether every sampled message has the value.
     pub(super) is_always_set: bool,
 }
@@ -37,7 +37,12 @@ pub(super) struct SuppliedValues<'a> {
 
 impl<'a> SuppliedValues<'a> {
     /// `lines` are the columns that a new table would get.
-    pub(super) fn new(sample: &'a Sample, lines: &[Line], has_rows: bool, is_bucket: bool) -> Self {
+    pub(super) fn new(
+        sample: &'a MessageSample,
+        lines: &[ProposedColumn],
+        has_rows: bool,
+        is_bucket: bool,
+    ) -> Self {
         let mut values = Self {
             fields: Vec::new(),
             others: Vec::new(),
@@ -62,7 +67,7 @@ impl<'a> SuppliedValues<'a> {
     }
 
     /// Adds the fields within `parent` before their own fields, so that `a_b` wins against `a.b`.
-    fn add_fields(&mut self, parent: &'a Field, prefix: &str, path: &str, count: usize) {
+    fn add_fields(&mut self, parent: &'a SampledField, prefix: &str, path: &str, count: usize) {
         for (name, field) in &parent.children {
             self.fields.push(SuppliedValue {
                 name: format!("{prefix}{name}"),
@@ -81,7 +86,7 @@ impl<'a> SuppliedValues<'a> {
         }
     }
 
-    fn add_message_parts(&mut self, sample: &Sample, is_bucket: bool) {
+    fn add_message_parts(&mut self, sample: &MessageSample, is_bucket: bool) {
         for path in ["payload", "subject", "timestamp"] {
             self.others.push(SuppliedValue::of_message(path, path));
         }

@@ -1,6 +1,6 @@
 use std::collections::BTreeSet;
 
-use super::proposal::Sample;
+use super::proposal::MessageSample;
 use crate::base::clock::Timestamp;
 use crate::base::value::{DataType, Digits};
 use crate::message::expression::RowExpression;
@@ -8,8 +8,8 @@ use crate::sinks::{ColumnLimits, TableOutline};
 
 const NOW: Timestamp = Timestamp(1_798_240_615_000_000_000);
 
-fn sample(bodies: &[&[u8]]) -> Sample {
-    let mut sample = Sample::default();
+fn sample(bodies: &[&[u8]]) -> MessageSample {
+    let mut sample = MessageSample::default();
     for body in bodies {
         sample.add(body, NOW);
     }

@@ -1,6 +1,6 @@
 //! Proposes types for columns whose values the user has chosen.
 
-use super::{DEFAULT_SAMPLE_SIZE, Proposer};
+use super::{ColumnProposer, DEFAULT_SAMPLE_SIZE};
 use crate::base::json;
 use crate::base::value::DataType;
 use crate::config::Settings;
@@ -9,7 +9,7 @@ use crate::message::proposal::shape::Shape;
 use crate::message::record::Record;
 use crate::nats::{Connection, NatsError};
 
-impl Proposer {
+impl ColumnProposer {
     /// Returns the type of each value in the recent messages; `None` if no message has that value.
     pub(crate) async fn types_of(
         &self,
