@@ -13,7 +13,7 @@ use super::{Done, EXIT_CONFIG, EXIT_DATA, directory, fail, output, report};
 use crate::base::input::{Input, SMALL_FILE};
 use crate::config::ConfigError;
 use crate::operations::config_import::{
-    FILE_NAME, FolderError, Import, TranslatedFile, WrittenFolder,
+    DirectoryImportError, FILE_NAME, ImportedDirectory, NatsSinksConfig, TranslatedFile,
 };
 
 /// What to do with the configuration of another program.
@@ -38,14 +38,14 @@ pub(super) fn run(Command::Import(Arguments { file, out }): &Command) -> Done {
     let unreadable = |cause: &dyn Display| fail(EXIT_DATA, &format!("{input}: {cause}"));
     let text = input.text(SMALL_FILE).map_err(|error| unreadable(&error))?;
     let variables = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
-    let import = Import::parse(&text, variables).map_err(|error| unreadable(&error))?;
+    let import = NatsSinksConfig::parse(&text, variables).map_err(|error| unreadable(&error))?;
     match out {
         Some(out) => write_folder(import, out),
         None => print_file(import),
     }
 }
 
-fn print_file(import: Import) -> Done {
+fn print_file(import: NatsSinksConfig) -> Done {
     let file = import
         .into_file()
         .map_err(|error| fail(1, &format!("cannot write the output: {error}")))?;
@@ -78,11 +78,11 @@ fn check_file(file: &TranslatedFile) -> Result<(), ExitCode> {
     Err(ExitCode::from(EXIT_CONFIG))
 }
 
-fn write_folder(import: Import, out: &Path) -> Done {
-    let written = import.write_folder(out).map_err(|error| {
+fn write_folder(import: NatsSinksConfig, out: &Path) -> Done {
+    let written = import.write_directory(out).map_err(|error| {
         let code = match error {
-            FolderError::Fanout(_) => EXIT_DATA,
-            FolderError::Write { .. } => 1,
+            DirectoryImportError::Fanout(_) => EXIT_DATA,
+            DirectoryImportError::Write { .. } => 1,
         };
         fail(code, &error.to_string())
     })?;
@@ -96,7 +96,7 @@ fn write_folder(import: Import, out: &Path) -> Done {
 }
 
 /// Reports what is wrong with the written directory.
-fn check_directory(written: &WrittenFolder) -> Result<(), ExitCode> {
+fn check_directory(written: &ImportedDirectory) -> Result<(), ExitCode> {
     let loaded = written
         .load()
         .map_err(|error| fail(EXIT_CONFIG, &error.to_string()))?;

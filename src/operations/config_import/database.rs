@@ -1,11 +1,10 @@
 //! Resolves the keys of nats-sinks' MySQL sink that become one setting: `url`, `columns` and `key`.
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
+use super::JsonTable;
 use crate::message::record::child_path;
-
-type Table = Map<String, Value>;
 
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'_').remove(b'-').remove(b'.');
 
@@ -40,7 +39,7 @@ const COLUMNS: [(&str, &str, &str, &str); 11] = [
 ];
 
 /// Removes the keys that it has used. Those that stay get their lines from the table of keys.
-pub(super) fn combine_keys(sink: &mut Table) {
+pub(super) fn combine_keys(sink: &mut JsonTable) {
     sink.retain(|_, value| !value.is_null());
     if let Some(url) = take_url(sink) {
         sink.insert("url".into(), url.into());
@@ -99,7 +98,7 @@ pub(super) fn combine_keys(sink: &mut Table) {
 }
 
 /// `None` without user or database, which nats-sinks requires too.
-fn take_url(sink: &mut Table) -> Option<String> {
+fn take_url(sink: &mut JsonTable) -> Option<String> {
     let [host, port, user, database, ssl_disabled] =
         ["host", "port", "user", "database", "ssl_disabled"].map(|key| sink.remove(key));
     let escaped = |value: Option<Value>| {
@@ -127,7 +126,7 @@ fn take_url(sink: &mut Table) -> Option<String> {
     ))
 }
 
-fn take_table(sink: &mut Table, key: &str) -> Table {
+fn take_table(sink: &mut JsonTable, key: &str) -> JsonTable {
     let value = sink.remove(key).unwrap_or_default();
     value.as_object().cloned().unwrap_or_default()
 }

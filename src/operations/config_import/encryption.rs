@@ -1,12 +1,11 @@
 //! Translates the section `encryption`. nats-sinks has defaults that its rules inherit, and a
 //! switch for all other subjects; jetsink has only rules. In both, the first matching rule wins.
 
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
+use super::JsonTable;
 use super::protections::{encrypts, is_off, is_on};
 use crate::base::subject::SubjectPattern;
-
-type Table = Map<String, Value>;
 
 /// The keys that a rule inherits.
 const INHERITED: [&str; 6] = [
@@ -20,15 +19,15 @@ const INHERITED: [&str; 6] = [
 
 /// The rules of `[encryption]`, and a line for each thing that is not among them.
 #[derive(Default)]
-pub(super) struct Rules {
+pub(super) struct TranslatedEncryption {
     pub(super) tables: Vec<Value>,
     pub(super) left_out: Vec<String>,
     /// The subject of each rule, and whether it encrypts.
     subjects: Vec<(SubjectPattern, bool)>,
 }
 
-impl Rules {
-    pub(super) fn translate(theirs: &Table) -> Self {
+impl TranslatedEncryption {
+    pub(super) fn translate(theirs: &JsonTable) -> Self {
         let mut rules = Self::default();
         let Some(section) = theirs.get("encryption").filter(|_| encrypts(theirs)) else {
             return rules;
@@ -125,7 +124,7 @@ impl Rules {
     }
 
     fn report_unknown_keys(&mut self, path: &str, table: &Value, also_known: &str) {
-        for key in table.as_object().into_iter().flat_map(Table::keys) {
+        for key in table.as_object().into_iter().flat_map(JsonTable::keys) {
             if !INHERITED.contains(&key.as_str()) && key != "enabled" && key != also_known {
                 self.left_out.push(format!(
                     "{path}.{key}: nats-sinks 0.4.3 does not have this key"

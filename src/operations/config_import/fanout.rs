@@ -1,19 +1,17 @@
-//! Translates the sink `fanout` of nats-sinks into a folder: a pipeline for each named sink, and
+//! Translates the sink `fanout` of nats-sinks into a directory: a pipeline for each named sink, and
 //! one file with the sections that all of them share.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
-use super::routing::{Routing, Selection};
+use super::routing::{Routing, SinkSelection};
 use super::translate::{Translation, translate_named};
-use super::{REMARK, sections_as_toml};
+use super::{FILE_HEADING, JsonTable, sections_as_toml};
 use crate::config::directory::ConfigDirectory;
 use crate::config::{ConfigError, Environment, insert};
-
-type Table = Map<String, Value>;
 
 /// The name of a sink begins with a letter, so no pipeline gets this file.
 const SHARED_FILE: &str = "_common.toml";
@@ -48,26 +46,29 @@ pub(crate) enum FanoutError {
     UnknownSink(String),
 }
 
-/// The files of the folder, and a line for each key that is not in them.
-struct Pipelines {
+/// The files of the directory, and a line for each key that is not in them.
+struct FanoutPipelines {
     /// The name of each, and all its sections.
-    files: Vec<(String, Table)>,
+    files: Vec<(String, JsonTable)>,
     left_out: Vec<String>,
 }
 
-/// Why no folder was written.
+/// Why no directory was written.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum FolderError {
+pub(crate) enum DirectoryImportError {
     #[error(transparent)]
     Fanout(#[from] FanoutError),
-    #[error("cannot write into {}: {cause}", folder.display())]
-    Write { folder: PathBuf, cause: io::Error },
+    #[error("cannot write into {}: {cause}", directory.display())]
+    Write {
+        directory: PathBuf,
+        cause: io::Error,
+    },
 }
 
-/// A folder of translated pipelines.
+/// A directory of translated pipelines.
 #[derive(Debug)]
-pub(crate) struct WrittenFolder {
-    folder: PathBuf,
+pub(crate) struct ImportedDirectory {
+    directory: PathBuf,
     pub(crate) paths: Vec<PathBuf>,
     /// A line for each key that is not translated.
     pub(crate) left_out: Vec<String>,
@@ -75,43 +76,47 @@ pub(crate) struct WrittenFolder {
     pub(crate) without_sink: Vec<String>,
 }
 
-impl WrittenFolder {
+impl ImportedDirectory {
     /// Loads the pipelines that have a sink. The problems of the others would be about the default
     /// sink, which nobody has chosen.
     pub(crate) fn load(&self) -> Result<ConfigDirectory, ConfigError> {
-        let mut folder = ConfigDirectory::load(&self.folder, &Environment::default(), None)?;
+        let mut directory = ConfigDirectory::load(&self.directory, &Environment::default(), None)?;
         for name in &self.without_sink {
-            folder.pipelines.remove(name);
+            directory.pipelines.remove(name);
         }
-        Ok(folder)
+        Ok(directory)
     }
 }
 
-/// Writes the folder `out`.
-pub(super) fn import(theirs: Table, out: &Path) -> Result<WrittenFolder, FolderError> {
+/// Writes the directory `out`.
+pub(super) fn import(
+    theirs: JsonTable,
+    out: &Path,
+) -> Result<ImportedDirectory, DirectoryImportError> {
     let mut pipelines = translate(theirs)?;
     let shared = pipelines.take_shared();
-    let paths = write(out, &shared, &pipelines.files).map_err(|cause| FolderError::Write {
-        folder: out.to_owned(),
-        cause,
-    })?;
+    let paths =
+        write(out, &shared, &pipelines.files).map_err(|cause| DirectoryImportError::Write {
+            directory: out.to_owned(),
+            cause,
+        })?;
     let files = pipelines.files.into_iter();
     let without_sink = files.filter(|(_, file)| !file.contains_key("sink"));
-    Ok(WrittenFolder {
-        folder: out.to_owned(),
+    Ok(ImportedDirectory {
+        directory: out.to_owned(),
         paths,
         left_out: pipelines.left_out,
         without_sink: without_sink.map(|(name, _)| name).collect(),
     })
 }
 
-fn translate(mut theirs: Table) -> Result<Pipelines, FanoutError> {
+fn translate(mut theirs: JsonTable) -> Result<FanoutPipelines, FanoutError> {
     let (routing, sinks) = take_fanout(&mut theirs)?;
     let targets = routing.sinks();
     if !routing.enabled || targets.is_empty() {
         return Err(FanoutError::NoTarget);
     }
-    let mut pipelines = Pipelines {
+    let mut pipelines = FanoutPipelines {
         files: Vec::new(),
         left_out: vec![NEW_DURABLES.to_owned()],
     };
@@ -142,7 +147,7 @@ fn translate(mut theirs: Table) -> Result<Pipelines, FanoutError> {
 }
 
 /// Takes the routing and the named sinks out. Both can stand at the top or within `sink`.
-fn take_fanout(theirs: &mut Table) -> Result<(Routing, Table), FanoutError> {
+fn take_fanout(theirs: &mut JsonTable) -> Result<(Routing, JsonTable), FanoutError> {
     let Some(Value::Object(mut sink)) = theirs.remove("sink") else {
         return Err(FanoutError::NoFanout);
     };
@@ -154,7 +159,7 @@ fn take_fanout(theirs: &mut Table) -> Result<(Routing, Table), FanoutError> {
         return Err(FanoutError::NoFanout);
     }
     sink.retain(|_, value| !value.is_null());
-    let mut inline: Table = INLINE_ROUTING
+    let mut inline: JsonTable = INLINE_ROUTING
         .iter()
         .filter_map(|(short, long)| Some(((*long).to_owned(), sink.remove(*short)?)))
         .collect();
@@ -175,7 +180,7 @@ fn take_fanout(theirs: &mut Table) -> Result<(Routing, Table), FanoutError> {
 }
 
 /// The filters of the durable of nats-sinks.
-fn consumed_subjects(settings: &Table) -> Vec<String> {
+fn consumed_subjects(settings: &JsonTable) -> Vec<String> {
     let consumer = settings.get("consumer");
     let filters = consumer.and_then(|consumer| consumer.get("filter_subjects")?.as_array());
     let filters = filters.into_iter().flatten().filter_map(Value::as_str);
@@ -187,7 +192,7 @@ fn consumed_subjects(settings: &Table) -> Vec<String> {
 }
 
 /// Gives a pipeline its own durable, and only the messages of its routes.
-fn restrict(settings: &mut Table, name: &str, Selection { filters, keep }: Selection) {
+fn restrict(settings: &mut JsonTable, name: &str, SinkSelection { filters, keep }: SinkSelection) {
     let consumer = settings.get("consumer");
     if let Some(durable) = consumer.and_then(|consumer| consumer.get("durable")?.as_str()) {
         let durable = format!("{durable}-{name}");
@@ -202,7 +207,7 @@ fn restrict(settings: &mut Table, name: &str, Selection { filters, keep }: Selec
     }
 }
 
-impl Pipelines {
+impl FanoutPipelines {
     /// A name for this sink that suits a file and a durable.
     fn unused_name(&self, sink: &str) -> String {
         let is_unfit = |sign: char| !sign.is_ascii_alphanumeric() && sign != '_';
@@ -214,11 +219,11 @@ impl Pipelines {
     }
 
     /// Moves the sections that are equal in all pipelines out of them.
-    fn take_shared(&mut self) -> Table {
+    fn take_shared(&mut self) -> JsonTable {
         let first = self.files.first();
         let mut shared = first.map(|(_, first)| first.clone()).unwrap_or_default();
         shared.retain(|section, value| {
-            let is_equal = |(_, file): &(String, Table)| file.get(section) == Some(value);
+            let is_equal = |(_, file): &(String, JsonTable)| file.get(section) == Some(value);
             !["consumer", "transform", "sink"].contains(&section.as_str())
                 && self.files.iter().all(is_equal)
         });
@@ -230,7 +235,11 @@ impl Pipelines {
 }
 
 /// Returns the paths of the written files.
-fn write(out: &Path, shared: &Table, files: &[(String, Table)]) -> io::Result<Vec<PathBuf>> {
+fn write(
+    out: &Path,
+    shared: &JsonTable,
+    files: &[(String, JsonTable)],
+) -> io::Result<Vec<PathBuf>> {
     fs::create_dir_all(out)?;
     if out.read_dir()?.next().is_some() {
         return Err(io::Error::other("it is not empty; name a new directory"));
@@ -239,7 +248,8 @@ fn write(out: &Path, shared: &Table, files: &[(String, Table)]) -> io::Result<Ve
     let pipelines = files.iter();
     let pipelines = pipelines.map(|(name, file)| (format!("{name}.toml"), extends.as_str(), file));
     let mut written = Vec::new();
-    for (name, head, sections) in pipelines.chain([(SHARED_FILE.to_owned(), REMARK, shared)]) {
+    for (name, head, sections) in pipelines.chain([(SHARED_FILE.to_owned(), FILE_HEADING, shared)])
+    {
         let text = sections_as_toml(sections).map_err(io::Error::other)?;
         let path = out.join(name);
         File::create_new(&path)?.write_all(format!("{head}{text}").as_bytes())?;

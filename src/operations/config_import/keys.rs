@@ -7,7 +7,7 @@ use super::translate::Equivalent::{
 
 /// Sections that nats-sinks ignores unless `enabled` is true, each with the settings that turn the
 /// same feature off in jetsink.
-pub(super) const OFF: &[(&str, &[(&str, &str)])] = &[
+pub(super) const DISABLED_SECTIONS: &[(&str, &[(&str, &str)])] = &[
     ("advisories", &[]),
     ("custody", &[]),
     ("dead_letter", &[]),
@@ -59,7 +59,7 @@ pub(super) const DEFAULTS: &[(&str, &str, &str)] = &[
 ];
 
 /// Tables in which all other keys have the same name and meaning in jetsink.
-pub(super) const SAME: &[&str] = &[
+pub(super) const UNCHANGED_SECTIONS: &[&str] = &[
     "dead_letter.",
     "message_authenticity.",
     "pre_sink_policy.",

@@ -1,4 +1,4 @@
-//! Translates a configuration of nats-sinks into a file for jetsink, or into a folder of pipelines.
+//! Translates a configuration of nats-sinks into a file for jetsink, or into a directory of pipelines.
 
 mod database;
 mod encryption;
@@ -14,15 +14,18 @@ use std::path::Path;
 
 use serde_json::{Map, Value, json};
 
-pub(crate) use self::fanout::{FolderError, WrittenFolder};
+pub(crate) use self::fanout::{DirectoryImportError, ImportedDirectory};
 use self::translate::{Translation, translate};
 use crate::base::json;
 use crate::config::{self, ConfigError, Environment};
 
+/// A configuration, or one of its sections.
+type JsonTable = Map<String, Value>;
+
 /// What problems call a translated file, which has no path.
 pub(crate) const FILE_NAME: &str = "the printed configuration";
 
-const REMARK: &str = "\
+const FILE_HEADING: &str = "\
 # From a configuration of nats-sinks. What was off there is off here: [size_policy] can have limits that no message reaches, and a
 # header can be called Not-Read. Remove these lines to switch the checks on.
 
@@ -47,7 +50,7 @@ const SECTIONS: [&str; 13] = [
 
 /// Why a text is not a configuration of nats-sinks.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum ParseError {
+pub(crate) enum ImportParseError {
     #[error("not valid JSON: {0}")]
     NotJson(String),
     #[error("it is not a JSON object")]
@@ -56,8 +59,8 @@ pub(crate) enum ParseError {
 
 /// A configuration of nats-sinks.
 #[derive(Debug)]
-pub(crate) struct Import {
-    theirs: Map<String, Value>,
+pub(crate) struct NatsSinksConfig {
+    theirs: JsonTable,
     /// A line for each environment variable that switches something in nats-sinks.
     switches: Vec<String>,
 }
@@ -72,17 +75,17 @@ pub(crate) struct TranslatedFile {
     pub(crate) has_sink: bool,
 }
 
-impl Import {
+impl NatsSinksConfig {
     /// `variables` are the names of the environment variables.
     pub(crate) fn parse(
         text: &str,
         variables: impl Iterator<Item = String>,
-    ) -> Result<Self, ParseError> {
+    ) -> Result<Self, ImportParseError> {
         // Strict, like nats-sinks: if a key is there twice, the lost value could be a protection.
         let text = json::strict(text.as_bytes())
-            .ok_or_else(|| ParseError::NotJson(json::why_not_strict(text.as_bytes())))?;
+            .ok_or_else(|| ImportParseError::NotJson(json::why_not_strict(text.as_bytes())))?;
         Ok(Self {
-            theirs: serde_json::from_str(text).map_err(|_| ParseError::NotAnObject)?,
+            theirs: serde_json::from_str(text).map_err(|_| ImportParseError::NotAnObject)?,
             switches: protections::switches_among(variables),
         })
     }
@@ -95,17 +98,20 @@ impl Import {
         } = translate(&self.theirs);
         left_out.extend(self.switches);
         Ok(TranslatedFile {
-            text: format!("{REMARK}{}", sections_as_toml(&settings)?),
+            text: format!("{FILE_HEADING}{}", sections_as_toml(&settings)?),
             left_out,
             has_sink: settings.contains_key("sink"),
         })
     }
 
-    /// Translates the sink `fanout`, and writes a pipeline for each named sink into a new folder.
-    pub(crate) fn write_folder(self, out: &Path) -> Result<WrittenFolder, FolderError> {
-        let mut folder = fanout::import(self.theirs, out)?;
-        folder.left_out.extend(self.switches);
-        Ok(folder)
+    /// Translates the sink `fanout`, and writes a pipeline for each named sink into a new directory.
+    pub(crate) fn write_directory(
+        self,
+        out: &Path,
+    ) -> Result<ImportedDirectory, DirectoryImportError> {
+        let mut directory = fanout::import(self.theirs, out)?;
+        directory.left_out.extend(self.switches);
+        Ok(directory)
     }
 }
 
@@ -128,7 +134,7 @@ impl TranslatedFile {
     }
 }
 
-fn sections_as_toml(settings: &Map<String, Value>) -> Result<String, toml::ser::Error> {
+fn sections_as_toml(settings: &JsonTable) -> Result<String, toml::ser::Error> {
     let sections = SECTIONS
         .iter()
         .filter_map(|name| Some(json!({ *name: settings.get(*name)? })));

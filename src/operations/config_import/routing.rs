@@ -10,7 +10,7 @@ pub(super) struct Routing {
     pub(super) enabled: bool,
     mode: Mode,
     no_match: NoMatch,
-    default_targets: OneOrMany<Target>,
+    default_targets: OneOrMany<RouteTarget>,
     routes: Vec<Route>,
     /// It sets only how long nats-sinks waits for optional sinks.
     #[serde(rename = "target_sink_types")]
@@ -42,7 +42,7 @@ struct Route {
     _name: String,
     #[serde(rename = "match")]
     conditions: Conditions,
-    targets: OneOrMany<Target>,
+    targets: OneOrMany<RouteTarget>,
 }
 
 /// All that are set must hold. Each list of values can also be written as one value.
@@ -70,7 +70,7 @@ struct HeaderCondition {
     untagged,
     expecting = "a target is the name of a sink, or an object with `sink`"
 )]
-enum Target {
+enum RouteTarget {
     Name(String),
     Policy {
         sink: String,
@@ -92,7 +92,7 @@ enum OneOrMany<T> {
 
 /// The messages that one sink gets.
 #[derive(Debug)]
-pub(super) struct Selection {
+pub(super) struct SinkSelection {
     /// Narrower filters for its durable, if its routes allow them.
     pub(super) filters: Option<Vec<String>>,
     /// `None`: every message of its durable.
@@ -103,7 +103,7 @@ impl Routing {
     /// The sinks that get messages, each once, in the order of the routes.
     pub(super) fn sinks(&self) -> Vec<&str> {
         let mut sinks = Vec::new();
-        for sink in self.targets().map(Target::sink) {
+        for sink in self.targets().map(RouteTarget::sink) {
             if !sinks.contains(&sink) {
                 sinks.push(sink);
             }
@@ -111,12 +111,12 @@ impl Routing {
         sinks
     }
 
-    fn targets(&self) -> impl Iterator<Item = &Target> {
+    fn targets(&self) -> impl Iterator<Item = &RouteTarget> {
         let of_routes = self.routes.iter().flat_map(|route| route.targets.all());
         of_routes.chain(self.fallback())
     }
 
-    fn fallback(&self) -> &[Target] {
+    fn fallback(&self) -> &[RouteTarget] {
         match self.no_match {
             NoMatch::DefaultRoute => self.default_targets.all(),
             NoMatch::Reject | NoMatch::Ignore => &[],
@@ -124,7 +124,7 @@ impl Routing {
     }
 
     /// What `sink` gets of the messages that the `consumed` filters let through.
-    pub(super) fn selection(&self, sink: &str, consumed: &[String]) -> Selection {
+    pub(super) fn selection(&self, sink: &str, consumed: &[String]) -> SinkSelection {
         let mut alternatives = Vec::new();
         let mut subjects = Some(Vec::new());
         let mut depends_on_subject_only = true;
@@ -150,7 +150,7 @@ impl Routing {
         let filters = subjects.and_then(disjoint);
         let gets_all = alternatives.iter().any(String::is_empty)
             || (filters.is_some() && depends_on_subject_only);
-        Selection {
+        SinkSelection {
             filters,
             keep: (!gets_all).then(|| alternatives.join("\n|| ")),
         }
@@ -170,7 +170,7 @@ impl Routing {
                     .to_owned(),
             );
         }
-        if self.targets().any(Target::is_optional) {
+        if self.targets().any(RouteTarget::is_optional) {
             lines.push(
                 "routing: no sink is optional in jetsink: if a sink is down, its messages wait on \
                  the stream, and the other sinks continue"
@@ -250,7 +250,7 @@ impl Conditions {
     }
 }
 
-impl Target {
+impl RouteTarget {
     fn sink(&self) -> &str {
         let (Self::Name(sink) | Self::Policy { sink, .. }) = self;
         sink

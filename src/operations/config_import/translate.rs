@@ -2,17 +2,17 @@
 
 use std::time::Duration;
 
-use serde_json::{Map, Value};
+use serde_json::Value;
 
-use super::database;
-use super::encryption::Rules;
-use super::keys::{DEFAULTS, KEYS, NO_EFFECT, OF_SINGLE_OBJECTS, OFF, SAME};
+use super::encryption::TranslatedEncryption;
+use super::keys::{
+    DEFAULTS, DISABLED_SECTIONS, KEYS, NO_EFFECT, OF_SINGLE_OBJECTS, UNCHANGED_SECTIONS,
+};
 use super::protections::{fill_emptied_rules, resolve_required_encryption};
+use super::{JsonTable, database};
 use crate::base::secret::server_url::{self, UserInfo};
 use crate::base::value::{duration, size};
 use crate::config::insert;
-
-type Table = Map<String, Value>;
 
 /// What jetsink has for a key.
 pub(super) enum Equivalent {
@@ -46,16 +46,16 @@ pub(super) enum Equivalent {
 
 /// The settings of jetsink, and a line for each key that is not among them.
 pub(super) struct Translation {
-    pub(super) settings: Table,
+    pub(super) settings: JsonTable,
     pub(super) left_out: Vec<String>,
 }
 
-pub(super) fn translate(theirs: &Table) -> Translation {
+pub(super) fn translate(theirs: &JsonTable) -> Translation {
     translate_named(theirs, None)
 }
 
 /// `sink_name`: `sink` is the one of this name among several.
-pub(super) fn translate_named(theirs: &Table, sink_name: Option<&str>) -> Translation {
+pub(super) fn translate_named(theirs: &JsonTable, sink_name: Option<&str>) -> Translation {
     let sink = theirs
         .get("sink")
         .and_then(|sink| sink.get("type"))
@@ -65,9 +65,9 @@ pub(super) fn translate_named(theirs: &Table, sink_name: Option<&str>) -> Transl
         sink_name: sink_name.map(str::to_owned),
         left_out: Vec::new(),
     };
-    let mut settings = Table::new();
+    let mut settings = JsonTable::new();
     let mut effective = without_overruled(theirs.clone());
-    let encryption = Rules::translate(theirs);
+    let encryption = TranslatedEncryption::translate(theirs);
     let unmet = resolve_required_encryption(&mut effective, |subject| {
         encryption.encrypts_all_of(subject)
     });
@@ -92,16 +92,16 @@ pub(super) fn translate_named(theirs: &Table, sink_name: Option<&str>) -> Transl
 }
 
 /// Resolves the keys of a sink that depend on each other.
-fn combine_keys(sink: &mut Table) {
+fn combine_keys(sink: &mut JsonTable) {
     if let Some(Value::String(bucket)) = sink.get("bucket").cloned() {
         let prefix = sink.remove("prefix");
-        let folder = prefix
+        let directory = prefix
             .as_ref()
             .and_then(Value::as_str)
             .map(|prefix| format!("/{prefix}"));
         sink.insert(
             "bucket".into(),
-            format!("s3://{bucket}{}", folder.unwrap_or_default()).into(),
+            format!("s3://{bucket}{}", directory.unwrap_or_default()).into(),
         );
     }
     // A bare payload has none of the fields that these keys include.
@@ -114,7 +114,7 @@ fn combine_keys(sink: &mut Table) {
 }
 
 /// Two settings have a newer and an older key. Removes the key that nats-sinks ignores.
-fn without_overruled(mut theirs: Table) -> Table {
+fn without_overruled(mut theirs: JsonTable) -> JsonTable {
     for (newer, older) in [
         (
             ("consumer_management", "filter_subjects"),
@@ -143,7 +143,7 @@ struct Translator {
 }
 
 impl Translator {
-    fn table(&mut self, at: &str, theirs: &Table, ours: &mut Table) {
+    fn table(&mut self, at: &str, theirs: &JsonTable, ours: &mut JsonTable) {
         let join = |name: &str| {
             if at.is_empty() {
                 name.to_owned()
@@ -166,11 +166,14 @@ impl Translator {
         }
     }
 
-    fn key(&mut self, key: &str, value: &Value, ours: &mut Table) {
+    fn key(&mut self, key: &str, value: &Value, ours: &mut JsonTable) {
         let path = self.path(key);
         let is_section = value.is_object() || value.is_null();
         let is_off = is_section && matches!(value.get("enabled"), None | Some(Value::Bool(false)));
-        if let Some((_, instead)) = OFF.iter().find(|(section, _)| is_off && *section == path) {
+        if let Some((_, instead)) = DISABLED_SECTIONS
+            .iter()
+            .find(|(section, _)| is_off && *section == path)
+        {
             instead
                 .iter()
                 .for_each(|(key, value)| insert(ours, key, json(value)));
@@ -197,7 +200,10 @@ impl Translator {
             );
         } else if let Value::Object(table) = value {
             self.table(key, table, ours);
-        } else if SAME.iter().any(|table| path.starts_with(table)) {
+        } else if UNCHANGED_SECTIONS
+            .iter()
+            .any(|table| path.starts_with(table))
+        {
             // In a list of tables, a name is that within its table.
             let our_key = path.rsplit_once("[].").map_or(&*path, |(_, name)| name);
             if !value.is_null() {
@@ -224,7 +230,13 @@ impl Translator {
         }
     }
 
-    fn translate(&mut self, equivalent: &Equivalent, key: &str, value: &Value, ours: &mut Table) {
+    fn translate(
+        &mut self,
+        equivalent: &Equivalent,
+        key: &str,
+        value: &Value,
+        ours: &mut JsonTable,
+    ) {
         match (equivalent, value) {
             (Equivalent::Text(our_key), Value::Null) => insert(ours, our_key, "".into()),
             (Equivalent::List(our_key), Value::Null) => insert(ours, our_key, json("[]")),
@@ -285,7 +297,7 @@ impl Translator {
     }
 
     /// Adds tables to a list, which can have tables of another key already.
-    fn tables(&mut self, our_key: &str, key: &str, theirs: &Value, ours: &mut Table) {
+    fn tables(&mut self, our_key: &str, key: &str, theirs: &Value, ours: &mut JsonTable) {
         let pointer = format!("/{}", our_key.replace('.', "/"));
         let list = Value::Object(ours.clone())
             .pointer(&pointer)
@@ -293,7 +305,7 @@ impl Translator {
             .cloned();
         let mut list = list.unwrap_or_default();
         for (index, theirs) in theirs.as_array().into_iter().flatten().enumerate() {
-            let mut table = Table::new();
+            let mut table = JsonTable::new();
             if let Value::Object(theirs) = theirs {
                 self.table(&format!("{key}[{index}]"), theirs, &mut table);
             }
@@ -302,7 +314,7 @@ impl Translator {
         insert(ours, our_key, list.into());
     }
 
-    fn servers(&mut self, key: &str, value: &Value, ours: &mut Table) {
+    fn servers(&mut self, key: &str, value: &Value, ours: &mut JsonTable) {
         let urls = value
             .as_array()
             .map_or_else(|| vec![value], |urls| urls.iter().collect());
@@ -331,7 +343,7 @@ impl Translator {
     }
 
     /// The secret itself appears nowhere.
-    fn secret(&mut self, our_key: &str, file: &str, key: &str, ours: &mut Table) {
+    fn secret(&mut self, our_key: &str, file: &str, key: &str, ours: &mut JsonTable) {
         // Each rule and each sink has a secret of its own.
         let rule_index = key.split(['[', ']']).nth(1);
         let owner = rule_index.or_else(|| self.within_named_sink(key).map(|(name, _)| name));
