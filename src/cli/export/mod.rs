@@ -27,7 +27,7 @@ use super::standard_output::stop_with_reader;
 use super::{Done, EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, fail};
 use crate::base::error::chain;
 use crate::base::secret::Secret;
-use crate::operations::export::{ExportError, Request, Target, export};
+use crate::operations::export::{ExportError, ExportRequest, ExportTarget, export};
 use crate::operations::progress::Progress;
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -61,7 +61,7 @@ pub(super) fn run(arguments: &Arguments) -> Done {
     }
     let mut source = ExportSource::load(arguments)?;
     let target = arguments.output.target().map_err(|error| report(&error))?;
-    let is_file = !matches!(target, Target::Open(_));
+    let is_file = !matches!(target, ExportTarget::Open(_));
     let progress: Arc<dyn Progress> = if range.follows || arguments.output.shares_terminal() {
         Arc::new(LinesOnly)
     } else {
@@ -69,7 +69,7 @@ pub(super) fn run(arguments: &Arguments) -> Done {
     };
     let exported = block_on(Box::pin(async {
         let connection = source.connect().await?;
-        let request = Request {
+        let request = ExportRequest {
             stream: source.stream(),
             pipeline: source.pipeline(),
             subjects: &arguments.range.subject,
@@ -134,7 +134,7 @@ fn report(error: &ExportError) -> ExitCode {
         #[cfg(feature = "object_store")]
         ExportError::ParquetColumns(_) => EXIT_CONFIG,
         ExportError::Exists(_)
-        | ExportError::Folder(_)
+        | ExportError::Directory(_)
         | ExportError::Create(..)
         | ExportError::Write(_)
         | ExportError::TooManySubjects(_)

@@ -12,7 +12,9 @@ use crate::cli::flags::EXIT_USAGE;
 use crate::cli::{fail, one_of};
 use crate::message::record::{PayloadMode, RecordContent};
 use crate::operations::arguments::ColumnFlag;
-use crate::operations::export::{Compression, ExportError, Format, Layout, Target};
+use crate::operations::export::{
+    ExportCompression, ExportError, ExportFormat, ExportLayout, ExportTarget,
+};
 
 const PAYLOAD_MODES: &[PayloadMode] = &[
     PayloadMode::JsonOrEnvelope,
@@ -31,8 +33,8 @@ pub(super) struct OutputFlags {
     #[arg(long, requires = "output")]
     force: bool,
     /// The format; by default it follows the file extension, or is ndjson, or csv with --column
-    #[arg(long, value_parser = one_of(Format::ALL, Format::as_str))]
-    format: Option<Format>,
+    #[arg(long, value_parser = one_of(ExportFormat::ALL, ExportFormat::as_str))]
+    format: Option<ExportFormat>,
     /// For CSV and Parquet: a column, as a field path such as payload.total or as NAME=EXPRESSION;
     /// can be repeated
     #[arg(long, value_name = "COLUMN", value_parser = ColumnFlag::parse_without_items)]
@@ -91,43 +93,48 @@ impl OutputFlags {
 
     /// Refuses an output that cannot be read before the export ends.
     pub(super) fn check_for_follow(&self) -> Result<(), ExitCode> {
-        if self.path().is_some() || self.format == Some(Format::Parquet) {
+        if self.path().is_some() || self.format == Some(ExportFormat::Parquet) {
             let text = "--follow writes lines to standard output only; to keep storing messages, use jetsink run --to";
             return Err(fail(EXIT_USAGE, text));
         }
         Ok(())
     }
 
-    pub(super) fn target(&self) -> Result<Target, ExportError> {
+    pub(super) fn target(&self) -> Result<ExportTarget, ExportError> {
         match self.path() {
-            Some(path) => Target::at(path, self.force),
-            None => Ok(Target::Open(standard_output()?)),
+            Some(path) => ExportTarget::at(path, self.force),
+            None => Ok(ExportTarget::Open(standard_output()?)),
         }
     }
 
-    pub(super) fn layout(&self) -> Result<Layout, ExitCode> {
+    pub(super) fn layout(&self) -> Result<ExportLayout, ExitCode> {
         self.checked_layout()
             .map_err(|error| fail(EXIT_USAGE, &error.to_string()))
     }
 
-    fn checked_layout(&self) -> Result<Layout, UsageError> {
+    fn checked_layout(&self) -> Result<ExportLayout, UsageError> {
         let format = self.chosen_format()?;
-        let compression = self.path().map_or(Compression::None, Compression::of_file);
+        let compression = self
+            .path()
+            .map_or(ExportCompression::None, ExportCompression::of_file);
         let has_record_flags = self.record.is_some() || self.payload_mode.is_some();
         match format {
-            Format::Ndjson | Format::Text if !self.column.is_empty() => {
+            ExportFormat::Ndjson | ExportFormat::Text if !self.column.is_empty() => {
                 return Err(UsageError::ColumnsInNdjson);
             }
-            Format::Csv | Format::Parquet if has_record_flags => {
+            ExportFormat::Csv | ExportFormat::Parquet if has_record_flags => {
                 return Err(UsageError::RecordsInTable);
             }
-            Format::Parquet if compression != Compression::None => {
+            ExportFormat::Parquet if compression != ExportCompression::None => {
                 return Err(UsageError::CompressedParquet);
             }
-            Format::Parquet if self.path().is_none() && io::stdout().is_terminal() => {
+            ExportFormat::Parquet if self.path().is_none() && io::stdout().is_terminal() => {
                 return Err(UsageError::ParquetToTerminal);
             }
-            Format::Ndjson | Format::Csv | Format::Parquet | Format::Text => {}
+            ExportFormat::Ndjson
+            | ExportFormat::Csv
+            | ExportFormat::Parquet
+            | ExportFormat::Text => {}
         }
         for (index, column) in self.column.iter().enumerate() {
             let mut earlier = self.column.iter().take(index);
@@ -135,10 +142,10 @@ impl OutputFlags {
                 return Err(UsageError::DuplicateColumn(column.name.clone()));
             }
         }
-        Ok(Layout {
+        Ok(ExportLayout {
             format,
             compression,
-            record: self.record.unwrap_or(if format == Format::Text {
+            record: self.record.unwrap_or(if format == ExportFormat::Text {
                 RecordContent::Raw
             } else {
                 RecordContent::Full
@@ -148,12 +155,12 @@ impl OutputFlags {
         })
     }
 
-    fn chosen_format(&self) -> Result<Format, UsageError> {
+    fn chosen_format(&self) -> Result<ExportFormat, UsageError> {
         let Some(path) = self.path() else {
             let default = if self.column.is_empty() {
-                Format::Ndjson
+                ExportFormat::Ndjson
             } else {
-                Format::Csv
+                ExportFormat::Csv
             };
             return Ok(self.format.unwrap_or(default));
         };
@@ -164,14 +171,14 @@ impl OutputFlags {
         }
         // A pipe or a device needs no extension, and a directory has an error of its own.
         let is_special = || path.metadata().is_ok_and(|existing| !existing.is_file());
-        let of_record = (self.record == Some(RecordContent::Raw)).then_some(Format::Text);
-        match (self.format.or(of_record), Format::of_file(path)) {
+        let of_record = (self.record == Some(RecordContent::Raw)).then_some(ExportFormat::Text);
+        match (self.format.or(of_record), ExportFormat::of_file(path)) {
             // Raw payloads can be rows of CSV or lines of JSON, and any format can be in a `.txt` file.
-            (Some(format @ Format::Text), Some(Format::Csv | Format::Ndjson))
-            | (Some(format), Some(Format::Text)) => Ok(format),
+            (Some(format @ ExportFormat::Text), Some(ExportFormat::Csv | ExportFormat::Ndjson))
+            | (Some(format), Some(ExportFormat::Text)) => Ok(format),
             (Some(flag), Some(of_name)) if flag != of_name => Err(UsageError::OtherFormat),
             (Some(format), _) | (None, Some(format)) => Ok(format),
-            (None, None) if is_special() => Ok(Format::Ndjson),
+            (None, None) if is_special() => Ok(ExportFormat::Ndjson),
             (None, None) => Err(UsageError::UnknownFormat),
         }
     }
@@ -203,7 +210,7 @@ mod tests {
         flags: OutputFlags,
     }
 
-    fn format_of(line: &str) -> Result<Format, UsageError> {
+    fn format_of(line: &str) -> Result<ExportFormat, UsageError> {
         let words = std::iter::once("export").chain(line.split_whitespace());
         let layout = Line::try_parse_from(words).unwrap().flags.checked_layout();
         layout.map(|layout| layout.format)
@@ -212,15 +219,15 @@ mod tests {
     #[test]
     fn the_format_comes_from_the_name_or_the_flag_and_contradictions_are_refused() {
         for (line, expected) in [
-            ("", Ok(Format::Ndjson)),
-            ("--to - --format csv", Ok(Format::Csv)),
-            ("-o /dev/null", Ok(Format::Ndjson)),
-            ("-o a.txt --format csv", Ok(Format::Csv)),
+            ("", Ok(ExportFormat::Ndjson)),
+            ("--to - --format csv", Ok(ExportFormat::Csv)),
+            ("-o /dev/null", Ok(ExportFormat::Ndjson)),
+            ("-o a.txt --format csv", Ok(ExportFormat::Csv)),
             ("-o a.db", Err(UsageError::UnknownFormat)),
             ("-o s3://bucket/a.csv", Err(UsageError::NotAFile)),
             ("-o a.csv --format ndjson", Err(UsageError::OtherFormat)),
             ("-o a.parquet.gz", Err(UsageError::CompressedParquet)),
-            ("--column subject", Ok(Format::Csv)),
+            ("--column subject", Ok(ExportFormat::Csv)),
             (
                 "-o a.ndjson --column subject",
                 Err(UsageError::ColumnsInNdjson),

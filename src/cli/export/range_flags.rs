@@ -10,7 +10,7 @@ use crate::base::subject::SubjectPattern;
 use crate::cli::fail;
 use crate::cli::flags::EXIT_USAGE;
 use crate::operations::arguments::{parse_range, parse_time};
-use crate::operations::export::Range;
+use crate::operations::export::ExportRange;
 
 #[derive(Debug, Args)]
 pub(super) struct RangeFlags {
@@ -50,7 +50,7 @@ pub(super) struct RangeFlags {
 }
 
 impl RangeFlags {
-    pub(super) fn range(&self) -> Result<Range, ExitCode> {
+    pub(super) fn range(&self) -> Result<ExportRange, ExitCode> {
         if let Some((since, until)) = self.since.zip(self.until)
             && since >= until
         {
@@ -67,7 +67,7 @@ impl RangeFlags {
             let text = "the range is empty: --from-sequence is after --until-sequence";
             return Err(fail(EXIT_USAGE, text));
         }
-        let range = Range {
+        let range = ExportRange {
             sequences: self.sequence.clone().unwrap_or(of_backfill),
             since: self.since,
             until: self.until,

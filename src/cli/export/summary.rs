@@ -7,12 +7,12 @@ use crate::base::subject::SubjectPattern;
 use crate::base::text::{counted, on_one_line};
 use crate::jetstream::api::nanoseconds;
 use crate::nats::Removed;
-use crate::operations::export::{Range, Report};
+use crate::operations::export::{ExportRange, ExportReport};
 
 /// An export that has reached its end, with what was asked for.
 pub(super) struct Summary<'a> {
-    pub(super) report: &'a Report,
-    pub(super) range: &'a Range,
+    pub(super) report: &'a ExportReport,
+    pub(super) range: &'a ExportRange,
     pub(super) subjects: &'a [SubjectPattern],
     pub(super) destination: &'a str,
     pub(super) elapsed: Duration,
@@ -35,7 +35,7 @@ impl Summary<'_> {
     }
 
     fn counts(&self) -> String {
-        let Report {
+        let ExportReport {
             stream,
             sequences,
             written,
@@ -66,7 +66,7 @@ impl Summary<'_> {
 
     /// Why nothing was selected. It is usually a typing error or a time zone.
     fn empty_range(&self) -> Option<String> {
-        let Report {
+        let ExportReport {
             stream,
             sequences,
             written,

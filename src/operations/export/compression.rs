@@ -5,7 +5,7 @@ use std::io::{self, Write as _};
 
 use flate2::write::GzEncoder;
 
-use super::layout::Compression;
+use super::layout::ExportCompression;
 
 /// A file with its compressor. Only [`finish`](Self::finish) writes the trailer.
 pub(super) enum TextFile {
@@ -16,14 +16,14 @@ pub(super) enum TextFile {
 }
 
 impl TextFile {
-    pub(super) fn new(file: File, compression: Compression) -> io::Result<Self> {
+    pub(super) fn new(file: File, compression: ExportCompression) -> io::Result<Self> {
         Ok(match compression {
-            Compression::None => Self::Plain(file),
-            Compression::Gzip => {
+            ExportCompression::None => Self::Plain(file),
+            ExportCompression::Gzip => {
                 let encoder = GzEncoder::new(Vec::new(), flate2::Compression::default());
                 Self::Gzip(Box::new(encoder), file)
             }
-            Compression::Zstd => {
+            ExportCompression::Zstd => {
                 let mut encoder = zstd::Encoder::new(file, zstd::DEFAULT_COMPRESSION_LEVEL)?;
                 encoder.include_checksum(true)?;
                 Self::Zstd(Box::new(encoder))
@@ -62,14 +62,14 @@ mod tests {
 
     use super::*;
 
-    fn decompress(bytes: &[u8], compression: Compression) -> io::Result<Vec<u8>> {
+    fn decompress(bytes: &[u8], compression: ExportCompression) -> io::Result<Vec<u8>> {
         let mut text = Vec::new();
         match compression {
-            Compression::None => text.extend(bytes),
-            Compression::Gzip => {
+            ExportCompression::None => text.extend(bytes),
+            ExportCompression::Gzip => {
                 flate2::read::GzDecoder::new(bytes).read_to_end(&mut text)?;
             }
-            Compression::Zstd => text = zstd::decode_all(bytes)?,
+            ExportCompression::Zstd => text = zstd::decode_all(bytes)?,
         }
         Ok(text)
     }
@@ -77,7 +77,7 @@ mod tests {
     #[test]
     fn only_a_finished_file_can_be_decompressed() {
         let text = "a line\n".repeat(50_000);
-        for compression in [Compression::Gzip, Compression::Zstd] {
+        for compression in [ExportCompression::Gzip, ExportCompression::Zstd] {
             for is_finished in [true, false] {
                 let path = tempfile::NamedTempFile::new().unwrap();
                 let mut file = TextFile::new(path.reopen().unwrap(), compression).unwrap();

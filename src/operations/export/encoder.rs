@@ -6,8 +6,8 @@ use std::io;
 use super::ExportError;
 use super::compression::TextFile;
 use super::csv::CsvEncoder;
-use super::layout::{Format, Layout};
-use super::report::Written;
+use super::layout::{ExportFormat, ExportLayout};
+use super::report::ExportCounts;
 use crate::disposition::Refusal;
 use crate::message::record::{Record, RecordEncoder};
 use crate::operations::arguments::ColumnFlag;
@@ -19,14 +19,14 @@ use crate::sinks::TableOutline;
 const BUFFER_BYTES: usize = 256 << 10;
 
 /// An open output.
-pub(super) enum Encoder {
-    Text(Box<Lines>),
+pub(super) enum ExportEncoder {
+    Text(Box<LineOutput>),
     #[cfg(feature = "object_store")]
     Parquet(Box<ParquetFile<File>>),
 }
 
 /// An output with a line for each record.
-pub(super) struct Lines {
+pub(super) struct LineOutput {
     format: LineFormat,
     buffer: Vec<u8>,
     file: TextFile,
@@ -37,20 +37,19 @@ enum LineFormat {
     Csv(CsvEncoder),
 }
 
-impl Encoder {
+impl ExportEncoder {
     /// `table` is that of the configuration's sink. Its columns apply unless the layout has some.
     pub(super) fn new(
-        layout: Layout,
+        layout: ExportLayout,
         table: Option<TableOutline>,
         file: File,
     ) -> Result<Self, ExportError> {
         let mut buffer = Vec::new();
         let format = match layout.format {
-            Format::Ndjson | Format::Text => LineFormat::Ndjson(RecordEncoder::for_archive(
-                layout.record,
-                layout.payload_mode,
-            )),
-            Format::Csv => {
+            ExportFormat::Ndjson | ExportFormat::Text => LineFormat::Ndjson(
+                RecordEncoder::for_archive(layout.record, layout.payload_mode),
+            ),
+            ExportFormat::Csv => {
                 let table = chosen_table(layout.columns, table)?;
                 let columns = table.map(|table| table.column_values());
                 let encoder = CsvEncoder::new(columns.unwrap_or_default());
@@ -58,15 +57,15 @@ impl Encoder {
                 LineFormat::Csv(encoder)
             }
             #[cfg(feature = "object_store")]
-            Format::Parquet => {
+            ExportFormat::Parquet => {
                 let table = chosen_table(layout.columns, table)?;
                 let parquet = ParquetFile::new(file, table.as_ref())?;
                 return Ok(Self::Parquet(Box::new(parquet)));
             }
             #[cfg(not(feature = "object_store"))]
-            Format::Parquet => return Err(ExportError::NoParquet),
+            ExportFormat::Parquet => return Err(ExportError::NoParquet),
         };
-        Ok(Self::Text(Box::new(Lines {
+        Ok(Self::Text(Box::new(LineOutput {
             format,
             buffer,
             file: TextFile::new(file, layout.compression)?,
@@ -92,7 +91,7 @@ impl Encoder {
     }
 
     /// Writes the end of the file, and adds what the format has counted to `written`.
-    pub(super) fn finish(self, written: &mut Written) -> Result<File, ExportError> {
+    pub(super) fn finish(self, written: &mut ExportCounts) -> Result<File, ExportError> {
         match self {
             Self::Text(mut lines) => {
                 lines.flush()?;
@@ -108,7 +107,7 @@ impl Encoder {
     }
 }
 
-impl Lines {
+impl LineOutput {
     fn write(&mut self, record: &Record) -> io::Result<Result<(), Refusal>> {
         let encoded = match &mut self.format {
             LineFormat::Ndjson(encoder) => encoder.write_record(record, &mut self.buffer),

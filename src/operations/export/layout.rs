@@ -7,10 +7,10 @@ use crate::operations::arguments::ColumnFlag;
 
 /// How the messages are written.
 #[derive(Debug)]
-pub(crate) struct Layout {
-    pub(crate) format: Format,
+pub(crate) struct ExportLayout {
+    pub(crate) format: ExportFormat,
     /// Not for Parquet, which compresses its pages.
-    pub(crate) compression: Compression,
+    pub(crate) compression: ExportCompression,
     /// For NDJSON.
     pub(crate) record: RecordContent,
     /// For NDJSON.
@@ -20,7 +20,7 @@ pub(crate) struct Layout {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Format {
+pub(crate) enum ExportFormat {
     Ndjson,
     Csv,
     Parquet,
@@ -29,13 +29,13 @@ pub(crate) enum Format {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Compression {
+pub(crate) enum ExportCompression {
     None,
     Gzip,
     Zstd,
 }
 
-impl Format {
+impl ExportFormat {
     pub(crate) const ALL: &'static [Self] = &[Self::Ndjson, Self::Csv, Self::Parquet, Self::Text];
 
     pub(crate) const fn as_str(self) -> &'static str {
@@ -49,9 +49,9 @@ impl Format {
 
     /// The format that the name of a file stands for. `orders.gz` is NDJSON.
     pub(crate) fn of_file(path: &Path) -> Option<Self> {
-        let extension = match Compression::of_file(path) {
-            Compression::None => extension(path)?,
-            Compression::Gzip | Compression::Zstd => {
+        let extension = match ExportCompression::of_file(path) {
+            ExportCompression::None => extension(path)?,
+            ExportCompression::Gzip | ExportCompression::Zstd => {
                 extension(Path::new(path.file_stem()?)).unwrap_or_else(|| "ndjson".into())
             }
         };
@@ -65,7 +65,7 @@ impl Format {
     }
 }
 
-impl Compression {
+impl ExportCompression {
     /// The compression that the name of a file stands for.
     pub(crate) fn of_file(path: &Path) -> Self {
         match extension(path).as_deref() {
@@ -87,18 +87,34 @@ mod tests {
     #[test]
     fn the_name_of_a_file_gives_format_and_compression() {
         for (name, format, compression) in [
-            ("a.jsonl", Some(Format::Ndjson), Compression::None),
-            ("a.ndjson.zst", Some(Format::Ndjson), Compression::Zstd),
-            ("in.csv/a.gz", Some(Format::Ndjson), Compression::Gzip),
-            ("A.CSV.GZ", Some(Format::Csv), Compression::Gzip),
-            ("a.1.parquet", Some(Format::Parquet), Compression::None),
-            ("a.tar.gz", None, Compression::Gzip),
-            ("a.xlsx", None, Compression::None),
-            ("csv", None, Compression::None),
+            (
+                "a.jsonl",
+                Some(ExportFormat::Ndjson),
+                ExportCompression::None,
+            ),
+            (
+                "a.ndjson.zst",
+                Some(ExportFormat::Ndjson),
+                ExportCompression::Zstd,
+            ),
+            (
+                "in.csv/a.gz",
+                Some(ExportFormat::Ndjson),
+                ExportCompression::Gzip,
+            ),
+            ("A.CSV.GZ", Some(ExportFormat::Csv), ExportCompression::Gzip),
+            (
+                "a.1.parquet",
+                Some(ExportFormat::Parquet),
+                ExportCompression::None,
+            ),
+            ("a.tar.gz", None, ExportCompression::Gzip),
+            ("a.xlsx", None, ExportCompression::None),
+            ("csv", None, ExportCompression::None),
         ] {
             let path = Path::new(name);
-            assert_eq!(Format::of_file(path), format, "{name}");
-            assert_eq!(Compression::of_file(path), compression, "{name}");
+            assert_eq!(ExportFormat::of_file(path), format, "{name}");
+            assert_eq!(ExportCompression::of_file(path), compression, "{name}");
         }
     }
 }

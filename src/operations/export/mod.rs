@@ -31,15 +31,15 @@ use std::time::Duration;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use self::encoder::Encoder;
-pub(crate) use self::layout::{Compression, Format, Layout};
-pub(crate) use self::range::Range;
+use self::encoder::ExportEncoder;
+pub(crate) use self::layout::{ExportCompression, ExportFormat, ExportLayout};
+pub(crate) use self::range::ExportRange;
 use self::reader::ExportReader;
-pub(crate) use self::report::Report;
+pub(crate) use self::report::ExportReport;
 use self::stages::MessageStages;
-use self::subjects::Subjects;
-pub(crate) use self::target::Target;
-use self::writer::Writer;
+use self::subjects::ExportSubjects;
+pub(crate) use self::target::ExportTarget;
+use self::writer::ExportWriter;
 use super::progress::Progress;
 use crate::base::subject::SubjectPattern;
 use crate::config::Settings;
@@ -52,14 +52,14 @@ use crate::stages::GateError;
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What to export, and in which form.
-pub(crate) struct Request<'a> {
+pub(crate) struct ExportRequest<'a> {
     pub(crate) stream: &'a str,
     /// The pipeline whose filters and stages apply. Its sink is not opened.
     pub(crate) pipeline: Option<&'a Settings>,
     /// Empty for all subjects.
     pub(crate) subjects: &'a [SubjectPattern],
-    pub(crate) range: Range,
-    pub(crate) layout: Layout,
+    pub(crate) range: ExportRange,
+    pub(crate) layout: ExportLayout,
 }
 
 /// Why an export has not reached its end. No file is left behind.
@@ -72,7 +72,7 @@ pub(crate) enum ExportError {
     #[error("{} exists and is left as it is; name another file, or add --force", .0.display())]
     Exists(PathBuf),
     #[error("{} is a directory; name a file, such as orders.ndjson", .0.display())]
-    Folder(PathBuf),
+    Directory(PathBuf),
     #[error("cannot create {}", .0.display())]
     Create(PathBuf, #[source] io::Error),
     #[error("cannot write the export")]
@@ -115,11 +115,11 @@ impl From<ParquetFileError> for ExportError {
 /// consumer remains.
 pub(crate) async fn export(
     connection: &Connection,
-    request: Request<'_>,
-    target: Target,
+    request: ExportRequest<'_>,
+    target: ExportTarget,
     progress: Arc<dyn Progress>,
     stop: &CancellationToken,
-) -> Result<Report, ExportError> {
+) -> Result<ExportReport, ExportError> {
     let opening = async {
         let say = |text: &str| progress.say(text);
         let scanner = StreamScanner::open(connection, request.stream, say).await?;
@@ -131,7 +131,7 @@ pub(crate) async fn export(
     };
     let opened = stop.run_until_cancelled(Box::pin(opening)).await;
     let (scanner, mut sequences) = opened.ok_or(ExportError::Interrupted)??;
-    let subjects = Subjects::new(request.pipeline, request.subjects);
+    let subjects = ExportSubjects::new(request.pipeline, request.subjects);
     let range = &request.range;
     let reader = ExportReader {
         scanner: &scanner,
@@ -150,8 +150,9 @@ pub(crate) async fn export(
     let table = request
         .pipeline
         .and_then(|settings| settings.sink.chosen().table_outline());
-    let encoder = Encoder::new(request.layout, table, file)?;
-    let mut writer = Writer::start(stages, encoder, partial.is_some(), Arc::clone(&progress))?;
+    let encoder = ExportEncoder::new(request.layout, table, file)?;
+    let mut writer =
+        ExportWriter::start(stages, encoder, partial.is_some(), Arc::clone(&progress))?;
 
     let copying = copy(&reader, range, &mut sequences, search_stages, &mut writer);
     let copied = Box::pin(copying).await;
@@ -161,7 +162,7 @@ pub(crate) async fn export(
     if let Some(partial) = partial {
         partial.persist()?;
     }
-    Ok(Report {
+    Ok(ExportReport {
         written,
         sequences,
         removed,
@@ -173,10 +174,10 @@ pub(crate) async fn export(
 /// stream has removed meanwhile.
 async fn copy(
     reader: &ExportReader<'_>,
-    range: &Range,
+    range: &ExportRange,
     sequences: &mut RangeInclusive<u64>,
     search_stages: Option<MessageStages>,
-    writer: &mut Writer,
+    writer: &mut ExportWriter,
 ) -> Result<Removed, ExportError> {
     let mut latest = None;
     let mut removed = Removed::NoneSeen;
@@ -209,11 +210,11 @@ async fn copy(
 
 /// Completes the output, unless the read has failed. A signal is the normal end of `--follow`.
 async fn finish(
-    writer: Writer,
+    writer: ExportWriter,
     copied: Result<Removed, ExportError>,
     follows: bool,
     stop: &CancellationToken,
-) -> Result<(report::Written, Removed), ExportError> {
+) -> Result<(report::ExportCounts, Removed), ExportError> {
     let (written, removed) = match copied {
         Ok(removed) => (stop.run_until_cancelled(writer.finish()).await, removed),
         Err(ExportError::OutputClosed) => (Some(writer.finish().await), Removed::NoneSeen),

@@ -8,7 +8,7 @@ use crate::nats::{NatsError, StreamPages};
 
 /// A part of a stream. A message must meet all conditions.
 #[derive(Clone, Debug)]
-pub(crate) struct Range {
+pub(crate) struct ExportRange {
     pub(crate) sequences: RangeInclusive<u64>,
     /// Stored at this time or later.
     pub(crate) since: Option<Timestamp>,
@@ -22,7 +22,7 @@ pub(crate) struct Range {
     pub(crate) follows: bool,
 }
 
-impl Range {
+impl ExportRange {
     /// Whether a sequence or a time ends the range.
     pub(crate) const fn has_end(&self) -> bool {
         self.until.is_some() || *self.sequences.end() < u64::MAX

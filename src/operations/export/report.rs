@@ -9,18 +9,18 @@ use crate::nats::Removed;
 
 /// The result of an export that has reached its end.
 #[derive(Debug)]
-pub(crate) struct Report {
+pub(crate) struct ExportReport {
     /// The stream as it was at the start.
     pub(crate) stream: StreamInfo,
     /// The sequences that the request stands for. The range can be empty.
     pub(crate) sequences: RangeInclusive<u64>,
-    pub(crate) written: Written,
+    pub(crate) written: ExportCounts,
     pub(crate) removed: Removed,
 }
 
 /// What has become of the selected messages.
 #[derive(Debug, Default)]
-pub(crate) struct Written {
+pub(crate) struct ExportCounts {
     pub(crate) exported: u64,
     /// Messages that the transform skipped, and deletion markers.
     pub(crate) skipped: u64,
@@ -39,7 +39,7 @@ pub(crate) struct Written {
     pub(crate) is_pipe_closed: bool,
 }
 
-impl Report {
+impl ExportReport {
     /// Whether every selected message is exported or skipped, as far as the export has come.
     pub(crate) fn is_clean(&self) -> bool {
         self.written.rejected.is_empty() && self.removed == Removed::NoneSeen

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::subjects::Subjects;
+use super::subjects::ExportSubjects;
 use crate::base::reason::ReasonCode;
 use crate::config::Settings;
 use crate::disposition::Refusal;
@@ -18,7 +18,7 @@ use crate::stages::watch::MatchKind;
 
 /// The filters, and the stages of the configuration if there is one.
 pub(super) struct MessageStages {
-    subjects: Subjects,
+    subjects: ExportSubjects,
     source: Arc<SourceNames>,
     previewer: Option<Previewer>,
     has_where: bool,
@@ -27,14 +27,14 @@ pub(super) struct MessageStages {
 }
 
 /// A message that is to be written.
-pub(super) struct Passed {
+pub(super) struct ExportableRecord {
     pub(super) record: Record,
     /// A policy in mode `warn` has let it pass.
     pub(super) violates_policy: bool,
 }
 
 /// Why a message is not written.
-pub(super) enum Stopped {
+pub(super) enum NotExported {
     OtherSubject,
     Skipped,
     Rejected(Refusal),
@@ -45,7 +45,7 @@ impl MessageStages {
     pub(super) fn open(
         stream: &StreamConfig,
         pipeline: Option<&Settings>,
-        subjects: Subjects,
+        subjects: ExportSubjects,
     ) -> Result<Self, GateError> {
         let consumer = pipeline.map(|settings| &settings.consumer);
         let durable = consumer.map_or("", |consumer| consumer.durable.as_str());
@@ -82,7 +82,7 @@ impl MessageStages {
     /// Whether the message counts for `--last`. A delete passes `where` without matching it.
     pub(super) fn is_match(&self, message: StreamMessage, is_subject_exact: bool) -> bool {
         self.run(message, is_subject_exact)
-            .is_ok_and(|Passed { record, .. }| {
+            .is_ok_and(|ExportableRecord { record, .. }| {
                 let is_delete = record.is_delete() || record.ends_key();
                 !(is_delete && self.has_where)
             })
@@ -92,9 +92,9 @@ impl MessageStages {
         &self,
         mut message: StreamMessage,
         is_subject_exact: bool,
-    ) -> Result<Passed, Stopped> {
+    ) -> Result<ExportableRecord, NotExported> {
         let subject = self.subjects.select(std::mem::take(&mut message.subject));
-        message.subject = subject.ok_or(Stopped::OtherSubject)?;
+        message.subject = subject.ok_or(NotExported::OtherSubject)?;
         if !is_subject_exact {
             return Err(undeliverable("the subject is not UTF-8".into()));
         }
@@ -104,7 +104,7 @@ impl MessageStages {
         }
         let mut envelope = message.into_envelope(&self.source, 1);
         if self.skips_markers && envelope.looks_like_a_marker() {
-            return Err(Stopped::Skipped);
+            return Err(NotExported::Skipped);
         }
         if self.omits_bodies {
             omit_body(&mut envelope);
@@ -112,19 +112,19 @@ impl MessageStages {
         // A delivery has its headers in this order, so both ways to read give the same record.
         envelope.headers.sort_by_name();
         let Some(previewer) = &self.previewer else {
-            return Ok(Passed {
+            return Ok(ExportableRecord {
                 record: Record::new(envelope),
                 violates_policy: false,
             });
         };
         match previewer.preview(envelope, SinkCheck::Nothing).outcome {
-            Outcome::Stored(stored) => Ok(Passed {
+            Outcome::Stored(stored) => Ok(ExportableRecord {
                 violates_policy: stored.warning.is_some(),
                 record: stored.record,
             }),
-            Outcome::Skipped => Err(Stopped::Skipped),
+            Outcome::Skipped => Err(NotExported::Skipped),
             Outcome::Rejected(rejection) | Outcome::Refused(rejection) => {
-                Err(Stopped::Rejected(Refusal {
+                Err(NotExported::Rejected(Refusal {
                     reason: rejection.reason,
                     detail: rejection.detail,
                 }))
@@ -133,8 +133,8 @@ impl MessageStages {
     }
 }
 
-const fn undeliverable(detail: String) -> Stopped {
-    Stopped::Rejected(Refusal {
+const fn undeliverable(detail: String) -> NotExported {
+    NotExported::Rejected(Refusal {
         reason: ReasonCode::UndeliverableMessage,
         detail,
     })

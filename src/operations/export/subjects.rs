@@ -6,14 +6,14 @@ use crate::config::Settings;
 /// The filters of the pipeline and of the request. A subject must pass both lists, and an empty
 /// list passes every subject.
 #[derive(Clone, Debug)]
-pub(super) struct Subjects {
+pub(super) struct ExportSubjects {
     of_pipeline: Vec<SubjectPattern>,
     requested: Vec<SubjectPattern>,
     /// Stored subjects begin with the token of a partition, which the filters do not have.
     is_partitioned: bool,
 }
 
-impl Subjects {
+impl ExportSubjects {
     pub(super) fn new(pipeline: Option<&Settings>, requested: &[SubjectPattern]) -> Self {
         let filters = pipeline
             .into_iter()
@@ -99,7 +99,7 @@ mod tests {
 
     #[test]
     fn a_subject_must_pass_both_lists_without_its_partition() {
-        let subjects = Subjects {
+        let subjects = ExportSubjects {
             of_pipeline: patterns(&["orders.*.new"]),
             requested: patterns(&["orders.eu.*", "orders.us.*"]),
             is_partitioned: true,

@@ -15,7 +15,7 @@ const NEW_FILE_MODE: u32 = 0o660;
 
 /// The destination of an export.
 #[derive(Debug)]
-pub(crate) enum Target {
+pub(crate) enum ExportTarget {
     /// A pipe, a device, or a file that the caller has opened. What is written stays written.
     Open(File),
     NewFile(PathBuf),
@@ -31,7 +31,7 @@ pub(super) struct PartialFile {
     replaces: bool,
 }
 
-impl Target {
+impl ExportTarget {
     /// The target with this name. A named pipe or a device is opened at once, which can block.
     pub(crate) fn at(path: &Path, may_replace: bool) -> Result<Self, ExportError> {
         let path = expand_home(path).into_owned();
@@ -39,7 +39,7 @@ impl Target {
         match fs::metadata(&path) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(Self::NewFile(path)),
             Err(error) => Err(cannot_create(error)),
-            Ok(existing) if existing.is_dir() => Err(ExportError::Folder(path)),
+            Ok(existing) if existing.is_dir() => Err(ExportError::Directory(path)),
             Ok(existing) if !existing.is_file() => {
                 let opened = File::options().write(true).open(&path);
                 opened.map(Self::Open).map_err(cannot_create)
@@ -66,7 +66,7 @@ impl Target {
             .prefix(".jetsink-export.")
             .suffix(".partial")
             .permissions(permissions.clone())
-            .tempfile_in(folder_of(&path));
+            .tempfile_in(directory_of(&path));
         let created = created.map_err(|error| ExportError::Create(path.clone(), error));
         let (file, temporary) = created?.into_parts();
         if replaces {
@@ -98,12 +98,13 @@ impl PartialFile {
             Err(error) => return Err(ExportError::Create(self.path, error)),
         }
         // The file is whole either way, and some file systems cannot sync a folder.
-        let _best_effort = File::open(folder_of(&self.path)).and_then(|folder| folder.sync_all());
+        let _best_effort =
+            File::open(directory_of(&self.path)).and_then(|directory| directory.sync_all());
         Ok(())
     }
 }
 
-fn folder_of(path: &Path) -> &Path {
+fn directory_of(path: &Path) -> &Path {
     let parent = path
         .parent()
         .filter(|parent| !parent.as_os_str().is_empty());
@@ -117,17 +118,20 @@ mod tests {
     use super::*;
 
     fn begin(path: &Path, may_replace: bool) -> PartialFile {
-        let (mut file, partial) = Target::at(path, may_replace).unwrap().create().unwrap();
+        let (mut file, partial) = ExportTarget::at(path, may_replace)
+            .unwrap()
+            .create()
+            .unwrap();
         file.write_all(b"new").unwrap();
         partial.unwrap()
     }
 
     #[test]
     fn a_file_appears_whole_or_not_at_all_and_replaces_none() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("a.csv");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("a.csv");
         drop(begin(&path, false));
-        assert_eq!(fs::read_dir(&folder).unwrap().count(), 0);
+        assert_eq!(fs::read_dir(&directory).unwrap().count(), 0);
 
         let first = begin(&path, false);
         let second = begin(&path, false);
@@ -135,18 +139,18 @@ mod tests {
         first.persist().unwrap();
         assert!(matches!(second.persist(), Err(ExportError::Exists(_))));
         assert!(matches!(
-            Target::at(&path, false),
+            ExportTarget::at(&path, false),
             Err(ExportError::Exists(_))
         ));
         assert_eq!(fs::read(&path).unwrap(), b"new");
-        assert_eq!(fs::read_dir(&folder).unwrap().count(), 1);
+        assert_eq!(fs::read_dir(&directory).unwrap().count(), 1);
     }
 
     #[test]
     fn a_replacement_keeps_the_link_and_the_permissions() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("a.csv");
-        let link = folder.path().join("latest.csv");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("a.csv");
+        let link = directory.path().join("latest.csv");
         fs::write(&path, "old").unwrap();
         fs::set_permissions(&path, Permissions::from_mode(0o600)).unwrap();
         std::os::unix::fs::symlink(&path, &link).unwrap();

@@ -8,10 +8,10 @@ use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot};
 
 use super::ExportError;
-use super::encoder::Encoder;
+use super::encoder::ExportEncoder;
 use super::reader::BatchReceiver;
-use super::report::Written;
-use super::stages::{MessageStages, Stopped};
+use super::report::ExportCounts;
+use super::stages::{MessageStages, NotExported};
 use crate::disposition::Refusal;
 use crate::nats::Batch;
 use crate::nats::StreamMessage;
@@ -21,39 +21,39 @@ use crate::operations::progress::Progress;
 const QUEUED_BATCHES: usize = 4;
 
 /// The handle of the thread. If it is dropped, the thread ends after the queued batches.
-pub(super) struct Writer {
-    inputs: mpsc::Sender<Input>,
-    result: oneshot::Receiver<Result<Written, ExportError>>,
+pub(super) struct ExportWriter {
+    inputs: mpsc::Sender<WriterCommand>,
+    result: oneshot::Receiver<Result<ExportCounts, ExportError>>,
 }
 
-enum Input {
+enum WriterCommand {
     Batch(Batch),
     End,
 }
 
 /// The state of the thread.
-struct Worker {
+struct ExportThread {
     stages: MessageStages,
     progress: Arc<dyn Progress>,
     /// The output is a file on disk, and not a pipe.
     syncs: bool,
-    written: Written,
+    written: ExportCounts,
 }
 
-impl Writer {
+impl ExportWriter {
     pub(super) fn start(
         stages: MessageStages,
-        encoder: Encoder,
+        encoder: ExportEncoder,
         syncs: bool,
         progress: Arc<dyn Progress>,
     ) -> io::Result<Self> {
         let (inputs, receiver) = mpsc::channel(QUEUED_BATCHES);
         let (result_sender, result) = oneshot::channel();
-        let worker = Worker {
+        let worker = ExportThread {
             stages,
             progress,
             syncs,
-            written: Written::default(),
+            written: ExportCounts::default(),
         };
         // After an interruption nobody waits for the result.
         let work = move || drop(result_sender.send(worker.run(encoder, receiver)));
@@ -64,8 +64,8 @@ impl Writer {
     }
 
     /// Completes the output.
-    pub(super) async fn finish(self) -> Result<Written, ExportError> {
-        let _may_have_ended = self.inputs.send(Input::End).await;
+    pub(super) async fn finish(self) -> Result<ExportCounts, ExportError> {
+        let _may_have_ended = self.inputs.send(WriterCommand::End).await;
         let has_crashed = |_| io::Error::other("the thread that writes has crashed");
         self.result.await.map_err(has_crashed)?
     }
@@ -78,20 +78,20 @@ impl Writer {
     }
 }
 
-impl BatchReceiver for Writer {
+impl BatchReceiver for ExportWriter {
     /// If the thread takes no more batches, [`finish`](Self::finish) tells why.
     async fn receive(&mut self, batch: Batch) -> Result<(), ExportError> {
-        let sent = self.inputs.send(Input::Batch(batch)).await;
+        let sent = self.inputs.send(WriterCommand::Batch(batch)).await;
         sent.map_err(|_| ExportError::OutputClosed)
     }
 }
 
-impl Worker {
+impl ExportThread {
     fn run(
         mut self,
-        encoder: Encoder,
-        mut inputs: mpsc::Receiver<Input>,
-    ) -> Result<Written, ExportError> {
+        encoder: ExportEncoder,
+        mut inputs: mpsc::Receiver<WriterCommand>,
+    ) -> Result<ExportCounts, ExportError> {
         match self.write_all(encoder, &mut inputs) {
             Err(ExportError::Write(error)) if error.kind() == ErrorKind::BrokenPipe => {
                 self.written.is_pipe_closed = true;
@@ -105,10 +105,12 @@ impl Worker {
 
     fn write_all(
         &mut self,
-        mut encoder: Encoder,
-        inputs: &mut mpsc::Receiver<Input>,
+        mut encoder: ExportEncoder,
+        inputs: &mut mpsc::Receiver<WriterCommand>,
     ) -> Result<(), ExportError> {
-        while let Input::Batch(batch) = inputs.blocking_recv().ok_or(ExportError::Interrupted)? {
+        while let WriterCommand::Batch(batch) =
+            inputs.blocking_recv().ok_or(ExportError::Interrupted)?
+        {
             for message in batch.messages {
                 let is_subject_exact = !batch.inexact_subjects.contains(&message.sequence);
                 self.write(message, is_subject_exact, &mut encoder)?;
@@ -126,7 +128,7 @@ impl Worker {
         &mut self,
         message: StreamMessage,
         is_subject_exact: bool,
-        encoder: &mut Encoder,
+        encoder: &mut ExportEncoder,
     ) -> Result<(), ExportError> {
         let sequence = message.sequence;
         match self.stages.run(message, is_subject_exact) {
@@ -137,9 +139,9 @@ impl Worker {
                 }
                 Err(refusal) => self.reject(sequence, &refusal),
             },
-            Err(Stopped::OtherSubject) => {}
-            Err(Stopped::Skipped) => self.written.skipped += 1,
-            Err(Stopped::Rejected(refusal)) => self.reject(sequence, &refusal),
+            Err(NotExported::OtherSubject) => {}
+            Err(NotExported::Skipped) => self.written.skipped += 1,
+            Err(NotExported::Rejected(refusal)) => self.reject(sequence, &refusal),
         }
         Ok(())
     }
