@@ -26,8 +26,8 @@ use crate::nats::Connection;
 use crate::operations::arguments::{parse_range, parse_time};
 use crate::operations::replay::ReplayError;
 use crate::operations::restore::{
-    Archives, PipelinePlan, PipelineRequest, RestoreError, Selection, Source, StreamPlan,
-    StreamRequest, is_stream_name,
+    Archives, PipelinePlan, PipelineRequest, RestoreError, RestoreSelection, RestoreSource,
+    StreamPlan, StreamRequest, is_stream_name,
 };
 use crate::sinks::ReadBackError;
 
@@ -183,9 +183,9 @@ pub(super) fn run(arguments: &Arguments) -> Done {
     // `configured` becomes the default for --stream.
     let configured = archiver.as_ref().or(config.as_ref());
     let configured = configured.map(|settings| settings.consumer.stream.clone());
-    let source = Source {
+    let source = RestoreSource {
         archives: archives.map_err(|error| CommandError::from(error).report())?,
-        selection: Selection {
+        selection: RestoreSelection {
             stream: arguments.stream.clone().or(configured),
             sequences: arguments.sequence.clone().unwrap_or(0..=u64::MAX),
             since: arguments.since,
@@ -243,7 +243,7 @@ async fn open_connection(
 
 async fn publish(
     arguments: &Arguments,
-    source: Source,
+    source: RestoreSource,
     stream: &str,
     settings: Option<Settings>,
 ) -> Result<ExitCode, CommandError> {
@@ -284,7 +284,7 @@ async fn publish(
 
 async fn write(
     arguments: &Arguments,
-    source: Source,
+    source: RestoreSource,
     mut settings: Settings,
 ) -> Result<ExitCode, CommandError> {
     let request = PipelineRequest {

@@ -4,7 +4,9 @@ use indicatif::HumanBytes;
 
 use crate::base::text::counted;
 use crate::cli::output::{on_one_line, to_stderr};
-use crate::operations::restore::{Continuation, PipelinePlan, StreamPlan, Summary, Written};
+use crate::operations::restore::{
+    Continuation, PipelinePlan, RestoreCounts, RestoreSummary, StreamPlan,
+};
 
 /// The most consumers that are named.
 const MAX_NAMED_CONSUMERS: usize = 20;
@@ -63,7 +65,7 @@ pub(super) fn of_pipeline(plan: &PipelinePlan) -> Vec<String> {
     with_warnings(of_archive(plan.summary()), &plan.warnings)
 }
 
-pub(super) fn of_written(written: Written, destination: &str) -> String {
+pub(super) fn of_written(written: RestoreCounts, destination: &str) -> String {
     let mut text = format!("wrote {} {destination}", counted(written.stored, "message"));
     if written.stored > 0 {
         text.push_str(", including any that the sink already had");
@@ -80,7 +82,7 @@ pub(super) fn of_written(written: Written, destination: &str) -> String {
     text + "\n"
 }
 
-fn of_archive(summary: &Summary) -> Vec<String> {
+fn of_archive(summary: &RestoreSummary) -> Vec<String> {
     let mut lines = vec![format!(
         "the archive has {} of stream {} in this selection ({})",
         counted(summary.messages, "message"),

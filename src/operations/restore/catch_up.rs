@@ -3,8 +3,8 @@
 
 use roaring::RoaringTreemap;
 
-use super::contents::Contents;
-use super::{Obstacle, RestoreError};
+use super::contents::SelectedMessages;
+use super::{RestoreError, RestoreObstacle};
 use crate::base::text::counted;
 use crate::delivery::Sink;
 use crate::jetstream::preflight::DestinationHistory;
@@ -12,17 +12,17 @@ use crate::sinks::{ReadBackError, SinkSettings, stored_sequences};
 
 /// What a destination has of the selected messages.
 #[derive(Debug, Default)]
-pub(super) struct CatchUp {
+pub(super) struct AlreadyStoredMessages {
     stored: RoaringTreemap,
     /// The destination is a directory, whose memory of its records is limited.
     is_directory: bool,
 }
 
-impl CatchUp {
+impl AlreadyStoredMessages {
     /// Refuses a restore that is known to double records, and warns of one that may.
     pub(super) async fn compare(
         sink: &dyn SinkSettings,
-        contents: &Contents,
+        contents: &SelectedMessages,
         warnings: &mut Vec<String>,
     ) -> Result<Self, RestoreError> {
         let past = sink.check_destination(&contents.names).await.past;
@@ -60,7 +60,7 @@ impl CatchUp {
             |(original, copy): &&(u64, u64)| stored.contains(*copy) && !stored.contains(*original);
         if let Some((original, copy)) = contents.redriven.iter().find(is_doubled) {
             let cause = format!("it has message {copy}, a redriven copy of message {original}");
-            return Err(Obstacle::WouldDouble { cause, newest }.into());
+            return Err(RestoreObstacle::WouldDouble { cause, newest }.into());
         }
         let mut older = &summary.selected - &stored;
         older.remove_range(newest..);
@@ -82,8 +82,8 @@ impl CatchUp {
     pub(super) async fn check_deduplication(
         &self,
         sink: &dyn Sink,
-        contents: &Contents,
-    ) -> Result<(), Obstacle> {
+        contents: &SelectedMessages,
+    ) -> Result<(), RestoreObstacle> {
         let Some(newest) = self.stored.max().filter(|_| self.is_directory) else {
             return Ok(());
         };
@@ -97,7 +97,7 @@ impl CatchUp {
             .saturating_sub(remembered.unwrap_or(u64::MAX))
         {
             0 => Ok(()),
-            forgotten => Err(Obstacle::WouldDouble {
+            forgotten => Err(RestoreObstacle::WouldDouble {
                 cause: format!(
                     "it no longer recognizes {} (dedup_horizon)",
                     counted(forgotten, "record")

@@ -8,9 +8,9 @@ use std::ops::RangeInclusive;
 use roaring::RoaringTreemap;
 use rustc_hash::FxHashSet;
 
-use super::sorter::{Head, Sorted, SortedReader};
+use super::sorter::{EntryHead, SortedEntries, SortedReader};
 use super::spooled::{self, IS_ENCRYPTED, IS_TRANSFORMED, LOOKS_FLATTENED, MAY_BE_TRANSFORMED};
-use super::{Obstacle, RestoreError, as_u64};
+use super::{RestoreError, RestoreObstacle, as_u64};
 use crate::base::clock::Timestamp;
 use crate::base::text::counted;
 use crate::message::envelope::{Envelope, Identity, SourceNames};
@@ -20,12 +20,12 @@ use crate::stages::encryption::Decryptor;
 const CLOCK_SKEW: i64 = 2_000_000_000;
 
 /// The messages to restore. They are from one history of one stream.
-pub(super) struct Contents {
-    pub(super) summary: Summary,
+pub(super) struct SelectedMessages {
+    pub(super) summary: RestoreSummary,
     pub(super) names: Arc<SourceNames>,
     /// The subjects in the target stream; `None` if they are too many.
     pub(super) subjects: Option<FxHashSet<String>>,
-    pub(super) sorted: Sorted,
+    pub(super) sorted: SortedEntries,
     /// The sequence of a kept envelope that the destination would put into a second envelope.
     pub(super) encrypted_twice: Option<u64>,
     /// Whether the archiving pipeline has a transform today, if that is known.
@@ -41,7 +41,7 @@ pub(super) struct Contents {
 
 /// The selected messages in numbers.
 #[derive(Clone, Debug)]
-pub(crate) struct Summary {
+pub(crate) struct RestoreSummary {
     pub(crate) stream: String,
     pub(crate) messages: u64,
     /// The size of their subjects, headers and bodies.
@@ -59,10 +59,10 @@ pub(crate) struct Summary {
     pub(crate) problems: Option<String>,
 }
 
-impl Summary {
+impl RestoreSummary {
     /// `None` without a message.
     pub(super) fn of(
-        sorted: &Sorted,
+        sorted: &SortedEntries,
         stream: &str,
         problems: Option<String>,
     ) -> Result<Option<Self>, RestoreError> {
@@ -95,7 +95,7 @@ impl Summary {
         Ok(Some(summary))
     }
 
-    fn count(&mut self, head: Head) {
+    fn count(&mut self, head: EntryHead) {
         let has = |flag: u8| u64::from(head.flags & flag != 0);
         self.messages += 1;
         self.bytes += as_u64(head.length);
@@ -108,7 +108,7 @@ impl Summary {
     }
 
     /// If the time goes back, the later history has the lower sequences, and so the first message.
-    fn mixed_with(&self, next: Identity) -> Obstacle {
+    fn mixed_with(&self, next: Identity) -> RestoreObstacle {
         let (earlier, later) = if next.stored_at < self.first.stored_at {
             (next, self.first)
         } else if next.stored_at < self.last.stored_at {
@@ -116,7 +116,7 @@ impl Summary {
         } else {
             (self.last, next)
         };
-        Obstacle::MixedHistories {
+        RestoreObstacle::MixedHistories {
             stream: self.stream.clone(),
             earlier: (earlier.sequence, earlier.stored_at),
             later: (later.sequence, later.stored_at),
@@ -157,12 +157,12 @@ fn is_other_history(first: Identity, previous: Identity, next: Identity) -> bool
     signs.into_iter().filter(|sign| *sign).count() >= 2
 }
 
-impl Contents {
+impl SelectedMessages {
     /// The message whose head the reader has just returned, with its body decrypted.
     pub(super) fn message(
         &self,
         reader: &mut SortedReader<'_>,
-        head: Head,
+        head: EntryHead,
     ) -> io::Result<Envelope> {
         let mut message = spooled::read(reader.content()?, head.identity, &self.names)?;
         if head.flags & IS_ENCRYPTED != 0 {
@@ -239,11 +239,11 @@ impl Contents {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::operations::restore::sorter::Sorter;
+    use crate::operations::restore::sorter::ExternalSorter;
 
     /// Each message is its sequence and its time in milliseconds.
-    fn summary(messages: &[(u64, i64)]) -> Result<Option<Summary>, RestoreError> {
-        let mut sorter = Sorter::new(1 << 20);
+    fn summary(messages: &[(u64, i64)]) -> Result<Option<RestoreSummary>, RestoreError> {
+        let mut sorter = ExternalSorter::new(1 << 20);
         for &(sequence, time) in messages {
             let identity = Identity {
                 sequence,
@@ -251,7 +251,7 @@ mod tests {
             };
             sorter.push(identity, 0, &[]).unwrap();
         }
-        Summary::of(&sorter.finish().unwrap(), "ORDERS", None)
+        RestoreSummary::of(&sorter.finish().unwrap(), "ORDERS", None)
     }
 
     #[test]
@@ -284,7 +284,7 @@ mod tests {
             &[(3, 10), (1, 60_000), (2, 60_001)],
         ];
         for messages in mixed {
-            let Err(RestoreError::Refused(Obstacle::MixedHistories { later, .. })) =
+            let Err(RestoreError::Refused(RestoreObstacle::MixedHistories { later, .. })) =
                 summary(messages)
             else {
                 panic!("{messages:?}");

@@ -5,9 +5,9 @@
 
 use roaring::RoaringTreemap;
 
-use super::contents::Contents;
-use super::sorter::Sorter;
-use super::{Obstacle, RestoreError};
+use super::contents::SelectedMessages;
+use super::sorter::ExternalSorter;
+use super::{RestoreError, RestoreObstacle};
 use crate::jetstream::api::StreamInfo;
 use crate::message::envelope::{COPY_ID, Identity, Origin};
 use crate::nats::{Connection, Scan, StreamMessage, StreamScanner};
@@ -34,11 +34,14 @@ pub(super) struct EarlierCopies {
 }
 
 /// Refuses a target that has removed messages after `ignored_up_to` from its beginning.
-pub(super) fn refuse_removed(target: &StreamInfo, ignored_up_to: u64) -> Result<(), Obstacle> {
+pub(super) fn refuse_removed(
+    target: &StreamInfo,
+    ignored_up_to: u64,
+) -> Result<(), RestoreObstacle> {
     let last = target.state.last_seq;
     if ignored_up_to > last {
         let target = target.config.name.clone();
-        return Err(Obstacle::BeyondTarget { target, last });
+        return Err(RestoreObstacle::BeyondTarget { target, last });
     }
     if ignored_up_to < last && target.state.first_seq > ignored_up_to + 1 {
         return Err(removed(target, ignored_up_to + 1));
@@ -46,8 +49,8 @@ pub(super) fn refuse_removed(target: &StreamInfo, ignored_up_to: u64) -> Result<
     Ok(())
 }
 
-fn removed(target: &StreamInfo, sequence: u64) -> Obstacle {
-    Obstacle::TargetHasRemoved {
+fn removed(target: &StreamInfo, sequence: u64) -> RestoreObstacle {
+    RestoreObstacle::TargetHasRemoved {
         target: target.config.name.clone(),
         removed: sequence,
         last: target.state.last_seq,
@@ -68,7 +71,7 @@ impl EarlierCopies {
         &mut self,
         connection: &Connection,
         target: &StreamInfo,
-        contents: &Contents,
+        contents: &SelectedMessages,
         progress: &dyn Progress,
     ) -> Result<(), RestoreError> {
         refuse_removed(target, self.read_up_to)?;
@@ -76,11 +79,11 @@ impl EarlierCopies {
         if last == self.read_up_to {
             return Ok(());
         }
-        let mut found = Found {
+        let mut found = CopySearch {
             source: &contents.summary.stream,
             first: self.read_up_to + 1,
             next: self.read_up_to + 1,
-            sorter: Sorter::new(MEMORY_BYTES),
+            sorter: ExternalSorter::new(MEMORY_BYTES),
             highest: 0,
             phase: PhaseGuard::begin(progress, "reading the target", Some(last - self.read_up_to)),
         };
@@ -102,8 +105,8 @@ impl EarlierCopies {
 
     fn compare(
         &mut self,
-        contents: &Contents,
-        copies: Sorter,
+        contents: &SelectedMessages,
+        copies: ExternalSorter,
         highest: u64,
     ) -> Result<(), RestoreError> {
         let copies = copies.finish()?;
@@ -129,17 +132,17 @@ impl EarlierCopies {
 }
 
 /// The copies among the messages of the target, which are read without a gap.
-struct Found<'a> {
+struct CopySearch<'a> {
     source: &'a str,
     first: u64,
     next: u64,
-    sorter: Sorter,
+    sorter: ExternalSorter,
     /// The highest sequence of an original.
     highest: u64,
     phase: PhaseGuard<'a>,
 }
 
-impl Found<'_> {
+impl CopySearch<'_> {
     /// Reads up to the first gap.
     async fn read(&mut self, scan: &mut Scan<'_>) -> Result<(), RestoreError> {
         while let Some(message) = scan.next().await?

@@ -12,7 +12,7 @@ use crate::stages::{Gate, GateError, GateSettings};
 /// What the archiving pipeline has done to a message. Both encryption and a transform remove the
 /// signature, which that pipeline could still verify.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Treatment {
+pub(super) enum ArchiveTreatment {
     Untouched,
     Encrypted,
     Transformed,
@@ -24,7 +24,7 @@ pub(super) struct RestoreGate {
     whole: Gate,
     without_signatures: Gate,
     without_transform: Gate,
-    treatment: Mutex<Treatment>,
+    treatment: Mutex<ArchiveTreatment>,
 }
 
 impl RestoreGate {
@@ -41,11 +41,11 @@ impl RestoreGate {
             whole: Gate::open(settings.clone())?,
             without_signatures: Gate::open(without_signatures)?,
             without_transform: Gate::open(without_transform)?,
-            treatment: Mutex::new(Treatment::Untouched),
+            treatment: Mutex::new(ArchiveTreatment::Untouched),
         })
     }
 
-    pub(super) fn announce(&self, treatment: Treatment) {
+    pub(super) fn announce(&self, treatment: ArchiveTreatment) {
         *self.treatment.lock() = treatment;
     }
 }
@@ -58,9 +58,9 @@ impl delivery::Gate for RestoreGate {
     fn check_record(&self, record: &Record) -> Judgement {
         let treatment = *self.treatment.lock();
         match treatment {
-            Treatment::Untouched => self.whole.check_record(record),
-            Treatment::Encrypted => self.without_signatures.check_record(record),
-            Treatment::Transformed => {
+            ArchiveTreatment::Untouched => self.whole.check_record(record),
+            ArchiveTreatment::Encrypted => self.without_signatures.check_record(record),
+            ArchiveTreatment::Transformed => {
                 let mut judgement = self.without_transform.check_record(record);
                 judgement.effect = as_transformed(judgement.effect);
                 judgement

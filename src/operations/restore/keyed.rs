@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use super::{Obstacle, RestoreError, Summary};
+use super::{RestoreError, RestoreObstacle, RestoreSummary};
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::delivery::StreamAge;
 use crate::jetstream::preflight::DestinationHistory;
@@ -23,7 +23,7 @@ const EPOCH_DISTANCE: i64 = 2_000_000;
 
 /// Which stream the archived messages are from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Lineage {
+pub(super) enum ArchivedStream {
     /// The one that the server has.
     Present,
     /// One that is gone, or a part of its history that the server has lost.
@@ -33,10 +33,10 @@ pub(super) enum Lineage {
     },
 }
 
-impl Lineage {
+impl ArchivedStream {
     pub(super) async fn of(
         connection: &Connection,
-        summary: &Summary,
+        summary: &RestoreSummary,
     ) -> Result<Self, RestoreError> {
         let stream = match connection.stream(&summary.stream).await {
             Err(ApiError::StreamNotFound) => return Ok(Self::Gone { successor: None }),
@@ -64,7 +64,7 @@ impl Lineage {
     /// What the sink is told about a stream that is gone. Its creation time is not archived, so one
     /// is chosen that lets the table continue the rows that it has of that stream, and lets the
     /// messages of the successor replace them.
-    pub(super) fn age(self, summary: &Summary, table: Table) -> Option<StreamAge> {
+    pub(super) fn age(self, summary: &RestoreSummary, table: KeyedTableState) -> Option<StreamAge> {
         let Self::Gone { successor } = self else {
             return None;
         };
@@ -72,9 +72,9 @@ impl Lineage {
         let ended = Timestamp(ended.0.saturating_sub(EPOCH_DISTANCE));
         let created = match table {
             // By this time a later restore recognizes the rows.
-            Table::New => summary.first.stored_at,
-            Table::WithoutTimes => summary.last.stored_at,
-            Table::WithTimes => ended,
+            KeyedTableState::New => summary.first.stored_at,
+            KeyedTableState::WithoutTimes => summary.last.stored_at,
+            KeyedTableState::WithTimes => ended,
         };
         Some(StreamAge {
             created: created.min(ended),
@@ -86,7 +86,7 @@ impl Lineage {
 
 /// What a table has of the stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Table {
+pub(super) enum KeyedTableState {
     New,
     /// Rows with the times of their messages.
     WithTimes,
@@ -98,35 +98,35 @@ pub(super) enum Table {
 pub(super) async fn check_table(
     sink: &dyn SinkSettings,
     source: &Arc<SourceNames>,
-    summary: &Summary,
-    lineage: Lineage,
-) -> Result<Table, Obstacle> {
+    summary: &RestoreSummary,
+    archived_stream: ArchivedStream,
+) -> Result<KeyedTableState, RestoreObstacle> {
     if matches!(
         sink.check_destination(source).await.past,
         DestinationHistory::New { .. }
     ) {
-        return Ok(Table::New);
+        return Ok(KeyedTableState::New);
     }
     let read = async |created: Timestamp, existed_at: Timestamp| {
-        let mut rows = Rows::new(summary, lineage);
+        let mut rows = RowHistory::new(summary, archived_stream);
         let mut reader = sink.read_back(source)?;
         reader.read(&scope(created, existed_at), &mut rows).await?;
         Ok::<_, ReadBackError>(rows)
     };
-    let unknown = |error: ReadBackError| Obstacle::HistoryUnknown(error.to_string());
-    let other_history = || Obstacle::OtherHistory(summary.stream.clone());
+    let unknown = |error: ReadBackError| RestoreObstacle::HistoryUnknown(error.to_string());
+    let other_history = || RestoreObstacle::OtherHistory(summary.stream.clone());
     let far_future = Timestamp(i64::MAX / 2);
     let all = read(far_future, Timestamp(0)).await;
     if all.as_ref().is_ok_and(|all| all.has_foreign) {
         return Err(other_history());
     }
-    let Lineage::Gone { successor } = lineage else {
+    let ArchivedStream::Gone { successor } = archived_stream else {
         // The sink orders the messages of the present stream as it does for a daemon.
-        return Ok(Table::WithTimes);
+        return Ok(KeyedTableState::WithTimes);
     };
     let all = all.map_err(unknown)?;
     if all.count == 0 {
-        return Ok(Table::New);
+        return Ok(KeyedTableState::New);
     }
     if let Some((created, exists_since)) = successor {
         let rows = read(created, exists_since).await.map_err(unknown)?;
@@ -135,20 +135,20 @@ pub(super) async fn check_table(
         }
     }
     if !all.has_untimed {
-        return Ok(Table::WithTimes);
+        return Ok(KeyedTableState::WithTimes);
     }
     // No other stream of this name can have been created between the first and the last message.
     let before = Timestamp(summary.first.stored_at.0.saturating_sub(EPOCH_DISTANCE));
     let earlier = read(before, Timestamp(0)).await.map_err(unknown)?;
     let not_later = read(summary.last.stored_at, Timestamp(0)).await;
     if earlier.count > 0 || not_later.map_err(unknown)?.count < all.count {
-        return Err(Obstacle::HistoryUnknown(
+        return Err(RestoreObstacle::HistoryUnknown(
             "the stream is gone, the table has no column for timestamp, and its first rows are not \
              from a restore of these messages"
                 .to_owned(),
         ));
     }
-    Ok(Table::WithoutTimes)
+    Ok(KeyedTableState::WithoutTimes)
 }
 
 /// The rows of the streams that were created between these times, and of the one before them.
@@ -161,10 +161,10 @@ const fn scope(stream_created: Timestamp, stream_existed_at: Timestamp) -> ReadS
 }
 
 /// What the rows of a table show.
-struct Rows {
+struct RowHistory {
     first: Identity,
     last: Identity,
-    lineage: Lineage,
+    archived_stream: ArchivedStream,
     count: u64,
     has_foreign: bool,
     has_untimed: bool,
@@ -172,12 +172,12 @@ struct Rows {
     has_successor: bool,
 }
 
-impl Rows {
-    const fn new(summary: &Summary, lineage: Lineage) -> Self {
+impl RowHistory {
+    const fn new(summary: &RestoreSummary, archived_stream: ArchivedStream) -> Self {
         Self {
             first: summary.first,
             last: summary.last,
-            lineage,
+            archived_stream,
             count: 0,
             has_foreign: false,
             has_untimed: false,
@@ -196,11 +196,11 @@ impl Rows {
             sequence <= self.last.sequence && stored_at > self.last.stored_at.0 + ROUNDING_NANOS;
         is_too_early(self.first)
             || is_too_early(self.last)
-            || (is_too_late && self.lineage != Lineage::Present)
+            || (is_too_late && self.archived_stream != ArchivedStream::Present)
     }
 }
 
-impl RecordVisitor for Rows {
+impl RecordVisitor for RowHistory {
     fn record(&mut self, record: StoredRecord) {
         self.count += 1;
         let stored_at = match record.stored_at {
@@ -215,9 +215,9 @@ impl RecordVisitor for Rows {
             }
         };
         self.has_foreign |= self.is_foreign(record.sequence, stored_at);
-        if let Lineage::Gone {
+        if let ArchivedStream::Gone {
             successor: Some((_, exists_since)),
-        } = self.lineage
+        } = self.archived_stream
         {
             self.has_successor |= stored_at >= exists_since.0 - ROUNDING_NANOS;
         }
@@ -237,16 +237,16 @@ mod tests {
             sequence,
             stored_at: Timestamp(seconds * SECOND),
         };
-        let rows = |lineage| Rows {
+        let rows = |archived_stream| RowHistory {
             first: at(10, 100),
             last: at(20, 200),
-            lineage,
+            archived_stream,
             count: 0,
             has_foreign: false,
             has_untimed: false,
             has_successor: false,
         };
-        let gone = rows(Lineage::Gone { successor: None });
+        let gone = rows(ArchivedStream::Gone { successor: None });
         for (sequence, seconds, is_foreign) in [
             (5, 50, false),
             (15, 150, false),
@@ -258,6 +258,6 @@ mod tests {
             let found = gone.is_foreign(sequence, seconds * SECOND);
             assert_eq!(found, is_foreign, "{sequence} at {seconds}");
         }
-        assert!(!rows(Lineage::Present).is_foreign(5, 250 * SECOND));
+        assert!(!rows(ArchivedStream::Present).is_foreign(5, 250 * SECOND));
     }
 }

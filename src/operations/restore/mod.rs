@@ -27,8 +27,8 @@ mod to_stream;
 use std::io;
 use std::ops::RangeInclusive;
 
-pub(crate) use self::contents::Summary;
-pub(crate) use self::to_pipeline::{PipelinePlan, PipelineRequest, Written};
+pub(crate) use self::contents::RestoreSummary;
+pub(crate) use self::to_pipeline::{PipelinePlan, PipelineRequest, RestoreCounts};
 pub(crate) use self::to_stream::{Continuation, StreamPlan, StreamRequest};
 use super::replay::ReplayError;
 use crate::base::clock::Timestamp;
@@ -42,9 +42,9 @@ use crate::stages::GateError;
 use crate::stages::encryption::Decryptor;
 
 /// What to restore.
-pub(crate) struct Source {
+pub(crate) struct RestoreSource {
     pub(crate) archives: Archives,
-    pub(crate) selection: Selection,
+    pub(crate) selection: RestoreSelection,
     pub(crate) decryptor: Decryptor,
     /// Encrypted bodies are restored as the archive has them.
     pub(crate) keeps_encrypted: bool,
@@ -85,7 +85,7 @@ impl Archives {
 
 /// Which messages of an archive are restored.
 #[derive(Clone, Debug)]
-pub(crate) struct Selection {
+pub(crate) struct RestoreSelection {
     /// The stream that stored them. `None`: the one that the records name.
     pub(crate) stream: Option<String>,
     pub(crate) sequences: RangeInclusive<u64>,
@@ -97,7 +97,7 @@ pub(crate) struct Selection {
     pub(crate) subjects: Vec<SubjectPattern>,
 }
 
-impl Selection {
+impl RestoreSelection {
     /// Whether the operator has said where to begin.
     const fn has_start(&self) -> bool {
         *self.sequences.start() > 0 || self.since.is_some()
@@ -126,7 +126,7 @@ pub(crate) enum RestoreError {
     )]
     Incomplete { problems: String },
     #[error(transparent)]
-    Refused(#[from] Obstacle),
+    Refused(#[from] RestoreObstacle),
     #[error("stopped after {done} of {total} messages: {cause}; run the same command to continue")]
     Stopped {
         done: u64,
@@ -143,7 +143,7 @@ impl From<ApiError> for RestoreError {
 
 /// Why a restore could give a wrong result. Nothing has been changed.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Obstacle {
+pub(crate) enum RestoreObstacle {
     #[error("Parquet objects do not name their stream; name it with --stream")]
     NoStreamName,
     #[error("the records name the stream {0:?}, and no stream can have this name")]

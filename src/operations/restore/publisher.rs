@@ -23,7 +23,7 @@ const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Why publishing stops.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum PublishError {
+pub(super) enum RestorePublishError {
     #[error("the connection was lost")]
     Interrupted,
     #[error(transparent)]
@@ -44,7 +44,7 @@ pub(super) enum PublishError {
 }
 
 /// A message that was sent.
-struct Sent {
+struct SentCopy {
     ticket: Ticket,
     /// Its sequence in the source.
     sequence: u64,
@@ -53,7 +53,7 @@ struct Sent {
 }
 
 /// Publishes to one stream.
-pub(super) struct Publisher<'a> {
+pub(super) struct RestorePublisher<'a> {
     requests: Requests,
     target: &'a RestoreTarget,
     /// The last sequence of the target before the first publish.
@@ -61,13 +61,13 @@ pub(super) struct Publisher<'a> {
     max_in_flight: usize,
     pacer: Pacer,
     /// Begins with the oldest message that is not confirmed, so a lost one soon stops the others.
-    window: VecDeque<Sent>,
+    window: VecDeque<SentCopy>,
     bytes_in_flight: usize,
     duplicates: usize,
     pub(super) confirmed: u64,
 }
 
-impl<'a> Publisher<'a> {
+impl<'a> RestorePublisher<'a> {
     /// `rate` is in messages per second.
     pub(super) fn new(
         requests: Requests,
@@ -94,7 +94,7 @@ impl<'a> Publisher<'a> {
         &mut self,
         sequence: u64,
         copy: StreamCopy,
-    ) -> Result<(), PublishError> {
+    ) -> Result<(), RestorePublishError> {
         if self.window.len() >= self.max_in_flight {
             // Room for many messages lets the client send them in one write.
             self.confirm_until(self.max_in_flight * 3 / 4).await?;
@@ -104,7 +104,7 @@ impl<'a> Publisher<'a> {
         }
         self.keep_pace().await?;
         if self.requests.is_interrupted() {
-            return Err(PublishError::Interrupted);
+            return Err(RestorePublishError::Interrupted);
         }
         let bytes = copy.headers.total_bytes() + copy.body.len();
         let sent = self
@@ -112,9 +112,9 @@ impl<'a> Publisher<'a> {
             .publish(&copy.subject, &copy.headers, copy.body);
         let ticket = sent
             .await
-            .map_err(|error| PublishError::Send(sequence, error))?;
+            .map_err(|error| RestorePublishError::Send(sequence, error))?;
         self.bytes_in_flight += bytes;
-        self.window.push_back(Sent {
+        self.window.push_back(SentCopy {
             ticket,
             sequence,
             bytes,
@@ -124,14 +124,17 @@ impl<'a> Publisher<'a> {
     }
 
     /// Waits until at most this many messages are in flight.
-    pub(super) async fn confirm_until(&mut self, in_flight: usize) -> Result<(), PublishError> {
+    pub(super) async fn confirm_until(
+        &mut self,
+        in_flight: usize,
+    ) -> Result<(), RestorePublishError> {
         while self.window.len() > in_flight {
             self.confirm_next().await?;
         }
         Ok(())
     }
 
-    async fn keep_pace(&mut self) -> Result<(), PublishError> {
+    async fn keep_pace(&mut self) -> Result<(), RestorePublishError> {
         // There is time to learn of a failure before more is sent.
         while !self.window.is_empty()
             && let Some(due) = self.pacer.due()
@@ -144,19 +147,19 @@ impl<'a> Publisher<'a> {
         Ok(())
     }
 
-    async fn confirm_next(&mut self) -> Result<(), PublishError> {
+    async fn confirm_next(&mut self) -> Result<(), RestorePublishError> {
         let Some((ticket, Answer::Published(response))) =
             self.requests.next(CONFIRMATION_TIMEOUT).await?
         else {
-            return Err(PublishError::Interrupted);
+            return Err(RestorePublishError::Interrupted);
         };
         let mut window = self.window.iter_mut();
         let sent = window.find(|sent| sent.ticket == ticket);
-        let sent = sent.ok_or(PublishError::Interrupted)?;
+        let sent = sent.ok_or(RestorePublishError::Interrupted)?;
         sent.is_confirmed = true;
         self.bytes_in_flight -= sent.bytes;
         let sequence = sent.sequence;
-        let stored = response.map_err(|refused| PublishError::Refused(sequence, refused))?;
+        let stored = response.map_err(|refused| RestorePublishError::Refused(sequence, refused))?;
         self.verify(sequence, stored)?;
         self.confirmed += 1;
         while self.window.front().is_some_and(|sent| sent.is_confirmed) {
@@ -168,17 +171,17 @@ impl<'a> Publisher<'a> {
     /// A duplicate is stored if it came after the target was read, as the messages do that a killed
     /// restore had in flight. More duplicates than those come from a restore that is running. It can
     /// get further ahead than the duplicate window reaches, so this one gives way.
-    fn verify(&mut self, sequence: u64, stored: Stored) -> Result<(), PublishError> {
+    fn verify(&mut self, sequence: u64, stored: Stored) -> Result<(), RestorePublishError> {
         let stored = self
             .target
             .verify(stored)
-            .map_err(|wrong| PublishError::OtherStream(sequence, wrong))?;
+            .map_err(|wrong| RestorePublishError::OtherStream(sequence, wrong))?;
         if stored.sequence() <= self.known_end {
-            return Err(PublishError::OldSequence(sequence));
+            return Err(RestorePublishError::OldSequence(sequence));
         }
         self.duplicates += usize::from(stored.is_duplicate());
         if self.duplicates > MAX_IN_FLIGHT {
-            return Err(PublishError::ConcurrentRestore);
+            return Err(RestorePublishError::ConcurrentRestore);
         }
         Ok(())
     }

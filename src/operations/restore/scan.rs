@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use rustc_hash::FxHashSet;
 
-use super::contents::{Contents, Summary};
-use super::sorter::Sorter;
+use super::contents::{RestoreSummary, SelectedMessages};
+use super::sorter::ExternalSorter;
 use super::spooled::{
     self, IS_ENCRYPTED, IS_JSON_VALUE, IS_TRANSFORMED, LOOKS_FLATTENED, MAY_BE_TRANSFORMED,
 };
-use super::{Obstacle, RestoreError, Source, is_selected, is_stream_name};
+use super::{RestoreError, RestoreObstacle, RestoreSource, is_selected, is_stream_name};
 use crate::base::subject::SubjectPattern;
 use crate::base::text::counted;
 use crate::message::envelope::SourceNames;
@@ -39,7 +39,7 @@ const MAX_REDRIVEN: usize = 1_000_000;
 const MAX_NAMED_UNREAD: u64 = 1000;
 
 /// What the destination asks of the messages.
-pub(super) struct Requirements<'a> {
+pub(super) struct DestinationRequirements<'a> {
     /// The name of the consumer in the restored messages.
     pub(super) durable: &'a str,
     /// The destination takes only these subjects; empty for all.
@@ -54,7 +54,7 @@ pub(super) struct Requirements<'a> {
 
 /// Why a record cannot be restored.
 #[derive(Debug, thiserror::Error)]
-enum Flaw {
+enum RecordFlaw {
     #[error("the archive has only its headers, and no payload")]
     NoBody,
     #[error("its payload is damaged")]
@@ -73,14 +73,14 @@ enum Flaw {
     Refused(String),
 }
 
-struct Scan<'a> {
-    source: &'a Source,
-    requirements: &'a Requirements<'a>,
+struct ArchiveScan<'a> {
+    source: &'a RestoreSource,
+    requirements: &'a DestinationRequirements<'a>,
     progress: &'a dyn Progress,
     /// `None` until the stream is known.
     names: Option<Arc<SourceNames>>,
     other_streams: BTreeSet<String>,
-    sorter: Sorter,
+    sorter: ExternalSorter,
     /// The subject and headers of the current record, encoded for the sorter.
     prefix: Vec<u8>,
     /// Subjects in the archive whose copies the target captures.
@@ -101,23 +101,23 @@ struct Scan<'a> {
 
 /// Reads and orders the selected messages.
 pub(super) async fn scan(
-    source: Source,
-    requirements: &Requirements<'_>,
+    source: RestoreSource,
+    requirements: &DestinationRequirements<'_>,
     progress: &dyn Progress,
-) -> Result<Contents, RestoreError> {
+) -> Result<SelectedMessages, RestoreError> {
     let selection = &source.selection;
     let scope = ArchiveScope {
         sequences: selection.sequences.clone(),
         since: selection.since,
     };
     let stream = selection.stream.as_ref();
-    let mut scan = Scan {
+    let mut scan = ArchiveScan {
         source: &source,
         requirements,
         progress,
         names: stream.map(|stream| SourceNames::shared(stream, requirements.durable)),
         other_streams: BTreeSet::new(),
-        sorter: Sorter::new(MEMORY_BYTES),
+        sorter: ExternalSorter::new(MEMORY_BYTES),
         prefix: Vec::new(),
         captured: FxHashSet::default(),
         subjects: FxHashSet::default(),
@@ -146,9 +146,9 @@ pub(super) async fn scan(
         return Err(empty);
     };
     let sorted = scan.sorter.finish()?;
-    let summary = Summary::of(&sorted, &names.stream, problems)?.ok_or(empty)?;
+    let summary = RestoreSummary::of(&sorted, &names.stream, problems)?.ok_or(empty)?;
     let subjects = Some(scan.subjects).filter(|subjects| subjects.len() <= MAX_SUBJECTS);
-    Ok(Contents {
+    Ok(SelectedMessages {
         summary,
         names,
         subjects,
@@ -162,7 +162,7 @@ pub(super) async fn scan(
     })
 }
 
-impl Scan<'_> {
+impl ArchiveScan<'_> {
     fn is_in_range(&self, record: &ArchivedRecord<'_>) -> bool {
         let selection = &self.source.selection;
         let stored_at = record.identity.stored_at;
@@ -174,14 +174,17 @@ impl Scan<'_> {
     }
 
     /// The names for a record of this stream; `None` if it is not the selected stream.
-    fn names_for(&mut self, stream: Option<&str>) -> Result<Option<Arc<SourceNames>>, Obstacle> {
+    fn names_for(
+        &mut self,
+        stream: Option<&str>,
+    ) -> Result<Option<Arc<SourceNames>>, RestoreObstacle> {
         let is_chosen = self.source.selection.stream.is_some();
         let Some(stream) = stream else {
             let names = self.names.clone().filter(|_| is_chosen);
-            return names.map(Some).ok_or(Obstacle::NoStreamName);
+            return names.map(Some).ok_or(RestoreObstacle::NoStreamName);
         };
         if self.names.is_none() && !is_stream_name(stream) {
-            return Err(Obstacle::InvalidStreamName(stream.to_owned()));
+            return Err(RestoreObstacle::InvalidStreamName(stream.to_owned()));
         }
         let durable = self.requirements.durable;
         let names = self
@@ -192,7 +195,7 @@ impl Scan<'_> {
         }
         if !is_chosen {
             let first = names.stream.clone();
-            return Err(Obstacle::SeveralStreams(first, stream.to_owned()));
+            return Err(RestoreObstacle::SeveralStreams(first, stream.to_owned()));
         }
         if self.other_streams.len() < MAX_NAMED && !self.other_streams.contains(stream) {
             self.other_streams.insert(stream.to_owned());
@@ -261,24 +264,24 @@ impl Scan<'_> {
         &mut self,
         record: &ArchivedRecord<'record>,
         names: &Arc<SourceNames>,
-    ) -> Result<(u8, &'record [u8]), Flaw> {
+    ) -> Result<(u8, &'record [u8]), RecordFlaw> {
         let (mut flags, body) = match record.body {
             ArchivedBody::Exact(body) => (0, body),
             ArchivedBody::Json(_) if is_object_chunk(record.subject) => {
-                return Err(Flaw::ChangedChunk);
+                return Err(RecordFlaw::ChangedChunk);
             }
             // Indented JSON has a line break after its first bracket.
             ArchivedBody::Json(body @ [b'{' | b'[', b' ', ..]) => {
                 (IS_JSON_VALUE | LOOKS_FLATTENED, body)
             }
             ArchivedBody::Json(body) => (IS_JSON_VALUE, body),
-            ArchivedBody::Omitted => return Err(Flaw::NoBody),
-            ArchivedBody::Damaged => return Err(Flaw::DamagedBody),
+            ArchivedBody::Omitted => return Err(RecordFlaw::NoBody),
+            ArchivedBody::Damaged => return Err(RecordFlaw::DamagedBody),
         };
         let is_encrypted = !self.source.keeps_encrypted && spooled::is_encrypted(body);
         if is_encrypted {
             if !self.source.decryptor.has_keys() {
-                return Err(Flaw::NoKey);
+                return Err(RecordFlaw::NoKey);
             }
             flags = IS_ENCRYPTED;
         }
@@ -288,7 +291,7 @@ impl Scan<'_> {
             None => MAY_BE_TRANSFORMED,
         };
         spooled::write_prefix(record.subject, record.headers, &mut self.prefix)
-            .ok_or(Flaw::MalformedHeaders)?;
+            .ok_or(RecordFlaw::MalformedHeaders)?;
         let surely_fits = self.requirements.target.is_none_or(|target| {
             target.surely_fits(self.prefix.len() + names.stream.len(), body.len())
                 && self.captured.contains(record.subject)
@@ -306,10 +309,10 @@ impl Scan<'_> {
         body: &[u8],
         is_encrypted: bool,
         names: &Arc<SourceNames>,
-    ) -> Result<(), Flaw> {
+    ) -> Result<(), RecordFlaw> {
         let content = [self.prefix.as_slice(), body].concat();
         let message = spooled::read(content, record.identity, names);
-        let mut message = message.map_err(|_| Flaw::MalformedHeaders)?;
+        let mut message = message.map_err(|_| RecordFlaw::MalformedHeaders)?;
         if is_encrypted {
             spooled::decrypt(&mut message, &self.source.decryptor)?;
         }
@@ -317,7 +320,7 @@ impl Scan<'_> {
             return Ok(());
         };
         let copy = target.copy(&Record::new(message));
-        let copy = copy.map_err(|refusal| Flaw::Refused(refusal.detail))?;
+        let copy = copy.map_err(|refusal| RecordFlaw::Refused(refusal.detail))?;
         if self.subjects.len() <= MAX_SUBJECTS {
             self.subjects.insert(copy.subject);
         }
@@ -366,7 +369,7 @@ impl Scan<'_> {
     }
 }
 
-impl ArchiveVisitor for Scan<'_> {
+impl ArchiveVisitor for ArchiveScan<'_> {
     fn record(&mut self, record: &ArchivedRecord<'_>) -> io::Result<()> {
         self.records += 1;
         if self.records.is_multiple_of(PROGRESS_STEP) {

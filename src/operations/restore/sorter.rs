@@ -25,35 +25,35 @@ const HEAD_BYTES: u64 = 25;
 /// What is known of an entry without reading its content. Of several entries with one identity, the
 /// one with the lowest flags is kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Head {
+pub(super) struct EntryHead {
     pub(super) identity: Identity,
     pub(super) flags: u8,
     pub(super) length: usize,
 }
 
 /// Collects entries.
-pub(super) struct Sorter {
+pub(super) struct ExternalSorter {
     memory_bytes: usize,
     contents: Vec<u8>,
     /// Each entry of the buffer, with the start of its content.
-    entries: Vec<(Head, usize)>,
+    entries: Vec<(EntryHead, usize)>,
     file: Option<File>,
     runs: Vec<Range<u64>>,
-    last_written: Option<Head>,
+    last_written: Option<EntryHead>,
 }
 
 /// All entries. They can be read any number of times.
-pub(super) struct Sorted {
-    storage: Storage,
+pub(super) struct SortedEntries {
+    storage: RunStorage,
     runs: Vec<Range<u64>>,
 }
 
-enum Storage {
+enum RunStorage {
     Memory(Vec<u8>),
     File(File),
 }
 
-impl Sorter {
+impl ExternalSorter {
     pub(super) const fn new(memory_bytes: usize) -> Self {
         Self {
             memory_bytes,
@@ -78,7 +78,7 @@ impl Sorter {
             let file = self.spill()?;
             self.file = Some(file);
         }
-        let head = Head {
+        let head = EntryHead {
             identity,
             length,
             flags,
@@ -90,15 +90,15 @@ impl Sorter {
         Ok(())
     }
 
-    pub(super) fn finish(mut self) -> io::Result<Sorted> {
+    pub(super) fn finish(mut self) -> io::Result<SortedEntries> {
         let storage = if self.file.is_some() {
-            Storage::File(self.spill()?)
+            RunStorage::File(self.spill()?)
         } else {
             let mut bytes = Vec::new();
             self.write_run(&mut bytes)?;
-            Storage::Memory(bytes)
+            RunStorage::Memory(bytes)
         };
-        Ok(Sorted {
+        Ok(SortedEntries {
             storage,
             runs: self.runs,
         })
@@ -134,7 +134,7 @@ impl Sorter {
     }
 }
 
-impl Head {
+impl EntryHead {
     fn write(&self, out: &mut impl Write) -> io::Result<()> {
         out.write_all(&self.identity.sequence.to_le_bytes())?;
         out.write_all(&self.identity.stored_at.0.to_le_bytes())?;
@@ -159,12 +159,12 @@ impl Head {
     }
 }
 
-impl Sorted {
+impl SortedEntries {
     pub(super) fn reader(&self) -> io::Result<SortedReader<'_>> {
         let buffer_bytes = MERGE_BYTES / self.runs.len().max(1);
         let buffer_bytes = buffer_bytes.clamp(MIN_RUN_BUFFER_BYTES, MAX_RUN_BUFFER_BYTES);
         let runs = self.runs.iter().map(|range| {
-            let run = Run {
+            let run = SortedRun {
                 storage: &self.storage,
                 unread: range.clone(),
             };
@@ -185,19 +185,19 @@ impl Sorted {
 }
 
 /// A part of the storage.
-struct Run<'a> {
-    storage: &'a Storage,
+struct SortedRun<'a> {
+    storage: &'a RunStorage,
     unread: Range<u64>,
 }
 
-impl Read for Run<'_> {
+impl Read for SortedRun<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let unread = usize::try_from(self.unread.end - self.unread.start).unwrap_or(usize::MAX);
         let wanted = unread.min(buffer.len());
         let (buffer, _) = buffer.split_at_mut(wanted);
         let read = match self.storage {
-            Storage::File(file) => file.read_at(buffer, self.unread.start)?,
-            Storage::Memory(bytes) => {
+            RunStorage::File(file) => file.read_at(buffer, self.unread.start)?,
+            RunStorage::Memory(bytes) => {
                 let start = usize::try_from(self.unread.start).unwrap_or(usize::MAX);
                 let mut rest: &[u8] = bytes.get(start..).unwrap_or_default();
                 rest.read(buffer)?
@@ -210,9 +210,9 @@ impl Read for Run<'_> {
 
 /// Gives each identity once, in ascending order.
 pub(super) struct SortedReader<'a> {
-    runs: Vec<BufReader<Run<'a>>>,
+    runs: Vec<BufReader<SortedRun<'a>>>,
     /// The next entry of each run, with the number of the run.
-    heads: BinaryHeap<Reverse<(Head, usize)>>,
+    heads: BinaryHeap<Reverse<(EntryHead, usize)>>,
     /// The run of the entry that was returned last, and the unread bytes of its content.
     current: Option<(usize, usize)>,
     previous: Option<Identity>,
@@ -221,7 +221,7 @@ pub(super) struct SortedReader<'a> {
 }
 
 impl SortedReader<'_> {
-    pub(super) fn next_head(&mut self) -> io::Result<Option<Head>> {
+    pub(super) fn next_head(&mut self) -> io::Result<Option<EntryHead>> {
         loop {
             if let Some((run, unread)) = self.current.take() {
                 self.advance(run, unread)?;
@@ -265,7 +265,7 @@ impl SortedReader<'_> {
             unread -= skipped;
         }
         if !run.fill_buf()?.is_empty() {
-            self.heads.push(Reverse((Head::read(run)?, number)));
+            self.heads.push(Reverse((EntryHead::read(run)?, number)));
         }
         Ok(())
     }
@@ -297,7 +297,7 @@ mod tests {
             entries in prop::collection::vec((0_u64..40, 0_i64..2), 0..120),
             memory_bytes in prop::sample::select(vec![1_usize, 300, 1 << 20]),
         ) {
-            let mut sorter = Sorter::new(memory_bytes);
+            let mut sorter = ExternalSorter::new(memory_bytes);
             for identity in entries.iter().copied().map(identity) {
                 sorter.push(identity, 3, &[content_of(identity).as_slice()]).unwrap();
             }
@@ -319,7 +319,7 @@ mod tests {
     #[test]
     fn the_duplicate_with_the_lowest_flags_is_kept() {
         for memory_bytes in [1, 1 << 20] {
-            let mut sorter = Sorter::new(memory_bytes);
+            let mut sorter = ExternalSorter::new(memory_bytes);
             for flags in [2, 0, 1] {
                 sorter.push(identity((7, 0)), flags, &[]).unwrap();
             }
@@ -331,7 +331,7 @@ mod tests {
 
     #[test]
     fn entries_that_arrive_in_order_make_one_run() {
-        let mut sorter = Sorter::new(200);
+        let mut sorter = ExternalSorter::new(200);
         for sequence in 0..100 {
             sorter
                 .push(identity((sequence, 0)), 0, &[b"content".as_slice()])

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use rustc_hash::FxHashSet;
 
-use super::contents::Contents;
-use super::{Obstacle, RestoreError, Summary};
+use super::contents::SelectedMessages;
+use super::{RestoreError, RestoreObstacle, RestoreSummary};
 use crate::base::clock::Timestamp;
 use crate::base::subject::SubjectPattern;
 use crate::base::text::counted;
@@ -29,7 +29,7 @@ pub(super) async fn read(connection: &Connection, name: &str) -> Result<StreamIn
 /// Whether the target is the stream that stored the messages. A stream of the same name is another
 /// one if it is younger than they are. Servers can move the creation time forward, so only a stream
 /// that still has its first message can prove its age.
-pub(super) fn is_source(target: &StreamInfo, summary: &Summary) -> bool {
+pub(super) fn is_source(target: &StreamInfo, summary: &RestoreSummary) -> bool {
     let is_younger =
         target.state.first_seq <= 1 && target.exists_since() > summary.last.stored_at.0;
     target.config.name == summary.stream && !is_younger
@@ -45,7 +45,7 @@ pub(super) async fn refuse_feeding(
     if target == source {
         return Ok(None);
     }
-    let feeds = || Obstacle::TargetFeedsSource {
+    let feeds = || RestoreObstacle::TargetFeedsSource {
         target: target.to_owned(),
         origin: source.to_owned(),
     };
@@ -107,7 +107,7 @@ pub(super) fn check_room(
     target: &StreamInfo,
     messages: u64,
     bytes: u64,
-) -> Result<Option<String>, Obstacle> {
+) -> Result<Option<String>, RestoreObstacle> {
     let config = &target.config;
     let mut fills = target.fills().into_iter().zip([messages, bytes]);
     let exceeded = fills.find_map(|((name, limit, stored), added)| {
@@ -126,7 +126,7 @@ pub(super) fn check_room(
             )
         }
         Some(limit) if config.discard == "new" => {
-            return Err(Obstacle::TargetTooSmall {
+            return Err(RestoreObstacle::TargetTooSmall {
                 target: config.name.clone(),
                 limit,
             });
@@ -147,7 +147,7 @@ pub(super) fn check_room(
 /// Warns of the messages that return although the source had removed them. An archive records no removal.
 pub(super) fn revival_warnings(
     target: &StreamInfo,
-    contents: &Contents,
+    contents: &SelectedMessages,
     now: Timestamp,
 ) -> Vec<String> {
     let (config, summary) = (&target.config, &contents.summary);
@@ -168,7 +168,7 @@ pub(super) fn revival_warnings(
 }
 
 /// The consumers that get messages with these subjects; `None` if they cannot be listed.
-pub(super) async fn audience(
+pub(super) async fn receiving_consumers(
     connection: &Connection,
     target: &StreamInfo,
     subjects: Option<&FxHashSet<String>>,

@@ -5,13 +5,13 @@
 
 use std::sync::Arc;
 
-use super::catch_up::CatchUp;
-use super::contents::Contents;
-use super::gate::{RestoreGate, Treatment};
-use super::keyed::{self, Lineage, Table};
-use super::scan::{Requirements, scan};
+use super::catch_up::AlreadyStoredMessages;
+use super::contents::SelectedMessages;
+use super::gate::{ArchiveTreatment, RestoreGate};
+use super::keyed::{self, ArchivedStream, KeyedTableState};
+use super::scan::{DestinationRequirements, scan};
 use super::spooled::{IS_ENCRYPTED, IS_TRANSFORMED, MAY_BE_TRANSFORMED};
-use super::{Obstacle, RestoreError, Source, Summary, as_u64};
+use super::{RestoreError, RestoreObstacle, RestoreSource, RestoreSummary, as_u64};
 use crate::base::subject::SubjectPattern;
 use crate::base::text::counted;
 use crate::config::Settings;
@@ -38,11 +38,11 @@ pub(crate) struct PipelineRequest {
 /// What a restore would write. Nothing is written before [`run`](Self::run).
 pub(crate) struct PipelinePlan {
     settings: Settings,
-    contents: Contents,
+    contents: SelectedMessages,
     gate: Arc<RestoreGate>,
     /// What the sink is told about the stream, if the server no longer has it.
     age: Option<StreamAge>,
-    catch_up: CatchUp,
+    catch_up: AlreadyStoredMessages,
     rate: Option<u32>,
     is_transformed: bool,
     pub(crate) warnings: Vec<String>,
@@ -50,7 +50,7 @@ pub(crate) struct PipelinePlan {
 
 /// What has become of the messages.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Written {
+pub(crate) struct RestoreCounts {
     /// In the sink now. It may have had some of them before.
     pub(crate) stored: u64,
     /// Skipped by the transform.
@@ -63,7 +63,7 @@ impl PipelinePlan {
     /// Reads the archive, and checks the destination.
     pub(crate) async fn new(
         connection: &Connection,
-        mut source: Source,
+        mut source: RestoreSource,
         whole: &Settings,
         request: PipelineRequest,
         progress: &dyn Progress,
@@ -79,7 +79,7 @@ impl PipelinePlan {
             .stream
             .get_or_insert_with(|| stream.clone());
         if *archived != *stream {
-            return Err(Obstacle::OtherStream {
+            return Err(RestoreObstacle::OtherStream {
                 archive: archived.clone(),
                 pipeline: stream.clone(),
             }
@@ -90,7 +90,7 @@ impl PipelinePlan {
         let filters: Vec<_> = filters
             .filter_map(|filter| SubjectPattern::parse(filter).ok())
             .collect();
-        let requirements = Requirements {
+        let requirements = DestinationRequirements {
             durable: &settings.consumer.durable,
             filters: &filters,
             target: None,
@@ -105,7 +105,7 @@ impl PipelinePlan {
         let mut warnings = contents.warnings();
         if request.is_transformed.is_none() && summary.maybe_transformed > 0 {
             if checks_signatures || transforms {
-                return Err(Obstacle::TransformUnknown.into());
+                return Err(RestoreObstacle::TransformUnknown.into());
             }
             warnings.extend(contents.transform_warning().map(str::to_owned));
         }
@@ -126,21 +126,21 @@ impl PipelinePlan {
                     .to_owned(),
             );
         }
-        let lineage = Lineage::of(connection, summary).await?;
+        let archived_stream = ArchivedStream::of(connection, summary).await?;
         let sink = settings.sink.chosen();
-        let mut table = Table::New;
-        let mut catch_up = CatchUp::default();
+        let mut table = KeyedTableState::New;
+        let mut catch_up = AlreadyStoredMessages::default();
         if sink.record_key().is_some() {
-            table = keyed::check_table(sink, &contents.names, summary, lineage).await?;
+            table = keyed::check_table(sink, &contents.names, summary, archived_stream).await?;
             warnings.push(
                 "the table gets rows for expired keys, and for deleted keys whose delete is not \
                  among the restored messages"
                     .to_owned(),
             );
         } else if !has_start {
-            catch_up = CatchUp::compare(sink, &contents, &mut warnings).await?;
+            catch_up = AlreadyStoredMessages::compare(sink, &contents, &mut warnings).await?;
         }
-        let age = lineage.age(summary, table);
+        let age = archived_stream.age(summary, table);
         Ok(Self {
             settings,
             contents,
@@ -153,7 +153,7 @@ impl PipelinePlan {
         })
     }
 
-    pub(crate) const fn summary(&self) -> &Summary {
+    pub(crate) const fn summary(&self) -> &RestoreSummary {
         &self.contents.summary
     }
 
@@ -167,7 +167,7 @@ impl PipelinePlan {
         &self,
         connection: &Connection,
         progress: &dyn Progress,
-    ) -> Result<Written, RestoreError> {
+    ) -> Result<RestoreCounts, RestoreError> {
         let purpose = Purpose::Restore(self.age);
         let gate = Arc::clone(&self.gate);
         let mut sink = OpenReplay::open(connection, &self.settings, gate, purpose).await?;
@@ -175,11 +175,11 @@ impl PipelinePlan {
             .catch_up
             .check_deduplication(sink.sink(), &self.contents)
             .await;
-        let mut run = Run {
+        let mut run = SinkRestoreRun {
             replay: &mut sink.replay,
             progress,
             total: self.summary().messages,
-            written: Written::default(),
+            written: RestoreCounts::default(),
             batched: 0,
             pacer: Pacer::new(self.rate),
         };
@@ -193,7 +193,7 @@ impl PipelinePlan {
         written
     }
 
-    async fn write(&self, run: &mut Run<'_>) -> Result<(), RestoreError> {
+    async fn write(&self, run: &mut SinkRestoreRun<'_>) -> Result<(), RestoreError> {
         let phase = PhaseGuard::begin(run.progress, "writing", Some(run.total));
         let mut reader = self.contents.sorted.reader()?;
         while let Some(head) = reader.next_head()? {
@@ -216,17 +216,17 @@ impl PipelinePlan {
 }
 
 /// A restore that is writing.
-struct Run<'a> {
+struct SinkRestoreRun<'a> {
     replay: &'a mut Replay,
     progress: &'a dyn Progress,
     total: u64,
-    written: Written,
+    written: RestoreCounts,
     /// How many messages the next flush writes.
     batched: u32,
     pacer: Pacer,
 }
 
-impl Run<'_> {
+impl SinkRestoreRun<'_> {
     const fn done(&self) -> u64 {
         self.written.stored + self.written.skipped + self.written.rejected
     }
@@ -265,22 +265,22 @@ impl Run<'_> {
 }
 
 /// The pipeline that stands for all partitions.
-fn one_pipeline(settings: &Settings) -> Result<Settings, Obstacle> {
+fn one_pipeline(settings: &Settings) -> Result<Settings, RestoreObstacle> {
     let mut pipelines = settings.pipelines().into_iter();
-    let first = pipelines.next().ok_or(Obstacle::SinkPerPartition)?;
+    let first = pipelines.next().ok_or(RestoreObstacle::SinkPerPartition)?;
     if pipelines.any(|other| other.sink != first.sink) {
-        return Err(Obstacle::SinkPerPartition);
+        return Err(RestoreObstacle::SinkPerPartition);
     }
     Ok(first)
 }
 
 /// `is_transformed` is for records whose format does not tell.
-const fn treatment(flags: u8, is_transformed: bool) -> Treatment {
+const fn treatment(flags: u8, is_transformed: bool) -> ArchiveTreatment {
     if flags & IS_TRANSFORMED != 0 || (flags & MAY_BE_TRANSFORMED != 0 && is_transformed) {
-        Treatment::Transformed
+        ArchiveTreatment::Transformed
     } else if flags & IS_ENCRYPTED != 0 {
-        Treatment::Encrypted
+        ArchiveTreatment::Encrypted
     } else {
-        Treatment::Untouched
+        ArchiveTreatment::Untouched
     }
 }

@@ -1,10 +1,10 @@
 //! Plans and runs a restore into a stream.
 
-use super::contents::Contents;
+use super::contents::SelectedMessages;
 use super::earlier_copies::{EarlierCopies, durable_name, refuse_removed};
-use super::publisher::{MAX_IN_FLIGHT, PublishError, Publisher};
-use super::scan::{Requirements, scan};
-use super::{Obstacle, RestoreError, Source, Summary, target};
+use super::publisher::{MAX_IN_FLIGHT, RestorePublishError, RestorePublisher};
+use super::scan::{DestinationRequirements, scan};
+use super::{RestoreError, RestoreObstacle, RestoreSource, RestoreSummary, target};
 use crate::base::clock::{Clock as _, SystemClock};
 use crate::base::error::chain;
 use crate::base::text::counted;
@@ -46,7 +46,7 @@ pub(crate) enum Continuation {
 /// What a restore would publish. Nothing is published before [`run`](Self::run).
 pub(crate) struct StreamPlan {
     request: StreamRequest,
-    contents: Contents,
+    contents: SelectedMessages,
     target: StreamInfo,
     earlier: EarlierCopies,
     /// The consumers that get the messages; `None` if they cannot be listed.
@@ -58,7 +58,7 @@ impl StreamPlan {
     /// Reads the archive and the target.
     pub(crate) async fn new(
         connection: &Connection,
-        source: Source,
+        source: RestoreSource,
         request: StreamRequest,
         progress: &dyn Progress,
     ) -> Result<Self, RestoreError> {
@@ -73,7 +73,7 @@ impl StreamPlan {
         }
         let rules = rules_for(connection, &target, &request)?;
         let durable = durable_name(request.ignored_up_to);
-        let requirements = Requirements {
+        let requirements = DestinationRequirements {
             durable: &durable,
             filters: &[],
             target: Some(&rules),
@@ -93,18 +93,18 @@ impl StreamPlan {
             if first.is_ok_and(|first| Origin::of_restored(&first.headers, name).is_some()) {
                 refuse_removed(&target, 0)?;
             }
-            return Err(Obstacle::TargetIsSource(name.clone()).into());
+            return Err(RestoreObstacle::TargetIsSource(name.clone()).into());
         }
         let contents = scan(source, &requirements, progress).await?;
         let summary = &contents.summary;
         let target = target::read(connection, name).await?;
         if target::is_source(&target, summary) {
-            return Err(Obstacle::TargetIsSource(name.clone()).into());
+            return Err(RestoreObstacle::TargetIsSource(name.clone()).into());
         }
         let is_replacement = *name == summary.stream;
         let transform = target.config.own_transform();
         if is_replacement && transform.is_some_and(|transform| !transform.only_adds_partition()) {
-            return Err(Obstacle::TransformsTwice(name.clone()).into());
+            return Err(RestoreObstacle::TransformsTwice(name.clone()).into());
         }
         let mut warnings = contents.warnings();
         warnings.extend(target::revival_warnings(
@@ -114,7 +114,8 @@ impl StreamPlan {
         ));
         warnings.extend(contents.transform_warning().map(str::to_owned));
         warnings.extend(target::refuse_feeding(connection, name, &summary.stream).await?);
-        let consumers = target::audience(connection, &target, contents.subjects.as_ref()).await;
+        let consumers =
+            target::receiving_consumers(connection, &target, contents.subjects.as_ref()).await;
         let mut earlier = EarlierCopies::after(request.ignored_up_to);
         earlier
             .update(connection, &target, &contents, progress)
@@ -139,7 +140,7 @@ impl StreamPlan {
         })
     }
 
-    pub(crate) const fn summary(&self) -> &Summary {
+    pub(crate) const fn summary(&self) -> &RestoreSummary {
         &self.contents.summary
     }
 
@@ -195,7 +196,7 @@ impl StreamPlan {
         } else {
             MAX_IN_FLIGHT
         };
-        let mut publisher = Publisher::new(
+        let mut publisher = RestorePublisher::new(
             Requests::open(connection).await?,
             &rules,
             self.earlier.read_up_to,
@@ -216,10 +217,10 @@ impl StreamPlan {
 
     async fn publish(
         &self,
-        publisher: &mut Publisher<'_>,
+        publisher: &mut RestorePublisher<'_>,
         rules: &RestoreTarget,
         phase: &PhaseGuard<'_>,
-    ) -> Result<(), Interruption> {
+    ) -> Result<(), PublishInterruption> {
         let step = self.request.rate.map_or(PROGRESS_STEP, |_| 1);
         let mut reported = 0;
         let mut reader = self.contents.sorted.reader()?;
@@ -230,7 +231,8 @@ impl StreamPlan {
             }
             let record = Record::new(self.contents.message(&mut reader, head)?);
             let copy = rules.copy(&record);
-            let copy = copy.map_err(|refusal| Interruption::Changed(sequence, refusal.detail))?;
+            let copy =
+                copy.map_err(|refusal| PublishInterruption::Changed(sequence, refusal.detail))?;
             publisher.publish(sequence, copy).await?;
             if publisher.confirmed >= reported + step {
                 reported = publisher.confirmed;
@@ -243,9 +245,9 @@ impl StreamPlan {
 
 /// Why publishing ends early.
 #[derive(Debug, thiserror::Error)]
-enum Interruption {
+enum PublishInterruption {
     #[error(transparent)]
-    Publish(#[from] PublishError),
+    Publish(#[from] RestorePublishError),
     #[error("cannot read the temporary file: {0}")]
     TemporaryFile(#[from] std::io::Error),
     /// The target has changed since the plan was made.
@@ -257,9 +259,9 @@ fn rules_for(
     connection: &Connection,
     target: &StreamInfo,
     request: &StreamRequest,
-) -> Result<RestoreTarget, Obstacle> {
+) -> Result<RestoreTarget, RestoreObstacle> {
     if let Some(obstacle) = RestoreTarget::obstacle(target) {
-        return Err(Obstacle::TargetClosed(obstacle));
+        return Err(RestoreObstacle::TargetClosed(obstacle));
     }
     let max_payload = connection.max_payload();
     Ok(RestoreTarget::new(target, &request.subject, max_payload))
