@@ -14,9 +14,9 @@ const EVERY_ITEM: &str = "[*]";
 /// The paths of headers and of fields. Keys can be data, so only those are ever shown that resemble
 /// a name in the configuration.
 #[derive(Debug, Default)]
-pub(super) struct Fields(BTreeSet<String>);
+pub(super) struct SampledPaths(BTreeSet<String>);
 
-impl Fields {
+impl SampledPaths {
     pub(super) fn add_headers(&mut self, headers: &Headers) {
         for (name, _) in headers.iter() {
             self.insert(child_path("headers", name));
@@ -113,7 +113,7 @@ mod tests {
 
     #[test]
     fn a_suggestion_shows_no_key_that_the_path_does_not_resemble() {
-        let mut fields = Fields::default();
+        let mut fields = SampledPaths::default();
         fields.add_body(
             br#"{"total":1,"cards":[{"number":1}],"patients":{"CANARY":{"diagnosis":1}}}"#,
         );

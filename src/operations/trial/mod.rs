@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use self::fields::Fields;
+use self::fields::SampledPaths;
 use super::preview::{Keys, Outcome, Previewer, SinkCheck, Stages};
 use super::sample::{self, Selection};
 use crate::base::error::chain;
@@ -44,7 +44,7 @@ pub(crate) async fn run(
     tables: RowCheck,
 ) -> Vec<Finding> {
     // The caller reports keys and schemas that cannot be read.
-    let Ok(mut trial) = Trial::open(settings) else {
+    let Ok(mut trial) = SampleTrial::open(settings) else {
         return Vec::new();
     };
     trial.tables = tables;
@@ -78,33 +78,33 @@ pub(crate) async fn run(
 }
 
 /// The counts so far.
-struct Trial {
+struct SampleTrial {
     previewer: Previewer,
     tables: RowCheck,
     table_warnings: Vec<Finding>,
     /// The subjects of each table. `None` if the sink keeps the subject.
     dropped_subjects: Option<BTreeMap<String, BTreeSet<String>>>,
-    all: Outcomes,
-    rules: Vec<(SubjectRule, Outcomes)>,
+    all: SampleCounts,
+    rules: Vec<(SubjectRule, SampleCounts)>,
     /// For each reason code, the number of its messages and the detail of the first.
     rejections: BTreeMap<&'static str, (u64, String)>,
     rows: u64,
     /// The number of NULLs in each column, in the order of the table.
     nulls: Vec<(String, u64)>,
     /// The fields before and after the transform.
-    fields: Fields,
+    fields: SampledPaths,
     /// Only those after it.
-    stored_fields: Fields,
+    stored_fields: SampledPaths,
 }
 
 #[derive(Clone, Copy, Default)]
-struct Outcomes {
+struct SampleCounts {
     kept: u64,
     skipped: u64,
     rejected: u64,
 }
 
-impl Trial {
+impl SampleTrial {
     fn open(settings: &Settings) -> Result<Self, GateError> {
         let rules = subject_rules(&settings.gate).into_iter();
         let table = settings.sink.chosen().table_outline();
@@ -115,13 +115,13 @@ impl Trial {
             dropped_subjects: table
                 .filter(TableOutline::drops_subject)
                 .map(|_| BTreeMap::new()),
-            all: Outcomes::default(),
-            rules: rules.map(|rule| (rule, Outcomes::default())).collect(),
+            all: SampleCounts::default(),
+            rules: rules.map(|rule| (rule, SampleCounts::default())).collect(),
             rejections: BTreeMap::new(),
             rows: 0,
             nulls: Vec::new(),
-            fields: Fields::default(),
-            stored_fields: Fields::default(),
+            fields: SampledPaths::default(),
+            stored_fields: SampledPaths::default(),
         })
     }
 
@@ -210,7 +210,7 @@ impl Trial {
             if reading.counts.matched == 0 {
                 mismatches.push(self.without_match(reading));
             } else {
-                counts.extend(with_matches(reading));
+                counts.extend(describe_matches(reading));
             }
             mismatches.extend(self.left_in_other_case(reading, &readings));
         }
@@ -272,7 +272,7 @@ impl Trial {
     }
 }
 
-fn with_matches(reading: &MatchReport) -> Option<String> {
+fn describe_matches(reading: &MatchReport) -> Option<String> {
     let MatchReport {
         key,
         target,
@@ -298,7 +298,7 @@ fn with_matches(reading: &MatchReport) -> Option<String> {
     }
 }
 
-impl Outcomes {
+impl SampleCounts {
     const fn add(&mut self, outcome: &Outcome) {
         match outcome {
             Outcome::Stored(_) => self.kept += 1,
@@ -312,7 +312,7 @@ impl Outcomes {
     }
 }
 
-impl fmt::Display for Outcomes {
+impl fmt::Display for SampleCounts {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self {
             kept,

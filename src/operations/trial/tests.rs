@@ -18,7 +18,7 @@ const CONFIGURATION: &str = r#"
 #[test]
 fn a_trial_counts_outcomes_and_values_and_shows_none() {
     let loaded = config::parse(CONFIGURATION, Path::new("t.toml"), &Environment::with([]));
-    let mut trial = Trial::open(&loaded.unwrap().settings).unwrap();
+    let mut trial = SampleTrial::open(&loaded.unwrap().settings).unwrap();
     let bodies = [
         r#"{"total":200,"email":"CANARY","note":"CANARY","cards":[{"number":1},{"number":2}]}"#,
         r#"{"total":300,"Email":"CANARY","phone":"CANARY"}"#,
