@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use super::preview;
+use super::preview::PreviewOutcome;
 use crate::base::error::chain;
 use crate::base::text::on_one_line;
 use crate::delivery::{Rejection, Verdict};
@@ -111,15 +111,15 @@ impl From<&Verdict> for FindingReport {
     }
 }
 
-impl From<&preview::Outcome> for FindingReport {
-    fn from(outcome: &preview::Outcome) -> Self {
+impl From<&PreviewOutcome> for FindingReport {
+    fn from(outcome: &PreviewOutcome) -> Self {
         match outcome {
-            preview::Outcome::Stored(stored) => match &stored.warning {
+            PreviewOutcome::Stored(stored) => match &stored.warning {
                 Some(warning) => Self::new(Outcome::Warns, Some(warning)),
                 None => Self::new(Outcome::Passes, None),
             },
-            preview::Outcome::Skipped => Self::skipped(),
-            preview::Outcome::Rejected(rejection) | preview::Outcome::Refused(rejection) => {
+            PreviewOutcome::Skipped => Self::skipped(),
+            PreviewOutcome::Rejected(rejection) | PreviewOutcome::Refused(rejection) => {
                 Self::new(Outcome::Fails, Some(rejection))
             }
         }

@@ -19,7 +19,7 @@ use crate::dead_letter::Format as LetterFormat;
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::Record;
 use crate::operations::finding::{FindingReport, Outcome};
-use crate::operations::preview::{self, Keys, Previewer, SinkCheck, Stages};
+use crate::operations::preview::{self, PreviewKeys, PreviewStages, Previewer, SinkCheck};
 use crate::sinks::TableRows;
 use crate::stages::explain::{Explanation, Origin, SignatureRuleFound, explain};
 
@@ -151,7 +151,12 @@ pub(super) fn run(arguments: &Arguments) -> Done {
 /// The result of all stages and of the sink's settings, and the rows that a table would get.
 fn verdict(settings: &Settings, envelope: &Envelope) -> (FindingReport, Option<TableRows>) {
     let subject = &envelope.subject;
-    let opened = Previewer::for_subject(settings, subject, Stages::All, Keys::ExceptEncryption);
+    let opened = Previewer::for_subject(
+        settings,
+        subject,
+        PreviewStages::All,
+        PreviewKeys::ExceptEncryption,
+    );
     let outcome = match opened {
         Ok(previewer) => {
             previewer
@@ -161,7 +166,7 @@ fn verdict(settings: &Settings, envelope: &Envelope) -> (FindingReport, Option<T
         Err(error) => return (FindingReport::cannot_judge(&error), None),
     };
     let verdict = FindingReport::from(&outcome);
-    let preview::Outcome::Stored(stored) = outcome else {
+    let preview::PreviewOutcome::Stored(stored) = outcome else {
         return (verdict, None);
     };
     (verdict, stored.rows)

@@ -25,7 +25,7 @@ use crate::operations::dead_letters::reader::letter_at;
 use crate::operations::dead_letters::redrive::forecast;
 use crate::operations::dead_letters::session::Session;
 use crate::operations::dead_letters::{DlqError, Kept, separate_kept};
-use crate::operations::preview::Outcome;
+use crate::operations::preview::PreviewOutcome;
 use crate::sinks::TableRows;
 
 const MAX_HEADERS: usize = 256;
@@ -217,9 +217,9 @@ impl Forecast {
             row: Vec::new(),
             rejection: None,
         };
-        if let Ok(Outcome::Rejected(rejection)) = forecast {
+        if let Ok(PreviewOutcome::Rejected(rejection)) = forecast {
             now.rejection = Some(rejection);
-        } else if let Ok(Outcome::Stored(stored)) = forecast {
+        } else if let Ok(PreviewOutcome::Stored(stored)) = forecast {
             let record = &stored.record;
             now.transformed = (record.is_transformed() && !record.is_encrypted())
                 .then(|| Body::of(&record.payload, None));

@@ -13,7 +13,7 @@ use crate::console::transcript::Phase;
 use crate::operations::dead_letters::Kept;
 use crate::operations::dead_letters::letter::Letter;
 use crate::operations::dead_letters::redrive::Prediction;
-use crate::operations::preview::Outcome;
+use crate::operations::preview::PreviewOutcome;
 
 /// Characters of a text in a list.
 const SHORT_CHARACTERS: usize = 200;
@@ -131,12 +131,15 @@ pub(in crate::console) struct PreviewText {
 }
 
 impl PreviewText {
-    pub(in crate::console) fn of(forecast: &Result<Outcome, Kept>, settings: &Settings) -> Self {
+    pub(in crate::console) fn of(
+        forecast: &Result<PreviewOutcome, Kept>,
+        settings: &Settings,
+    ) -> Self {
         if settings.consumer.watches() {
             return Self::predicted(&Prediction::Watched);
         }
         let (state, verdict, detail) = match forecast {
-            Ok(Outcome::Stored(_)) => {
+            Ok(PreviewOutcome::Stored(_)) => {
                 let name = settings.sink.name();
                 let destination = settings.sink.chosen().destination();
                 let detail = format!(
@@ -145,12 +148,12 @@ impl PreviewText {
                 );
                 ("good", "Passes the checks", detail)
             }
-            Ok(Outcome::Skipped) => {
+            Ok(PreviewOutcome::Skipped) => {
                 let detail =
                     "A transform's keep condition skips this message, so a redrive leaves it here.";
                 ("warn", "Skipped", detail.to_owned())
             }
-            Ok(Outcome::Rejected(rejection) | Outcome::Refused(rejection)) => {
+            Ok(PreviewOutcome::Rejected(rejection) | PreviewOutcome::Refused(rejection)) => {
                 let detail = format!("{}: {}", rejection.reason, rejection.detail);
                 ("bad", "Rejected again", detail)
             }

@@ -11,7 +11,9 @@ use crate::base::subject::without_partition;
 use crate::config::Settings;
 use crate::message::envelope::{Body, Envelope, SourceNames};
 use crate::nats::StreamMessage;
-use crate::operations::preview::{Keys, Outcome, Previewer, SinkCheck, Stages};
+use crate::operations::preview::{
+    PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck,
+};
 use crate::sinks::{RecordShape, RowKey};
 use crate::stages::GateError;
 
@@ -50,8 +52,8 @@ impl RecordPredictor {
         let consumer = &settings.consumer;
         let needs_content =
             !settings.gate.transform.is_off() || shape != RecordShape::OnePerMessage;
-        let previewer =
-            needs_content.then(|| Previewer::open(settings, Stages::All, Keys::ExceptEncryption));
+        let previewer = needs_content
+            .then(|| Previewer::open(settings, PreviewStages::All, PreviewKeys::ExceptEncryption));
         Ok(Self {
             snapshot: Arc::clone(snapshot),
             source: SourceNames::shared(&consumer.stream, &consumer.durable),
@@ -112,9 +114,9 @@ impl RecordPredictor {
             SinkCheck::Nothing
         };
         match previewer.preview(envelope, sink_check).outcome {
-            Outcome::Skipped => 0,
-            Outcome::Stored(stored) => stored.rows.map_or(1, |found| found.rows.len()),
-            Outcome::Rejected(_) | Outcome::Refused(_) => 1,
+            PreviewOutcome::Skipped => 0,
+            PreviewOutcome::Stored(stored) => stored.rows.map_or(1, |found| found.rows.len()),
+            PreviewOutcome::Rejected(_) | PreviewOutcome::Refused(_) => 1,
         }
     }
 
@@ -126,7 +128,7 @@ impl RecordPredictor {
         let durable = self.snapshot.durable_of(&message.subject);
         let durable = durable.map_or(0, |durable| durable.index);
         let preview = previewer.preview(self.envelope(message), SinkCheck::Nothing);
-        let Outcome::Stored(stored) = preview.outcome else {
+        let PreviewOutcome::Stored(stored) = preview.outcome else {
             return HashedRowKey::None;
         };
         match sink_readers.key(durable, &stored.record) {

@@ -13,7 +13,9 @@ use crate::config::Settings;
 use crate::message::envelope::SourceNames;
 use crate::message::record::Record;
 use crate::nats::{Connection, StreamPages};
-use crate::operations::preview::{Keys, Outcome, Previewer, SinkCheck, Stages};
+use crate::operations::preview::{
+    PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck,
+};
 use crate::operations::progress::Progress;
 use crate::sinks::{ColumnFill, ReadBackError, ReadScope, RecordShape};
 
@@ -104,7 +106,7 @@ impl<'a> FillPlan<'a> {
         Ok(Self {
             stream: StoredMessages::open(connection, &consumer.stream, progress).await?,
             predictor: RecordPredictor::new(settings, &snapshot, RecordShape::OnePerMessage)?,
-            previewer: Previewer::open(settings, Stages::All, Keys::All)?,
+            previewer: Previewer::open(settings, PreviewStages::All, PreviewKeys::All)?,
             snapshot,
             progress,
             columns,
@@ -141,9 +143,9 @@ impl<'a> FillPlan<'a> {
             let sequence = message.sequence;
             let envelope = self.predictor.envelope(message);
             match self.previewer.preview(envelope, SinkCheck::Nothing).outcome {
-                Outcome::Stored(stored) => writer.add(stored.record).await?,
-                Outcome::Skipped => {}
-                Outcome::Rejected(rejection) | Outcome::Refused(rejection) => {
+                PreviewOutcome::Stored(stored) => writer.add(stored.record).await?,
+                PreviewOutcome::Skipped => {}
+                PreviewOutcome::Rejected(rejection) | PreviewOutcome::Refused(rejection) => {
                     self.report.rejected += 1;
                     self.progress.note(&format!(
                         "message {sequence} is rejected: {}: {}",

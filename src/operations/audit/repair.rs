@@ -15,7 +15,9 @@ use crate::config::Settings;
 use crate::delivery::{Rejected, Rejection};
 use crate::message::envelope::Envelope;
 use crate::nats::replayed;
-use crate::operations::preview::{Keys, Outcome, Previewer, SinkCheck, Stages};
+use crate::operations::preview::{
+    PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck,
+};
 use crate::operations::replay::{OpenReplay, Purpose, ReplayError};
 use crate::runner::{Added, Replay};
 use crate::sinks::ReadBackError;
@@ -79,7 +81,7 @@ impl Auditor<'_> {
     }
 
     async fn preview(&self, plan: &mut RepairPlan) -> Result<(), AuditError> {
-        let previewer = Previewer::open(self.settings, Stages::All, Keys::All)?;
+        let previewer = Previewer::open(self.settings, PreviewStages::All, PreviewKeys::All)?;
         let mut messages = self.stream.read("preview", &plan.tally.missing);
         while let Some(message) = messages.next().await? {
             let durable = self.snapshot.durable_of(&message.subject);
@@ -206,9 +208,11 @@ fn obstacle(previewer: &Previewer, envelope: Envelope) -> Option<String> {
         return Some("its headers are malformed".to_owned());
     }
     match previewer.preview(envelope, SinkCheck::Refusals).outcome {
-        Outcome::Stored(_) => None,
-        Outcome::Skipped => Some("the transform skips it".to_owned()),
-        Outcome::Rejected(rejection) | Outcome::Refused(rejection) => Some(cause_of(&rejection)),
+        PreviewOutcome::Stored(_) => None,
+        PreviewOutcome::Skipped => Some("the transform skips it".to_owned()),
+        PreviewOutcome::Rejected(rejection) | PreviewOutcome::Refused(rejection) => {
+            Some(cause_of(&rejection))
+        }
     }
 }
 

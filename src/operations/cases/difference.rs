@@ -9,7 +9,7 @@ use super::{METADATA_FIELDS, TestCase, rows};
 use crate::base::json::{self, Members};
 use crate::base::text::on_one_line;
 use crate::message::envelope::{Envelope, Metadata};
-use crate::operations::preview::{Outcome, Preview};
+use crate::operations::preview::{Preview, PreviewOutcome};
 
 const STORED_PAYLOAD: &str = "stored_payload";
 
@@ -25,7 +25,7 @@ pub(crate) struct CaseDifference {
 pub(super) fn all(case: &TestCase, envelope: &Envelope, preview: &Preview) -> Vec<CaseDifference> {
     let mut differences = of_metadata(&case.metadata, envelope, &preview.metadata);
     differences.extend(of_payload(case, preview));
-    if let Outcome::Stored(stored) = &preview.outcome {
+    if let PreviewOutcome::Stored(stored) = &preview.outcome {
         differences.extend(of_headers(case, &stored.record));
         differences.extend(rows::compare(
             case,

@@ -13,7 +13,7 @@ use serde_json::Value;
 use self::difference::CaseDifference;
 use super::finding::FindingReport;
 use super::message::Message;
-use super::preview::{Keys, Outcome, Preview, Previewer, SinkCheck, Stages};
+use super::preview::{Preview, PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck};
 use super::signing::{self, SignError, SignWith};
 use crate::base::error::chain;
 use crate::base::reason::ReasonCode;
@@ -99,7 +99,7 @@ pub(crate) struct CaseEvaluator<'a> {
 
 impl<'a> CaseEvaluator<'a> {
     pub(crate) fn open(settings: &'a Settings, without_keys: bool) -> Result<Self, GateError> {
-        let open = || Previewer::open(settings, Stages::All, Keys::ExceptEncryption);
+        let open = || Previewer::open(settings, PreviewStages::All, PreviewKeys::ExceptEncryption);
         Ok(Self {
             settings,
             previewer: (!without_keys).then(open).transpose()?,
@@ -154,17 +154,17 @@ impl<'a> CaseEvaluator<'a> {
     /// The stages for one subject. Fails where they need a key.
     fn without_keys(&self, subject: &str, signature_assumed: bool) -> Result<Previewer, CaseError> {
         let stages = if signature_assumed {
-            Stages::WithoutAuthenticity
+            PreviewStages::WithoutAuthenticity
         } else if needs_keys(&for_subject(&self.settings.gate, subject).authenticity) {
             return Err(CaseError::NeedsKey);
         } else {
-            Stages::All
+            PreviewStages::All
         };
         Ok(Previewer::for_subject(
             self.settings,
             subject,
             stages,
-            Keys::SignaturesOnly,
+            PreviewKeys::SignaturesOnly,
         )?)
     }
 }
@@ -180,12 +180,12 @@ impl TestCase {
         }
     }
 
-    fn expects(&self, outcome: &Outcome) -> bool {
+    fn expects(&self, outcome: &PreviewOutcome) -> bool {
         let (found, stage) = match outcome {
-            Outcome::Stored(stored) if stored.warning.is_some() => ("warn", None),
-            Outcome::Stored(_) => ("pass", None),
-            Outcome::Skipped => ("skip", None),
-            Outcome::Rejected(rejection) | Outcome::Refused(rejection) => {
+            PreviewOutcome::Stored(stored) if stored.warning.is_some() => ("warn", None),
+            PreviewOutcome::Stored(_) => ("pass", None),
+            PreviewOutcome::Skipped => ("skip", None),
+            PreviewOutcome::Rejected(rejection) | PreviewOutcome::Refused(rejection) => {
                 (rejection.reason.as_str(), Some(rejection.stage.as_str()))
             }
         };

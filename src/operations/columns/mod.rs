@@ -18,7 +18,7 @@ mod types;
 use self::existing::{IDENTITY_COLUMNS, TableFit, ledger_name};
 use self::proposal::{MAX_DEPTH, MessageSample};
 pub(crate) use self::text::{Proposal, ProposedSetting};
-use super::preview::{Keys, Outcome, Previewer, SinkCheck, Stages};
+use super::preview::{PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck};
 use super::sample::{self, Selection};
 use crate::base::json;
 use crate::base::subject::SubjectPattern;
@@ -110,7 +110,13 @@ impl ColumnProposer {
         if let Some(index) = encryption.rule_within(&settings.consumer.filter_subjects) {
             return Err(UnsuitableConfiguration::Encrypted(index));
         }
-        let open = || Previewer::open(settings, Stages::TransformOnly, Keys::SignaturesOnly);
+        let open = || {
+            Previewer::open(
+                settings,
+                PreviewStages::TransformOnly,
+                PreviewKeys::SignaturesOnly,
+            )
+        };
         let has_transform = !settings.gate.transform.is_off();
         let awaited = settings.awaited_dead_letter.as_deref();
         let secret_headers = match settings.dead_letter.as_ref().or(awaited) {
@@ -238,7 +244,8 @@ impl ColumnProposer {
             let Some(transform) = &self.transform else {
                 return add(&Record::new(envelope));
             };
-            if let Outcome::Stored(stored) = transform.preview(envelope, SinkCheck::Nothing).outcome
+            if let PreviewOutcome::Stored(stored) =
+                transform.preview(envelope, SinkCheck::Nothing).outcome
             {
                 add(&stored.record);
             }

@@ -12,7 +12,9 @@ use crate::jetstream::api::StreamConfig;
 use crate::message::envelope::{Body, Envelope, SourceNames};
 use crate::message::record::Record;
 use crate::nats::{HeadersOnly, StreamMessage};
-use crate::operations::preview::{Keys, Outcome, Previewer, SinkCheck, Stages};
+use crate::operations::preview::{
+    PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck,
+};
 use crate::stages::GateError;
 use crate::stages::watch::MatchKind;
 
@@ -49,7 +51,8 @@ impl MessageStages {
     ) -> Result<Self, GateError> {
         let consumer = pipeline.map(|settings| &settings.consumer);
         let durable = consumer.map_or("", |consumer| consumer.durable.as_str());
-        let previewer = pipeline.map(|settings| Previewer::open(settings, Stages::All, Keys::All));
+        let previewer = pipeline
+            .map(|settings| Previewer::open(settings, PreviewStages::All, PreviewKeys::All));
         Ok(Self {
             subjects,
             source: SourceNames::shared(&stream.name, durable),
@@ -118,12 +121,12 @@ impl MessageStages {
             });
         };
         match previewer.preview(envelope, SinkCheck::Nothing).outcome {
-            Outcome::Stored(stored) => Ok(ExportableRecord {
+            PreviewOutcome::Stored(stored) => Ok(ExportableRecord {
                 violates_policy: stored.warning.is_some(),
                 record: stored.record,
             }),
-            Outcome::Skipped => Err(NotExported::Skipped),
-            Outcome::Rejected(rejection) | Outcome::Refused(rejection) => {
+            PreviewOutcome::Skipped => Err(NotExported::Skipped),
+            PreviewOutcome::Rejected(rejection) | PreviewOutcome::Refused(rejection) => {
                 Err(NotExported::Rejected(Refusal {
                     reason: rejection.reason,
                     detail: rejection.detail,

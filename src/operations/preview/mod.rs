@@ -21,7 +21,7 @@ use crate::stages::{Gate, GateError, GateSettings};
 
 /// The stages that a preview runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Stages {
+pub(crate) enum PreviewStages {
     All,
     /// Every signature is assumed to be valid, so no key for signatures is read.
     WithoutAuthenticity,
@@ -31,7 +31,7 @@ pub(crate) enum Stages {
 
 /// The keys that a preview may read for its stages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Keys {
+pub(crate) enum PreviewKeys {
     All,
     /// Bodies are encrypted for keys that nobody has.
     ExceptEncryption,
@@ -61,7 +61,7 @@ pub(crate) struct Previewer {
 /// What would happen to one message.
 #[derive(Debug)]
 pub(crate) struct Preview {
-    pub(crate) outcome: Outcome,
+    pub(crate) outcome: PreviewOutcome,
     /// The metadata, as far as it could be read.
     pub(crate) metadata: SharedMetadata,
     /// The body after the transform and before encryption; `None` if a stage stops the message.
@@ -70,8 +70,8 @@ pub(crate) struct Preview {
 
 /// Where the message would end.
 #[derive(Debug)]
-pub(crate) enum Outcome {
-    Stored(Box<Stored>),
+pub(crate) enum PreviewOutcome {
+    Stored(Box<PreviewedRecord>),
     /// The `keep` or `where` of a transform is false.
     Skipped,
     /// A stage rejects the message.
@@ -82,7 +82,7 @@ pub(crate) enum Outcome {
 
 /// A message as the sink would get it.
 #[derive(Debug)]
-pub(crate) struct Stored {
+pub(crate) struct PreviewedRecord {
     pub(crate) record: Record,
     /// Only with [`SinkCheck::DeclaredTypes`], and if the sink has a table.
     pub(crate) rows: Option<TableRows>,
@@ -92,7 +92,11 @@ pub(crate) struct Stored {
 
 impl Previewer {
     /// Reads the keys and schemas of all rules.
-    pub(crate) fn open(settings: &Settings, stages: Stages, keys: Keys) -> Result<Self, GateError> {
+    pub(crate) fn open(
+        settings: &Settings,
+        stages: PreviewStages,
+        keys: PreviewKeys,
+    ) -> Result<Self, GateError> {
         Self::with_gate(settings, settings.gate.clone(), stages, keys)
     }
 
@@ -101,8 +105,8 @@ impl Previewer {
     pub(crate) fn for_subject(
         settings: &Settings,
         subject: &str,
-        stages: Stages,
-        keys: Keys,
+        stages: PreviewStages,
+        keys: PreviewKeys,
     ) -> Result<Self, GateError> {
         Self::with_gate(settings, for_subject(&settings.gate, subject), stages, keys)
     }
@@ -110,21 +114,21 @@ impl Previewer {
     fn with_gate(
         settings: &Settings,
         mut gate: GateSettings,
-        stages: Stages,
-        keys: Keys,
+        stages: PreviewStages,
+        keys: PreviewKeys,
     ) -> Result<Self, GateError> {
         let mut encryption = std::mem::take(&mut gate.encryption);
-        if stages != Stages::All {
+        if stages != PreviewStages::All {
             gate.authenticity = Authenticity::NotRequired;
         }
-        if stages == Stages::TransformOnly {
+        if stages == PreviewStages::TransformOnly {
             gate.policy = Policy::NotRequired;
             encryption = EncryptionSettings::default();
         }
-        if keys != Keys::All {
+        if keys != PreviewKeys::All {
             encryption.use_dummy_keys();
         }
-        if keys == Keys::SignaturesOnly {
+        if keys == PreviewKeys::SignaturesOnly {
             gate.transform.forget_hash_key();
         }
         Ok(Self {
@@ -153,26 +157,26 @@ impl Previewer {
         let warning = match judgement.verdict {
             Verdict::Permitted => None,
             Verdict::PermittedWithWarning(warning) => Some(warning),
-            Verdict::Rejected(rejection) => return stopped(Outcome::Rejected(rejection)),
+            Verdict::Rejected(rejection) => return stopped(PreviewOutcome::Rejected(rejection)),
         };
         match judgement.effect {
             Effect::Unchanged => {}
             Effect::Changed(mut content) => record.transform(&mut content),
-            Effect::Skipped => return stopped(Outcome::Skipped),
+            Effect::Skipped => return stopped(PreviewOutcome::Skipped),
         }
         let plain_body = record.payload.clone();
         match self.encryption.encrypt(&record) {
             Ok(None) => {}
             Ok(Some(mut content)) => record.transform(&mut content),
-            Err(rejection) => return stopped(Outcome::Rejected(*rejection)),
+            Err(rejection) => return stopped(PreviewOutcome::Rejected(*rejection)),
         }
         let outcome = match self.ask_sink(&record, sink_check) {
-            Ok(rows) => Outcome::Stored(Box::new(Stored {
+            Ok(rows) => PreviewOutcome::Stored(Box::new(PreviewedRecord {
                 record,
                 rows,
                 warning,
             })),
-            Err(refusal) => Outcome::Refused(refusal.into()),
+            Err(refusal) => PreviewOutcome::Refused(refusal.into()),
         };
         Preview {
             outcome,

@@ -29,12 +29,17 @@ fn settings(toml: &str) -> Settings {
 }
 
 fn preview(toml: &str, body: &'static str, sink_check: SinkCheck) -> Preview {
-    let previewer = Previewer::open(&settings(toml), Stages::All, Keys::SignaturesOnly).unwrap();
+    let previewer = Previewer::open(
+        &settings(toml),
+        PreviewStages::All,
+        PreviewKeys::SignaturesOnly,
+    )
+    .unwrap();
     previewer.preview(envelope(1).payload(body).build(), sink_check)
 }
 
-fn stored(preview: Preview) -> Stored {
-    let Outcome::Stored(stored) = preview.outcome else {
+fn stored(preview: Preview) -> PreviewedRecord {
+    let PreviewOutcome::Stored(stored) = preview.outcome else {
         panic!("{preview:?}");
     };
     *stored
@@ -55,14 +60,18 @@ fn a_stored_message_comes_as_the_sink_would_get_it() {
 fn a_false_keep_skips() {
     let toml = format!("{STDOUT}[[transform.rules]]\nkeep = 'payload.n > 1'");
     let found = preview(&toml, r#"{"n":1}"#, SinkCheck::Refusals);
-    assert!(matches!(found.outcome, Outcome::Skipped), "{found:?}");
+    assert!(
+        matches!(found.outcome, PreviewOutcome::Skipped),
+        "{found:?}"
+    );
     assert_eq!(found.plain_body, None);
 }
 
 #[test]
 fn a_stage_rejects() {
     let toml = format!("{STDOUT}size_policy.max_payload_bytes = '2 B'");
-    let Outcome::Rejected(rejection) = preview(&toml, "123", SinkCheck::Refusals).outcome else {
+    let PreviewOutcome::Rejected(rejection) = preview(&toml, "123", SinkCheck::Refusals).outcome
+    else {
         panic!("the payload exceeds the limit");
     };
     assert_eq!(rejection.reason, ReasonCode::PayloadTooLarge);
@@ -71,7 +80,8 @@ fn a_stage_rejects() {
 #[test]
 fn a_declared_type_refuses_only_where_it_counts() {
     let body = r#"{"n":"seven"}"#;
-    let Outcome::Refused(rejection) = preview(TABLE, body, SinkCheck::DeclaredTypes).outcome else {
+    let PreviewOutcome::Refused(rejection) = preview(TABLE, body, SinkCheck::DeclaredTypes).outcome
+    else {
         panic!("a text is no integer");
     };
     assert_eq!(rejection.stage, Stage::Sink);
@@ -82,7 +92,10 @@ fn a_declared_type_refuses_only_where_it_counts() {
 fn the_sink_refuses_only_if_it_is_asked() {
     let toml = "sink.type = 'stdout'\nsink.stdout.payload_mode = 'json_only'";
     let found = preview(toml, "text", SinkCheck::Refusals);
-    assert!(matches!(found.outcome, Outcome::Refused(_)), "{found:?}");
+    assert!(
+        matches!(found.outcome, PreviewOutcome::Refused(_)),
+        "{found:?}"
+    );
     assert_eq!(found.plain_body.unwrap(), "text");
     stored(preview(toml, "text", SinkCheck::Nothing));
 }
@@ -95,7 +108,12 @@ fn a_policy_that_only_warns_stores_and_one_that_is_left_out_is_silent() {
     );
     let warned = stored(preview(&toml, "{}", SinkCheck::Nothing));
     assert_eq!(warned.warning.unwrap().stage, Stage::Policy);
-    let previewer = Previewer::open(&settings(&toml), Stages::TransformOnly, Keys::All).unwrap();
+    let previewer = Previewer::open(
+        &settings(&toml),
+        PreviewStages::TransformOnly,
+        PreviewKeys::All,
+    )
+    .unwrap();
     let silent = stored(previewer.preview(envelope(1).build(), SinkCheck::Nothing));
     assert_eq!(silent.warning, None);
 }
@@ -105,13 +123,20 @@ fn only_the_chosen_keys_are_read() {
     let hashed = settings(&format!(
         "{STDOUT}transform.hash_key_file = '/no/such/key'\n[[transform.rules]]\nhash = ['payload.a']"
     ));
-    assert!(Previewer::open(&hashed, Stages::All, Keys::ExceptEncryption).is_err());
-    assert!(Previewer::open(&hashed, Stages::All, Keys::SignaturesOnly).is_ok());
+    assert!(Previewer::open(&hashed, PreviewStages::All, PreviewKeys::ExceptEncryption).is_err());
+    assert!(Previewer::open(&hashed, PreviewStages::All, PreviewKeys::SignaturesOnly).is_ok());
 
     let signed = settings(&format!("{STDOUT}{SIGNED}"));
-    assert!(Previewer::open(&signed, Stages::All, Keys::SignaturesOnly).is_err());
-    assert!(Previewer::open(&signed, Stages::WithoutAuthenticity, Keys::All).is_ok());
-    assert!(Previewer::for_subject(&signed, "other", Stages::All, Keys::All).is_ok());
+    assert!(Previewer::open(&signed, PreviewStages::All, PreviewKeys::SignaturesOnly).is_err());
+    assert!(
+        Previewer::open(
+            &signed,
+            PreviewStages::WithoutAuthenticity,
+            PreviewKeys::All
+        )
+        .is_ok()
+    );
+    assert!(Previewer::for_subject(&signed, "other", PreviewStages::All, PreviewKeys::All).is_ok());
 }
 
 #[test]
@@ -120,7 +145,7 @@ fn a_body_is_encrypted_without_its_key_and_stays_readable_in_the_preview() {
         "{STDOUT}[[encryption.rules]]\n\
          recipients = [{{ key_id = 'k', public_key_file = '/no/such/key' }}]"
     );
-    assert!(Previewer::open(&settings(&toml), Stages::All, Keys::All).is_err());
+    assert!(Previewer::open(&settings(&toml), PreviewStages::All, PreviewKeys::All).is_err());
     let found = preview(&toml, "CANARY", SinkCheck::Refusals);
     assert_eq!(found.plain_body.as_deref(), Some(&b"CANARY"[..]));
     assert!(stored(found).record.is_encrypted());

@@ -17,7 +17,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use self::fields::SampledPaths;
-use super::preview::{Keys, Outcome, Previewer, SinkCheck, Stages};
+use super::preview::{PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck};
 use super::sample::{self, Selection};
 use crate::base::error::chain;
 use crate::base::text::counted;
@@ -109,7 +109,7 @@ impl SampleTrial {
         let rules = subject_rules(&settings.gate).into_iter();
         let table = settings.sink.chosen().table_outline();
         Ok(Self {
-            previewer: Previewer::open(settings, Stages::All, Keys::SignaturesOnly)?,
+            previewer: Previewer::open(settings, PreviewStages::All, PreviewKeys::SignaturesOnly)?,
             tables: RowCheck::default(),
             table_warnings: Vec::new(),
             dropped_subjects: table
@@ -134,11 +134,11 @@ impl SampleTrial {
         self.fields.add_body(&envelope.payload);
         let subject = envelope.subject.clone();
         let mut preview = self.previewer.preview(envelope, SinkCheck::DeclaredTypes);
-        if let Outcome::Stored(stored) = &preview.outcome
+        if let PreviewOutcome::Stored(stored) = &preview.outcome
             && let Some(table) = stored.rows.as_ref().and_then(|rows| rows.table.as_ref())
             && let Err(refusal) = self.try_in_table(table, &stored.record)
         {
-            preview.outcome = Outcome::Refused(refusal.into());
+            preview.outcome = PreviewOutcome::Refused(refusal.into());
         }
         if let Some(body) = &preview.plain_body {
             self.fields.add_body(body);
@@ -154,7 +154,7 @@ impl SampleTrial {
             }
         }
         match preview.outcome {
-            Outcome::Stored(stored) => {
+            PreviewOutcome::Stored(stored) => {
                 for row in stored.rows.unwrap_or_default().rows {
                     self.rows += 1;
                     if self.nulls.is_empty() {
@@ -165,8 +165,8 @@ impl SampleTrial {
                     }
                 }
             }
-            Outcome::Skipped => {}
-            Outcome::Rejected(rejection) | Outcome::Refused(rejection) => {
+            PreviewOutcome::Skipped => {}
+            PreviewOutcome::Rejected(rejection) | PreviewOutcome::Refused(rejection) => {
                 let entry = self.rejections.entry(rejection.reason.as_str());
                 entry.or_insert((0, rejection.detail)).0 += 1;
             }
@@ -299,11 +299,11 @@ fn describe_matches(reading: &MatchReport) -> Option<String> {
 }
 
 impl SampleCounts {
-    const fn add(&mut self, outcome: &Outcome) {
+    const fn add(&mut self, outcome: &PreviewOutcome) {
         match outcome {
-            Outcome::Stored(_) => self.kept += 1,
-            Outcome::Skipped => self.skipped += 1,
-            Outcome::Rejected(_) | Outcome::Refused(_) => self.rejected += 1,
+            PreviewOutcome::Stored(_) => self.kept += 1,
+            PreviewOutcome::Skipped => self.skipped += 1,
+            PreviewOutcome::Rejected(_) | PreviewOutcome::Refused(_) => self.rejected += 1,
         }
     }
 

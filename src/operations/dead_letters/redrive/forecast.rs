@@ -14,7 +14,9 @@ use crate::operations::dead_letters::Kept;
 use crate::operations::dead_letters::original::Originals;
 use crate::operations::dead_letters::session::Session;
 use crate::operations::message::Message;
-use crate::operations::preview::{Keys, Outcome, Previewer, SinkCheck, Stages};
+use crate::operations::preview::{
+    PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck,
+};
 
 /// What a dry run expects the pipeline to do with a message that it would send.
 #[derive(Clone, Debug)]
@@ -60,7 +62,8 @@ impl Forecasts {
         }
         let consumer = &settings.consumer;
         let previewer = self.previewers.entry(index).or_insert_with(|| {
-            let opened = Previewer::open(settings, Stages::All, Keys::ExceptEncryption);
+            let opened =
+                Previewer::open(settings, PreviewStages::All, PreviewKeys::ExceptEncryption);
             if let Err(error) = &opened {
                 session.reporter.say(&format!(
                     "the messages of durable {} cannot be checked: {}",
@@ -81,10 +84,10 @@ impl Forecasts {
             .preview(envelope, SinkCheck::DeclaredTypes)
             .outcome
         {
-            Outcome::Stored(_) => Prediction::Passes,
+            PreviewOutcome::Stored(_) => Prediction::Passes,
             // `Skips` has let it pass, so `keep` depends on something that only the server knows.
-            Outcome::Skipped => Prediction::Unchecked,
-            Outcome::Rejected(rejection) | Outcome::Refused(rejection) => {
+            PreviewOutcome::Skipped => Prediction::Unchecked,
+            PreviewOutcome::Rejected(rejection) | PreviewOutcome::Refused(rejection) => {
                 Prediction::Rejected(Box::new(rejection))
             }
         }
@@ -97,7 +100,7 @@ pub(crate) async fn forecast(
     letter: &Recovered,
     originals: &mut Originals,
     settings: &Settings,
-) -> Result<Outcome, Kept> {
+) -> Result<PreviewOutcome, Kept> {
     settings
         .require_sink("a forecast")
         .map_err(|error| Kept(error.to_string()))?;
@@ -105,8 +108,8 @@ pub(crate) async fn forecast(
     let previewer = Previewer::for_subject(
         settings,
         &envelope.subject,
-        Stages::All,
-        Keys::ExceptEncryption,
+        PreviewStages::All,
+        PreviewKeys::ExceptEncryption,
     );
     let previewer = previewer.map_err(|error| Kept(chain(&error)))?;
     Ok(previewer

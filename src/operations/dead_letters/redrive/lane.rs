@@ -18,7 +18,9 @@ use crate::operations::dead_letters::original::{Originals, original_in_letter};
 use crate::operations::dead_letters::pipelines::Pipeline;
 use crate::operations::dead_letters::session::Session;
 use crate::operations::dead_letters::{DlqError, Kept};
-use crate::operations::preview::{Keys, Outcome, Previewer, SinkCheck, Stages};
+use crate::operations::preview::{
+    PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck,
+};
 use crate::operations::replay::{OpenReplay, Purpose, ReplayError};
 use crate::runner::Added;
 use crate::stages::Gate;
@@ -71,7 +73,7 @@ impl Lane {
         }
         let mode = if is_dry_run {
             warn_of_lock(session, pipeline);
-            let previewer = Previewer::open(settings, Stages::All, Keys::All);
+            let previewer = Previewer::open(settings, PreviewStages::All, PreviewKeys::All);
             Mode::DryRun(Box::new(
                 previewer.map_err(|error| DlqError::refused(chain(&error)))?,
             ))
@@ -321,12 +323,12 @@ fn predict(envelope: Envelope, previewer: &Previewer) -> Result<Prediction, DlqE
         .preview(envelope.clone(), SinkCheck::DeclaredTypes)
         .outcome
     {
-        Outcome::Stored(_) => Ok(Prediction::Passes),
-        Outcome::Skipped => Err(skips::kept()),
-        Outcome::Rejected(rejection) => Err(rejected_again(&rejection)),
-        Outcome::Refused(rejection) => {
+        PreviewOutcome::Stored(_) => Ok(Prediction::Passes),
+        PreviewOutcome::Skipped => Err(skips::kept()),
+        PreviewOutcome::Rejected(rejection) => Err(rejected_again(&rejection)),
+        PreviewOutcome::Refused(rejection) => {
             let without_types = previewer.preview(envelope, SinkCheck::Refusals).outcome;
-            if matches!(without_types, Outcome::Stored(_)) {
+            if matches!(without_types, PreviewOutcome::Stored(_)) {
                 return Ok(Prediction::Rejected(Box::new(rejection)));
             }
             Err(DlqError::kept(refused(rejection.reason, &rejection.detail)))

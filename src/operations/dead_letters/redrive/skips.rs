@@ -9,7 +9,9 @@ use crate::message::envelope::{Envelope, SourceNames};
 use crate::operations::dead_letters::DlqError;
 use crate::operations::dead_letters::pipelines::Pipelines;
 use crate::operations::message::Message;
-use crate::operations::preview::{Keys, Outcome, Previewer, SinkCheck, Stages};
+use crate::operations::preview::{
+    PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck,
+};
 
 /// Predicts the skips of the configured pipelines, for a redrive that publishes.
 #[derive(Default)]
@@ -24,8 +26,11 @@ impl Skips {
         for (index, pipeline) in pipelines.all().iter().enumerate() {
             let settings = pipeline.settings();
             if settings.gate.transform.can_skip() {
-                let previewer =
-                    Previewer::open(settings, Stages::TransformOnly, Keys::SignaturesOnly);
+                let previewer = Previewer::open(
+                    settings,
+                    PreviewStages::TransformOnly,
+                    PreviewKeys::SignaturesOnly,
+                );
                 previewers.insert(
                     index,
                     previewer.map_err(|error| DlqError::refused(chain(&error)))?,
@@ -56,7 +61,7 @@ impl Skips {
             ..envelope
         };
         let preview = previewer.preview(envelope, SinkCheck::Nothing);
-        if matches!(preview.outcome, Outcome::Skipped) {
+        if matches!(preview.outcome, PreviewOutcome::Skipped) {
             return Err(kept());
         }
         Ok(())

@@ -27,7 +27,9 @@ use crate::operations::dead_letters::original::original_in_letter;
 use crate::operations::dead_letters::redrive::{Request, Route, Safety};
 use crate::operations::dead_letters::session::Session;
 use crate::operations::message::Message;
-use crate::operations::preview::{Keys, Outcome, Previewer, SinkCheck, Stages};
+use crate::operations::preview::{
+    PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck,
+};
 use crate::sinks::LastWriteWins;
 
 /// New messages are read after this time.
@@ -82,10 +84,10 @@ impl Guard {
             }
         }
         // Without the key for `hash`, all hashed targets look equal.
-        let open = |keys| Previewer::open(settings, Stages::TransformOnly, keys);
-        let with_hash_key = open(Keys::ExceptEncryption);
+        let open = |keys| Previewer::open(settings, PreviewStages::TransformOnly, keys);
+        let with_hash_key = open(PreviewKeys::ExceptEncryption);
         let are_targets_exact = with_hash_key.is_ok() && sink.is_exact();
-        let previewer = with_hash_key.or_else(|_| open(Keys::SignaturesOnly));
+        let previewer = with_hash_key.or_else(|_| open(PreviewKeys::SignaturesOnly));
 
         let stream = session.connection.stream(&consumer.stream).await;
         let exists_since = match &stream {
@@ -331,8 +333,10 @@ impl Guard {
     /// `None` if the message does not reach the sink.
     fn transformed(&self, message: Envelope) -> Option<Record> {
         match self.previewer.preview(message, SinkCheck::Nothing).outcome {
-            Outcome::Stored(stored) => Some(stored.record),
-            Outcome::Skipped | Outcome::Rejected(_) | Outcome::Refused(_) => None,
+            PreviewOutcome::Stored(stored) => Some(stored.record),
+            PreviewOutcome::Skipped | PreviewOutcome::Rejected(_) | PreviewOutcome::Refused(_) => {
+                None
+            }
         }
     }
 }
