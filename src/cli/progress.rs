@@ -56,7 +56,7 @@ pub(super) struct TerminalProgress {
     phase: Mutex<Option<(&'static str, Progress)>>,
 }
 
-impl progress::Progress for TerminalProgress {
+impl progress::ProgressReporter for TerminalProgress {
     fn begin(&self, phase: &'static str, total: Option<u64>) {
         self.end();
         *self.phase.lock() = Some((phase, Progress::begin(phase, total)));

@@ -8,7 +8,7 @@ use super::signing::{KeyArguments, RuleArguments};
 use super::{Done, fail, output, refuse_input};
 use crate::base::secret::SecretSource;
 use crate::message::envelope::SourceNames;
-use crate::operations::signing::{self, SignError, SignWith};
+use crate::operations::signing::{self, SignError, SigningKeySource};
 use crate::stages::explain::{Finding, explain};
 
 #[derive(Debug, Args)]
@@ -58,7 +58,7 @@ pub(super) fn run(arguments: &Arguments) -> Done {
         );
     }
     let before = message.headers.len();
-    let with = SignWith {
+    let with = SigningKeySource {
         source,
         key_id: arguments.key_id.clone(),
     };

@@ -11,7 +11,7 @@ use super::{ConfigFile, fail, one_of};
 use crate::base::secret::SecretSource;
 use crate::base::subject::SubjectPattern;
 use crate::config::Settings;
-use crate::operations::signing::SignWith;
+use crate::operations::signing::SigningKeySource;
 use crate::stages::GateSettings;
 use crate::stages::authenticity::{
     Algorithm, Authenticity, AuthenticityHeaders, AuthenticityRule, AuthenticitySettings,
@@ -72,7 +72,7 @@ impl KeyArguments {
 
 impl RuleArguments {
     /// The rule. Without a configuration it applies to every subject and has this key.
-    pub(super) fn rules(&self, key: Option<&SignWith>) -> Result<Rules, ExitCode> {
+    pub(super) fn rules(&self, key: Option<&SigningKeySource>) -> Result<Rules, ExitCode> {
         let Some(algorithm) = self.algorithm else {
             if key.is_some() {
                 return Err(fail(
@@ -128,7 +128,7 @@ struct RawSignWith {
     key_id: String,
 }
 
-impl<'de> Deserialize<'de> for SignWith {
+impl<'de> Deserialize<'de> for SigningKeySource {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         use serde::de::Error as _;
         let raw = RawSignWith::deserialize(deserializer)?;

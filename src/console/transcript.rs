@@ -4,7 +4,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::operations::dead_letters::session::{LetterNote, Reporter};
-use crate::operations::progress::Progress;
+use crate::operations::progress::ProgressReporter;
 
 /// Notes about single dead letters. Further ones are only counted.
 const MAX_NOTES: usize = 20;
@@ -95,7 +95,7 @@ impl Recorder {
     }
 }
 
-impl Progress for Recorder {
+impl ProgressReporter for Recorder {
     fn begin(&self, name: &'static str, total: Option<u64>) {
         self.transcript.lock().phase = Some(Phase {
             name,

@@ -59,7 +59,7 @@ impl DiscardedMessage {
 
 /// Why a message of the stream gives no discards.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum RecordError {
+pub(crate) enum DiscardRecordError {
     #[error("a newer jetsink has written it")]
     Newer,
     #[error("it is not the record of a discard")]
@@ -67,15 +67,15 @@ pub(crate) enum RecordError {
 }
 
 /// The messages of one record.
-pub(crate) fn parse_record(body: &[u8]) -> Result<Vec<DiscardedMessage>, RecordError> {
-    let record: Value = serde_json::from_slice(body).map_err(|_| RecordError::Foreign)?;
+pub(crate) fn parse_record(body: &[u8]) -> Result<Vec<DiscardedMessage>, DiscardRecordError> {
+    let record: Value = serde_json::from_slice(body).map_err(|_| DiscardRecordError::Foreign)?;
     match record.get("schema").and_then(Value::as_str) {
         Some(SCHEMA) => {
-            let messages = record.get("messages").ok_or(RecordError::Foreign)?;
-            Vec::deserialize(messages).map_err(|_| RecordError::Foreign)
+            let messages = record.get("messages").ok_or(DiscardRecordError::Foreign)?;
+            Vec::deserialize(messages).map_err(|_| DiscardRecordError::Foreign)
         }
-        Some(schema) if schema.starts_with(SCHEMA_FAMILY) => Err(RecordError::Newer),
-        Some(_) | None => Err(RecordError::Foreign),
+        Some(schema) if schema.starts_with(SCHEMA_FAMILY) => Err(DiscardRecordError::Newer),
+        Some(_) | None => Err(DiscardRecordError::Foreign),
     }
 }
 
@@ -89,7 +89,7 @@ pub(crate) fn parse_audit_line(line: &[u8]) -> Option<(DiscardedMessage, Timesta
 
 /// Why a discard is not recorded.
 #[derive(Debug, thiserror::Error)]
-enum PublishError {
+enum DiscardPublishError {
     #[error(transparent)]
     Nats(#[from] NatsError),
     #[error("{SUBJECT}: {0}")]
@@ -153,7 +153,10 @@ impl DiscardRecorder {
         recorded.map_err(|error| NotRecorded(chain(&error)))
     }
 
-    async fn try_record(&mut self, messages: &[DiscardedMessage]) -> Result<(), PublishError> {
+    async fn try_record(
+        &mut self,
+        messages: &[DiscardedMessage],
+    ) -> Result<(), DiscardPublishError> {
         let mut requests = match std::mem::replace(&mut self.state, RecorderState::Failed) {
             RecorderState::Unopened => Box::new(self.open().await?),
             RecorderState::Open(requests) => requests,
@@ -245,14 +248,17 @@ mod tests {
     #[test]
     fn a_later_version_is_told_from_other_messages() {
         let newer = parse_record(br#"{"schema":"jetsink.discard.v2","messages":7}"#);
-        assert_eq!(newer, Err(RecordError::Newer));
+        assert_eq!(newer, Err(DiscardRecordError::Newer));
         for body in [
             "",
             "[]",
             r#"{"schema":"x"}"#,
             r#"{"schema":"jetsink.discard.v1"}"#,
         ] {
-            assert_eq!(parse_record(body.as_bytes()), Err(RecordError::Foreign));
+            assert_eq!(
+                parse_record(body.as_bytes()),
+                Err(DiscardRecordError::Foreign)
+            );
         }
     }
 

@@ -11,7 +11,7 @@ use crate::stages::explain::Finding;
 /// What a check says.
 #[derive(Clone, Serialize)]
 pub(crate) struct FindingReport {
-    pub(crate) result: Outcome,
+    pub(crate) result: FindingOutcome,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) stage: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -25,7 +25,7 @@ pub(crate) struct FindingReport {
 /// The result of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Outcome {
+pub(crate) enum FindingOutcome {
     Passes,
     Warns,
     Fails,
@@ -34,7 +34,7 @@ pub(crate) enum Outcome {
     CannotJudge,
 }
 
-impl Outcome {
+impl FindingOutcome {
     pub(crate) const fn as_str(self) -> &'static str {
         match self {
             Self::Passes => "passes",
@@ -48,7 +48,7 @@ impl Outcome {
 }
 
 impl FindingReport {
-    fn new(result: Outcome, rejection: Option<&Rejection>) -> Self {
+    fn new(result: FindingOutcome, rejection: Option<&Rejection>) -> Self {
         Self {
             result,
             stage: rejection.map(|rejection| rejection.stage.as_str()),
@@ -62,13 +62,13 @@ impl FindingReport {
     pub(crate) fn cannot_judge(error: &dyn std::error::Error) -> Self {
         Self {
             detail: Some(chain(error)),
-            ..Self::new(Outcome::CannotJudge, None)
+            ..Self::new(FindingOutcome::CannotJudge, None)
         }
     }
 
     /// The `keep` of a transform is false.
     pub(crate) fn skipped() -> Self {
-        Self::new(Outcome::Skipped, None)
+        Self::new(FindingOutcome::Skipped, None)
     }
 
     /// The outcome, and where it has one the reason.
@@ -92,10 +92,12 @@ impl FindingReport {
 impl From<&Finding> for FindingReport {
     fn from(finding: &Finding) -> Self {
         match finding {
-            Finding::Passes => Self::new(Outcome::Passes, None),
-            Finding::Warns(rejection) => Self::new(Outcome::Warns, Some(rejection)),
-            Finding::Fails(rejection) => Self::new(Outcome::Fails, Some(rejection)),
-            Finding::NotReached(rejection) => Self::new(Outcome::NotReached, Some(rejection)),
+            Finding::Passes => Self::new(FindingOutcome::Passes, None),
+            Finding::Warns(rejection) => Self::new(FindingOutcome::Warns, Some(rejection)),
+            Finding::Fails(rejection) => Self::new(FindingOutcome::Fails, Some(rejection)),
+            Finding::NotReached(rejection) => {
+                Self::new(FindingOutcome::NotReached, Some(rejection))
+            }
             Finding::CannotJudge(error) => Self::cannot_judge(error),
         }
     }
@@ -104,9 +106,11 @@ impl From<&Finding> for FindingReport {
 impl From<&Verdict> for FindingReport {
     fn from(verdict: &Verdict) -> Self {
         match verdict {
-            Verdict::Permitted => Self::new(Outcome::Passes, None),
-            Verdict::PermittedWithWarning(rejection) => Self::new(Outcome::Warns, Some(rejection)),
-            Verdict::Rejected(rejection) => Self::new(Outcome::Fails, Some(rejection)),
+            Verdict::Permitted => Self::new(FindingOutcome::Passes, None),
+            Verdict::PermittedWithWarning(rejection) => {
+                Self::new(FindingOutcome::Warns, Some(rejection))
+            }
+            Verdict::Rejected(rejection) => Self::new(FindingOutcome::Fails, Some(rejection)),
         }
     }
 }
@@ -115,12 +119,12 @@ impl From<&PreviewOutcome> for FindingReport {
     fn from(outcome: &PreviewOutcome) -> Self {
         match outcome {
             PreviewOutcome::Stored(stored) => match &stored.warning {
-                Some(warning) => Self::new(Outcome::Warns, Some(warning)),
-                None => Self::new(Outcome::Passes, None),
+                Some(warning) => Self::new(FindingOutcome::Warns, Some(warning)),
+                None => Self::new(FindingOutcome::Passes, None),
             },
             PreviewOutcome::Skipped => Self::skipped(),
             PreviewOutcome::Rejected(rejection) | PreviewOutcome::Refused(rejection) => {
-                Self::new(Outcome::Fails, Some(rejection))
+                Self::new(FindingOutcome::Fails, Some(rejection))
             }
         }
     }

@@ -13,7 +13,7 @@ use crate::nats::StreamMessage;
 
 /// A message before the checks, or before it is published.
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) struct Message {
+pub(crate) struct OperationMessage {
     pub(crate) subject: String,
     pub(crate) headers: Headers,
     pub(crate) payload: Bytes,
@@ -23,7 +23,7 @@ pub(crate) struct Message {
     pub(crate) stream_sequence: u64,
 }
 
-impl Message {
+impl OperationMessage {
     /// A stored message.
     pub(crate) fn stored(stored: StreamMessage) -> Result<Self, HeaderBlockError> {
         Ok(Self {
@@ -54,10 +54,10 @@ impl Message {
 }
 
 /// Shows sizes only.
-impl fmt::Debug for Message {
+impl fmt::Debug for OperationMessage {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter
-            .debug_struct("Message")
+            .debug_struct("OperationMessage")
             .field("headers", &self.headers)
             .field("payload_bytes", &self.payload.len())
             .finish_non_exhaustive()

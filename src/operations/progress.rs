@@ -2,7 +2,7 @@
 //! the console keeps a transcript.
 
 /// Receives the phases and notes of one operation. At most one phase runs at a time.
-pub(crate) trait Progress: Send + Sync {
+pub(crate) trait ProgressReporter: Send + Sync {
     /// Begins a phase, such as "reading the stream", and ends the previous phase.
     fn begin(&self, phase: &'static str, total: Option<u64>);
 
@@ -24,11 +24,11 @@ pub(crate) trait Progress: Send + Sync {
 }
 
 /// A phase that ends when this value is dropped, also on an early return.
-pub(crate) struct PhaseGuard<'a>(&'a dyn Progress);
+pub(crate) struct PhaseGuard<'a>(&'a dyn ProgressReporter);
 
 impl<'a> PhaseGuard<'a> {
     pub(crate) fn begin(
-        progress: &'a dyn Progress,
+        progress: &'a dyn ProgressReporter,
         phase: &'static str,
         total: Option<u64>,
     ) -> Self {

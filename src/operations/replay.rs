@@ -28,7 +28,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What the sink is opened for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Purpose {
+pub(crate) enum ReplayPurpose {
     /// The sink opens as it does for a daemon. A failing destination does not stop the others.
     Redrive,
     /// The sink writes messages that it believes it has stored. The first failure ends the replay.
@@ -79,7 +79,7 @@ impl OpenReplay {
         connection: &Connection,
         settings: &Settings,
         gate: Arc<impl Gate + 'static>,
-        purpose: Purpose,
+        purpose: ReplayPurpose,
     ) -> Result<Self, ReplayError> {
         settings
             .require_sink("a write through the pipeline")
@@ -87,11 +87,11 @@ impl OpenReplay {
         // The parts of the runner count what they do, although an operation serves no metrics.
         let metrics = Metrics::new().map_err(|error| ReplayError::refused(&error))?;
         let sink = match purpose {
-            Purpose::Redrive | Purpose::Restore(_) => open_as_daemon(settings).await?,
-            Purpose::Repair => open_for_repair(settings).await?,
+            ReplayPurpose::Redrive | ReplayPurpose::Restore(_) => open_as_daemon(settings).await?,
+            ReplayPurpose::Repair => open_for_repair(settings).await?,
         };
         let consumer = &settings.consumer;
-        if let Purpose::Restore(Some(age)) = purpose {
+        if let ReplayPurpose::Restore(Some(age)) = purpose {
             sink.note_older_stream(age, Arc::new(UnknownEnd)).await;
         } else {
             connection
@@ -106,15 +106,15 @@ impl OpenReplay {
         };
         let delivery = &settings.delivery;
         // Only a redrive keeps two messages of one target out of the same batch.
-        let order = if purpose == Purpose::Redrive && delivery.allows_concurrent_requests() {
+        let order = if purpose == ReplayPurpose::Redrive && delivery.allows_concurrent_requests() {
             Order::Any
         } else {
             Order::Stream
         };
         let replay = Replay::new(ports, delivery.rate_limit, order, &Arc::new(metrics));
         let replay = match purpose {
-            Purpose::Redrive => replay.passing_over_failing_destinations(),
-            Purpose::Repair | Purpose::Restore(_) => replay,
+            ReplayPurpose::Redrive => replay.passing_over_failing_destinations(),
+            ReplayPurpose::Repair | ReplayPurpose::Restore(_) => replay,
         };
         Ok(Self { replay, sink })
     }

@@ -7,7 +7,7 @@ use crate::nats::{ApiError, Connection, NatsError, StreamMessage, StreamPages, S
 const WIDENING_FACTOR: u64 = 8;
 
 /// The messages to read.
-pub(crate) struct Selection<'a> {
+pub(crate) struct SampleRequest<'a> {
     pub(crate) stream: &'a str,
     /// Without the token of a partition. Each filter gets the same share; none means all subjects.
     pub(crate) filters: Vec<String>,
@@ -18,10 +18,10 @@ pub(crate) struct Selection<'a> {
 /// Calls `on_message` for each sampled message, with the subject that the stages would see.
 pub(crate) async fn read(
     connection: &Connection,
-    selection: Selection<'_>,
+    selection: SampleRequest<'_>,
     mut on_message: impl FnMut(StreamMessage) + Send,
 ) -> Result<(), NatsError> {
-    let Selection {
+    let SampleRequest {
         stream,
         mut filters,
         is_partitioned,

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::message::Message;
+use super::message::OperationMessage;
 use crate::base::input::expand_home;
 use crate::base::reason::ReasonCode;
 use crate::base::secret::{SecretError, SecretSource};
@@ -16,7 +16,7 @@ use crate::stages::explain::read_metadata;
 
 /// The key that signs a message.
 #[derive(Clone, Debug)]
-pub(crate) struct SignWith {
+pub(crate) struct SigningKeySource {
     /// Where the private or shared key is read from.
     pub(crate) source: SecretSource,
     /// The key id in the signature.
@@ -48,7 +48,7 @@ pub(crate) enum SignError {
     Unusable(#[from] KeyError),
 }
 
-impl SignWith {
+impl SigningKeySource {
     /// Takes the path of the key file as relative to the folder of `file`.
     pub(crate) fn beside(mut self, file: &Path) -> Self {
         if let SecretSource::File(path) = &mut self.source {
@@ -60,9 +60,9 @@ impl SignWith {
 
 /// Appends the three headers of a signature, as the rule for the subject asks.
 pub(crate) fn sign_message(
-    message: &mut Message,
+    message: &mut OperationMessage,
     gate: &GateSettings,
-    with: &SignWith,
+    with: &SigningKeySource,
 ) -> Result<(), SignError> {
     let (settings, rule) = rule_for(gate, &message.subject)?;
     // A rule from the command line has no keys.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::sample::{self, Selection};
+use super::sample::{self, SampleRequest};
 use crate::base::subject::SubjectPattern;
 use crate::message::proposal::names::{numbered, snake_case};
 use crate::nats::{Connection, NatsError, stream_subjects};
@@ -109,7 +109,7 @@ impl TableSearch<'_> {
         subjects: BTreeSet<String>,
     ) -> Result<SubjectTables, TableSearchError> {
         let mut tables = SubjectTables::default();
-        let mut wishes = Vec::new();
+        let mut preferred_tables = Vec::new();
         for subject in subjects {
             if !SubjectPattern::parse(&subject).is_ok_and(|filter| filter.is_literal()) {
                 tables
@@ -121,12 +121,14 @@ impl TableSearch<'_> {
                 Some(DebeziumKind::Metadata(kind)) => tables
                     .left_out
                     .push((subject, SubjectExclusion::Metadata(kind))),
-                debezium => wishes.push(self.by_last_token(subject, debezium).await?),
+                debezium => {
+                    preferred_tables.push(self.table_for_last_token(subject, debezium).await?)
+                }
             }
         }
         let mut claimed = self.taken.to_vec();
-        claimed.extend(wishes.iter().map(|table| table.name.clone()));
-        for mut table in wishes {
+        claimed.extend(preferred_tables.iter().map(|table| table.name.clone()));
+        for mut table in preferred_tables {
             let is_shared = self.count(&claimed, &table.name) > 1;
             if let Some(exclusion) = table.exclusion(is_shared) {
                 tables.left_out.push((table.subject, exclusion));
@@ -173,7 +175,7 @@ impl TableSearch<'_> {
     }
 
     async fn debezium_kind(&self, subject: &str) -> Result<Option<DebeziumKind>, NatsError> {
-        let selection = Selection {
+        let selection = SampleRequest {
             stream: self.stream,
             filters: vec![subject.to_owned()],
             is_partitioned: false,
@@ -188,7 +190,7 @@ impl TableSearch<'_> {
     }
 
     /// The table that is named like the last token, as it is, in lower case or in snake case.
-    async fn by_last_token(
+    async fn table_for_last_token(
         &self,
         subject: String,
         debezium: Option<DebeziumKind>,

@@ -19,7 +19,7 @@ const SYSTEM_STREAMS: [(&str, &str); 3] = [
 ];
 
 /// A consumer, and whether jetsink can watch it.
-pub(crate) struct Candidate {
+pub(crate) struct WatchCandidate {
     pub(crate) stream: String,
     pub(crate) durable: String,
     pub(crate) suitability: Suitability,
@@ -38,7 +38,7 @@ pub(crate) async fn list(
     request_timeout: Duration,
     stream: Option<&str>,
     dead_letter_stream: &str,
-) -> Result<Vec<Candidate>, NatsError> {
+) -> Result<Vec<WatchCandidate>, NatsError> {
     let reader = FactsReader::new(connection, request_timeout);
     let streams = match stream {
         Some(stream) => vec![stream.to_owned()],
@@ -72,7 +72,7 @@ pub(crate) async fn list(
                     Some(reason) => Suitability::LeftOut(reason),
                     None => Suitability::Watchable(never_exhausts(&stream, &info)),
                 };
-            candidates.push(Candidate {
+            candidates.push(WatchCandidate {
                 stream: stream.clone(),
                 durable: info.name,
                 suitability,

@@ -16,7 +16,7 @@ use crate::cli::output::Format;
 use crate::operations::dead_letters::frequent::{Count, Counts};
 use crate::operations::dead_letters::reader::Tally;
 use crate::operations::dead_letters::stats::Stats;
-use crate::operations::progress::Progress as _;
+use crate::operations::progress::ProgressReporter as _;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Arguments {

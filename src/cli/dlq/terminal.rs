@@ -12,7 +12,7 @@ use crate::base::text::on_one_line;
 use crate::cli::output::to_stderr;
 use crate::cli::progress::Progress as Bar;
 use crate::operations::dead_letters::session::Reporter;
-use crate::operations::progress::Progress;
+use crate::operations::progress::ProgressReporter;
 
 /// A phase that takes less time shows no progress.
 const PROGRESS_DELAY: Duration = Duration::from_secs(1);
@@ -120,7 +120,7 @@ impl Screen {
     }
 }
 
-impl Progress for Terminal {
+impl ProgressReporter for Terminal {
     fn begin(&self, name: &'static str, total: Option<u64>) {
         let mut screen = self.0.lock();
         screen.phase = None;

@@ -18,7 +18,7 @@ use crate::config::{Effective, Loaded, Settings};
 use crate::dead_letter::Format as LetterFormat;
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::message::record::Record;
-use crate::operations::finding::{FindingReport, Outcome};
+use crate::operations::finding::{FindingOutcome, FindingReport};
 use crate::operations::preview::{self, PreviewKeys, PreviewStages, Previewer, SinkCheck};
 use crate::sinks::TableRows;
 use crate::stages::explain::{Explanation, Origin, SignatureRuleFound, explain};
@@ -233,10 +233,12 @@ fn text(
     text.extend(transform.map(transform::Block::text));
     text.extend(encryption.map(encryption::Block::text));
     let verdict = match verdict.result {
-        Outcome::Passes => "permitted".to_owned(),
-        Outcome::Warns => format!("permitted with a warning{}", verdict.because()),
-        Outcome::Fails => format!("rejected{}", verdict.because()),
-        Outcome::Skipped | Outcome::NotReached | Outcome::CannotJudge => verdict.on_one_line(),
+        FindingOutcome::Passes => "permitted".to_owned(),
+        FindingOutcome::Warns => format!("permitted with a warning{}", verdict.because()),
+        FindingOutcome::Fails => format!("rejected{}", verdict.because()),
+        FindingOutcome::Skipped | FindingOutcome::NotReached | FindingOutcome::CannotJudge => {
+            verdict.on_one_line()
+        }
     };
     format!(
         "{text}\nverdict         {verdict}\nthen            {}\n",
@@ -333,20 +335,20 @@ fn policy(settings: &Settings, effective: &Effective, explanation: &Explanation)
 }
 
 /// What happens to the message after the gate.
-fn consequence(settings: &Settings, result: Outcome) -> String {
+fn consequence(settings: &Settings, result: FindingOutcome) -> String {
     match (result, &settings.dead_letter) {
-        (Outcome::Passes | Outcome::Warns, _) => {
+        (FindingOutcome::Passes | FindingOutcome::Warns, _) => {
             format!(
                 "the {} sink writes it {}",
                 settings.sink.name(),
                 settings.sink.chosen().destination()
             )
         }
-        (Outcome::Skipped, _) => "it is acknowledged and counted, and not stored".into(),
-        (Outcome::Fails, None) => {
+        (FindingOutcome::Skipped, _) => "it is acknowledged and counted, and not stored".into(),
+        (FindingOutcome::Fails, None) => {
             "it stays unacknowledged on the stream and jetsink is not ready; set dead_letter.subject to store a dead letter instead".into()
         }
-        (Outcome::Fails, Some(letters)) => {
+        (FindingOutcome::Fails, Some(letters)) => {
             let format = match letters.record.format {
                 LetterFormat::Json => "json",
                 LetterFormat::Original => "original",
@@ -365,7 +367,7 @@ fn consequence(settings: &Settings, result: Outcome) -> String {
                 letters.subject
             )
         }
-        (Outcome::NotReached | Outcome::CannotJudge, _) => {
+        (FindingOutcome::NotReached | FindingOutcome::CannotJudge, _) => {
             "the daemon would not start on this machine until the error above is corrected".into()
         }
     }

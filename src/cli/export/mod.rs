@@ -28,7 +28,7 @@ use super::{Done, EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, fail};
 use crate::base::error::chain;
 use crate::base::secret::Secret;
 use crate::operations::export::{ExportError, ExportRequest, ExportTarget, export};
-use crate::operations::progress::Progress;
+use crate::operations::progress::ProgressReporter;
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -62,7 +62,8 @@ pub(super) fn run(arguments: &Arguments) -> Done {
     let mut source = ExportSource::load(arguments)?;
     let target = arguments.output.target().map_err(|error| report(&error))?;
     let is_file = !matches!(target, ExportTarget::Open(_));
-    let progress: Arc<dyn Progress> = if range.follows || arguments.output.shares_terminal() {
+    let progress: Arc<dyn ProgressReporter> = if range.follows || arguments.output.shares_terminal()
+    {
         Arc::new(LinesOnly)
     } else {
         Arc::new(TerminalProgress::default())
@@ -147,7 +148,7 @@ fn report(error: &ExportError) -> ExitCode {
 /// Draws no progress bar, which would get mixed with the records or with a pager.
 struct LinesOnly;
 
-impl Progress for LinesOnly {
+impl ProgressReporter for LinesOnly {
     fn begin(&self, _phase: &'static str, _total: Option<u64>) {}
 
     fn advance(&self, _done: u64) {}

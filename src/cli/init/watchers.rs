@@ -13,7 +13,7 @@ use crate::cli::flags::{PipelineFlags, SurveyError, shell_word};
 use crate::cli::{Done, block_on, connect, fail, output};
 use crate::config::Settings;
 use crate::nats::NatsError;
-use crate::operations::watchable::{self, Candidate, Suitability};
+use crate::operations::watchable::{self, Suitability, WatchCandidate};
 
 /// Also the default name of the directory.
 pub(super) const CONTENTS: &str = "watchers";
@@ -47,7 +47,7 @@ pub(super) fn run(flags: &PipelineFlags, path: &Path) -> Done {
 
     let shared = draft.for_shared_file(&dead_letter_stream);
     let mut written = 0_usize;
-    for Candidate {
+    for WatchCandidate {
         stream, durable, ..
     } in &watchable
     {
@@ -81,7 +81,7 @@ async fn survey(
     directory: &GeneratedDirectory<'_>,
     mut settings: Settings,
     stream: Option<&str>,
-) -> Result<(String, Vec<Candidate>), NatsError> {
+) -> Result<(String, Vec<WatchCandidate>), NatsError> {
     let connection = connect(&mut settings, "setup", Arc::new(())).await?;
     let dead_letter_stream = directory.dead_letter_stream(&connection, &settings).await?;
     let timeout = settings.connection.request_timeout;
@@ -91,8 +91,8 @@ async fn survey(
 }
 
 /// Prints the obstacle of a consumer, if it has one. Returns whether it can be watched.
-fn report(candidate: &Candidate) -> bool {
-    let Candidate {
+fn report(candidate: &WatchCandidate) -> bool {
+    let WatchCandidate {
         stream,
         durable,
         suitability,

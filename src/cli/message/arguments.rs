@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use clap::Args;
 
-use super::{Document, HeaderLines, Message, MessageError, check_subject, read_bytes};
+use super::{Document, HeaderLines, MessageError, OperationMessage, check_subject, read_bytes};
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::message::envelope::Headers;
 use crate::operations::arguments::parse_time;
@@ -41,7 +41,7 @@ impl MessageArguments {
     pub(in crate::cli) fn read(
         &self,
         without_payload: WithoutPayload,
-    ) -> Result<Message, MessageError> {
+    ) -> Result<OperationMessage, MessageError> {
         let mut message = match (&self.message, &self.subject) {
             (Some(path), _) => Document::read(path)?,
             (None, Some(subject)) => self.by_parts(subject, without_payload)?,
@@ -58,7 +58,7 @@ impl MessageArguments {
         &self,
         subject: &str,
         without_payload: WithoutPayload,
-    ) -> Result<Message, MessageError> {
+    ) -> Result<OperationMessage, MessageError> {
         check_subject(subject)?;
         let mut headers = Headers::new();
         for (name, value) in self.headers.iter().flat_map(|line| line.0.iter()) {
@@ -69,7 +69,7 @@ impl MessageArguments {
             (None, WithoutPayload::StandardInput) => read_bytes(Path::new("-"))?,
             (None, WithoutPayload::Empty) => Bytes::new(),
         };
-        Ok(Message {
+        Ok(OperationMessage {
             subject: subject.to_owned(),
             headers,
             payload,

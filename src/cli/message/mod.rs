@@ -13,7 +13,7 @@ use serde::Deserialize;
 pub(super) use arguments::{MessageArguments, WithoutPayload};
 pub(super) use header_lines::HeaderLines;
 
-pub(super) use crate::operations::message::Message;
+pub(super) use crate::operations::message::OperationMessage;
 
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::base::input::{Input, InputError};
@@ -52,7 +52,7 @@ pub(super) enum MessageError {
 
 impl Document {
     /// Reads a JSON file, `-` for standard input.
-    fn read(path: &Path) -> Result<Message, MessageError> {
+    fn read(path: &Path) -> Result<OperationMessage, MessageError> {
         let without_values = |error: serde_json::Error| {
             let what = if error.is_data() {
                 "not a message"
@@ -74,7 +74,7 @@ impl Document {
     }
 
     /// The message, or what is wrong.
-    pub(super) fn message(self) -> Result<Message, String> {
+    pub(super) fn message(self) -> Result<OperationMessage, String> {
         check_subject(&self.subject).map_err(|error| error.to_string())?;
         let payload = match (self.payload, self.payload_base64) {
             (Some(text), None) => text.into(),
@@ -92,7 +92,7 @@ impl Document {
             }
         };
         let (subject, headers) = (self.subject, self.headers.0);
-        Ok(Message {
+        Ok(OperationMessage {
             subject,
             headers,
             payload,

@@ -11,7 +11,7 @@ use crate::base::input::expand_home;
 use crate::base::reason::{ReasonCode, Stage};
 use crate::cli::message::{Document, HeaderLines, MessageError, read_bytes, read_text};
 use crate::operations::cases::{ExpectedRow, METADATA_FIELDS, TestCase};
-use crate::operations::signing::SignWith;
+use crate::operations::signing::SigningKeySource;
 
 /// Why the cases cannot be read.
 #[derive(Debug, thiserror::Error)]
@@ -47,7 +47,7 @@ struct RawCase {
     payload_file: Option<PathBuf>,
     /// A text, or a time of TOML.
     stored_at: Option<toml::Value>,
-    sign: Option<SignWith>,
+    sign: Option<SigningKeySource>,
     #[serde(default)]
     assume_signed: bool,
     expect: Spanned<String>,

@@ -11,14 +11,14 @@ use serde_json::json;
 
 use self::source::SourceError;
 use super::flags::EXIT_USAGE;
-use super::message::{Message, MessageArguments};
+use super::message::{MessageArguments, OperationMessage};
 use super::output::{self, Format};
 use super::signing::{KeyArguments, RuleArguments, Rules};
 use super::{Done, EXIT_CONFIG, EXIT_DATA, EXIT_UNAVAILABLE, fail};
 use crate::base::error::chain;
 use crate::message::envelope::{Headers, SourceNames};
-use crate::operations::finding::{FindingReport, Outcome};
-use crate::operations::signing::{self, SignWith};
+use crate::operations::finding::{FindingOutcome, FindingReport};
+use crate::operations::signing::{self, SigningKeySource};
 use crate::stages::authenticity::Authenticity;
 use crate::stages::explain::{SignatureRuleFound, explain};
 
@@ -68,7 +68,7 @@ pub(super) struct Arguments {
 
 pub(super) fn run(arguments: &Arguments) -> Done {
     let key = match (arguments.key.clone().source(), &arguments.key_id) {
-        (Some(source), Some(key_id)) => Some(SignWith {
+        (Some(source), Some(key_id)) => Some(SigningKeySource {
             source,
             key_id: key_id.clone(),
         }),
@@ -101,7 +101,7 @@ pub(super) fn run(arguments: &Arguments) -> Done {
     Ok(print_result(&message, &rules, arguments))
 }
 
-fn print_result(message: &Message, rules: &Rules, arguments: &Arguments) -> ExitCode {
+fn print_result(message: &OperationMessage, rules: &Rules, arguments: &Arguments) -> ExitCode {
     let envelope = message.envelope(SourceNames::shared("", ""));
     let explanation = explain(&rules.gate, &envelope);
     let mut checks = vec![(
@@ -117,12 +117,16 @@ fn print_result(message: &Message, rules: &Rules, arguments: &Arguments) -> Exit
     }
     let requires_signature =
         requires_signature(&rules.gate.authenticity, explanation.signature_rule);
-    let passes =
-        |finding: &FindingReport| matches!(finding.result, Outcome::Passes | Outcome::Warns);
+    let passes = |finding: &FindingReport| {
+        matches!(
+            finding.result,
+            FindingOutcome::Passes | FindingOutcome::Warns
+        )
+    };
     let is_valid = requires_signature && checks.iter().all(|(_, finding)| passes(finding));
     let cannot_judge = checks
         .iter()
-        .any(|(_, finding)| finding.result == Outcome::CannotJudge);
+        .any(|(_, finding)| finding.result == FindingOutcome::CannotJudge);
     let signed_bytes = if arguments.show_signed_bytes {
         signing::signed_bytes(&rules.gate, &envelope)
     } else {

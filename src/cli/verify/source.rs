@@ -10,7 +10,7 @@ use serde::de::IgnoredAny;
 use super::Arguments;
 use crate::base::input::Input;
 use crate::cli::dlq::Terminal;
-use crate::cli::message::{Message, MessageError, WithoutPayload, read_text};
+use crate::cli::message::{MessageError, OperationMessage, WithoutPayload, read_text};
 use crate::cli::{block_on, connect};
 use crate::config::Settings;
 use crate::dead_letter::{self, ParseError, Part};
@@ -61,7 +61,7 @@ impl From<ParseError> for SourceError {
 pub(super) fn read(
     arguments: &Arguments,
     settings: Option<&Settings>,
-) -> Result<Message, SourceError> {
+) -> Result<OperationMessage, SourceError> {
     if let Some(path) = &arguments.dead_letter {
         let text = read_text(path)?;
         serde_json::from_str::<IgnoredAny>(&text).map_err(|source| SourceError::NotJson {
@@ -100,7 +100,7 @@ async fn from_server(
     connection: &Connection,
     stream: &str,
     arguments: &Arguments,
-) -> Result<Message, SourceError> {
+) -> Result<OperationMessage, SourceError> {
     if arguments.dead_letter_stream.is_some() {
         return original(connection, stream, &arguments.sequence, Terminal::shared())
             .await
@@ -119,5 +119,5 @@ async fn from_server(
         .get(sequence)
         .await
         .map_err(NatsError::from)?;
-    Ok(Message::stored(stored)?)
+    Ok(OperationMessage::stored(stored)?)
 }

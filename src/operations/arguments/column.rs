@@ -62,7 +62,9 @@ impl ColumnFlag {
 
     /// The name with `_` in place of the punctuation of a path: `buyer.name` is `buyer_name`.
     pub(crate) fn name_in_table(&self) -> String {
-        let parts = self.name.split(|sign| sign == '.' || !is_in_names(sign));
+        let parts = self
+            .name
+            .split(|sign| sign == '.' || !is_name_character(sign));
         let parts: Vec<_> = parts.filter(|part| !part.is_empty()).collect();
         parts.join("_")
     }
@@ -77,10 +79,10 @@ fn split_type(text: &str) -> (&str, Option<&str>) {
 }
 
 fn is_name(text: &str) -> bool {
-    !text.trim().is_empty() && text.chars().all(is_in_names)
+    !text.trim().is_empty() && text.chars().all(is_name_character)
 }
 
-fn is_in_names(sign: char) -> bool {
+fn is_name_character(sign: char) -> bool {
     sign.is_alphanumeric() || "_-. ".contains(sign)
 }
 

@@ -29,7 +29,7 @@ use crate::config::Settings;
 use crate::jetstream::api::nanoseconds;
 use crate::message::envelope::Identity;
 use crate::nats::{Connection, StreamPages};
-use crate::operations::progress::Progress;
+use crate::operations::progress::ProgressReporter;
 use crate::sinks::{ReadScope, RecordVisitor, SequenceCollector};
 
 /// By default the audit includes this many sequences before the first message of the stream. A work
@@ -40,7 +40,7 @@ const LOOKBACK_SEQUENCES: u64 = 1_000_000;
 pub(crate) struct Auditor<'a> {
     pub(super) connection: &'a Connection,
     pub(super) settings: &'a Settings,
-    pub(super) progress: &'a dyn Progress,
+    pub(super) progress: &'a dyn ProgressReporter,
     pub(super) snapshot: Arc<AuditSnapshot>,
     pub(super) stream: StoredMessages<'a>,
     pub(super) letters: Option<AuditedDeadLetters<'a>>,
@@ -57,7 +57,7 @@ impl<'a> Auditor<'a> {
         settings: &'a Settings,
         sink_readers: SinkReaders,
         discard_files: Vec<PathBuf>,
-        progress: &'a dyn Progress,
+        progress: &'a dyn ProgressReporter,
     ) -> Result<Self, AuditError> {
         let stream = &settings.consumer.stream;
         let snapshot =

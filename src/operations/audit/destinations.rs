@@ -4,7 +4,7 @@ use super::AuditError;
 use crate::config::{Partitioned, Settings};
 use crate::message::envelope::SourceNames;
 use crate::message::record::Record;
-use crate::operations::progress::{PhaseGuard, Progress};
+use crate::operations::progress::{PhaseGuard, ProgressReporter};
 use crate::sinks::{
     ReadBack, ReadBackError, ReadScope, RecordShape, RecordVisitor, RowKey, StoredRecord,
 };
@@ -80,7 +80,7 @@ impl SinkReaders {
     pub(super) async fn read(
         &mut self,
         scope: &ReadScope,
-        progress: &dyn Progress,
+        progress: &dyn ProgressReporter,
         visitor: &mut dyn RecordVisitor,
     ) -> Result<(), ReadBackError> {
         let mut visitor = ProgressVisitor {

@@ -14,8 +14,8 @@ use super::window::{AuditWindow, DeadLetterStatus};
 use crate::base::clock::Timestamp;
 use crate::base::input::expand_home;
 use crate::nats::{ApiError, Connection, NatsError};
-use crate::operations::discards::{self, DiscardedMessage, RecordError};
-use crate::operations::progress::Progress;
+use crate::operations::discards::{self, DiscardRecordError, DiscardedMessage};
+use crate::operations::progress::ProgressReporter;
 use crate::sinks::RecordVisitor as _;
 
 /// A longer line of an audit file is read in pieces, which are no audit lines.
@@ -43,7 +43,7 @@ impl<'a> DiscardSources<'a> {
     pub(super) async fn open_stream(
         &mut self,
         connection: &'a Connection,
-        progress: &'a dyn Progress,
+        progress: &'a dyn ProgressReporter,
     ) -> Result<(), NatsError> {
         if self.stream.is_some() || self.unreadable.is_some() {
             return Ok(());
@@ -87,11 +87,11 @@ impl<'a> DiscardSources<'a> {
                         add_discard(message, record.stored_at, snapshot, window);
                     }
                 }
-                Err(RecordError::Newer) => window.warn(format!(
+                Err(DiscardRecordError::Newer) => window.warn(format!(
                     "stream {} has records of a newer jetsink, which were not read",
                     discards::STREAM
                 )),
-                Err(RecordError::Foreign) => {}
+                Err(DiscardRecordError::Foreign) => {}
             }
         }
         Ok(())

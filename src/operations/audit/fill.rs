@@ -16,7 +16,7 @@ use crate::nats::{Connection, StreamPages};
 use crate::operations::preview::{
     PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck,
 };
-use crate::operations::progress::Progress;
+use crate::operations::progress::ProgressReporter;
 use crate::sinks::{ColumnFill, ReadBackError, ReadScope, RecordShape};
 
 /// A batch ends with this many messages,
@@ -30,7 +30,7 @@ pub(crate) struct FillPlan<'a> {
     stream: StoredMessages<'a>,
     predictor: RecordPredictor,
     previewer: Previewer,
-    progress: &'a dyn Progress,
+    progress: &'a dyn ProgressReporter,
     columns: Vec<Box<dyn ColumnFill>>,
     report: FillReport,
 }
@@ -71,7 +71,7 @@ impl<'a> FillPlan<'a> {
         settings: &Settings,
         request: &AuditRequest,
         names: &[String],
-        progress: &'a dyn Progress,
+        progress: &'a dyn ProgressReporter,
     ) -> Result<Self, AuditError> {
         let consumer = &settings.consumer;
         let snapshot =
@@ -167,7 +167,7 @@ impl<'a> FillPlan<'a> {
 struct FillWriter<'a> {
     columns: &'a mut [Box<dyn ColumnFill>],
     reports: &'a mut [ColumnReport],
-    progress: &'a dyn Progress,
+    progress: &'a dyn ProgressReporter,
     batch: Vec<Record>,
     bytes: usize,
 }

@@ -7,7 +7,7 @@ use super::window::{AuditWindow, DeadLetterStatus};
 use crate::base::clock::Timestamp;
 use crate::dead_letter::{Form, is_newer, summarise};
 use crate::nats::{Connection, NatsError, PublisherSettings, find_capturing_stream};
-use crate::operations::progress::Progress;
+use crate::operations::progress::ProgressReporter;
 use crate::sinks::RecordVisitor as _;
 
 /// The dead-letter stream.
@@ -21,7 +21,7 @@ impl<'a> AuditedDeadLetters<'a> {
     pub(super) async fn open(
         connection: &'a Connection,
         settings: &PublisherSettings,
-        progress: &'a dyn Progress,
+        progress: &'a dyn ProgressReporter,
     ) -> Result<Self, NatsError> {
         let subject = settings.captured_subjects();
         let stream = match &settings.stream {

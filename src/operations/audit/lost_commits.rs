@@ -15,7 +15,7 @@ use crate::delivery::BoxFuture;
 use crate::diagnostics::describe_lost_commits;
 use crate::jetstream::api::StreamInfo;
 use crate::nats::{BoundConsumer, Connection};
-use crate::operations::progress::Progress;
+use crate::operations::progress::ProgressReporter;
 use crate::sinks::{ReadBackError, ReadScope, SequenceCollector};
 
 /// The search delays the first pull by at most this time.
@@ -125,7 +125,7 @@ async fn newest_entry(
 /// The progress of an audit that nobody watches.
 struct SilentProgress;
 
-impl Progress for SilentProgress {
+impl ProgressReporter for SilentProgress {
     fn begin(&self, _phase: &'static str, _total: Option<u64>) {}
 
     fn advance(&self, _done: u64) {}

@@ -3,7 +3,7 @@
 use roaring::RoaringTreemap;
 
 use crate::nats::{ApiError, Connection, NatsError, Scan, StreamMessage, StreamScanner};
-use crate::operations::progress::{PhaseGuard, Progress};
+use crate::operations::progress::{PhaseGuard, ProgressReporter};
 
 /// The progress is updated after this many messages.
 const PROGRESS_STEP: u64 = 256;
@@ -12,7 +12,7 @@ const PROGRESS_STEP: u64 = 256;
 pub(super) struct StoredMessages<'a> {
     connection: &'a Connection,
     scanner: StreamScanner<'a>,
-    progress: &'a dyn Progress,
+    progress: &'a dyn ProgressReporter,
 }
 
 /// The messages of a set of sequences, in their order.
@@ -28,7 +28,7 @@ impl<'p> StoredMessages<'p> {
     pub(super) async fn open(
         connection: &'p Connection,
         stream: &str,
-        progress: &'p dyn Progress,
+        progress: &'p dyn ProgressReporter,
     ) -> Result<Self, NatsError> {
         let say = move |text: &str| progress.say(text);
         let scanner = StreamScanner::open(connection, stream, say).await?;

@@ -18,7 +18,7 @@ use crate::nats::replayed;
 use crate::operations::preview::{
     PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck,
 };
-use crate::operations::replay::{OpenReplay, Purpose, ReplayError};
+use crate::operations::replay::{OpenReplay, ReplayError, ReplayPurpose};
 use crate::runner::{Added, Replay};
 use crate::sinks::ReadBackError;
 use crate::stages::Gate;
@@ -135,7 +135,7 @@ impl Auditor<'_> {
         written: &mut u64,
     ) -> Result<(), AuditError> {
         let gate = Arc::new(Gate::open(pipeline.gate.clone())?);
-        let opened = OpenReplay::open(self.connection, pipeline, gate, Purpose::Repair).await;
+        let opened = OpenReplay::open(self.connection, pipeline, gate, ReplayPurpose::Repair).await;
         let mut sink = opened.map_err(|error| match error {
             ReplayError::Locked(cause) => AuditError::SinkLocked(cause),
             ReplayError::Unavailable(cause) => ReadBackError::Unavailable(cause).into(),

@@ -12,9 +12,9 @@ use serde_json::Value;
 
 use self::difference::CaseDifference;
 use super::finding::FindingReport;
-use super::message::Message;
+use super::message::OperationMessage;
 use super::preview::{Preview, PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck};
-use super::signing::{self, SignError, SignWith};
+use super::signing::{self, SignError, SigningKeySource};
 use crate::base::error::chain;
 use crate::base::reason::ReasonCode;
 use crate::config::Settings;
@@ -27,9 +27,9 @@ use crate::stages::explain::for_subject;
 #[derive(Debug)]
 pub(crate) struct TestCase {
     pub(crate) name: String,
-    pub(crate) message: Message,
+    pub(crate) message: OperationMessage,
     /// The key that signs the message before the checks.
-    pub(crate) sign: Option<SignWith>,
+    pub(crate) sign: Option<SigningKeySource>,
     /// Whether the authenticity check may be skipped where no key is read.
     pub(crate) assume_signed: bool,
     /// `pass`; `warn` where a policy in mode `warn` reports the message; `skip`; or a reason code.

@@ -19,7 +19,7 @@ use self::existing::{IDENTITY_COLUMNS, TableFit, ledger_name};
 use self::proposal::{MAX_DEPTH, MessageSample};
 pub(crate) use self::text::{Proposal, ProposedSetting};
 use super::preview::{PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck};
-use super::sample::{self, Selection};
+use super::sample::{self, SampleRequest};
 use crate::base::json;
 use crate::base::subject::SubjectPattern;
 use crate::base::text::counted;
@@ -233,7 +233,7 @@ impl ColumnProposer {
     ) -> Result<(), NatsError> {
         let stream = &settings.consumer.stream;
         let source = SourceNames::shared(stream, &settings.consumer.durable);
-        let selection = Selection {
+        let selection = SampleRequest {
             stream,
             filters: settings.consumer.filter_subjects.clone(),
             is_partitioned: settings.partitioned.is_some(),

@@ -10,7 +10,7 @@ use crate::base::clock::{Clock as _, SystemClock};
 use crate::base::subject::{partition_of, without_partition};
 use crate::dead_letter::Recovered;
 use crate::nats::{ApiError, Connection, ReadAhead};
-use crate::operations::message::Message;
+use crate::operations::message::OperationMessage;
 
 /// The complete original of a dead letter in a stream. `sequences` are those of one or more of its parts.
 pub(crate) async fn original(
@@ -18,7 +18,7 @@ pub(crate) async fn original(
     stream: &str,
     sequences: &[u64],
     reporter: Arc<dyn Reporter>,
-) -> Result<Message, DlqError> {
+) -> Result<OperationMessage, DlqError> {
     let mut session = Session::open(connection.clone(), stream, reporter).await?;
     let first = sequences.first().copied().unwrap_or_default();
     let (letter, message) = letter_at(&mut session, first).await?;
@@ -85,7 +85,7 @@ impl Originals {
         &mut self,
         letter: &Recovered,
         body_only: bool,
-    ) -> Result<Message, Kept> {
+    ) -> Result<OperationMessage, Kept> {
         require_opened(letter)?;
         let lack = match original_in_letter(letter, body_only) {
             Ok(message) => return Ok(message),
@@ -108,7 +108,10 @@ impl Originals {
 
     /// The original that goes into the sink. If the source stream still has the message, jetsink takes it from there. The sink
     /// remembers the identity of each message, and a forged dead letter must not use the identity of a genuine one.
-    pub(crate) async fn find_verified(&mut self, letter: &Recovered) -> Result<Message, Kept> {
+    pub(crate) async fn find_verified(
+        &mut self,
+        letter: &Recovered,
+    ) -> Result<OperationMessage, Kept> {
         require_opened(letter)?;
         match self.stored(letter).await {
             Ok(message) => Ok(message),
@@ -122,7 +125,7 @@ impl Originals {
         self.stored(letter).await.is_ok()
     }
 
-    async fn stored(&mut self, letter: &Recovered) -> Result<Message, Absence> {
+    async fn stored(&mut self, letter: &Recovered) -> Result<OperationMessage, Absence> {
         let summary = &letter.summary;
         let (Some(stream), Some(sequence)) = (&summary.stream, summary.stream_sequence) else {
             return Err(Absence::Unproven(
@@ -171,7 +174,7 @@ impl Originals {
         if found.subject != summary.subject {
             return Err(Absence::Unproven(another));
         }
-        Message::stored(found)
+        OperationMessage::stored(found)
             .map_err(|error| Absence::Unproven(format!("no client can send it: {error}")))
     }
 
@@ -204,7 +207,10 @@ fn require_opened(letter: &Recovered) -> Result<(), Kept> {
 }
 
 /// The original as the dead letter has it, or what the letter lacks.
-pub(crate) fn original_in_letter(letter: &Recovered, body_only: bool) -> Result<Message, Kept> {
+pub(crate) fn original_in_letter(
+    letter: &Recovered,
+    body_only: bool,
+) -> Result<OperationMessage, Kept> {
     require_opened(letter)?;
     let payload = letter
         .body
@@ -226,7 +232,7 @@ pub(crate) fn original_in_letter(letter: &Recovered, body_only: bool) -> Result<
             ));
         }
     };
-    Ok(Message {
+    Ok(OperationMessage {
         subject: letter.summary.subject.clone(),
         headers,
         payload,

@@ -15,7 +15,7 @@ use crate::dead_letter::{Recovered, Summary};
 use crate::message::envelope::{Envelope, Headers, SourceNames};
 use crate::message::expression::Expression;
 use crate::message::record::Record;
-use crate::operations::message::Message;
+use crate::operations::message::OperationMessage;
 
 /// How far the clock of a daemon may be ahead of the clocks of the servers.
 const MAX_CLOCK_SKEW: Duration = Duration::from_secs(300);
@@ -208,7 +208,7 @@ fn evaluate(condition: &Expression, original: &Recovered) -> Match {
 
 fn envelope(original: &Recovered) -> Envelope {
     let summary = &original.summary;
-    let message = Message {
+    let message = OperationMessage {
         subject: summary.subject.clone(),
         headers: original.headers.clone().unwrap_or_default(),
         payload: original.body.clone().unwrap_or_default(),

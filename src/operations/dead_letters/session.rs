@@ -13,13 +13,13 @@ use crate::nats::{
     Answer, Connection, NatsError, Refused, Requests, StreamPages, StreamState, Ticket,
     find_capturing_stream,
 };
-use crate::operations::progress::Progress;
+use crate::operations::progress::ProgressReporter;
 use crate::stages::encryption::Decryptor;
 
 const DEFAULT_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Receives what an operation on dead letters reports besides its progress.
-pub(crate) trait Reporter: Progress {
+pub(crate) trait Reporter: ProgressReporter {
     fn note_letter(&self, note: &LetterNote) {
         self.note(&note.to_string());
     }

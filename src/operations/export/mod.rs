@@ -40,7 +40,7 @@ use self::stages::MessageStages;
 use self::subjects::ExportSubjects;
 pub(crate) use self::target::ExportTarget;
 use self::writer::ExportWriter;
-use super::progress::Progress;
+use super::progress::ProgressReporter;
 use crate::base::subject::SubjectPattern;
 use crate::config::Settings;
 use crate::nats::{Connection, NatsError, Removed, StreamScanner};
@@ -117,7 +117,7 @@ pub(crate) async fn export(
     connection: &Connection,
     request: ExportRequest<'_>,
     target: ExportTarget,
-    progress: Arc<dyn Progress>,
+    progress: Arc<dyn ProgressReporter>,
     stop: &CancellationToken,
 ) -> Result<ExportReport, ExportError> {
     let opening = async {

@@ -8,7 +8,7 @@ use super::ExportError;
 use super::latest::{LatestSequences, MAX_SUBJECTS};
 use crate::message::envelope::SourceNames;
 use crate::nats::{Batch, Removed, Scan, StreamFollower, StreamScanner};
-use crate::operations::progress::Progress;
+use crate::operations::progress::ProgressReporter;
 
 /// Takes the batches of a read.
 pub(super) trait BatchReceiver: Send {
@@ -23,7 +23,7 @@ pub(super) struct ExportReader<'a> {
     pub(super) filter: Option<String>,
     /// Whether the newest message of a subject stands in for a message that it has replaced.
     pub(super) wants_current_values: bool,
-    pub(super) progress: &'a dyn Progress,
+    pub(super) progress: &'a dyn ProgressReporter,
     pub(super) stop: &'a CancellationToken,
 }
 

@@ -15,7 +15,7 @@ use super::stages::{MessageStages, NotExported};
 use crate::disposition::Refusal;
 use crate::nats::Batch;
 use crate::nats::StreamMessage;
-use crate::operations::progress::Progress;
+use crate::operations::progress::ProgressReporter;
 
 /// Room for a whole pull, so that the reader can send the next pull at once.
 const QUEUED_BATCHES: usize = 4;
@@ -34,7 +34,7 @@ enum WriterCommand {
 /// The state of the thread.
 struct ExportThread {
     stages: MessageStages,
-    progress: Arc<dyn Progress>,
+    progress: Arc<dyn ProgressReporter>,
     /// The output is a file on disk, and not a pipe.
     syncs: bool,
     written: ExportCounts,
@@ -45,7 +45,7 @@ impl ExportWriter {
         stages: MessageStages,
         encoder: ExportEncoder,
         syncs: bool,
-        progress: Arc<dyn Progress>,
+        progress: Arc<dyn ProgressReporter>,
     ) -> io::Result<Self> {
         let (inputs, receiver) = mpsc::channel(QUEUED_BATCHES);
         let (result_sender, result) = oneshot::channel();

@@ -11,7 +11,7 @@ use super::{RestoreError, RestoreObstacle};
 use crate::jetstream::api::StreamInfo;
 use crate::message::envelope::{COPY_ID, Identity, Origin};
 use crate::nats::{Connection, Scan, StreamMessage, StreamScanner};
-use crate::operations::progress::{PhaseGuard, Progress};
+use crate::operations::progress::{PhaseGuard, ProgressReporter};
 
 /// The identities of more copies than fit here are ordered on disk.
 const MEMORY_BYTES: usize = 8 << 20;
@@ -72,7 +72,7 @@ impl EarlierCopies {
         connection: &Connection,
         target: &StreamInfo,
         contents: &SelectedMessages,
-        progress: &dyn Progress,
+        progress: &dyn ProgressReporter,
     ) -> Result<(), RestoreError> {
         refuse_removed(target, self.read_up_to)?;
         let last = target.state.last_seq;

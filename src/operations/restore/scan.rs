@@ -18,7 +18,7 @@ use crate::message::envelope::SourceNames;
 use crate::message::envelope::{ORIGIN_HEADERS, Origin};
 use crate::message::record::Record;
 use crate::message::record::spelling::is_object_chunk;
-use crate::operations::progress::{PhaseGuard, Progress};
+use crate::operations::progress::{PhaseGuard, ProgressReporter};
 use crate::sinks::RestoreTarget;
 use crate::sinks::archive::{ArchiveScope, ArchiveVisitor, ArchivedBody, ArchivedRecord};
 use crate::stages::encryption::{DecryptError, EncryptionSettings};
@@ -76,7 +76,7 @@ enum RecordFlaw {
 struct ArchiveScan<'a> {
     source: &'a RestoreSource,
     requirements: &'a DestinationRequirements<'a>,
-    progress: &'a dyn Progress,
+    progress: &'a dyn ProgressReporter,
     /// `None` until the stream is known.
     names: Option<Arc<SourceNames>>,
     other_streams: BTreeSet<String>,
@@ -103,7 +103,7 @@ struct ArchiveScan<'a> {
 pub(super) async fn scan(
     source: RestoreSource,
     requirements: &DestinationRequirements<'_>,
-    progress: &dyn Progress,
+    progress: &dyn ProgressReporter,
 ) -> Result<SelectedMessages, RestoreError> {
     let selection = &source.selection;
     let scope = ArchiveScope {

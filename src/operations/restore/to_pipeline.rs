@@ -18,8 +18,8 @@ use crate::config::Settings;
 use crate::delivery::{Rejected, StreamAge};
 use crate::nats::{Connection, replayed};
 use crate::operations::pacer::Pacer;
-use crate::operations::progress::{PhaseGuard, Progress};
-use crate::operations::replay::{OpenReplay, Purpose};
+use crate::operations::progress::{PhaseGuard, ProgressReporter};
+use crate::operations::replay::{OpenReplay, ReplayPurpose};
 use crate::runner::{Added, Replay};
 use crate::stages::authenticity::Authenticity;
 
@@ -66,7 +66,7 @@ impl PipelinePlan {
         mut source: RestoreSource,
         whole: &Settings,
         request: PipelineRequest,
-        progress: &dyn Progress,
+        progress: &dyn ProgressReporter,
     ) -> Result<Self, RestoreError> {
         let mut settings = one_pipeline(whole)?;
         // The pacer spaces the batches. This spaces the requests within one.
@@ -166,9 +166,9 @@ impl PipelinePlan {
     pub(crate) async fn run(
         &self,
         connection: &Connection,
-        progress: &dyn Progress,
+        progress: &dyn ProgressReporter,
     ) -> Result<RestoreCounts, RestoreError> {
-        let purpose = Purpose::Restore(self.age);
+        let purpose = ReplayPurpose::Restore(self.age);
         let gate = Arc::clone(&self.gate);
         let mut sink = OpenReplay::open(connection, &self.settings, gate, purpose).await?;
         let recognizes = self
@@ -218,7 +218,7 @@ impl PipelinePlan {
 /// A restore that is writing.
 struct SinkRestoreRun<'a> {
     replay: &'a mut Replay,
-    progress: &'a dyn Progress,
+    progress: &'a dyn ProgressReporter,
     total: u64,
     written: RestoreCounts,
     /// How many messages the next flush writes.

@@ -12,7 +12,7 @@ use crate::jetstream::api::StreamInfo;
 use crate::message::envelope::Origin;
 use crate::message::record::{Record, Template};
 use crate::nats::{Connection, Requests, StreamReader};
-use crate::operations::progress::{PhaseGuard, Progress};
+use crate::operations::progress::{PhaseGuard, ProgressReporter};
 use crate::sinks::RestoreTarget;
 
 /// What a stream needs for a message at least, beside subject, headers and body: the origin
@@ -60,7 +60,7 @@ impl StreamPlan {
         connection: &Connection,
         source: RestoreSource,
         request: StreamRequest,
-        progress: &dyn Progress,
+        progress: &dyn ProgressReporter,
     ) -> Result<Self, RestoreError> {
         let name = &request.stream;
         let target = target::read(connection, name).await?;
@@ -180,7 +180,7 @@ impl StreamPlan {
     pub(crate) async fn run(
         &mut self,
         connection: &Connection,
-        progress: &dyn Progress,
+        progress: &dyn ProgressReporter,
     ) -> Result<u64, RestoreError> {
         // The target may have changed while the operator was asked.
         let target = target::read(connection, &self.request.stream).await?;

@@ -18,7 +18,7 @@ use tokio::time::timeout;
 
 use self::fields::SampledPaths;
 use super::preview::{PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck};
-use super::sample::{self, Selection};
+use super::sample::{self, SampleRequest};
 use crate::base::error::chain;
 use crate::base::text::counted;
 use crate::config::Settings;
@@ -50,7 +50,7 @@ pub(crate) async fn run(
     trial.tables = tables;
     let consumer = &settings.consumer;
     let source = SourceNames::shared(&consumer.stream, &consumer.durable);
-    let selection = Selection {
+    let selection = SampleRequest {
         stream: &consumer.stream,
         filters,
         is_partitioned: consumer.partitions.count.is_some(),

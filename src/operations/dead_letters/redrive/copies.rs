@@ -10,7 +10,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::message::envelope::Origin;
 use crate::nats::Confirmed;
-use crate::operations::message::Message;
+use crate::operations::message::OperationMessage;
 
 /// About 50 MiB. Beyond that, only the stream recognises a repeat.
 const MAX_COPIES: usize = 400_000;
@@ -21,7 +21,7 @@ const MAX_COPIES: usize = 400_000;
 pub(super) struct OriginalId([u8; 16]);
 
 impl OriginalId {
-    pub(super) fn of(origin: Origin<'_>, original: &Message) -> Self {
+    pub(super) fn of(origin: Origin<'_>, original: &OperationMessage) -> Self {
         // One format of dead letters sorts the headers by name.
         let mut headers: Vec<_> = original.headers.iter().collect();
         headers.sort_by_key(|(name, _)| *name);
@@ -90,7 +90,7 @@ mod tests {
             headers.append(*name, "1");
         }
         let stored_at = Timestamp(stored_at);
-        let original = Message {
+        let original = OperationMessage {
             subject: "orders.new".into(),
             headers,
             payload: body.into(),

@@ -18,7 +18,7 @@ use crate::nats::{
     StreamReader, WrongStream, stream_configuration,
 };
 use crate::operations::dead_letters::Kept;
-use crate::operations::message::Message;
+use crate::operations::message::OperationMessage;
 
 /// jetsink reads a stream and its consumers again after this time, since they can change.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
@@ -48,7 +48,7 @@ struct StreamFacts {
 /// A message that may be sent.
 #[derive(Debug)]
 pub(super) struct Addressed {
-    pub(super) message: Message,
+    pub(super) message: OperationMessage,
     /// The stream that must confirm it; `None` for any. jetsink compares the PubAck, and sends no `Nats-Expected-Stream`: a stream
     /// that captures a `republish` would drop the message.
     pub(super) stream: Option<String>,
@@ -177,7 +177,7 @@ impl Destinations {
     pub(super) async fn check(
         &mut self,
         original: &Summary,
-        message: Message,
+        message: OperationMessage,
         options: &PublishOptions,
     ) -> Result<Addressed, Kept> {
         let captured = self.capturing(&message.subject).await;
@@ -232,7 +232,7 @@ impl Destinations {
         &mut self,
         original: &Summary,
         stream: &str,
-        message: &mut Message,
+        message: &mut OperationMessage,
     ) -> Result<(), BucketConflict> {
         let reader = StreamReader::new(&self.connection, stream);
         let Some(facts) = self.facts_of(stream).await else {
@@ -408,7 +408,7 @@ impl StreamFacts {
         reader: &StreamReader,
         stream: &str,
         original: &Summary,
-        message: &Message,
+        message: &OperationMessage,
     ) -> Result<Option<u64>, BucketConflict> {
         let config = match &self.stream {
             FetchResult::Found(found) => &found.config,
@@ -483,7 +483,7 @@ fn is_original(last: &StreamMessage, original: &Summary) -> bool {
 }
 
 /// Whether the newest message comes from an earlier redrive of the same dead letter.
-fn is_successor(last: &StreamMessage, message: &Message) -> bool {
+fn is_successor(last: &StreamMessage, message: &OperationMessage) -> bool {
     let is_same = |name| {
         message
             .headers

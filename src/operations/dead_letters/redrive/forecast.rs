@@ -13,7 +13,7 @@ use crate::message::envelope::{Envelope, SourceNames};
 use crate::operations::dead_letters::Kept;
 use crate::operations::dead_letters::original::Originals;
 use crate::operations::dead_letters::session::Session;
-use crate::operations::message::Message;
+use crate::operations::message::OperationMessage;
 use crate::operations::preview::{
     PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck,
 };
@@ -51,7 +51,7 @@ impl Forecasts {
         &mut self,
         session: &Session,
         letter: &Summary,
-        copy: &Message,
+        copy: &OperationMessage,
     ) -> Prediction {
         let Ok((index, pipeline)) = session.pipelines.of_letter(letter) else {
             return Prediction::Unchecked;

@@ -21,7 +21,7 @@ use crate::operations::dead_letters::{DlqError, Kept};
 use crate::operations::preview::{
     PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck,
 };
-use crate::operations::replay::{OpenReplay, Purpose, ReplayError};
+use crate::operations::replay::{OpenReplay, ReplayError, ReplayPurpose};
 use crate::runner::Added;
 use crate::stages::Gate;
 
@@ -373,7 +373,7 @@ async fn open(session: &Session, pipeline: &Pipeline) -> Result<OpenReplay, DlqE
         &session.connection,
         settings,
         Arc::new(gate),
-        Purpose::Redrive,
+        ReplayPurpose::Redrive,
     )
     .await;
     opened.map_err(|error| match error {

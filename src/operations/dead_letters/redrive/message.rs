@@ -23,7 +23,7 @@ use crate::message::envelope::{
     REDRIVE_ID, is_command, is_id_of_jetsink,
 };
 use crate::operations::dead_letters::Kept;
-use crate::operations::message::Message;
+use crate::operations::message::OperationMessage;
 
 pub(crate) const DEFAULT_MAX_REDRIVES: u64 = 3;
 /// How often a message was redriven.
@@ -106,11 +106,11 @@ impl Default for PublishOptions {
 
 /// Makes the message, or says why the dead letter has to stay.
 pub(super) fn rebuild(
-    original: Message,
+    original: OperationMessage,
     letter: Source<'_>,
     options: &PublishOptions,
-) -> Result<Message, Kept> {
-    let Message {
+) -> Result<OperationMessage, Kept> {
+    let OperationMessage {
         subject,
         headers: received,
         payload,
@@ -176,7 +176,7 @@ pub(super) fn rebuild(
     let edited = received.get(EDITED_HEADER).map_or("", |_| ".edited");
     let id = kept_id(&received, options)
         .unwrap_or_else(|| (copy_id(letter, count, &subject, options) + edited).into());
-    let message = |headers| Message {
+    let message = |headers| OperationMessage {
         subject: subject.clone(),
         headers,
         payload: payload.clone(),
@@ -222,7 +222,7 @@ pub(super) fn rebuild(
 /// copies share one new copy.
 pub(super) fn original_id(
     stored: Origin<'_>,
-    message: &Message,
+    message: &OperationMessage,
     options: &PublishOptions,
 ) -> OriginalId {
     let received = &message.headers;
@@ -233,7 +233,7 @@ pub(super) fn original_id(
             headers.append(name, value.clone());
         }
     }
-    let content = Message {
+    let content = OperationMessage {
         subject: options.to.as_ref().unwrap_or(&message.subject).clone(),
         headers,
         payload: message.payload.clone(),
@@ -277,7 +277,7 @@ pub(super) fn wire_bytes(headers: &Headers, payload: &[u8]) -> usize {
     block + headers.total_bytes() + headers.len() * ": \r\n".len() + payload.len()
 }
 
-impl Message {
+impl OperationMessage {
     pub(super) fn wire_bytes(&self) -> usize {
         wire_bytes(&self.headers, &self.payload)
     }
@@ -428,12 +428,12 @@ mod tests {
         PublishOptions::default()
     }
 
-    fn original(lines: &[(&str, &str)], body: usize) -> Message {
+    fn original(lines: &[(&str, &str)], body: usize) -> OperationMessage {
         let mut headers = Headers::new();
         for (name, value) in lines {
             headers.append(*name, (*value).to_owned());
         }
-        Message {
+        OperationMessage {
             subject: "orders.new".into(),
             headers,
             payload: vec![b'x'; body].into(),
@@ -442,7 +442,7 @@ mod tests {
         }
     }
 
-    fn lines(message: &Message) -> Vec<(String, String)> {
+    fn lines(message: &OperationMessage) -> Vec<(String, String)> {
         let lines = message.headers.iter();
         lines
             .map(|(name, value)| (name.to_owned(), String::from_utf8_lossy(value).into_owned()))
@@ -526,7 +526,7 @@ mod tests {
         )
         .unwrap();
         assert_eq!(Origin::of(&first.headers), origin("A", 3));
-        let again = Message {
+        let again = OperationMessage {
             headers: first.headers,
             ..original(&[], 10)
         };

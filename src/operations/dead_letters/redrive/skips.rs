@@ -8,7 +8,7 @@ use crate::dead_letter::Summary;
 use crate::message::envelope::{Envelope, SourceNames};
 use crate::operations::dead_letters::DlqError;
 use crate::operations::dead_letters::pipelines::Pipelines;
-use crate::operations::message::Message;
+use crate::operations::message::OperationMessage;
 use crate::operations::preview::{
     PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck,
 };
@@ -45,7 +45,7 @@ impl Skips {
         &self,
         pipelines: &Pipelines,
         letter: &Summary,
-        original: &Message,
+        original: &OperationMessage,
     ) -> Result<(), DlqError> {
         let Ok((index, pipeline)) = pipelines.of_letter(letter) else {
             return Ok(());

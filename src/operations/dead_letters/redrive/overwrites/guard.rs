@@ -26,7 +26,7 @@ use crate::operations::dead_letters::DlqError;
 use crate::operations::dead_letters::original::original_in_letter;
 use crate::operations::dead_letters::redrive::{Request, Route, Safety};
 use crate::operations::dead_letters::session::Session;
-use crate::operations::message::Message;
+use crate::operations::message::OperationMessage;
 use crate::operations::preview::{
     PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck,
 };
@@ -142,7 +142,7 @@ impl Guard {
     pub(super) fn letter_facts(
         &self,
         letter: &Recovered,
-        complete: Option<Message>,
+        complete: Option<OperationMessage>,
         rejected: Identity,
         original: Identity,
     ) -> LetterFacts {

@@ -26,7 +26,7 @@ use crate::message::envelope::{Envelope, Identity};
 use crate::nats::Confirmed;
 use crate::operations::dead_letters::session::Session;
 use crate::operations::dead_letters::{DlqError, Kept};
-use crate::operations::message::Message;
+use crate::operations::message::OperationMessage;
 
 pub(super) struct Overwrites {
     /// By the index of the pipeline.
@@ -113,7 +113,7 @@ impl Overwrites {
         session: &Session,
         letter: &Summary,
         stream: &str,
-        copy: &Message,
+        copy: &OperationMessage,
     ) -> Checked {
         let mut checked = Checked::default();
         for (index, guard) in &mut self.guards {

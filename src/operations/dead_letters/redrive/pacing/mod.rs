@@ -26,7 +26,7 @@ use crate::jetstream::api::StreamInfo;
 use crate::nats::StreamPages;
 use crate::operations::dead_letters::DlqError;
 use crate::operations::dead_letters::session::Session;
-use crate::operations::message::Message;
+use crate::operations::message::OperationMessage;
 
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -90,11 +90,11 @@ impl Pacing {
     }
 
     /// Takes the room for a copy, if that needs no request.
-    pub(super) fn try_reserve(&mut self, copy: &Message) -> bool {
+    pub(super) fn try_reserve(&mut self, copy: &OperationMessage) -> bool {
         self.measured_at.elapsed() < REFRESH_INTERVAL && self.take(copy).is_ok()
     }
 
-    fn take(&mut self, copy: &Message) -> Result<(), LackOfRoom> {
+    fn take(&mut self, copy: &OperationMessage) -> Result<(), LackOfRoom> {
         let bytes = (copy.subject.len() + copy.wire_bytes()) as u64 + MAX_OVERHEAD_BYTES;
         self.budget.take(&copy.subject, bytes, Instant::now())
     }
@@ -103,7 +103,7 @@ impl Pacing {
     pub(super) async fn reserve(
         &mut self,
         session: &Session,
-        copy: &Message,
+        copy: &OperationMessage,
     ) -> Result<(), DlqError> {
         let mut smallest_backlogs = BTreeMap::new();
         let mut progress_at = Instant::now();

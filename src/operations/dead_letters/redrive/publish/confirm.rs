@@ -10,7 +10,7 @@ use crate::operations::dead_letters::redrive::destinations::{Addressed, Unconfir
 use crate::operations::dead_letters::redrive::message::COUNT;
 use crate::operations::dead_letters::redrive::pass::{Pass, Redriven};
 use crate::operations::dead_letters::redrive::verdicts::Verdicts;
-use crate::operations::message::Message;
+use crate::operations::message::OperationMessage;
 
 /// After this many refusals in a row jetsink stops: the cause is not a single dead letter.
 const MAX_REFUSALS_IN_A_ROW: u32 = 20;
@@ -117,7 +117,7 @@ impl Publisher {
         &mut self,
         pass: &Pass<'_>,
         letter: &Summary,
-        message: &Message,
+        message: &OperationMessage,
         expected: Option<&str>,
         response: Result<Stored, Refused>,
     ) -> Result<Confirmed, PublishFailure> {

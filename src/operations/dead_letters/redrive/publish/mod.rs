@@ -32,7 +32,7 @@ use crate::operations::dead_letters::DlqError;
 use crate::operations::dead_letters::letter::{Found, Letter};
 use crate::operations::dead_letters::original::original_in_letter;
 use crate::operations::dead_letters::session::Session;
-use crate::operations::message::Message;
+use crate::operations::message::OperationMessage;
 
 /// How many dead letters may be published and not yet deleted.
 const MAX_IN_FLIGHT: usize = 256;
@@ -286,7 +286,7 @@ impl Publisher {
         &self,
         pass: &mut Pass<'_>,
         recovered: &Recovered,
-    ) -> Result<Message, DlqError> {
+    ) -> Result<OperationMessage, DlqError> {
         let original = pass
             .originals
             .find_complete(recovered, self.options.without_headers)
@@ -348,9 +348,9 @@ impl Publisher {
         pass: &Pass<'_>,
         letter: &Letter,
         summary: &Summary,
-        original: Message,
+        original: OperationMessage,
         has_copy: bool,
-    ) -> Result<Message, DlqError> {
+    ) -> Result<OperationMessage, DlqError> {
         let source = Source {
             stream: pass.session.pages.stream(),
             sequence: letter.sequence,

@@ -8,7 +8,7 @@ use crate::operations::dead_letters::redrive::overwrites::Checked;
 use crate::operations::dead_letters::redrive::pacing::Pacing;
 use crate::operations::dead_letters::redrive::pass::Pass;
 use crate::operations::dead_letters::redrive::recipients::advice_against_copy;
-use crate::operations::message::Message;
+use crate::operations::message::OperationMessage;
 
 impl Publisher {
     /// Waits until the copy displaces no unread message. Fails if it could revert a value.
@@ -17,7 +17,7 @@ impl Publisher {
         pass: &mut Pass<'_>,
         letter: &Summary,
         stream: &str,
-        copy: &mut Message,
+        copy: &mut OperationMessage,
     ) -> Result<Checked, DlqError> {
         let accepted = pass.request.accepted;
         if accepted != Safety::Outdated
@@ -50,7 +50,7 @@ impl Publisher {
         pass: &mut Pass<'_>,
         letter: &Summary,
         stream: &str,
-        copy: &Message,
+        copy: &OperationMessage,
     ) -> Result<Checked, DlqError> {
         let mut checked = pass
             .overwrites
@@ -72,7 +72,7 @@ impl Publisher {
         pass: &mut Pass<'_>,
         letter: &Summary,
         stream: &str,
-        copy: &Message,
+        copy: &OperationMessage,
     ) -> Result<bool, DlqError> {
         if !self.pacings.contains_key(stream)
             && let Some(found) = self.destinations.stream(stream).await
