@@ -41,12 +41,13 @@ pub(crate) struct DiscardedMessage {
 impl DiscardedMessage {
     /// `None` if the dead letter does not say where its original was.
     fn of(letter: &Summary) -> Option<Self> {
+        if letter.form == Form::LaterPart {
+            return None;
+        }
         Some(Self {
             stream: letter.stream.clone()?,
             consumer: letter.consumer.clone(),
-            stream_sequence: letter
-                .stream_sequence
-                .filter(|_| letter.form != Form::LaterPart)?,
+            stream_sequence: letter.stream_sequence?,
             timestamp: letter.stored_at.map(Timestamp::rfc3339),
         })
     }

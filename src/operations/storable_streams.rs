@@ -74,7 +74,10 @@ impl ListedStream {
         } = &self.config;
         let mut notes = Vec::new();
         if retention == "interest" {
-            notes.push(format!("{name} is an interest stream: it will keep each message until jetsink has stored it"));
+            notes.push(format!(
+                "{name} is an interest stream: it will keep each message until jetsink has \
+                 stored it"
+            ));
         }
         if !sources.is_empty() {
             let sources: Vec<_> = sources.iter().map(|source| source.name.as_str()).collect();

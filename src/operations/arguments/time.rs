@@ -85,11 +85,11 @@ fn on_day(day: &str, time_of_day: &str) -> Result<Timestamp, ArgumentError> {
         return from_nanoseconds(time.as_nanosecond());
     }
     // The parser would ignore a time zone in brackets.
-    let civil = text
-        .parse::<DateTime>()
-        .ok()
-        .filter(|_| !text.contains('['));
-    let time = Offset::UTC.to_timestamp(civil.ok_or(ArgumentError::NotATime)?);
+    if text.contains('[') {
+        return Err(ArgumentError::NotATime);
+    }
+    let civil: DateTime = text.parse().map_err(|_| ArgumentError::NotATime)?;
+    let time = Offset::UTC.to_timestamp(civil);
     let time = time.map_err(|_| ArgumentError::TimeOutOfRange)?;
     from_nanoseconds(time.as_nanosecond())
 }

@@ -122,9 +122,9 @@ impl<'a> Auditor<'a> {
             earliest = earliest.min(match durable.start {
                 DurableStart::Sequence(first) => first,
                 DurableStart::Time(time) | DurableStart::Creation(time) => {
-                    Some(self.first_since(time).await?)
-                        .filter(|first| *first > first_in_stream)
-                        .unwrap_or(1)
+                    let first = self.first_since(time).await?;
+                    // If this is the oldest message, the durable can have begun at a removed one.
+                    if first > first_in_stream { first } else { 1 }
                 }
             });
         }
@@ -300,8 +300,10 @@ impl<'a> Auditor<'a> {
     /// The sequences that are known to be unsettled without reading them.
     fn known_backlog(&self) -> RoaringTreemap {
         let state = &self.snapshot.stream.state;
-        let durable = self.snapshot.unfiltered_durable();
-        let Some(durable) = durable.filter(|_| state.num_deleted == 0) else {
+        if state.num_deleted != 0 {
+            return RoaringTreemap::new();
+        }
+        let Some(durable) = self.snapshot.unfiltered_durable() else {
             return RoaringTreemap::new();
         };
         let first = durable.last_delivered().saturating_add(1);

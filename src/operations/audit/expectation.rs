@@ -122,7 +122,10 @@ impl RecordPredictor {
 
     /// The key of the message's row.
     pub(super) fn key(&self, message: StreamMessage, sink_readers: &SinkReaders) -> HashedRowKey {
-        let Some(previewer) = self.previewer.as_ref().filter(|_| self.has_keys()) else {
+        if !self.has_keys() {
+            return HashedRowKey::None;
+        }
+        let Some(previewer) = &self.previewer else {
             return HashedRowKey::None;
         };
         let durable = self.snapshot.durable_of(&message.subject);

@@ -30,10 +30,10 @@ pub(crate) fn find_lost_commits<'a>(
     bound: &'a BoundConsumer,
 ) -> BoxFuture<'a, Option<String>> {
     Box::pin(async move {
-        let stream = bound
-            .stream
-            .as_ref()
-            .filter(|_| settings.sink.chosen().has_ledger())?;
+        let stream = bound.stream.as_ref()?;
+        if !settings.sink.chosen().has_ledger() {
+            return None;
+        }
         let cause = match timeout(TIMEOUT, Box::pin(search(settings, bound, stream))).await {
             Ok(Ok(warning)) => return warning,
             Ok(Err(error)) => error.to_string(),

@@ -155,12 +155,14 @@ impl RestoredMessages {
                 .zip(&mut versions)
                 .zip(&mut evidence_by_candidate)
             {
-                // A message of an earlier stream is older than all rows of this one.
-                let as_older = version.and(Some(0));
-                *version = stream
-                    .original_of(candidate.original.sequence)
-                    .filter(|_| candidate.is_restored)
-                    .or(as_older);
+                if candidate.is_restored
+                    && let Some(original) = stream.original_of(candidate.original.sequence)
+                {
+                    *version = Some(original);
+                } else if version.is_some() {
+                    // The candidate is from a previous stream, so every row of this stream is newer.
+                    *version = Some(0);
+                }
                 if let Some(version) = *version {
                     *evidence = rows
                         .evidence_for_sequence(version, candidate.key)

@@ -10,7 +10,7 @@ use crate::base::clock::Timestamp;
 use crate::base::subject::SubjectPattern;
 use crate::config::Settings;
 use crate::jetstream::api::{ConsumerInfo, StreamInfo, nanoseconds};
-use crate::message::envelope::{Identity, SourceNames};
+use crate::message::envelope::{Identity, SourceNames, bucket_of};
 use crate::nats::{ApiError, Connection, NatsError, StreamMessage};
 
 /// The server picks the first message of a durable slightly after its creation time, and the clocks
@@ -99,7 +99,7 @@ impl AuditSnapshot {
     /// When the durable was created, if it reads a whole key-value bucket or object store.
     pub(super) fn bucket_durable_created(&self) -> Option<Timestamp> {
         let stream = self.stream_name();
-        let is_bucket = stream.starts_with("KV_") || stream.starts_with("OBJ_");
+        let is_bucket = bucket_of(stream).is_some() || stream.starts_with("OBJ_");
         let durable = self.unfiltered_durable()?;
         is_bucket.then(|| Timestamp(nanoseconds(&durable.info.created)))
     }

@@ -83,11 +83,11 @@ pub(super) async fn tally_replaced(
                 restored = Some(RestoredMessages::read(auditor).await?);
             }
             // A row only moves from an earlier stream to the present one, so that is read last.
-            let mut earlier = match &restored {
+            let earlier = match &restored {
                 Some(restored) => restored.evidence_by_candidate(auditor, &candidates).await?,
                 None => Vec::new(),
-            }
-            .into_iter();
+            };
+            let mut earlier = earlier.into_iter();
             let rows = superseded::read_rows(auditor, &candidates).await?;
             candidates.retain(|candidate| {
                 let earlier = earlier.next().unwrap_or(RowEvidence::None);

@@ -137,7 +137,9 @@ impl<'a> CaseEvaluator<'a> {
         signature_assumed: bool,
     ) -> Result<(Envelope, Preview), CaseError> {
         let mut message = case.message.clone();
-        if let Some(sign) = case.sign.as_ref().filter(|_| !signature_assumed) {
+        if let Some(sign) = &case.sign
+            && !signature_assumed
+        {
             signing::sign_message(&mut message, &self.settings.gate, sign)?;
         }
         let consumer = &self.settings.consumer;

@@ -68,11 +68,10 @@ fn is_equal(expected: &toml::Value, found: &str) -> bool {
 /// A column of the type `timestamp` matches each spelling of its times.
 fn has_same_times(expected: &toml::Value, cell: &RowValue) -> bool {
     let kind = cell.column_type.as_deref().unwrap_or_default();
-    let Some(found) = cell
-        .value
-        .as_deref()
-        .filter(|_| kind.starts_with("timestamp"))
-    else {
+    if !kind.starts_with("timestamp") {
+        return false;
+    }
+    let Some(found) = cell.value.as_deref() else {
         return false;
     };
     let Some(expected) = expected.as_array() else {

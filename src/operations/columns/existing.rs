@@ -285,8 +285,11 @@ impl<'a> TableFit<'a> {
     }
 }
 
-fn only<T>(items: &[T]) -> Option<&T> {
-    items.first().filter(|_| items.len() == 1)
+const fn only<T>(items: &[T]) -> Option<&T> {
+    match items {
+        [item] => Some(item),
+        _ => None,
+    }
 }
 
 /// A ledger belongs to one pipeline, so its name has a checksum of the source and the table. The

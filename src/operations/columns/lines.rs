@@ -48,8 +48,12 @@ impl<'a> NewTableColumns<'a> {
     pub(super) fn new(table: &'a TableOutline, is_bucket: bool) -> Self {
         let mut reserved: BTreeSet<_> = RESERVED.map(str::to_owned).into();
         reserved.extend(table.reserved.iter().cloned());
-        reserved.extend(table.rows.as_ref().map(|_| "item_index".to_owned()));
-        reserved.extend(table.key.first().map(|_| "deleted".to_owned()));
+        if table.rows.is_some() {
+            reserved.insert("item_index".to_owned());
+        }
+        if !table.key.is_empty() {
+            reserved.insert("deleted".to_owned());
+        }
         let mut lines = Self {
             table,
             is_bucket,
@@ -241,7 +245,11 @@ impl<'a> NewTableColumns<'a> {
 
 /// The comment after the line of a field, in a sample of `count` bodies or items.
 fn note(field: &SampledField, count: usize) -> String {
-    let remark = field.shape.remark().filter(|_| field.declared.is_none());
+    let remark = if field.declared.is_none() {
+        field.shape.remark()
+    } else {
+        None
+    };
     match (field.values, remark) {
         (0, _) => "  # always null".to_owned(),
         (values, Some(remark)) if values < count => format!("  # in {values} of {count}; {remark}"),

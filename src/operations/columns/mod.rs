@@ -326,7 +326,9 @@ impl ColumnProposer {
             ending.push_str(KEPT_COLUMNS);
             ending.extend(BUILTIN_COLUMNS.map(|name| format!("{name} = \"{name}\"\n")));
         }
-        if let Some(existing) = existing.filter(|_| !table.adds_columns) {
+        if let Some(existing) = existing
+            && !table.adds_columns
+        {
             proposal.notes.push(format!(
                 "table {} exists; jetsink check --connect prints the SQL that adds the new columns",
                 existing.name

@@ -230,7 +230,10 @@ impl SampledField {
         } else {
             MAX_INNER_FIELDS
         };
-        let Some(fields) = json::fields(json).filter(|_| !self.is_leaf && depth < MAX_DEPTH) else {
+        if self.is_leaf || depth >= MAX_DEPTH {
+            return self.make_leaf();
+        }
+        let Some(fields) = json::fields(json) else {
             return self.make_leaf();
         };
         for (name, value) in fields {

@@ -55,21 +55,21 @@ pub(super) fn combine_keys(sink: &mut JsonTable) {
     let idempotency = take_table(sink, "idempotency");
     let strategy = idempotency.get("strategy").and_then(Value::as_str);
     let id_field = idempotency.get("payload_field").and_then(Value::as_str);
-    let id_path = id_field
-        .filter(|_| strategy == Some("payload_field"))
-        .map(|field| {
-            field
-                .split('.')
-                .fold("payload".to_owned(), |path, name| child_path(&path, name))
-        });
+    let id_path = match (strategy, id_field) {
+        (Some("payload_field"), Some(field)) => {
+            let steps = field.split('.');
+            Some(steps.fold("payload".to_owned(), |path, name| child_path(&path, name)))
+        }
+        _ => None,
+    };
 
     // jetsink creates a table only if its columns have types.
     let creates = sink.remove("auto_create") == Some(Value::Bool(true));
     let columns = COLUMNS.iter().map(|(field, default, path, data_type)| {
-        let from = id_path
-            .as_deref()
-            .filter(|_| *field == "message_id")
-            .unwrap_or(path);
+        let from = match id_path.as_deref() {
+            Some(id_path) if *field == "message_id" => id_path,
+            Some(_) | None => *path,
+        };
         let value = if creates {
             json!({ "from": from, "type": data_type })
         } else {
@@ -90,10 +90,14 @@ pub(super) fn combine_keys(sink: &mut JsonTable) {
     let key = written
         .cloned()
         .or_else(|| by_id.then(|| json!([name_of("message_id", "MESSAGE_ID")])));
-    match key.filter(|_| sink.get("mode").is_none_or(|mode| mode != "append")) {
-        Some(key) => drop(sink.insert("key".into(), key)),
-        // A message that comes again has the same values, so these change nothing.
-        None => sink.retain(|key, _| !["mode", "upsert_update_columns"].contains(&key.as_str())),
+    let only_appends = sink.get("mode").is_some_and(|mode| mode == "append");
+    if let Some(key) = key
+        && !only_appends
+    {
+        sink.insert("key".into(), key);
+    } else {
+        // A redelivered message has the same values, so the upsert settings would change nothing.
+        sink.retain(|key, _| !["mode", "upsert_update_columns"].contains(&key.as_str()));
     }
 }
 

@@ -29,7 +29,10 @@ pub(super) struct TranslatedEncryption {
 impl TranslatedEncryption {
     pub(super) fn translate(theirs: &JsonTable) -> Self {
         let mut rules = Self::default();
-        let Some(section) = theirs.get("encryption").filter(|_| encrypts(theirs)) else {
+        if !encrypts(theirs) {
+            return rules;
+        }
+        let Some(section) = theirs.get("encryption") else {
             return rules;
         };
         let listed = section.get("rules").and_then(Value::as_array);

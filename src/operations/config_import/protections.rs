@@ -38,9 +38,9 @@ pub(super) fn resolve_required_encryption(
         }
         let subject = rule.get("subject").and_then(Value::as_str).unwrap_or(">");
         let is_met = SubjectPattern::parse(subject).is_ok_and(|subject| is_covered(&subject));
-        match rule.as_object_mut().filter(|_| is_met) {
-            Some(rule) => drop(rule.remove(KEY)),
-            None => lines.push(format!(
+        match rule.as_object_mut() {
+            Some(rule) if is_met => drop(rule.remove(KEY)),
+            Some(_) | None => lines.push(format!(
                 "pre_sink_policy.rules[{index}].{KEY}: jetsink checks this requirement before it encrypts, so it rejects every \
                  plain payload: add an encryption rule for all subjects of this policy rule and remove the requirement, or let \
                  the producers encrypt"

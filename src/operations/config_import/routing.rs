@@ -130,9 +130,10 @@ impl Routing {
         let mut depends_on_subject_only = true;
         let numbered = self.routes.iter().enumerate();
         for (index, route) in numbered.filter(|(_, route)| route.leads_to(sink)) {
-            let earlier = self.routes.iter().take(index);
+            // In the mode `first`, an earlier route to other sinks takes messages from this route.
+            let preceding = if self.mode == Mode::First { index } else { 0 };
+            let earlier = self.routes.iter().take(preceding);
             let shadowing: Vec<_> = earlier
-                .filter(|_| self.mode == Mode::First)
                 .filter(|other| !other.leads_to(sink) && other.can_match_with(route))
                 .collect();
             depends_on_subject_only &= shadowing.is_empty() && route.is_subject_only();

@@ -84,7 +84,10 @@ impl AlreadyStoredMessages {
         sink: &dyn Sink,
         contents: &SelectedMessages,
     ) -> Result<(), RestoreObstacle> {
-        let Some(newest) = self.stored.max().filter(|_| self.is_directory) else {
+        if !self.is_directory {
+            return Ok(());
+        }
+        let Some(newest) = self.stored.max() else {
             return Ok(());
         };
         let summary = &contents.summary;

@@ -1,9 +1,8 @@
 //! The selected messages in their order, and what the operator should know about them.
 
 use std::io;
-use std::sync::Arc;
-
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 use roaring::RoaringTreemap;
 use rustc_hash::FxHashSet;
@@ -180,8 +179,9 @@ impl SelectedMessages {
         }
         if self.unread > 0 {
             warnings.push(format!(
-"the restore leaves out {} of the archive; to restore such a file, name it with --from",
- counted(self.unread, "unread file")
+                "the restore leaves out {} of the archive; to restore such a file, name it with \
+                 --from",
+                counted(self.unread, "unread file")
             ));
         }
         let repeats = self

@@ -138,7 +138,9 @@ pub(super) async fn scan(
         }
     }
     let problems = scan.problems();
-    if let Some(problems) = problems.clone().filter(|_| !source.allows_partial) {
+    if let Some(problems) = problems.clone()
+        && !source.allows_partial
+    {
         return Err(RestoreError::Incomplete { problems });
     }
     let empty = RestoreError::Empty { hint: scan.hint() };
@@ -180,8 +182,10 @@ impl ArchiveScan<'_> {
     ) -> Result<Option<Arc<SourceNames>>, RestoreObstacle> {
         let is_chosen = self.source.selection.stream.is_some();
         let Some(stream) = stream else {
-            let names = self.names.clone().filter(|_| is_chosen);
-            return names.map(Some).ok_or(RestoreObstacle::NoStreamName);
+            return match &self.names {
+                Some(names) if is_chosen => Ok(Some(Arc::clone(names))),
+                Some(_) | None => Err(RestoreObstacle::NoStreamName),
+            };
         };
         if self.names.is_none() && !is_stream_name(stream) {
             return Err(RestoreObstacle::InvalidStreamName(stream.to_owned()));

@@ -153,16 +153,29 @@ pub(super) fn revival_warnings(
     let (config, summary) = (&target.config, &contents.summary);
     let mut warnings = Vec::new();
     if bucket_of(&config.name).is_some() {
-        warnings.push("keys that had expired return, and so does the history of purged keys; only deletes that the archive has apply again".to_owned());
+        warnings.push(
+            "keys that had expired return, and so does the history of purged keys; \
+             only deletes that the archive has apply again"
+                .to_owned(),
+        );
     } else if config.name == summary.stream {
         warnings.push("messages that were deleted, purged or consumed return too".to_owned());
     }
     if contents.with_ttl > 0 {
-        warnings.push(format!("the time to live of {} is not restored: they return even if they had expired, and no longer expire", counted(contents.with_ttl, "message")));
+        warnings.push(format!(
+            "the time to live of {} is not restored: they return even if they had \
+             expired, and no longer expire",
+            counted(contents.with_ttl, "message")
+        ));
     }
     let oldest_kept = Timestamp(now.0.saturating_sub_unsigned(config.max_age));
     if config.max_age > 0 && summary.first.stored_at < oldest_kept {
-        warnings.push(format!("messages older than the max_age of stream {} return, and stay for that time again; --since {} leaves them out", config.name, oldest_kept.rfc3339()));
+        warnings.push(format!(
+            "messages older than the max_age of stream {} return, and stay for that time again; \
+             --since {} leaves them out",
+            config.name,
+            oldest_kept.rfc3339()
+        ));
     }
     warnings
 }
@@ -181,7 +194,11 @@ pub(super) async fn receiving_consumers(
         return None;
     };
     // Consumers filter on the subjects that the transform of the stream has made.
-    let subjects = subjects.filter(|_| target.config.subject_transform.is_none());
+    let subjects = if target.config.subject_transform.is_none() {
+        subjects
+    } else {
+        None
+    };
     let gets_some = |consumer: &ConsumerInfo| {
         subjects.is_none_or(|all| all.iter().any(|subject| consumer.config.delivers(subject)))
     };

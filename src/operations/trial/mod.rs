@@ -247,8 +247,10 @@ impl SampleTrial {
 
     fn without_match(&self, reading: &MatchReport) -> String {
         let text = reading.without_match(&counted(reading.counts.examined, "sampled message"));
-        let nearest = self.fields.nearest(&reading.target);
-        match nearest.filter(|_| !matches!(reading.role, MatchKind::Keep | MatchKind::Condition)) {
+        if matches!(reading.role, MatchKind::Keep | MatchKind::Condition) {
+            return text;
+        }
+        match self.fields.nearest(&reading.target) {
             Some(field) => format!("{text}; a similar field is {field}"),
             None => text,
         }
