@@ -18,7 +18,7 @@ use crate::message::record::Record;
 pub(in crate::sinks) struct Call<'a> {
     positions: Range<usize>,
     messages: &'a [&'a Record],
-    results: Mutex<Results>,
+    results: Mutex<CallResults>,
 }
 
 /// The remainder of a call, which borrows nothing from its batch and so can outlive the write. It
@@ -27,7 +27,7 @@ pub(super) type Continuation = BoxFuture<'static, (Call<'static>, Result<(), Fau
 
 /// What the sink has reported during a call.
 #[derive(Default)]
-pub(super) struct Results {
+pub(super) struct CallResults {
     /// The results of single messages, each with its position.
     pub(super) individual: Vec<(usize, Result<(), Fault>)>,
     /// The position of the message that made the whole call fail.
@@ -39,7 +39,7 @@ pub(super) struct Results {
     pub(super) continuation: Option<Continuation>,
 }
 
-impl Results {
+impl CallResults {
     /// Returns the result of each position, with the context for a failure. `shared_result` applies
     /// to the messages that have no result of their own.
     pub(super) fn for_each_position(
@@ -195,7 +195,7 @@ impl<'a> Call<'a> {
         self.results.lock().aborted_by.take()
     }
 
-    pub(super) fn into_results(self) -> Results {
+    pub(super) fn into_results(self) -> CallResults {
         self.results.into_inner()
     }
 }

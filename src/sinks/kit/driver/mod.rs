@@ -2,8 +2,8 @@
 //! classifies errors. The driver does the rest: it forms requests, waits for earlier batches (the
 //! [`Turn`]), keeps `delivery.strict`, paces the requests and gives each its deadline.
 
+mod background;
 mod call;
-mod exchange;
 mod request;
 mod sending;
 #[cfg(feature = "testing")]
@@ -17,7 +17,7 @@ use std::sync::Arc;
 pub(in crate::sinks) use call::Call;
 
 use self::request::encode;
-use self::sending::Sending;
+use self::sending::RequestSender;
 use crate::delivery::{BoxFuture, SinkLimits, Turn, WriteBatch, WriteReport};
 use crate::disposition::{Destination, Fault, Refusal};
 use crate::message::record::Record;
@@ -105,5 +105,7 @@ pub(in crate::sinks) async fn write(
     let mut report = WriteReport::new(batch);
     let requests = encode(writer, batch, &mut report).await;
     turn.wait().await;
-    Sending::new(writer, batch, report).send(requests).await
+    RequestSender::new(writer, batch, report)
+        .send(requests)
+        .await
 }

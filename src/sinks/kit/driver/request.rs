@@ -12,7 +12,7 @@ use crate::message::record::Record;
 const BYTES_PER_YIELD: usize = 256 << 10;
 
 /// Encoded messages, and where they come from.
-pub(super) struct Request<'a, Encoded> {
+pub(super) struct EncodedRequest<'a, Encoded> {
     pub(super) encoded: Encoded,
     /// The messages, in the order in which they were encoded.
     pub(super) messages: Vec<&'a Record>,
@@ -22,7 +22,7 @@ pub(super) struct Request<'a, Encoded> {
 
 /// Messages that will share a request.
 #[derive(Default)]
-struct Group<'a> {
+struct RequestMessages<'a> {
     messages: Vec<&'a Record>,
     indexes: Vec<usize>,
 }
@@ -32,11 +32,11 @@ pub(super) async fn encode<'a, W: Writer>(
     writer: &W,
     batch: &'a WriteBatch,
     report: &mut WriteReport,
-) -> Vec<Request<'a, W::Request>> {
+) -> Vec<EncodedRequest<'a, W::Request>> {
     let mut requests = Vec::new();
     let mut bytes_since_yield = 0;
     for group in groups(writer, batch, report) {
-        let mut request = Request {
+        let mut request = EncodedRequest {
             encoded: writer.begin(&group.messages),
             messages: Vec::with_capacity(group.messages.len()),
             indexes: Vec::with_capacity(group.messages.len()),
@@ -67,17 +67,17 @@ fn groups<'a>(
     writer: &impl Writer,
     batch: &'a WriteBatch,
     report: &mut WriteReport,
-) -> Vec<Group<'a>> {
+) -> Vec<RequestMessages<'a>> {
     match writer.grouping() {
         Grouping::Message => {
-            let single = |(index, record)| Group {
+            let single = |(index, record)| RequestMessages {
                 messages: vec![record],
                 indexes: vec![index],
             };
             batch.records().enumerate().map(single).collect()
         }
         Grouping::Batch | Grouping::Pipeline => {
-            vec![Group {
+            vec![RequestMessages {
                 messages: batch.records().collect(),
                 indexes: (0..batch.len()).collect(),
             }]
@@ -91,8 +91,8 @@ fn partitions<'a>(
     writer: &impl Writer,
     batch: &'a WriteBatch,
     report: &mut WriteReport,
-) -> Vec<Group<'a>> {
-    let mut groups: Vec<Group<'a>> = Vec::new();
+) -> Vec<RequestMessages<'a>> {
+    let mut groups: Vec<RequestMessages<'a>> = Vec::new();
     let mut group_indexes: HashMap<Arc<str>, usize> = HashMap::new();
     let mut previous: Option<(&Record, usize)> = None;
     for (index, record) in batch.records().enumerate() {
@@ -110,7 +110,7 @@ fn partitions<'a>(
         };
         previous = Some((record, group_index));
         if group_index == groups.len() {
-            groups.push(Group::default());
+            groups.push(RequestMessages::default());
         }
         if let Some(group) = groups.get_mut(group_index) {
             group.messages.push(record);

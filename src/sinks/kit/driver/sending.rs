@@ -15,12 +15,12 @@ use futures_util::{StreamExt as _, stream};
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::call::{Call, Results};
-use super::exchange::{
+use super::background::{
     BATCH_RESPONSE_TIMEOUT, SINGLE_RESPONSE_TIMEOUT, continue_in_background, timed_out,
 };
-use super::request::Request;
-use super::summary::Summary;
+use super::call::{Call, CallResults};
+use super::request::EncodedRequest;
+use super::summary::CallSummary;
 use super::{Grouping, Writer};
 use crate::delivery::{Origin, WriteBatch, WriteReport};
 use crate::disposition::backpressure::{CallRoute, DeferReason, Pacing, Permit};
@@ -36,17 +36,17 @@ const RATE_LIMIT_TIMEOUT: Duration = Duration::from_millis(250);
 const MIN_PERMIT_TIMEOUT: Duration = Duration::from_millis(5);
 
 /// The write of one batch, once earlier batches allow it to begin.
-pub(super) struct Sending<'a, W> {
+pub(super) struct RequestSender<'a, W> {
     writer: &'a W,
     batch: &'a WriteBatch,
     pacing: &'a Pacing,
     started_at: Instant,
     /// The time after which no call begins. `None`: no further write follows, so there is no limit.
     slice_end: Option<Instant>,
-    state: Mutex<State>,
+    state: Mutex<SendingProgress>,
 }
 
-struct State {
+struct SendingProgress {
     report: WriteReport,
     consecutive_failures: usize,
     /// The fault because of which no further call begins.
@@ -56,14 +56,14 @@ struct State {
 /// How a call has ended for the write.
 enum CallOutcome {
     /// The results of single messages, and that of all others.
-    Response(Results, Result<(), Fault>, Permit),
+    Response(CallResults, Result<(), Fault>, Permit),
     /// The results that came before the deadline.
-    Timeout(Results),
+    Timeout(CallResults),
     /// The request is still in flight, and the report says so.
     InFlight,
 }
 
-impl<'a, W: Writer> Sending<'a, W> {
+impl<'a, W: Writer> RequestSender<'a, W> {
     pub(super) fn new(writer: &'a W, batch: &'a WriteBatch, report: WriteReport) -> Self {
         let pacing = batch.pacing();
         let started_at = Instant::now();
@@ -73,7 +73,7 @@ impl<'a, W: Writer> Sending<'a, W> {
             pacing,
             started_at,
             slice_end: pacing.slice.map(|slice| started_at + slice),
-            state: Mutex::new(State {
+            state: Mutex::new(SendingProgress {
                 report,
                 consecutive_failures: 0,
                 halted_by: None,
@@ -82,7 +82,7 @@ impl<'a, W: Writer> Sending<'a, W> {
     }
 
     /// Sends the requests, concurrently unless the batch must stay in order.
-    pub(super) async fn send(self, requests: Vec<Request<'_, W::Request>>) -> WriteReport {
+    pub(super) async fn send(self, requests: Vec<EncodedRequest<'_, W::Request>>) -> WriteReport {
         let concurrency = if self.batch.keeps_order() {
             1
         } else {
@@ -100,7 +100,7 @@ impl<'a, W: Writer> Sending<'a, W> {
     }
 
     /// Makes calls until each message of the request has a result or is deferred.
-    async fn send_request(&self, mut request: Request<'_, W::Request>) {
+    async fn send_request(&self, mut request: EncodedRequest<'_, W::Request>) {
         let is_pipeline = self.writer.grouping() == Grouping::Pipeline;
         let is_ordered = is_pipeline && self.writer.is_pipeline_ordered();
         // A stack of the ranges that remain. An entry with a fault is a message that aborted a
@@ -114,7 +114,7 @@ impl<'a, W: Writer> Sending<'a, W> {
             let indexes = request.indexes.get(positions.clone()).unwrap_or_default();
             if let Some(fault) = known_fault {
                 let summary =
-                    self.record_results(indexes, positions, Results::default(), Err(fault));
+                    self.record_results(indexes, positions, CallResults::default(), Err(fault));
                 self.halt_if_needed(summary, Destination::default());
                 continue;
             }
@@ -142,7 +142,7 @@ impl<'a, W: Writer> Sending<'a, W> {
             match self.call(&mut request.encoded, call, indexes, permit).await {
                 // One message aborted the call, so those before and after it are sent again.
                 CallOutcome::Response(
-                    Results {
+                    CallResults {
                         aborted_by: Some(aborted_by),
                         ..
                     },
@@ -255,7 +255,7 @@ impl<'a, W: Writer> Sending<'a, W> {
         let Some(mut continuation) = results.continuation.take() else {
             return CallOutcome::Response(results, result, permit);
         };
-        let response = match self.time_until_leaving(indexes.len()) {
+        let response = match self.time_until_background(indexes.len()) {
             Some(time) => {
                 let Ok(response) = timeout(time.min(request_timeout), &mut continuation).await
                 else {
@@ -282,7 +282,7 @@ impl<'a, W: Writer> Sending<'a, W> {
     }
 
     /// After this time the write goes on without the response to a request. `None`: it must wait.
-    fn time_until_leaving(&self, messages: usize) -> Option<Duration> {
+    fn time_until_background(&self, messages: usize) -> Option<Duration> {
         let isolation = &self.pacing.isolation;
         if !isolation.may_leave_requests {
             None
@@ -325,11 +325,11 @@ impl<'a, W: Writer> Sending<'a, W> {
         &self,
         indexes: &[usize],
         positions: Range<usize>,
-        results: Results,
+        results: CallResults,
         shared_result: Result<(), Fault>,
-    ) -> Summary {
+    ) -> CallSummary {
         let failing = self.pacing.isolation.failing.as_deref();
-        let mut summary = Summary::default();
+        let mut summary = CallSummary::default();
         let report = &mut self.state.lock().report;
         for ((result, context), index) in results
             .for_each_position(positions, shared_result)
@@ -360,7 +360,7 @@ impl<'a, W: Writer> Sending<'a, W> {
 
     /// Ends the write if the sink seems to be down, and at the first failure with
     /// `delivery.strict`. `destination` is that of the call, if it has one of its own.
-    fn halt_if_needed(&self, summary: Summary, destination: Destination) {
+    fn halt_if_needed(&self, summary: CallSummary, destination: Destination) {
         let mut state = self.state.lock();
         if summary.stored > 0 {
             state.consecutive_failures = 0;

@@ -8,7 +8,7 @@ use crate::disposition::backpressure::Feedback;
 
 /// The results of one call, counted.
 #[derive(Default)]
-pub(super) struct Summary {
+pub(super) struct CallSummary {
     pub(super) stored: usize,
     refused: usize,
     throttled: usize,
@@ -18,7 +18,7 @@ pub(super) struct Summary {
     pub(super) first_failure: Option<Fault>,
 }
 
-impl Summary {
+impl CallSummary {
     /// Counts the result of one message. Throttling counts only if `concerns_rate` says that a
     /// lower rate can help.
     pub(super) fn add(&mut self, result: &Result<(), Fault>, concerns_rate: bool) {

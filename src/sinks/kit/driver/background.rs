@@ -9,8 +9,8 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::call::{Continuation, Results};
-use super::summary::Summary;
+use super::call::{CallResults, Continuation};
+use super::summary::CallSummary;
 use crate::delivery::LateResult;
 use crate::disposition::Fault;
 use crate::disposition::backpressure::Permit;
@@ -34,9 +34,9 @@ pub(super) fn continue_in_background(
         let has_response = response.is_ok();
         let (results, shared_result) = match response {
             Ok((call, shared_result)) => (call.into_results(), shared_result),
-            Err(_elapsed) => (Results::default(), Err(timed_out(request_timeout))),
+            Err(_elapsed) => (CallResults::default(), Err(timed_out(request_timeout))),
         };
-        let mut summary = Summary::default();
+        let mut summary = CallSummary::default();
         let mut late_results = Vec::new();
         for (result, context) in results.for_each_position(positions, shared_result) {
             summary.add(&result, true);
