@@ -10,7 +10,7 @@ use super::identities::IdentityColumns;
 use super::partition::Partitioner;
 use super::schema;
 use super::settings::IcebergSettings;
-use crate::sinks::kit::parquet::Encoder;
+use crate::sinks::kit::parquet::ParquetEncoder;
 
 /// In a commit, this id means the schema that the same commit adds.
 const ADDED_SCHEMA_ID: i32 = -1;
@@ -18,7 +18,7 @@ const ADDED_SCHEMA_ID: i32 = -1;
 pub(super) struct Layout {
     pub(super) schema: SchemaRef,
     pub(super) spec: PartitionSpecRef,
-    pub(super) encoder: Encoder,
+    pub(super) encoder: ParquetEncoder,
     pub(super) partitioner: Partitioner,
     /// The columns of `schema` that the table does not have yet.
     pub(super) added: Vec<String>,
@@ -46,7 +46,7 @@ impl Layout {
         let spec = Arc::clone(metadata.default_partition_spec());
         let partitioner = Partitioner::new(&spec, &schema, &fields)?;
         Ok(Self {
-            encoder: Encoder::new(fields, &settings.columns, settings.payload_mode)?,
+            encoder: ParquetEncoder::new(fields, &settings.columns, settings.payload_mode)?,
             schema,
             spec,
             partitioner,

@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use super::error::{LayoutError, PartitionError};
 use crate::disposition::Refusal;
-use crate::sinks::kit::parquet::{Cell, Field};
+use crate::sinks::kit::parquet::{Cell, ParquetField};
 
 const MICROS_PER_DAY: i64 = 86_400_000_000;
 
@@ -157,7 +157,7 @@ impl Partitioner {
     pub(super) fn new(
         spec: &PartitionSpec,
         schema: &Schema,
-        fields: &[Field],
+        fields: &[ParquetField],
     ) -> Result<Self, LayoutError> {
         let mut transforms = Vec::new();
         for field in spec.fields() {
@@ -208,7 +208,7 @@ impl FieldTransform {
     fn new(
         field: &PartitionField,
         schema: &Schema,
-        fields: &[Field],
+        fields: &[ParquetField],
     ) -> Result<Self, PartitionError> {
         // The name becomes that of an Avro field.
         let is_plain = |sign: char| sign.is_ascii_alphanumeric() || sign == '_';

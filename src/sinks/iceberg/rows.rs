@@ -18,7 +18,7 @@ use super::storage::Storage;
 use super::table::View;
 use crate::disposition::Refusal;
 use crate::message::record::Record;
-use crate::sinks::kit::parquet::{Row, RowGroup, Type};
+use crate::sinks::kit::parquet::{ParquetRow, RowGroup, Type};
 
 const CONCURRENT_UPLOADS: usize = 16;
 
@@ -30,7 +30,7 @@ pub(super) struct Rows {
     indexes: FxHashMap<PartitionValues, usize>,
     count: usize,
     /// Buffers for the current message.
-    row: Row,
+    row: ParquetRow,
     values: PartitionValues,
 }
 
@@ -49,7 +49,7 @@ impl Rows {
             partitions: Vec::new(),
             indexes: FxHashMap::default(),
             count: 0,
-            row: Row::default(),
+            row: ParquetRow::default(),
             values: Vec::new(),
         }
     }

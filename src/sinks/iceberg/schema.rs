@@ -13,7 +13,8 @@ use super::settings::IcebergSettings;
 use super::{expiry, partition};
 use crate::base::value::Digits;
 use crate::sinks::kit::parquet::{
-    Field, IDENTITY_COLUMNS, Type as FieldType, builtin_fields, declared_fields, stream_field,
+    IDENTITY_COLUMNS, ParquetField, Type as FieldType, builtin_fields, declared_fields,
+    stream_field,
 };
 use crate::sinks::kit::table::DeclaredColumns;
 
@@ -27,7 +28,7 @@ const UNSIZED_DECIMAL: Digits = Digits {
 
 /// The identity, the other columns that each message has, and the configured columns. A configured
 /// column replaces a built-in column of its name.
-pub(super) fn fields_of_new_table(columns: &DeclaredColumns) -> Vec<Field> {
+pub(super) fn fields_of_new_table(columns: &DeclaredColumns) -> Vec<ParquetField> {
     let mut fields = vec![stream_field()];
     fields.extend(builtin_fields());
     fields.retain(|field| {
@@ -85,7 +86,7 @@ pub(super) fn column<'a>(metadata: &'a TableMetadata, name: &str) -> Option<&'a 
 fn column_for<'a>(
     metadata: &'a TableMetadata,
     wanted: &str,
-    own: &[Field],
+    own: &[ParquetField],
 ) -> Option<&'a NestedFieldRef> {
     column(metadata, wanted)
         .filter(|found| found.name == wanted || own.iter().all(|other| other.name != found.name))
@@ -93,7 +94,7 @@ fn column_for<'a>(
 
 /// Gives each renamed column the name under which the settings know it. Readers go by the field id.
 pub(super) fn follow_renames(
-    fields: &mut [Field],
+    fields: &mut [ParquetField],
     metadata: &TableMetadata,
     columns: &DeclaredColumns,
 ) {
@@ -153,7 +154,7 @@ pub(super) fn missing_fields(
 
 fn check_type(
     found: &NestedField,
-    wanted: &Field,
+    wanted: &ParquetField,
     is_identity: bool,
     has_type: bool,
 ) -> Result<(), LayoutError> {
@@ -191,7 +192,7 @@ fn can_hold(found: &FieldType, declared: &FieldType) -> bool {
 }
 
 /// The columns of the data files. Readers take a column that a file lacks for NULL.
-pub(super) fn file_fields(schema: &Schema) -> Result<Vec<Field>, LayoutError> {
+pub(super) fn file_fields(schema: &Schema) -> Result<Vec<ParquetField>, LayoutError> {
     let mut fields = Vec::new();
     for column in schema.as_struct().fields() {
         match field_of(column) {
@@ -211,7 +212,7 @@ fn unsupported(column: &NestedField) -> LayoutError {
 }
 
 /// `None`: the encoder does not have the type.
-fn field_of(column: &NestedField) -> Option<Field> {
+fn field_of(column: &NestedField) -> Option<ParquetField> {
     let kind = match &*column.field_type {
         Type::Primitive(primitive) => primitive_of(primitive)?,
         Type::List(list) if list.element_field.field_type.is_primitive() => {
@@ -219,7 +220,7 @@ fn field_of(column: &NestedField) -> Option<Field> {
         }
         Type::List(_) | Type::Struct(_) | Type::Map(_) | Type::Variant(_) => return None,
     };
-    Some(Field {
+    Some(ParquetField {
         name: column.name.clone(),
         id: Some(column.id),
         kind,
@@ -252,7 +253,7 @@ fn primitive_of(primitive: &PrimitiveType) -> Option<FieldType> {
 }
 
 /// The fields as columns of a table, with the ids after `last_id`.
-fn numbered(fields: &[Field], mut last_id: i32) -> Vec<NestedFieldRef> {
+fn numbered(fields: &[ParquetField], mut last_id: i32) -> Vec<NestedFieldRef> {
     let columns = fields.iter().map(|field| {
         last_id += 1;
         let id = last_id;

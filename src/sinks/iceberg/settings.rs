@@ -19,7 +19,7 @@ use crate::disposition::Refusal;
 use crate::message::envelope::SourceNames;
 use crate::message::record::{PayloadMode, Record};
 use crate::sinks::kit::parquet::{
-    BUILTIN_COLUMNS, Encoder, IDENTITY_COLUMNS, check_columns, outline,
+    BUILTIN_COLUMNS, IDENTITY_COLUMNS, ParquetEncoder, check_columns, outline,
 };
 use crate::sinks::kit::table::DeclaredColumns;
 use crate::sinks::{
@@ -128,9 +128,9 @@ impl IcebergSettings {
     }
 
     /// The encoder for a table that has the declared types.
-    fn declared_encoder(&self) -> Option<Encoder> {
+    fn declared_encoder(&self) -> Option<ParquetEncoder> {
         let fields = schema::fields_of_new_table(&self.columns);
-        Encoder::new(fields, &self.columns, self.payload_mode).ok()
+        ParquetEncoder::new(fields, &self.columns, self.payload_mode).ok()
     }
 }
 

@@ -14,12 +14,13 @@ use crate::message::envelope::Body;
 use crate::message::record::Record;
 use crate::sinks::RowValue;
 use crate::sinks::kit::parquet::{
-    BUILTIN_COLUMNS, Encoder, Field, Row, RowGroup, builtin_fields, declared_fields,
+    BUILTIN_COLUMNS, ParquetEncoder, ParquetField, ParquetRow, RowGroup, builtin_fields,
+    declared_fields,
 };
 
 /// Makes the rows of all objects.
 pub(super) struct ObjectEncoder {
-    encoder: Encoder,
+    encoder: ParquetEncoder,
     value_columns: Vec<(String, Column)>,
     log_throttle: LogThrottle<60>,
 }
@@ -29,11 +30,11 @@ impl ObjectEncoder {
         let declared = settings.declared_columns();
         let mut fields = builtin_fields();
         for (name, column) in &settings.columns {
-            fields.push(Field::optional(name, column.kind.stored_as()));
+            fields.push(ParquetField::optional(name, column.kind.stored_as()));
         }
         let value_positions = BUILTIN_COLUMNS.len()..fields.len();
         fields.extend(declared_fields(&declared));
-        let mut encoder = Encoder::for_own_schema(fields, &declared, settings.payload_mode);
+        let mut encoder = ParquetEncoder::for_own_schema(fields, &declared, settings.payload_mode);
         encoder.leave_null(value_positions);
         Self {
             encoder,
@@ -43,12 +44,12 @@ impl ObjectEncoder {
     }
 
     /// The fields that `columns` adds.
-    pub(super) fn configured_fields(&self) -> &[Field] {
+    pub(super) fn configured_fields(&self) -> &[ParquetField] {
         let fields = self.encoder.fields();
         fields.get(BUILTIN_COLUMNS.len()..).unwrap_or_default()
     }
 
-    fn read(&self, record: &Record, row: &mut Row) -> Result<(), Refusal> {
+    fn read(&self, record: &Record, row: &mut ParquetRow) -> Result<(), Refusal> {
         self.encoder.read(record, row)?;
         let body = record.json_body();
         for (position, (name, column)) in (BUILTIN_COLUMNS.len()..).zip(&self.value_columns) {
@@ -59,7 +60,7 @@ impl ObjectEncoder {
 
     /// The row of a message, for `jetsink explain`.
     pub(super) fn preview(&self, record: &Record) -> Result<Vec<RowValue>, Refusal> {
-        let mut row = Row::default();
+        let mut row = ParquetRow::default();
         self.read(record, &mut row)?;
         Ok(self.encoder.show(&row))
     }
@@ -116,7 +117,7 @@ pub(super) enum UnreadablePayload {
 /// The columns of an object that is being made.
 pub(super) struct Columns {
     encoder: Arc<ObjectEncoder>,
-    row: Row,
+    row: ParquetRow,
     rows: RowGroup,
 }
 
@@ -124,7 +125,7 @@ impl Columns {
     pub(super) fn new(encoder: &Arc<ObjectEncoder>) -> Self {
         Self {
             encoder: Arc::clone(encoder),
-            row: Row::default(),
+            row: ParquetRow::default(),
             rows: encoder.encoder.row_group(),
         }
     }

@@ -14,7 +14,7 @@ use super::parquet::ObjectEncoder;
 use super::store::Store;
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::diagnostics::{Code, Finding};
-use crate::sinks::kit::parquet::{Field, stored_type};
+use crate::sinks::kit::parquet::{ParquetField, stored_type};
 
 /// The comparison only gives a warning, so it must not delay the start for long.
 const COMPARISON_TIMEOUT: Duration = Duration::from_secs(5);
@@ -89,7 +89,7 @@ async fn read_footer(store: &Store, object: &ObjectMeta) -> Option<ParquetMetaDa
 }
 
 /// The warning if this object stores the column with another type.
-fn type_change(field: &Field, footer: &ParquetMetaData, object: &Path) -> Option<Finding> {
+fn type_change(field: &ParquetField, footer: &ParquetMetaData, object: &Path) -> Option<Finding> {
     let mut columns = footer.file_metadata().schema().get_fields().iter();
     let column = columns.find(|column| column.name().eq_ignore_ascii_case(&field.name))?;
     let stored = stored_type(column).filter(|stored| *stored != field.kind)?;

@@ -5,7 +5,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 use super::cell::{Arena, Cell};
-use super::field::{Field, Type};
+use super::field::{ParquetField, Type};
 use crate::message::envelope::Body;
 use crate::message::record::{PayloadMode, Record, RecordContent, RecordEncoder};
 
@@ -26,7 +26,7 @@ pub(in crate::sinks) const IDENTITY_COLUMNS: [&str; 3] =
 
 /// A part of the message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Builtin {
+pub(super) enum BuiltinColumn {
     Stream,
     StreamSequence,
     /// Spark reads no timestamp in nanoseconds, but the identity of a message needs them.
@@ -44,17 +44,17 @@ pub(super) enum Builtin {
 }
 
 /// The fields of [`BUILTIN_COLUMNS`].
-pub(in crate::sinks) fn builtin_fields() -> Vec<Field> {
-    let field = |name: &str| Builtin::named(name).map(|builtin| builtin.field(name));
+pub(in crate::sinks) fn builtin_fields() -> Vec<ParquetField> {
+    let field = |name: &str| BuiltinColumn::named(name).map(|builtin| builtin.field(name));
     BUILTIN_COLUMNS.into_iter().filter_map(field).collect()
 }
 
 /// The column with the name of the stream.
-pub(in crate::sinks) fn stream_field() -> Field {
-    Builtin::Stream.field("stream")
+pub(in crate::sinks) fn stream_field() -> ParquetField {
+    BuiltinColumn::Stream.field("stream")
 }
 
-impl Builtin {
+impl BuiltinColumn {
     fn named(name: &str) -> Option<Self> {
         Some(match name {
             "stream" => Self::Stream,
@@ -71,7 +71,7 @@ impl Builtin {
     }
 
     /// The part that a field of this name gets.
-    pub(super) fn of(field: &Field) -> Option<Self> {
+    pub(super) fn of(field: &ParquetField) -> Option<Self> {
         let builtin = Self::named(&field.name)?;
         let holds_bytes = builtin == Self::Payload && field.kind == Type::Bytes;
         Some(if holds_bytes {
@@ -99,11 +99,11 @@ impl Builtin {
         *kind == self.kind() || (self == Self::Timestamp && *kind == Type::Timestamp)
     }
 
-    fn field(self, name: &str) -> Field {
+    fn field(self, name: &str) -> ParquetField {
         if matches!(self, Self::MessageId | Self::Payload | Self::PayloadBase64) {
-            Field::optional(name, self.kind())
+            ParquetField::optional(name, self.kind())
         } else {
-            Field::required(name, self.kind())
+            ParquetField::required(name, self.kind())
         }
     }
 }
@@ -147,36 +147,40 @@ impl Default for BuiltinReader {
 impl BuiltinReader {
     pub(super) fn cell(
         &mut self,
-        builtin: Builtin,
+        builtin: BuiltinColumn,
         record: &Record,
         body: PayloadKind,
         arena: &mut Arena,
     ) -> Cell {
         match builtin {
-            Builtin::Stream => arena.copy(record.source.stream.as_bytes()),
-            Builtin::StreamSequence => {
+            BuiltinColumn::Stream => arena.copy(record.source.stream.as_bytes()),
+            BuiltinColumn::StreamSequence => {
                 i64::try_from(record.stream_sequence).map_or(Cell::Null, Cell::Long)
             }
-            Builtin::TimestampNs => Cell::Long(record.stored_at.0),
-            Builtin::Timestamp => Cell::Long(record.stored_at.0.div_euclid(1000)),
-            Builtin::Subject => arena.copy(record.subject.as_bytes()),
-            Builtin::MessageId => record
+            BuiltinColumn::TimestampNs => Cell::Long(record.stored_at.0),
+            BuiltinColumn::Timestamp => Cell::Long(record.stored_at.0.div_euclid(1000)),
+            BuiltinColumn::Subject => arena.copy(record.subject.as_bytes()),
+            BuiltinColumn::MessageId => record
                 .message_id()
                 .map_or(Cell::Null, |id| arena.copy(id.as_bytes())),
-            Builtin::Headers => {
+            BuiltinColumn::Headers => {
                 self.headers.clear();
                 self.encoder
                     .write_headers(&record.headers, &mut self.headers);
                 arena.copy(&self.headers)
             }
-            Builtin::Payload if body == PayloadKind::Text => Cell::Bytes(record.payload.clone()),
-            Builtin::PayloadBytes if body != PayloadKind::Absent => {
+            BuiltinColumn::Payload if body == PayloadKind::Text => {
                 Cell::Bytes(record.payload.clone())
             }
-            Builtin::PayloadBase64 if body == PayloadKind::Binary => {
+            BuiltinColumn::PayloadBytes if body != PayloadKind::Absent => {
+                Cell::Bytes(record.payload.clone())
+            }
+            BuiltinColumn::PayloadBase64 if body == PayloadKind::Binary => {
                 Cell::Bytes(STANDARD.encode(&record.payload).into())
             }
-            Builtin::Payload | Builtin::PayloadBytes | Builtin::PayloadBase64 => Cell::Null,
+            BuiltinColumn::Payload | BuiltinColumn::PayloadBytes | BuiltinColumn::PayloadBase64 => {
+                Cell::Null
+            }
         }
     }
 }

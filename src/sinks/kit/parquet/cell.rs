@@ -134,14 +134,17 @@ impl Cell {
             (Self::Bytes(bytes), _) => std::str::from_utf8(bytes)
                 .map_or_else(|_| bytes.escape_ascii().to_string(), str::to_owned),
             (Self::List(items), _) => {
-                let items: Vec<_> = items.iter().map(|item| item.in_list(kind)).collect();
+                let items: Vec<_> = items
+                    .iter()
+                    .map(|item| item.as_json_element(kind))
+                    .collect();
                 format!("[{}]", items.join(","))
             }
         })
     }
 
     /// The value as an element of a JSON array.
-    fn in_list(&self, list: &Type) -> String {
+    fn as_json_element(&self, list: &Type) -> String {
         let kind = list.innermost();
         let is_string = !matches!(self, Self::List(_))
             && !matches!(

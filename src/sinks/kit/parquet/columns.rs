@@ -1,16 +1,16 @@
 //! Checks the setting `columns` for Parquet, and derives the fields of the schema from it.
 
 use super::builtin::BUILTIN_COLUMNS;
-use super::field::{Field, MAX_PRECISION, Type};
+use super::field::{MAX_PRECISION, ParquetField, Type};
 use crate::base::value::{Checks, DataType};
 use crate::sinks::TableOutline;
 use crate::sinks::kit::table::{DeclaredColumn, DeclaredColumns};
 
 /// The fields for new columns. All are nullable, since a message without a required value is
 /// refused when its columns are read.
-pub(in crate::sinks) fn declared_fields(columns: &DeclaredColumns) -> Vec<Field> {
+pub(in crate::sinks) fn declared_fields(columns: &DeclaredColumns) -> Vec<ParquetField> {
     let field = |column: &DeclaredColumn| {
-        Field::optional(&column.name, Type::declared(&column.data_type()))
+        ParquetField::optional(&column.name, Type::declared(&column.data_type()))
     };
     columns.iter().map(field).collect()
 }

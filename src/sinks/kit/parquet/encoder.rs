@@ -8,9 +8,9 @@ use std::sync::Arc;
 use parquet::errors::ParquetError;
 use parquet::file::writer::SerializedFileWriter;
 
-use super::builtin::{Builtin, BuiltinReader, PayloadKind};
+use super::builtin::{BuiltinColumn, BuiltinReader, PayloadKind};
 use super::cell::{Arena, Cell};
-use super::field::{Field, Type};
+use super::field::{ParquetField, Type};
 use super::row_group::RowGroup;
 use super::schema;
 use crate::disposition::Refusal;
@@ -21,10 +21,10 @@ use crate::sinks::kit::table::{DeclaredColumns, ValueBuffer, ValueReader};
 
 /// Knows the value of each field of a file.
 #[derive(Debug)]
-pub(in crate::sinks) struct Encoder {
-    fields: Arc<[Field]>,
+pub(in crate::sinks) struct ParquetEncoder {
+    fields: Arc<[ParquetField]>,
     /// The source of each field.
-    sources: Vec<Source>,
+    sources: Vec<ParquetFieldSource>,
     /// Evaluates the declared columns, and converts their values.
     declared: ValueReader,
     payload_mode: PayloadMode,
@@ -34,10 +34,10 @@ pub(in crate::sinks) struct Encoder {
 
 /// Where the value of a field comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Source {
+enum ParquetFieldSource {
     /// The declared column at this position.
     Declared(usize),
-    Builtin(Builtin),
+    Builtin(BuiltinColumn),
     Nothing,
 }
 
@@ -61,14 +61,14 @@ pub(in crate::sinks) enum SchemaError {
 
 /// The cells of one message, and buffers that the next message reuses.
 #[derive(Default)]
-pub(in crate::sinks) struct Row {
+pub(in crate::sinks) struct ParquetRow {
     pub(super) cells: Vec<Cell>,
     arena: Arena,
     values: ValueBuffer,
     builtin: BuiltinReader,
 }
 
-impl Row {
+impl ParquetRow {
     /// In the order of the fields.
     pub(in crate::sinks) fn cells(&self) -> &[Cell] {
         &self.cells
@@ -83,20 +83,20 @@ impl Row {
 }
 
 /// Shows no values.
-impl fmt::Debug for Row {
+impl fmt::Debug for ParquetRow {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_struct("Row").finish_non_exhaustive()
+        formatter.debug_struct("ParquetRow").finish_non_exhaustive()
     }
 }
 
-impl Encoder {
+impl ParquetEncoder {
     /// An encoder for the fields of a table. A field gets the declared column of its name, or else
     /// that part of the message, or else NULL.
     ///
     /// # Errors
     /// No message could have a row.
     pub(in crate::sinks) fn new(
-        fields: Vec<Field>,
+        fields: Vec<ParquetField>,
         columns: &DeclaredColumns,
         payload_mode: PayloadMode,
     ) -> Result<Self, SchemaError> {
@@ -111,19 +111,21 @@ impl Encoder {
         }
         for (field, source) in encoder.fields.iter().zip(&encoder.sources) {
             match source {
-                Source::Builtin(builtin) if !builtin.fits(&field.kind) => {
+                ParquetFieldSource::Builtin(builtin) if !builtin.fits(&field.kind) => {
                     return Err(SchemaError::OtherType {
                         column: field.name.clone(),
                         found: field.kind.clone(),
                         wanted: builtin.kind(),
                     });
                 }
-                Source::Nothing if field.is_required => {
+                ParquetFieldSource::Nothing if field.is_required => {
                     return Err(SchemaError::NoValue {
                         column: field.name.clone(),
                     });
                 }
-                Source::Declared(_) | Source::Builtin(_) | Source::Nothing => {}
+                ParquetFieldSource::Declared(_)
+                | ParquetFieldSource::Builtin(_)
+                | ParquetFieldSource::Nothing => {}
             }
         }
         Ok(encoder)
@@ -131,16 +133,16 @@ impl Encoder {
 
     /// As [`new`](Self::new), for fields that jetsink has made for these columns.
     pub(in crate::sinks) fn for_own_schema(
-        fields: Vec<Field>,
+        fields: Vec<ParquetField>,
         columns: &DeclaredColumns,
         payload_mode: PayloadMode,
     ) -> Self {
-        let source_of = |field: &Field| {
+        let source_of = |field: &ParquetField| {
             let declared = columns.names().position(|name| name == field.name);
             declared
-                .map(Source::Declared)
-                .or_else(|| Builtin::of(field).map(Source::Builtin))
-                .unwrap_or(Source::Nothing)
+                .map(ParquetFieldSource::Declared)
+                .or_else(|| BuiltinColumn::of(field).map(ParquetFieldSource::Builtin))
+                .unwrap_or(ParquetFieldSource::Nothing)
         };
         let sources: Vec<_> = fields.iter().map(source_of).collect();
         let declared = ValueReader::new(columns, payload_mode, |column| {
@@ -149,8 +151,9 @@ impl Encoder {
             (kind.to_string(), kind.storage(&column.data_type()))
         });
         Self {
-            would_lose_binary_payload: sources.contains(&Source::Builtin(Builtin::Payload))
-                && !sources.contains(&Source::Builtin(Builtin::PayloadBase64)),
+            would_lose_binary_payload: sources
+                .contains(&ParquetFieldSource::Builtin(BuiltinColumn::Payload))
+                && !sources.contains(&ParquetFieldSource::Builtin(BuiltinColumn::PayloadBase64)),
             fields: fields.into(),
             sources,
             declared,
@@ -158,14 +161,14 @@ impl Encoder {
         }
     }
 
-    /// Leaves the fields at these positions to [`Row::set`], even if one has the name `stream`.
+    /// Leaves the fields at these positions to [`ParquetRow::set`], even if one has the name `stream`.
     pub(in crate::sinks) fn leave_null(&mut self, positions: std::ops::Range<usize>) {
         if let Some(sources) = self.sources.get_mut(positions) {
-            sources.fill(Source::Nothing);
+            sources.fill(ParquetFieldSource::Nothing);
         }
     }
 
-    pub(in crate::sinks) fn fields(&self) -> &[Field] {
+    pub(in crate::sinks) fn fields(&self) -> &[ParquetField] {
         &self.fields
     }
 
@@ -177,7 +180,11 @@ impl Encoder {
     ///
     /// # Errors
     /// The message cannot have a row. The refusal shows none of its values.
-    pub(in crate::sinks) fn read(&self, record: &Record, row: &mut Row) -> Result<(), Refusal> {
+    pub(in crate::sinks) fn read(
+        &self,
+        record: &Record,
+        row: &mut ParquetRow,
+    ) -> Result<(), Refusal> {
         row.cells.clear();
         if self.payload_mode == PayloadMode::JsonOnly {
             require_json(record)?;
@@ -192,7 +199,7 @@ impl Encoder {
         for (field, source) in self.fields.iter().zip(&self.sources) {
             let name = &field.name;
             let cell = match source {
-                Source::Declared(position) => values
+                ParquetFieldSource::Declared(position) => values
                     .get(*position)
                     .and_then(|value| Cell::of(value, &field.kind, &mut row.arena))
                     .ok_or_else(|| {
@@ -201,10 +208,10 @@ impl Encoder {
                             "column {name} ({kind}): the value has another type"
                         ))
                     })?,
-                Source::Builtin(builtin) => {
+                ParquetFieldSource::Builtin(builtin) => {
                     row.builtin.cell(*builtin, record, body, &mut row.arena)
                 }
-                Source::Nothing => Cell::Null,
+                ParquetFieldSource::Nothing => Cell::Null,
             };
             if field.is_required && matches!(cell, Cell::Null) {
                 return Err(Refusal::by_sink(format!(
@@ -221,13 +228,13 @@ impl Encoder {
     /// # Errors
     /// As [`read`](Self::read).
     pub(in crate::sinks) fn preview(&self, record: &Record) -> Result<Vec<RowValue>, Refusal> {
-        let mut row = Row::default();
+        let mut row = ParquetRow::default();
         self.read(record, &mut row)?;
         Ok(self.show(&row))
     }
 
-    pub(in crate::sinks) fn show(&self, row: &Row) -> Vec<RowValue> {
-        let shown = |(field, cell): (&Field, &Cell)| RowValue {
+    pub(in crate::sinks) fn show(&self, row: &ParquetRow) -> Vec<RowValue> {
+        let shown = |(field, cell): (&ParquetField, &Cell)| RowValue {
             column: field.name.clone(),
             column_type: Some(field.kind.to_string()),
             value: cell.shown(&field.kind),
@@ -261,8 +268,8 @@ impl Encoder {
         nan_columns: &[&str],
         longest_value: usize,
     ) -> Result<SerializedFileWriter<W>, ParquetError> {
-        let schema = schema::message(&self.fields)?;
-        let properties = schema::properties(nan_columns, longest_value);
+        let schema = schema::file_schema(&self.fields)?;
+        let properties = schema::writer_properties(nan_columns, longest_value);
         SerializedFileWriter::new(out, schema, Arc::new(properties))
     }
 

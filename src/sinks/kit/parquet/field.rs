@@ -15,7 +15,7 @@ const DEFAULT_DIGITS: Digits = Digits {
 
 /// A column, or the element of a list.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::sinks) struct Field {
+pub(in crate::sinks) struct ParquetField {
     pub(in crate::sinks) name: String,
     /// Iceberg finds a column by this number instead of its name.
     pub(in crate::sinks) id: Option<i32>,
@@ -41,10 +41,10 @@ pub(in crate::sinks) enum Type {
     Uuid,
     Text,
     Bytes,
-    List(Box<Field>),
+    List(Box<ParquetField>),
 }
 
-impl Field {
+impl ParquetField {
     pub(in crate::sinks) fn optional(name: &str, kind: Type) -> Self {
         Self {
             name: name.to_owned(),
@@ -83,7 +83,7 @@ impl Type {
 
     /// A list whose elements can be NULL.
     pub(super) fn list_of(element: Self) -> Self {
-        Self::List(Box::new(Field::optional("element", element)))
+        Self::List(Box::new(ParquetField::optional("element", element)))
     }
 
     /// The type of the single values within lists.

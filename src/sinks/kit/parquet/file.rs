@@ -5,7 +5,10 @@ use std::io::Write;
 use parquet::errors::ParquetError;
 use parquet::file::writer::SerializedFileWriter;
 
-use super::{Encoder, Field, Row, RowGroup, builtin_fields, declared_fields, stream_field};
+use super::{
+    ParquetEncoder, ParquetField, ParquetRow, RowGroup, builtin_fields, declared_fields,
+    stream_field,
+};
 use crate::disposition::Refusal;
 use crate::message::record::{PayloadMode, Record};
 use crate::sinks::TableOutline;
@@ -16,8 +19,8 @@ const ROW_GROUP_BYTES: usize = 16 << 20;
 
 /// Writes the columns of Parquet objects, then `stream`, then the declared columns.
 pub(crate) struct ParquetFile<W: Write + Send> {
-    encoder: Encoder,
-    row: Row,
+    encoder: ParquetEncoder,
+    row: ParquetRow,
     rows: RowGroup,
     writer: SerializedFileWriter<W>,
 }
@@ -53,9 +56,9 @@ impl<W: Write + Send> ParquetFile<W> {
             None => DeclaredColumns::default(),
         };
         fields.extend(declared_fields(&columns));
-        let encoder = Encoder::for_own_schema(fields, &columns, PayloadMode::default());
+        let encoder = ParquetEncoder::for_own_schema(fields, &columns, PayloadMode::default());
         Ok(Self {
-            row: Row::default(),
+            row: ParquetRow::default(),
             rows: encoder.row_group(),
             writer: encoder.writer(out)?,
             encoder,
@@ -90,7 +93,7 @@ impl<W: Write + Send> ParquetFile<W> {
 /// The columns of the table, without those that `builtin` has already.
 fn additional_columns(
     table: &TableOutline,
-    builtin: &[Field],
+    builtin: &[ParquetField],
 ) -> Result<DeclaredColumns, ParquetFileError> {
     if table.rows.is_some() {
         return Err(ParquetFileError::Items);

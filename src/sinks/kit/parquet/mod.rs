@@ -1,6 +1,6 @@
 //! Writes messages as Parquet, for objects, Iceberg tables and `jetsink export`.
 //!
-//! An [`Encoder`] reads a message into a [`Row`], whose cells have the types of its [`Field`]s.
+//! An [`ParquetEncoder`] reads a message into a [`ParquetRow`], whose cells have the types of its [`ParquetField`]s.
 //! Rows collect in a [`RowGroup`], and row groups make a file.
 
 #![cfg_attr(
@@ -28,7 +28,7 @@ pub(in crate::sinks) use builtin::{
 };
 pub(in crate::sinks) use cell::Cell;
 pub(in crate::sinks) use columns::{check_columns, declared_fields, outline};
-pub(in crate::sinks) use encoder::{Encoder, Row, SchemaError};
-pub(in crate::sinks) use field::{Field, Type};
+pub(in crate::sinks) use encoder::{ParquetEncoder, ParquetRow, SchemaError};
+pub(in crate::sinks) use field::{ParquetField, Type};
 pub(in crate::sinks) use row_group::RowGroup;
 pub(in crate::sinks) use schema::stored_type;

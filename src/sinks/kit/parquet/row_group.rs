@@ -13,30 +13,30 @@ use parquet::errors::ParquetError;
 use parquet::file::writer::{SerializedColumnWriter, SerializedFileWriter};
 
 use super::cell::Cell;
-use super::encoder::Row;
-use super::field::{Field, Type};
-use super::schema::Physical;
+use super::encoder::ParquetRow;
+use super::field::{ParquetField, Type};
+use super::schema::StorageType;
 
 /// The rows for one row group of a file.
 pub(in crate::sinks) struct RowGroup {
-    fields: Arc<[Field]>,
+    fields: Arc<[ParquetField]>,
     /// The column chunk of each field.
-    chunks: Vec<Chunk>,
+    chunks: Vec<ColumnChunk>,
     rows: usize,
 }
 
 /// What a table's metadata says about one column of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::sinks) struct Metrics {
+pub(in crate::sinks) struct ColumnMetrics {
     pub(in crate::sinks) nulls: u64,
     /// The lowest and the highest value. Only for integers, dates and times.
     pub(in crate::sinks) bounds: Option<(i64, i64)>,
 }
 
 /// The values of one column.
-struct Chunk {
+struct ColumnChunk {
     /// The values that are not NULL.
-    values: Values,
+    values: ChunkValues,
     /// Parquet's levels, one of each for a value, a NULL or an empty list. A column that is no
     /// list has no repetition levels.
     definitions: Vec<i16>,
@@ -46,7 +46,7 @@ struct Chunk {
     size: usize,
 }
 
-enum Values {
+enum ChunkValues {
     Boolean(Vec<bool>),
     Int(Vec<i32>),
     Long(Vec<i64>),
@@ -72,16 +72,16 @@ struct Levels {
 }
 
 impl RowGroup {
-    pub(super) fn new(fields: &Arc<[Field]>) -> Self {
+    pub(super) fn new(fields: &Arc<[ParquetField]>) -> Self {
         Self {
-            chunks: fields.iter().map(Chunk::new).collect(),
+            chunks: fields.iter().map(ColumnChunk::new).collect(),
             fields: Arc::clone(fields),
             rows: 0,
         }
     }
 
     /// Moves the cells out of a row that the same encoder has read.
-    pub(in crate::sinks) fn push(&mut self, row: &mut Row) {
+    pub(in crate::sinks) fn push(&mut self, row: &mut ParquetRow) {
         let columns = self.chunks.iter_mut().zip(self.fields.iter());
         for ((chunk, field), cell) in columns.zip(row.cells.drain(..)) {
             chunk.null_rows += u64::from(matches!(cell, Cell::Null));
@@ -106,7 +106,7 @@ impl RowGroup {
     /// The length of the longest text or byte string.
     pub(super) fn longest_value(&self) -> usize {
         let longest = self.chunks.iter().filter_map(|chunk| {
-            if let Values::Bytes(values) = &chunk.values {
+            if let ChunkValues::Bytes(values) = &chunk.values {
                 values.iter().map(ByteArray::len).max()
             } else {
                 None
@@ -116,13 +116,13 @@ impl RowGroup {
     }
 
     /// In the order of the fields.
-    pub(in crate::sinks) fn metrics(&self) -> Vec<Metrics> {
-        let metrics = |(chunk, field): (&Chunk, &Field)| Metrics {
+    pub(in crate::sinks) fn metrics(&self) -> Vec<ColumnMetrics> {
+        let metrics = |(chunk, field): (&ColumnChunk, &ParquetField)| ColumnMetrics {
             nulls: chunk.null_rows,
             bounds: match (&chunk.values, &field.kind) {
                 (_, Type::Decimal(_) | Type::List(_)) => None,
-                (Values::Int(values), _) => bounds(values),
-                (Values::Long(values), _) => bounds(values),
+                (ChunkValues::Int(values), _) => bounds(values),
+                (ChunkValues::Long(values), _) => bounds(values),
                 _ => None,
             },
         };
@@ -131,9 +131,9 @@ impl RowGroup {
     }
 
     pub(super) fn columns_with_nan(&self) -> Vec<&str> {
-        let has_nan = |values: &Values| {
-            matches!(values, Values::Float(values) if values.iter().any(|value| value.is_nan()))
-                || matches!(values, Values::Double(values) if values.iter().any(|value| value.is_nan()))
+        let has_nan = |values: &ChunkValues| {
+            matches!(values, ChunkValues::Float(values) if values.iter().any(|value| value.is_nan()))
+                || matches!(values, ChunkValues::Double(values) if values.iter().any(|value| value.is_nan()))
         };
         let columns = self.chunks.iter().zip(self.fields.iter());
         columns
@@ -174,16 +174,16 @@ fn bounds<T: Copy + Ord + Into<i64>>(values: &[T]) -> Option<(i64, i64)> {
     Some((lowest.into(), highest.into()))
 }
 
-impl Chunk {
-    fn new(field: &Field) -> Self {
-        let values = match Physical::of(&field.kind) {
-            Physical::Boolean => Values::Boolean(Vec::new()),
-            Physical::Int => Values::Int(Vec::new()),
-            Physical::Long => Values::Long(Vec::new()),
-            Physical::Float => Values::Float(Vec::new()),
-            Physical::Double => Values::Double(Vec::new()),
-            Physical::Bytes => Values::Bytes(Vec::new()),
-            Physical::Fixed(width) => Values::Fixed {
+impl ColumnChunk {
+    fn new(field: &ParquetField) -> Self {
+        let values = match StorageType::of(&field.kind) {
+            StorageType::Boolean => ChunkValues::Boolean(Vec::new()),
+            StorageType::Int => ChunkValues::Int(Vec::new()),
+            StorageType::Long => ChunkValues::Long(Vec::new()),
+            StorageType::Float => ChunkValues::Float(Vec::new()),
+            StorageType::Double => ChunkValues::Double(Vec::new()),
+            StorageType::Bytes => ChunkValues::Bytes(Vec::new()),
+            StorageType::Fixed(width) => ChunkValues::Fixed {
                 width,
                 bytes: Vec::new(),
             },
@@ -197,7 +197,7 @@ impl Chunk {
         }
     }
 
-    fn push(&mut self, cell: Cell, field: &Field, outer: Levels) {
+    fn push(&mut self, cell: Cell, field: &ParquetField, outer: Levels) {
         let present = Levels {
             definition: outer.definition + i16::from(!field.is_required),
             ..outer
@@ -243,13 +243,13 @@ impl Chunk {
             };
         }
         let written = match self.values {
-            Values::Boolean(values) => write_as!(BoolType, values),
-            Values::Int(values) => write_as!(Int32Type, values),
-            Values::Long(values) => write_as!(Int64Type, values),
-            Values::Float(values) => write_as!(FloatType, values),
-            Values::Double(values) => write_as!(DoubleType, values),
-            Values::Bytes(values) => write_as!(ByteArrayType, values),
-            Values::Fixed { width, bytes } => {
+            ChunkValues::Boolean(values) => write_as!(BoolType, values),
+            ChunkValues::Int(values) => write_as!(Int32Type, values),
+            ChunkValues::Long(values) => write_as!(Int64Type, values),
+            ChunkValues::Float(values) => write_as!(FloatType, values),
+            ChunkValues::Double(values) => write_as!(DoubleType, values),
+            ChunkValues::Bytes(values) => write_as!(ByteArrayType, values),
+            ChunkValues::Fixed { width, bytes } => {
                 let bytes = Bytes::from(bytes);
                 let values: Vec<FixedLenByteArray> = bytes
                     .chunks(width.into())
@@ -262,7 +262,7 @@ impl Chunk {
     }
 }
 
-impl Values {
+impl ChunkValues {
     /// Returns the memory that the value takes. A cell of another type is left out, which makes
     /// the writing of the file fail.
     fn push(&mut self, cell: Cell) -> usize {

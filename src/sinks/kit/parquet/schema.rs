@@ -12,7 +12,7 @@ use parquet::file::properties::{
 };
 use parquet::schema::types::{Type as Node, TypePtr};
 
-use super::field::{Field, Type};
+use super::field::{ParquetField, Type};
 use crate::base::value::Digits;
 
 /// The bytes of a UUID, and of the largest decimal.
@@ -20,7 +20,7 @@ const MAX_FIXED_WIDTH: u8 = 16;
 
 /// How the single values of a type are stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Physical {
+pub(super) enum StorageType {
     Boolean,
     Int,
     Long,
@@ -31,7 +31,7 @@ pub(super) enum Physical {
     Fixed(u8),
 }
 
-impl Physical {
+impl StorageType {
     pub(super) fn of(kind: &Type) -> Self {
         match kind {
             Type::Boolean => Self::Boolean,
@@ -59,13 +59,13 @@ fn decimal_width(precision: u8) -> u8 {
 }
 
 /// The schema of a file with these columns.
-pub(super) fn message(fields: &[Field]) -> Result<TypePtr, ParquetError> {
+pub(super) fn file_schema(fields: &[ParquetField]) -> Result<TypePtr, ParquetError> {
     let nodes = fields.iter().map(|field| node(&field.name, field));
     let message = Node::group_type_builder("jetsink").with_fields(nodes.collect::<Result<_, _>>()?);
     message.build().map(Arc::new)
 }
 
-fn node(name: &str, field: &Field) -> Result<TypePtr, ParquetError> {
+fn node(name: &str, field: &ParquetField) -> Result<TypePtr, ParquetError> {
     let repetition = if field.is_required {
         Repetition::REQUIRED
     } else {
@@ -84,14 +84,14 @@ fn node(name: &str, field: &Field) -> Result<TypePtr, ParquetError> {
         return list.build().map(Arc::new);
     }
     let of_type = |physical| Node::primitive_type_builder(name, physical);
-    let mut builder = match Physical::of(&field.kind) {
-        Physical::Boolean => of_type(PhysicalType::BOOLEAN),
-        Physical::Int => of_type(PhysicalType::INT32),
-        Physical::Long => of_type(PhysicalType::INT64),
-        Physical::Float => of_type(PhysicalType::FLOAT),
-        Physical::Double => of_type(PhysicalType::DOUBLE),
-        Physical::Bytes => of_type(PhysicalType::BYTE_ARRAY),
-        Physical::Fixed(width) => {
+    let mut builder = match StorageType::of(&field.kind) {
+        StorageType::Boolean => of_type(PhysicalType::BOOLEAN),
+        StorageType::Int => of_type(PhysicalType::INT32),
+        StorageType::Long => of_type(PhysicalType::INT64),
+        StorageType::Float => of_type(PhysicalType::FLOAT),
+        StorageType::Double => of_type(PhysicalType::DOUBLE),
+        StorageType::Bytes => of_type(PhysicalType::BYTE_ARRAY),
+        StorageType::Fixed(width) => {
             of_type(PhysicalType::FIXED_LEN_BYTE_ARRAY).with_length(width.into())
         }
     };
@@ -165,7 +165,7 @@ pub(in crate::sinks) fn stored_type(column: &Node) -> Option<Type> {
 }
 
 /// `nan_columns` names the columns that can have a NaN.
-pub(super) fn properties(nan_columns: &[&str], longest_value: usize) -> WriterProperties {
+pub(super) fn writer_properties(nan_columns: &[&str], longest_value: usize) -> WriterProperties {
     // The writer ends a page only between two of its batches, and holds three copies of a page.
     let batch_size = (DEFAULT_PAGE_SIZE / longest_value.max(1)).clamp(1, DEFAULT_WRITE_BATCH_SIZE);
     let mut properties = WriterProperties::builder()

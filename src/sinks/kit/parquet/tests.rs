@@ -21,25 +21,25 @@ fn record(body: impl Into<Bytes>) -> Record {
 }
 
 /// An encoder for the column `v`, with these options, and the type that they declare.
-fn declared(options: &str) -> Encoder {
+fn declared(options: &str) -> ParquetEncoder {
     let columns = columns(&format!("v = {{ from = 'payload.v', {options} }}"));
-    Encoder::new(declared_fields(&columns), &columns, PayloadMode::default()).unwrap()
+    ParquetEncoder::new(declared_fields(&columns), &columns, PayloadMode::default()).unwrap()
 }
 
 /// An encoder for the column `v` of a table that exists.
-fn existing(field: Field) -> Encoder {
+fn existing(field: ParquetField) -> ParquetEncoder {
     let columns = columns("v = 'payload.v'");
-    Encoder::new(vec![field], &columns, PayloadMode::default()).unwrap()
+    ParquetEncoder::new(vec![field], &columns, PayloadMode::default()).unwrap()
 }
 
-fn cell(encoder: &Encoder, json: &str) -> Result<Cell, Refusal> {
-    let mut row = Row::default();
+fn cell(encoder: &ParquetEncoder, json: &str) -> Result<Cell, Refusal> {
+    let mut row = ParquetRow::default();
     encoder.read(&record(format!("{{\"v\":{json}}}")), &mut row)?;
     Ok(row.cells()[0].clone())
 }
 
-fn group(encoder: &Encoder, values: &[&str]) -> RowGroup {
-    let mut row = Row::default();
+fn group(encoder: &ParquetEncoder, values: &[&str]) -> RowGroup {
+    let mut row = ParquetRow::default();
     let mut rows = encoder.row_group();
     for json in values {
         let record = record(format!("{{\"v\":{json}}}"));
@@ -49,13 +49,13 @@ fn group(encoder: &Encoder, values: &[&str]) -> RowGroup {
     rows
 }
 
-fn file(encoder: &Encoder, values: &[&str]) -> SerializedFileReader<Bytes> {
+fn file(encoder: &ParquetEncoder, values: &[&str]) -> SerializedFileReader<Bytes> {
     let bytes = encoder.file(group(encoder, values)).unwrap();
     SerializedFileReader::new(Bytes::from(bytes)).unwrap()
 }
 
 /// The values of the first column of a file.
-fn read_back(encoder: &Encoder, values: &[&str]) -> Vec<String> {
+fn read_back(encoder: &ParquetEncoder, values: &[&str]) -> Vec<String> {
     let file = file(encoder, values);
     let rows = file.get_row_iter(None).unwrap();
     let first = rows.map(|row| row.unwrap().get_column_iter().next().unwrap().1.to_string());
@@ -162,8 +162,8 @@ fn the_largest_decimals_of_each_size_are_read_back() {
 fn lists_keep_nulls_and_empty_lists_apart() {
     let values = ["[1, null, 2]", "null", "[]", "[null]", "[3]"];
     assert_eq!(read_back(&declared("type = 'integer[]'"), &values), values);
-    let list = |element: Field| Field::required("v", Type::List(Box::new(element)));
-    let nested = existing(list(list(Field::required("v", Type::Int))));
+    let list = |element: ParquetField| ParquetField::required("v", Type::List(Box::new(element)));
+    let nested = existing(list(list(ParquetField::required("v", Type::Int))));
     let values = ["[[1, 2], [], [3]]", "[]", "[[]]"];
     assert_eq!(read_back(&nested, &values), values);
     for json in ["null", "[null]", "[[null]]", "[1]"] {
@@ -191,7 +191,7 @@ fn a_column_without_a_type_takes_that_of_the_table() {
             Some(Cell::Long(1_000_000)),
         ),
     ] {
-        let encoder = existing(Field::optional("v", kind));
+        let encoder = existing(ParquetField::optional("v", kind));
         assert_eq!(cell(&encoder, json).ok(), expected, "{json}");
         if expected.is_some() {
             assert_eq!(read_back(&encoder, &[json, "null"]).len(), 2);
@@ -218,13 +218,13 @@ fn a_refusal_names_the_column_and_not_the_value() {
 
 #[test]
 fn field_ids_are_written_for_lists_and_their_elements() {
-    let element = Field {
+    let element = ParquetField {
         id: Some(12),
-        ..Field::optional("element", Type::Text)
+        ..ParquetField::optional("element", Type::Text)
     };
-    let list = Field {
+    let list = ParquetField {
         id: Some(11),
-        ..Field::optional("v", Type::List(Box::new(element)))
+        ..ParquetField::optional("v", Type::List(Box::new(element)))
     };
     let file = file(&existing(list), &["[\"a\"]"]);
     let schema = file.metadata().file_metadata().schema_descr();
@@ -258,8 +258,8 @@ fn a_column_with_nan_has_no_bounds_that_would_hide_it() {
 #[test]
 fn a_table_gets_the_parts_of_the_message_for_which_it_has_columns() {
     let none = DeclaredColumns::default();
-    let row = |fields: Vec<Field>, mode, body: &'static [u8]| {
-        let encoder = Encoder::new(fields, &none, mode).unwrap();
+    let row = |fields: Vec<ParquetField>, mode, body: &'static [u8]| {
+        let encoder = ParquetEncoder::new(fields, &none, mode).unwrap();
         let row = encoder.preview(&record(body))?;
         Ok::<Vec<_>, Refusal>(row.into_iter().map(|column| column.value).collect())
     };
@@ -267,14 +267,17 @@ fn a_table_gets_the_parts_of_the_message_for_which_it_has_columns() {
     let own = row(builtin_fields(), usual, b"\xff").unwrap();
     assert_eq!(own[6..], [None, Some("/w==".to_owned())]);
     let as_bytes = vec![
-        Field::optional("payload", Type::Bytes),
-        Field::optional("other", Type::Text),
+        ParquetField::optional("payload", Type::Bytes),
+        ParquetField::optional("other", Type::Text),
     ];
     assert_eq!(
         row(as_bytes, usual, b"\xff").unwrap(),
         [Some("\\xff".to_owned()), None]
     );
-    let only_text = vec![stream_field(), Field::optional("payload", Type::Text)];
+    let only_text = vec![
+        stream_field(),
+        ParquetField::optional("payload", Type::Text),
+    ];
     assert!(row(only_text.clone(), usual, b"text").is_ok());
     assert!(row(only_text, usual, b"\xff").is_err());
     let not_json = row(builtin_fields(), PayloadMode::JsonOnly, b"text").unwrap_err();
@@ -283,15 +286,15 @@ fn a_table_gets_the_parts_of_the_message_for_which_it_has_columns() {
 
 #[test]
 fn a_table_that_no_message_fits_is_named() {
-    let error = |field: Field, text: &str| {
-        let encoder = Encoder::new(vec![field], &columns(text), PayloadMode::default());
+    let error = |field: ParquetField, text: &str| {
+        let encoder = ParquetEncoder::new(vec![field], &columns(text), PayloadMode::default());
         encoder.err()
     };
     let absent = error(stream_field(), "v = 'subject'");
     assert!(matches!(absent, Some(SchemaError::NoField { .. })));
-    let unfilled = error(Field::required("v", Type::Text), "");
+    let unfilled = error(ParquetField::required("v", Type::Text), "");
     assert!(matches!(unfilled, Some(SchemaError::NoValue { .. })));
-    let number = Field::optional("timestamp", Type::Long);
+    let number = ParquetField::optional("timestamp", Type::Long);
     let other_type = error(number.clone(), "");
     assert!(matches!(other_type, Some(SchemaError::OtherType { .. })));
     assert_eq!(error(number, "timestamp = 'payload.at'"), None);
@@ -304,11 +307,11 @@ fn columns_keep_the_order_of_the_file_and_need_valid_options() {
     check_columns(&mut ordered, &IDENTITY_COLUMNS, &mut checks);
     assert_eq!(checks.into_findings().0, []);
     let expected = [
-        Field::optional("b", Type::Long),
-        Field::optional("a", Type::TimestampUtc),
+        ParquetField::optional("b", Type::Long),
+        ParquetField::optional("a", Type::TimestampUtc),
     ];
     assert_eq!(declared_fields(&ordered), expected);
-    let encoder = Encoder::new(expected.into(), &ordered, PayloadMode::default()).unwrap();
+    let encoder = ParquetEncoder::new(expected.into(), &ordered, PayloadMode::default()).unwrap();
     let row = encoder.preview(&record("")).unwrap();
     assert_eq!(row[0].value.as_deref(), Some("7"));
     for text in [
