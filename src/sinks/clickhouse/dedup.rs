@@ -11,7 +11,9 @@ use tokio::sync::{OwnedRwLockReadGuard, RwLock};
 use super::Clickhouse;
 use super::error::Failure;
 use super::session::Session;
-use crate::sinks::kit::table::{Database as _, Field, ITEM_INDEX, Layout, Rows, list, literal};
+use crate::sinks::kit::table::{
+    BatchRows, Database as _, ITEM_INDEX, MessageValue, TableLayout, list, literal,
+};
 
 /// Finds out which messages of a batch the table already has. Most batches begin above the highest
 /// stream sequence in the table. For those jetsink skips the query.
@@ -41,7 +43,7 @@ impl DedupWindow {
     pub(super) async fn stored_rows(
         &self,
         session: &Session,
-        rows: &Rows,
+        rows: &BatchRows,
         positions: Range<usize>,
     ) -> Result<HashSet<usize>, Failure> {
         // With `key`, the table keeps the newest of several rows.
@@ -103,11 +105,11 @@ struct Message<'a> {
 
 impl<'a> Message<'a> {
     /// `None` if the message has no rows.
-    fn of(rows: &'a Rows, position: usize, columns: [usize; 3]) -> Option<Self> {
+    fn of(rows: &'a BatchRows, position: usize, columns: [usize; 3]) -> Option<Self> {
         let numbers = rows.of_message(position);
         let row = numbers.clone().next()?;
         let [stream, sequence, time] = columns.map(|column| {
-            let Some(Field::Text(text)) = rows.row(row).nth(column) else {
+            let Some(MessageValue::Text(text)) = rows.row(row).nth(column) else {
                 return "";
             };
             text
@@ -183,7 +185,7 @@ fn rows_of(session: &Session, messages: &[Message<'_>]) -> String {
 }
 
 /// The quoted names of the columns for stream, sequence and time.
-fn columns(layout: &Layout) -> [String; 3] {
+fn columns(layout: &TableLayout) -> [String; 3] {
     let names: Vec<_> = layout.names().collect();
     let positions = layout.identity().unwrap_or_default();
     positions.map(|position| list(names.get(position).copied()))

@@ -7,8 +7,8 @@ use super::session::Server;
 use super::views::Views;
 use crate::diagnostics::Finding;
 use crate::disposition::Fault;
-use crate::sinks::kit::table::lifecycle::Inspect;
-use crate::sinks::kit::table::{Dialect, Layout, Table, TableSettings};
+use crate::sinks::kit::table::lifecycle::TableInspector;
+use crate::sinks::kit::table::{Dialect, TableLayout, TableSchema, TableSettings};
 use crate::sinks::kit::url::UrlSettings as _;
 
 const SYNCS_BY_DEFAULT: &str =
@@ -43,7 +43,7 @@ impl<'a> Inspection<'a> {
     }
 }
 
-impl Inspect for Inspection<'_> {
+impl TableInspector for Inspection<'_> {
     fn settings(&self) -> &TableSettings {
         &self.settings.table
     }
@@ -56,17 +56,17 @@ impl Inspect for Inspection<'_> {
         self.settings.shown_url()
     }
 
-    fn table(&self) -> Option<&Table> {
+    fn table(&self) -> Option<&TableSchema> {
         self.schema.table.as_ref()
     }
 
-    fn table_mut(&mut self) -> Option<&mut Table> {
+    fn table_mut(&mut self) -> Option<&mut TableSchema> {
         self.schema.table.as_mut()
     }
 
     async fn read(&mut self) -> Result<(), Fault> {
         let table = &self.settings.table;
-        let schema = Schema::read(self.server, &table.table, &Layout::new(table)).await;
+        let schema = Schema::read(self.server, &table.table, &TableLayout::new(table)).await;
         self.schema = self.or_down(schema)?;
         Ok(())
     }

@@ -32,7 +32,8 @@ use crate::delivery::BoxFuture;
 use crate::disposition::Fault;
 use crate::sinks::kit::driver::Call;
 use crate::sinks::kit::table::{
-    Database, IntegerRows, Layout, Literals, ParentVersion, Rows, Version, WarnedColumns, qualified,
+    BatchRows, Database, IntegerRows, Literals, ParentVersion, RowVersion, TableLayout,
+    WarnedColumns, qualified,
 };
 use crate::sinks::kit::web_client::WebClient;
 
@@ -101,7 +102,7 @@ impl Clickhouse {
 
     /// Inserts the rows that the table does not have. With `key`, returns the newest stored
     /// versions of their keys.
-    async fn insert(&self, rows: &Rows, call: &Call<'_>) -> Result<Vec<Version>, Fault> {
+    async fn insert(&self, rows: &BatchRows, call: &Call<'_>) -> Result<Vec<RowVersion>, Fault> {
         let session = self.session().await?;
         let stored = self
             .dedup
@@ -118,7 +119,7 @@ impl Clickhouse {
                 .newest_versions(rows, first..last + 1, &lines.keys)
                 .await;
             let response = response.map_err(|failure| self.fault_after_insert(failure))?;
-            let versions = integers(&response).filter_map(|row| Version::read(&row));
+            let versions = integers(&response).filter_map(|row| RowVersion::read(&row));
             return Ok(versions.collect());
         };
         // The fault of an insert that had the rows of only this message.
@@ -196,9 +197,9 @@ impl Database for Clickhouse {
 
     fn store<'a>(
         &'a self,
-        rows: &'a Arc<Rows>,
+        rows: &'a Arc<BatchRows>,
         call: &'a Call<'a>,
-    ) -> BoxFuture<'a, Result<Vec<Version>, Fault>> {
+    ) -> BoxFuture<'a, Result<Vec<RowVersion>, Fault>> {
         Box::pin(self.insert(rows, call))
     }
 
@@ -246,12 +247,12 @@ impl Database for Clickhouse {
         })
     }
 
-    fn literals<'a>(&'a self, rows: &'a Arc<Rows>) -> BoxFuture<'a, Result<Literals, Fault>> {
+    fn literals<'a>(&'a self, rows: &'a Arc<BatchRows>) -> BoxFuture<'a, Result<Literals, Fault>> {
         Box::pin(async move { Ok(self.session().await?.literals(rows)) })
     }
 
     fn delete_items(
-        layout: &Layout,
+        layout: &TableLayout,
         table: &str,
         parents: &[ParentVersion],
         deleted: &str,

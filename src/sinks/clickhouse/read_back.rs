@@ -7,8 +7,8 @@ use super::{Clickhouse, ClickhouseSettings};
 use crate::delivery::BoxFuture;
 use crate::sinks::ReadBackError;
 use crate::sinks::kit::table::{
-    Database as _, IntegerRow, Layout, Select, Table, TableSettings, TextRules, next_in_time,
-    qualified,
+    Database as _, IntegerRow, ReadOnlyDatabase, TableLayout, TableSchema, TableSettings,
+    TextRules, next_in_time, qualified,
 };
 use crate::sinks::kit::web;
 
@@ -19,7 +19,7 @@ const SETTINGS: &str = "SETTINGS final = 1, read_overflow_mode = 'throw', \
 /// No row of four integers is longer.
 const MAX_ROW_BYTES: usize = 100;
 
-impl Select for ClickhouseSettings {
+impl ReadOnlyDatabase for ClickhouseSettings {
     fn microseconds(time: &str) -> String {
         Clickhouse::microseconds(time)
     }
@@ -31,10 +31,10 @@ impl Select for ClickhouseSettings {
     fn describe<'a>(
         &'a self,
         settings: &'a TableSettings,
-    ) -> BoxFuture<'a, Result<(Option<Table>, TextRules), ReadBackError>> {
+    ) -> BoxFuture<'a, Result<(Option<TableSchema>, TextRules), ReadBackError>> {
         Box::pin(async move {
             let server = Server::new(self, self.client()?)?;
-            let schema = Schema::read(&server, &settings.table, &Layout::new(settings)).await;
+            let schema = Schema::read(&server, &settings.table, &TableLayout::new(settings)).await;
             let schema = schema.map_err(|error| self.cannot_use(error.detail()))?;
             Ok((schema.table, dialect("", "").text))
         })

@@ -7,7 +7,9 @@ use std::ops::Range;
 use super::Clickhouse;
 use super::types::inner_type;
 use super::views::write_string;
-use crate::sinks::kit::table::{Database as _, Layout, Rows, Table, Value, list, quoted};
+use crate::sinks::kit::table::{
+    BatchRows, ColumnValue, Database as _, TableLayout, TableSchema, list, quoted,
+};
 
 /// How many rows of other keys the query can return.
 const MAX_OTHER_ROWS: usize = 1000;
@@ -20,7 +22,7 @@ pub(super) struct VersionQuery {
 }
 
 impl VersionQuery {
-    pub(super) fn new(layout: &Layout, table: &Table) -> Self {
+    pub(super) fn new(layout: &TableLayout, table: &TableSchema) -> Self {
         let has_literals = |name: &str| {
             let type_name = inner_type(table.type_of(name).unwrap_or_default());
             ["String", "UUID"].contains(&type_name)
@@ -35,7 +37,7 @@ impl VersionQuery {
     }
 
     /// Appends the key of a row to a list. All values are strings, since an array has one type.
-    pub(super) fn write_key(&self, values: &[Value<'_>], out: &mut Vec<u8>) {
+    pub(super) fn write_key(&self, values: &[ColumnValue<'_>], out: &mut Vec<u8>) {
         let is_tuple = self.columns.len() > 1;
         let key = self.columns.iter().filter_map(|(at, _)| values.get(*at));
         for (index, value) in key.enumerate() {
@@ -56,8 +58,8 @@ impl VersionQuery {
     pub(super) fn sql(
         &self,
         table: &str,
-        layout: &Layout,
-        rows: &Rows,
+        layout: &TableLayout,
+        rows: &BatchRows,
         numbers: Range<usize>,
         keys: &[u8],
     ) -> Option<Vec<u8>> {
@@ -86,14 +88,15 @@ impl VersionQuery {
 }
 
 /// Appends a value as a string, which ClickHouse converts to the type of its column.
-pub(super) fn write_literal(value: &Value<'_>, out: &mut Vec<u8>) {
+pub(super) fn write_literal(value: &ColumnValue<'_>, out: &mut Vec<u8>) {
     match value {
-        Value::Null => out.extend_from_slice(b"NULL"),
-        Value::Boolean(value) => write_string(&[b'0' + u8::from(*value)], out),
-        Value::Number(text) | Value::Text(text) | Value::Unchecked(text) | Value::Json(text) => {
-            write_string(text.as_bytes(), out)
-        }
-        Value::Bytes(bytes) => write_string(bytes, out),
-        Value::Array(_) | Value::Map(_) => write_string(&value.to_json(), out),
+        ColumnValue::Null => out.extend_from_slice(b"NULL"),
+        ColumnValue::Boolean(value) => write_string(&[b'0' + u8::from(*value)], out),
+        ColumnValue::Number(text)
+        | ColumnValue::Text(text)
+        | ColumnValue::Unchecked(text)
+        | ColumnValue::Json(text) => write_string(text.as_bytes(), out),
+        ColumnValue::Bytes(bytes) => write_string(bytes, out),
+        ColumnValue::Array(_) | ColumnValue::Map(_) => write_string(&value.to_json(), out),
     }
 }

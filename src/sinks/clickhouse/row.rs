@@ -2,15 +2,15 @@
 //! their defaults.
 
 use crate::base::json;
-use crate::sinks::kit::table::{Layout, Value};
+use crate::sinks::kit::table::{ColumnValue, TableLayout};
 
 /// Appends the line of a row.
-pub(super) fn write(values: &[Value<'_>], layout: &Layout, out: &mut Vec<u8>) {
+pub(super) fn write(values: &[ColumnValue<'_>], layout: &TableLayout, out: &mut Vec<u8>) {
     out.push(b'{');
     let present = layout
         .names()
         .zip(values)
-        .filter(|(_, value)| !matches!(value, Value::Null));
+        .filter(|(_, value)| !matches!(value, ColumnValue::Null));
     for (index, (name, value)) in present.enumerate() {
         if index > 0 {
             out.push(b',');
@@ -19,15 +19,15 @@ pub(super) fn write(values: &[Value<'_>], layout: &Layout, out: &mut Vec<u8>) {
         out.push(b':');
         match value {
             // `Bool` and the integer types both read these.
-            Value::Boolean(value) => out.push(b'0' + u8::from(*value)),
-            Value::Null
-            | Value::Number(_)
-            | Value::Text(_)
-            | Value::Unchecked(_)
-            | Value::Json(_)
-            | Value::Bytes(_)
-            | Value::Array(_)
-            | Value::Map(_) => value.write_json(out),
+            ColumnValue::Boolean(value) => out.push(b'0' + u8::from(*value)),
+            ColumnValue::Null
+            | ColumnValue::Number(_)
+            | ColumnValue::Text(_)
+            | ColumnValue::Unchecked(_)
+            | ColumnValue::Json(_)
+            | ColumnValue::Bytes(_)
+            | ColumnValue::Array(_)
+            | ColumnValue::Map(_) => value.write_json(out),
         }
     }
     out.extend_from_slice(b"}\n");

@@ -8,8 +8,8 @@ use super::types::{TimeSupport, column_type, inner_type, sql_type};
 use crate::diagnostics::{Code, Finding};
 use crate::disposition::Fault;
 use crate::sinks::kit::table::{
-    Dialect, ITEM_INDEX, Layout, Missing, NormalForm, Repertoire, Replacement, Syntax, Table,
-    TableColumn, TextRules, list, literal, qualified, quoted,
+    Dialect, ITEM_INDEX, NormalForm, Repertoire, Replacement, Syntax, TableColumn, TableLayout,
+    TableProblem, TableSchema, TextRules, list, literal, qualified, quoted,
 };
 
 /// Without these settings ClickHouse confirms an insert before the disk has it.
@@ -24,7 +24,7 @@ pub(super) struct Schema {
     /// Database and name of each materialized view that reads from the table.
     pub(super) views: BTreeSet<(String, String)>,
     /// `None` if the table does not exist.
-    pub(super) table: Option<Table>,
+    pub(super) table: Option<TableSchema>,
     /// The engine with its settings.
     engine: String,
     /// The columns by which the table is sorted.
@@ -36,7 +36,7 @@ impl Schema {
     pub(super) async fn read(
         server: &Server,
         name: &str,
-        layout: &Layout,
+        layout: &TableLayout,
     ) -> Result<Self, Failure> {
         let (database, table) = match name.split_once('.') {
             Some((database, table)) => (literal(database), table),
@@ -115,11 +115,11 @@ impl Schema {
     }
 
     /// What the table lacks.
-    pub(super) fn missing(&self, name: &str, layout: &Layout) -> Option<Finding> {
+    pub(super) fn missing(&self, name: &str, layout: &TableLayout) -> Option<Finding> {
         let missing = match &self.table {
             None => {
                 let description = format!("table {name} does not exist");
-                Some(Missing {
+                Some(TableProblem {
                     description,
                     sql: create(name, layout, None),
                 })
@@ -127,7 +127,7 @@ impl Schema {
             Some(table) if !self.can_replace(layout) => {
                 let key = layout.unique().join(", ");
                 let old = qualified(&format!("{name}_old"));
-                Some(Missing {
+                Some(TableProblem {
                     description: format!(
                         "table {name} cannot replace rows: its engine must be ReplacingMergeTree(jetsink_version), sorted by {key}. This makes a \
                          new table with the columns that jetsink writes; the rows stay in {old}"
@@ -147,7 +147,7 @@ impl Schema {
     }
 
     /// Whether the engine would merge the rows of one message into one.
-    fn merges_items(&self, layout: &Layout) -> bool {
+    fn merges_items(&self, layout: &TableLayout) -> bool {
         let family = self.engine.split(['(', ' ']).next().unwrap_or_default();
         let family = family
             .trim_start_matches("Replicated")
@@ -160,13 +160,13 @@ impl Schema {
             && !sorted_by.any(|column| column == ITEM_INDEX)
     }
 
-    fn item_index_missing(&self, name: &str, table: &Table) -> Missing {
+    fn item_index_missing(&self, name: &str, table: &TableSchema) -> TableProblem {
         let description = format!(
             "table {name} would merge the rows of one message: its sorting key needs {ITEM_INDEX}"
         );
         // Only a new column can join the sorting key.
         if table.type_of(ITEM_INDEX).is_some() || self.sorting_key.is_empty() {
-            return Missing {
+            return TableProblem {
                 description: format!("{description}; create the table again with it"),
                 sql: String::new(),
             };
@@ -176,11 +176,11 @@ impl Schema {
             qualified(name),
             self.sorting_key
         );
-        Missing { description, sql }
+        TableProblem { description, sql }
     }
 
     /// Whether the engine keeps only the newest row of each key, if the layout has a key.
-    fn can_replace(&self, layout: &Layout) -> bool {
+    fn can_replace(&self, layout: &TableLayout) -> bool {
         let is_replacing =
             self.engine.contains("ReplacingMergeTree") && self.engine.contains("jetsink_version");
         layout.key.is_empty() || (is_replacing && key_columns(&self.sorting_key) == layout.unique())
@@ -271,7 +271,7 @@ pub(super) async fn json_rows<const COLUMNS: usize>(
 }
 
 /// The SQL that creates the table. Its columns have the types of the `old` one.
-pub(super) fn create(name: &str, layout: &Layout, old: Option<&Table>) -> String {
+pub(super) fn create(name: &str, layout: &TableLayout, old: Option<&TableSchema>) -> String {
     let (version, engine) = match (layout.version().as_slice(), layout.timestamp()) {
         // `ReplacingMergeTree` compares one column: the time at which the stream was created, and
         // then the sequence.

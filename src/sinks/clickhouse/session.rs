@@ -20,8 +20,10 @@ use super::views::{DEFAULT_QUERY_SIZE, Views};
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::base::error::chain;
 use crate::disposition::{Fault, Refusal};
-use crate::sinks::kit::table::lifecycle::{self, Inspect as _};
-use crate::sinks::kit::table::{Converter, Layout, Literals, Rows, WarnedColumns, qualified};
+use crate::sinks::kit::table::lifecycle::{self, TableInspector as _};
+use crate::sinks::kit::table::{
+    BatchRows, Literals, RowConverter, TableLayout, WarnedColumns, qualified,
+};
 use crate::sinks::kit::url::UrlSettings as _;
 use crate::sinks::kit::web;
 use crate::sinks::kit::web_client::{Auth, WebClient};
@@ -96,7 +98,7 @@ impl Server {
         }
         let names = Names {
             table: settings.table.table.clone(),
-            columns: Layout::new(&settings.table)
+            columns: TableLayout::new(&settings.table)
                 .names()
                 .map(str::to_owned)
                 .collect(),
@@ -190,11 +192,11 @@ impl Server {
 /// A server, with the SQL and the conversions for the table as it was last read.
 pub(super) struct Session {
     server: Server,
-    pub(super) layout: Layout,
+    pub(super) layout: TableLayout,
     /// The table in SQL.
     pub(super) table: String,
     schema: Schema,
-    converter: Converter,
+    converter: RowConverter,
     views: Views,
     version_query: VersionQuery,
     pub(super) has_created_table: bool,
@@ -223,7 +225,7 @@ impl Session {
             table: qualified(&settings.table.table),
             version_query: VersionQuery::new(&layout, &table),
             has_created_table,
-            converter: Converter::new(&layout, &table, dialect("", "").text).with_warned(warned),
+            converter: RowConverter::new(&layout, &table, dialect("", "").text).with_warned(warned),
             schema,
             layout,
             created_at: Instant::now(),
@@ -275,7 +277,7 @@ impl Session {
     /// table without `key`.
     pub(super) async fn newest_versions(
         &self,
-        rows: &Rows,
+        rows: &BatchRows,
         numbers: Range<usize>,
         keys: &[u8],
     ) -> Result<String, Failure> {
@@ -300,7 +302,7 @@ impl Session {
         self.server.send(url, sql.into()).await
     }
 
-    pub(super) fn literals(&self, rows: &Rows) -> Literals {
+    pub(super) fn literals(&self, rows: &BatchRows) -> Literals {
         self.converter.literals(rows, |_, value| {
             let mut literal = Vec::new();
             write_literal(value, &mut literal);
@@ -321,7 +323,7 @@ impl Session {
     /// `refuse` gets each message with a row that does not fit the table.
     pub(super) fn lines(
         &self,
-        rows: &Rows,
+        rows: &BatchRows,
         positions: Range<usize>,
         stored: &HashSet<usize>,
         refuse: impl Fn(usize, Refusal),

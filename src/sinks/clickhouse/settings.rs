@@ -14,7 +14,7 @@ use crate::base::value::{Checks, ConfigDuration, Password, Url};
 use crate::disposition::Fault;
 use crate::message::envelope::SourceNames;
 use crate::sinks::kit::table::{
-    Database, Dialect, Layout, SqlSettings, TableSettings, Updater, lifecycle,
+    Database, Dialect, SqlSettings, TableLayout, TableSettings, Updater, lifecycle,
 };
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
@@ -156,7 +156,7 @@ impl SqlSettings for ClickhouseSettings {
         Clickhouse::open(self).await
     }
 
-    async fn open_updater(&self, _layout: &Layout) -> Result<Box<dyn Updater>, ReadBackError> {
+    async fn open_updater(&self, _layout: &TableLayout) -> Result<Box<dyn Updater>, ReadBackError> {
         Err(ReadBackError::Refused(
             "ClickHouse cannot update single rows; read the stream into a new table with a new durable"
                 .into(),

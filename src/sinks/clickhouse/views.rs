@@ -8,7 +8,7 @@ use super::error::Failure;
 use super::schema::{Schema, json_rows};
 use super::session::Server;
 use crate::diagnostics::{Code, Finding};
-use crate::sinks::kit::table::{Table, quoted};
+use crate::sinks::kit::table::{TableSchema, quoted};
 
 /// ClickHouse's default for `max_query_size`.
 pub(super) const DEFAULT_QUERY_SIZE: usize = 256 << 10;
@@ -162,7 +162,7 @@ async fn columns(server: &Server, table: &str) -> Result<Vec<[String; 2]>, Failu
 }
 
 /// The table's columns with their types and defaults, since a view also sees computed values.
-fn structure(table: &Table) -> String {
+fn structure(table: &TableSchema) -> String {
     let columns = table.columns.iter().map(|column| {
         let name = identifier(&column.name);
         match column

@@ -7,7 +7,7 @@
 use std::collections::{HashMap, HashSet, VecDeque};
 
 use super::schema::Schema;
-use crate::sinks::kit::table::{Layout, list, quoted};
+use crate::sinks::kit::table::{TableLayout, list, quoted};
 
 /// How many keys one query looks up. The server compares each row that it finds with all of them.
 pub(super) const KEYS_PER_QUERY: usize = 128;
@@ -47,7 +47,7 @@ struct Key {
 
 impl Counter {
     /// `table` is quoted already. `None` if updates use up no numbers.
-    pub(super) fn of(table: &str, layout: &Layout, schema: &Schema) -> Option<Self> {
+    pub(super) fn of(table: &str, layout: &TableLayout, schema: &Schema) -> Option<Self> {
         let column = schema.column(schema.table.auto_increments_at_risk(layout).first()?)?;
         let identity = schema.table.index_for(layout);
         let is_further = |index: &Vec<String>| {

@@ -7,7 +7,7 @@ use super::MysqlSettings;
 use super::schema::Schema;
 use crate::base::value::size;
 use crate::disposition::{Fault, Refusal};
-use crate::sinks::kit::table::Layout;
+use crate::sinks::kit::table::TableLayout;
 use crate::sinks::kit::url::UrlSettings as _;
 
 pub(super) const NO_SUCH_TABLE: u16 = 1146;
@@ -94,7 +94,7 @@ impl Verdict {
 }
 
 impl Classifier {
-    pub(super) fn new(table: &str, layout: &Layout, schema: &Schema) -> Self {
+    pub(super) fn new(table: &str, layout: &TableLayout, schema: &Schema) -> Self {
         let identity = schema.table.index_for(layout);
         let indexes = schema.index_names.iter().zip(&schema.table.unique);
         let has_inexact_key = layout.key.iter().any(|name| {

@@ -10,7 +10,7 @@ use super::literal::Spelling;
 use super::schema::Schema;
 use crate::delivery::BoxFuture;
 use crate::disposition::{Fault, Refusal};
-use crate::sinks::kit::table::{Converter, Layout, Update, Updater, qualified};
+use crate::sinks::kit::table::{RowConverter, TableLayout, Update, Updater, qualified};
 
 /// A single update may wait longer for a lock than a batch of the daemon.
 const SET_UP: &str = "SET SESSION innodb_lock_wait_timeout = 10";
@@ -24,7 +24,10 @@ pub(super) struct MysqlUpdater {
 }
 
 impl MysqlUpdater {
-    pub(super) async fn open(settings: &MysqlSettings, layout: &Layout) -> Result<Self, Fault> {
+    pub(super) async fn open(
+        settings: &MysqlSettings,
+        layout: &TableLayout,
+    ) -> Result<Self, Fault> {
         let unusable = |error: Error| cannot_use(settings, &error);
         let mut connection = Connection::open(settings).await?;
         connection.query(SET_UP).await.map_err(unusable)?;
@@ -32,7 +35,7 @@ impl MysqlUpdater {
         let schema = Schema::read(&mut connection, &table).await;
         let absent = || Fault::sink_down(format!("table {table} does not exist"));
         let schema = schema.map_err(unusable)?.ok_or_else(absent)?;
-        let converter = Converter::new(layout, &schema.table, connection.flavor.dialect().text);
+        let converter = RowConverter::new(layout, &schema.table, connection.flavor.dialect().text);
         let mut spellings = Vec::new();
         for (name, value_type) in layout.names().zip(converter.value_types()) {
             let type_name = schema.table.type_of(name).unwrap_or_default();

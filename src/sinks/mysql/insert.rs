@@ -16,8 +16,8 @@ use super::schema::Schema;
 use super::types::TypeName;
 use crate::disposition::Refusal;
 use crate::sinks::kit::table::{
-    ColumnType, Converter, Database as _, Field, Layout, Literals, Lookup, Queries, Rows, Value,
-    list, quoted,
+    BatchRows, ColumnType, ColumnValue, Database as _, Literals, Lookup, LookupQueries,
+    MessageValue, RowConverter, TableLayout, list, quoted,
 };
 
 /// No `bigint` holds this value, so assigning it fails the statement.
@@ -34,7 +34,7 @@ pub(super) struct Insert {
     tail: String,
     /// The query for the stored versions of some keys, without the list of keys at its end.
     version_query_head: String,
-    converter: Converter,
+    converter: RowConverter,
     lookup: Lookup,
     columns: Vec<Column>,
     /// The `AUTO_INCREMENT` column, if updates would use up its numbers. `head` then names it
@@ -149,8 +149,8 @@ impl Tuples {
 
 impl Insert {
     /// `table` is quoted already.
-    pub(super) fn new(table: &str, layout: &Layout, schema: &Schema, flavor: Flavor) -> Self {
-        let converter = Converter::new(layout, &schema.table, flavor.dialect().text);
+    pub(super) fn new(table: &str, layout: &TableLayout, schema: &Schema, flavor: Flavor) -> Self {
+        let converter = RowConverter::new(layout, &schema.table, flavor.dialect().text);
         let column = |(name, value_type)| Column::new(name, value_type, layout, schema);
         let types = layout.names().zip(converter.value_types());
         let columns: Vec<_> = types.map(column).collect();
@@ -183,9 +183,9 @@ impl Insert {
     /// A value does not fit its column. `tuples` stays as it was.
     pub(super) fn add<'a>(
         &mut self,
-        rows: &'a Rows,
+        rows: &'a BatchRows,
         position: usize,
-        values: &mut Vec<Value<'a>>,
+        values: &mut Vec<ColumnValue<'a>>,
         tuples: &mut Tuples,
     ) -> Result<(), Refusal> {
         let start = tuples.text.len();
@@ -208,9 +208,9 @@ impl Insert {
 
     fn write_row<'a>(
         &mut self,
-        rows: &'a Rows,
+        rows: &'a BatchRows,
         row: usize,
-        values: &mut Vec<Value<'a>>,
+        values: &mut Vec<ColumnValue<'a>>,
         tuples: &mut Tuples,
     ) -> Result<(), Refusal> {
         let out = &mut tuples.text;
@@ -240,9 +240,13 @@ impl Insert {
     }
 
     /// The values of each row as SQL literals, exactly as an insert would write them.
-    pub(super) fn literals(&self, rows: &Rows) -> Literals {
+    pub(super) fn literals(&self, rows: &BatchRows) -> Literals {
         self.converter.literals(rows, |position, value| {
-            let Some(column) = self.columns.get(position).filter(|_| *value != Value::Null) else {
+            let Some(column) = self
+                .columns
+                .get(position)
+                .filter(|_| *value != ColumnValue::Null)
+            else {
                 return Ok("NULL".to_owned());
             };
             let mut literal = Vec::new();
@@ -258,7 +262,11 @@ impl Insert {
     }
 
     /// Begins the lookup of the messages at these positions.
-    pub(super) fn lookup<'a>(&'a self, rows: &'a Rows, positions: &[usize]) -> Queries<'a> {
+    pub(super) fn lookup<'a>(
+        &'a self,
+        rows: &'a BatchRows,
+        positions: &[usize],
+    ) -> LookupQueries<'a> {
         self.lookup
             .begin(rows, positions, &self.converter, |column, name, value| {
                 self.columns.get(column)?.has_value(name, value)
@@ -302,7 +310,7 @@ impl Insert {
 }
 
 impl Column {
-    fn new(name: &str, value_type: &ColumnType, layout: &Layout, schema: &Schema) -> Self {
+    fn new(name: &str, value_type: &ColumnType, layout: &TableLayout, schema: &Schema) -> Self {
         let type_name = schema.table.type_of(name).unwrap_or_default();
         let existing = schema.column(name);
         let is_key = layout.key.iter().any(|key| key == name);
@@ -348,13 +356,13 @@ impl Column {
     }
 
     /// Appends the SQL for a value.
-    fn write(&self, value: &Value<'_>, out: &mut Vec<u8>) -> Result<Precision, Unfit> {
+    fn write(&self, value: &ColumnValue<'_>, out: &mut Vec<u8>) -> Result<Precision, Unfit> {
         match (value, self.if_missing) {
-            (Value::Null, IfMissing::Default) => {
+            (ColumnValue::Null, IfMissing::Default) => {
                 out.extend_from_slice(b"DEFAULT");
                 Ok(Precision::Kept)
             }
-            (Value::Null, IfMissing::Refusal) => Err(Unfit::Missing),
+            (ColumnValue::Null, IfMissing::Refusal) => Err(Unfit::Missing),
             _ => self.spelling.write(value, out),
         }
     }
@@ -369,7 +377,7 @@ impl Column {
     }
 
     /// The condition that the column has exactly this value. `None` if the value does not fit.
-    fn has_value(&self, name: &str, value: &Value<'_>) -> Option<String> {
+    fn has_value(&self, name: &str, value: &ColumnValue<'_>) -> Option<String> {
         let mut literal = Vec::new();
         self.spelling.write(value, &mut literal).ok()?;
         let literal = String::from_utf8(literal).ok()?;
@@ -385,7 +393,7 @@ impl Column {
         self.scale.is_some() && !self.has_warned
     }
 
-    fn note_rounding(&mut self, field: Field<'_>, table: &str) {
+    fn note_rounding(&mut self, field: MessageValue<'_>, table: &str) {
         if !self.has_warned && self.scale.is_some_and(|scale| field.exceeds_scale(scale)) {
             self.warn_of_lost_digits(table);
         }
@@ -409,7 +417,7 @@ impl Column {
 /// or overwrite the row of another key. So it fails unless the existing row has the same identity.
 /// The columns in `inexact` have collations that take different texts for equal, so it compares
 /// their bytes.
-fn on_duplicate_key(table: &str, layout: &Layout, inexact: &[&str], flavor: Flavor) -> String {
+fn on_duplicate_key(table: &str, layout: &TableLayout, inexact: &[&str], flavor: Flavor) -> String {
     let old = |name: &str| format!("{table}.{}", quoted(name));
     let new = |name: &str| match flavor {
         Flavor::Mysql => format!("{NEW_ROW}.{}", quoted(name)),

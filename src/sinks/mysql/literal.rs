@@ -4,7 +4,7 @@
 use super::types::TypeName;
 use crate::base::json;
 use crate::base::json::StringTracker;
-use crate::sinks::kit::table::{ColumnType, Value};
+use crate::sinks::kit::table::{ColumnType, ColumnValue};
 
 /// How the values of a column are written.
 #[derive(Debug)]
@@ -100,20 +100,24 @@ impl Spelling {
     }
 
     /// Appends the literal.
-    pub(super) fn write(&self, value: &Value<'_>, out: &mut Vec<u8>) -> Result<Precision, Unfit> {
+    pub(super) fn write(
+        &self,
+        value: &ColumnValue<'_>,
+        out: &mut Vec<u8>,
+    ) -> Result<Precision, Unfit> {
         match value {
-            Value::Null => out.extend_from_slice(b"NULL"),
-            Value::Boolean(value) => out.push(b'0' + u8::from(*value)),
-            Value::Number(number) if matches!(self, Self::Bits) => {
+            ColumnValue::Null => out.extend_from_slice(b"NULL"),
+            ColumnValue::Boolean(value) => out.push(b'0' + u8::from(*value)),
+            ColumnValue::Number(number) if matches!(self, Self::Bits) => {
                 out.extend_from_slice(number.as_bytes());
             }
-            Value::Number(text)
-            | Value::Text(text)
-            | Value::Unchecked(text)
-            | Value::Json(text) => {
+            ColumnValue::Number(text)
+            | ColumnValue::Text(text)
+            | ColumnValue::Unchecked(text)
+            | ColumnValue::Json(text) => {
                 return self.write_text(text, out);
             }
-            Value::Bytes(bytes) => {
+            ColumnValue::Bytes(bytes) => {
                 if matches!(self, Self::Binary(limit) if bytes.len() > *limit)
                     || matches!(self, Self::KeyBinary(length) if bytes.len() != *length)
                 {
@@ -123,7 +127,7 @@ impl Spelling {
                 json::write_hex(bytes, out);
                 out.push(b'\'');
             }
-            Value::Array(_) | Value::Map(_) => write_quoted(&value.to_json(), out),
+            ColumnValue::Array(_) | ColumnValue::Map(_) => write_quoted(&value.to_json(), out),
         }
         Ok(Precision::Kept)
     }

@@ -38,10 +38,10 @@ use self::session::{Ending, Inserted, LeaveOut, Session};
 use crate::delivery::BoxFuture;
 use crate::disposition::Fault;
 use crate::sinks::kit::driver::Call;
-use crate::sinks::kit::table::locks::Locks;
+use crate::sinks::kit::table::locks::LockContention;
 use crate::sinks::kit::table::{
-    Database, IntegerRows, Layout, Literals, Rows, StoredMessage, TestRow, Version, literal,
-    qualified,
+    BatchRows, Database, IntegerRows, Literals, RowVersion, StoredMessage, TableLayout, TestRow,
+    literal, qualified,
 };
 
 /// One connection, and the settings to open another one.
@@ -50,7 +50,7 @@ pub(in crate::sinks) struct Mysql {
     /// The open session. A request takes it out, so a cancelled request drops the session, whose
     /// late responses would confuse the next request.
     session: Mutex<Option<Session>>,
-    locks: Locks,
+    locks: LockContention,
     /// jetsink has just created the table.
     is_new: bool,
 }
@@ -63,7 +63,7 @@ impl Mysql {
             settings,
             is_new: session.has_created_table,
             session: Mutex::new(Some(session)),
-            locks: Locks::default(),
+            locks: LockContention::default(),
         })
     }
 
@@ -90,7 +90,7 @@ impl Mysql {
     /// Inserts some messages in one transaction.
     async fn write(
         &self,
-        rows: &Rows,
+        rows: &BatchRows,
         positions: Range<usize>,
         ending: Ending,
         leave_out: LeaveOut<'_>,
@@ -116,7 +116,7 @@ impl Mysql {
 
     async fn stored_messages(
         &self,
-        rows: &Rows,
+        rows: &BatchRows,
         positions: &[usize],
     ) -> Result<Vec<StoredMessage>, Failure> {
         let mut slot = self.session.lock().await;
@@ -144,9 +144,9 @@ impl Database for Mysql {
 
     fn store<'a>(
         &'a self,
-        rows: &'a Arc<Rows>,
+        rows: &'a Arc<BatchRows>,
         call: &'a Call<'a>,
-    ) -> BoxFuture<'a, Result<Vec<Version>, Fault>> {
+    ) -> BoxFuture<'a, Result<Vec<RowVersion>, Fault>> {
         Box::pin(async move {
             let leave_out =
                 |position, verdict: Verdict| call.report(position, Err(verdict.into_fault()));
@@ -166,7 +166,7 @@ impl Database for Mysql {
 
     fn look_up<'a>(
         &'a self,
-        rows: &'a Arc<Rows>,
+        rows: &'a Arc<BatchRows>,
         positions: &'a [usize],
         call: &'a Call<'a>,
     ) -> BoxFuture<'a, Result<Vec<StoredMessage>, Fault>> {
@@ -195,7 +195,7 @@ impl Database for Mysql {
         )
     }
 
-    fn test_row<'a>(&'a self, row: &'a Arc<Rows>) -> BoxFuture<'a, Option<TestRow>> {
+    fn test_row<'a>(&'a self, row: &'a Arc<BatchRows>) -> BoxFuture<'a, Option<TestRow>> {
         Box::pin(async move {
             let failed = SyncMutex::new(None);
             let leave_out = |_, verdict| *failed.lock() = Some(verdict);
@@ -237,7 +237,7 @@ impl Database for Mysql {
         Box::pin(async { changed.await.map_err(Failure::into_fault) })
     }
 
-    fn literals<'a>(&'a self, rows: &'a Arc<Rows>) -> BoxFuture<'a, Result<Literals, Fault>> {
+    fn literals<'a>(&'a self, rows: &'a Arc<BatchRows>) -> BoxFuture<'a, Result<Literals, Fault>> {
         Box::pin(async move {
             let mut slot = self.session.lock().await;
             let session = match slot.take() {
@@ -258,7 +258,7 @@ impl Database for Mysql {
 
     fn probe(&self) -> BoxFuture<'_, Result<(), Fault>> {
         Box::pin(async move {
-            let no_rows = Rows::new(&Layout::new(&self.settings.table));
+            let no_rows = BatchRows::new(&TableLayout::new(&self.settings.table));
             let written = self
                 .write(&no_rows, 0..0, Ending::Rollback, &|_, _| {})
                 .await;

@@ -10,13 +10,14 @@ use super::{Mysql, MysqlSettings};
 use crate::delivery::BoxFuture;
 use crate::sinks::ReadBackError;
 use crate::sinks::kit::table::{
-    Database as _, IntegerRow, Select, Table, TableSettings, TextRules, next_in_time, qualified,
+    Database as _, IntegerRow, ReadOnlyDatabase, TableSchema, TableSettings, TextRules,
+    next_in_time, qualified,
 };
 
 /// With a weaker default the query could see rows that are rolled back later.
 const SNAPSHOT: &str = "SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ";
 
-impl Select for MysqlSettings {
+impl ReadOnlyDatabase for MysqlSettings {
     const INTEGER: &'static str = "SIGNED";
 
     fn microseconds(time: &str) -> String {
@@ -30,7 +31,7 @@ impl Select for MysqlSettings {
     fn describe<'a>(
         &'a self,
         settings: &'a TableSettings,
-    ) -> BoxFuture<'a, Result<(Option<Table>, TextRules), ReadBackError>> {
+    ) -> BoxFuture<'a, Result<(Option<TableSchema>, TextRules), ReadBackError>> {
         Box::pin(async move {
             let mut connection = Connection::open(self).await?;
             let schema = Schema::read(&mut connection, &qualified(&settings.table)).await;

@@ -12,10 +12,10 @@ use super::time_zone;
 use super::types::TypeName;
 use crate::diagnostics::{Finding, Level};
 use crate::disposition::Fault;
-use crate::sinks::kit::table::lifecycle::{Inspect, in_time};
+use crate::sinks::kit::table::lifecycle::{TableInspector, in_time};
 use crate::sinks::kit::table::{
-    ColumnType, Converter, Dialect, Layout, Missing, Table, TableSettings, literal,
-    nullable_warning, qualified, quoted,
+    ColumnType, Dialect, RowConverter, TableLayout, TableProblem, TableSchema, TableSettings,
+    literal, nullable_warning, qualified, quoted,
 };
 use crate::sinks::kit::url::UrlSettings as _;
 
@@ -25,7 +25,7 @@ pub(super) struct Inspection<'a> {
     pub(super) connection: Connection,
     /// The quoted name of the table.
     pub(super) name: String,
-    pub(super) layout: Layout,
+    pub(super) layout: TableLayout,
     /// `None` if the table does not exist.
     pub(super) schema: Option<Schema>,
 }
@@ -36,7 +36,7 @@ impl<'a> Inspection<'a> {
             settings,
             connection: in_time(settings.shown_url(), Connection::open(settings)).await?,
             name: qualified(&settings.table.table),
-            layout: Layout::new(&settings.table),
+            layout: TableLayout::new(&settings.table),
             schema: None,
         })
     }
@@ -49,14 +49,14 @@ impl<'a> Inspection<'a> {
         let account = &self.connection.account;
         let (user, host) = account.rsplit_once('@').unwrap_or((account, "%"));
         let (name, user, host) = (&self.name, quoted(user), quoted(host));
-        let missing = Missing {
+        let missing = TableProblem {
             description: format!("the user lacks a privilege for table {name}"),
             sql: format!("GRANT SELECT, INSERT, UPDATE ON {name} TO {user}@{host};"),
         };
         Fault::sink_down(for_operator(missing.finding("run")).text())
     }
 
-    fn unwritable(&self, schema: &Schema) -> Option<Missing> {
+    fn unwritable(&self, schema: &Schema) -> Option<TableProblem> {
         let name = &self.name;
         let (description, sql) = match schema.engine() {
             None => (
@@ -80,12 +80,12 @@ impl<'a> Inspection<'a> {
                 format!("ALTER TABLE {name} ENGINE=InnoDB;"),
             ),
         };
-        Some(Missing { description, sql })
+        Some(TableProblem { description, sql })
     }
 
     /// The columns of the unique index that the server cannot index whole. Without `key`, also a
     /// column in which it would take the names of two streams for equal.
-    fn unusable_index_columns(&self, schema: &Schema) -> Option<Missing> {
+    fn unusable_index_columns(&self, schema: &Schema) -> Option<TableProblem> {
         let mut columns = self.inexact_index_columns(schema);
         columns.retain(|inexact| self.layout.key.is_empty() || is_unlimited(inexact.column));
         self.retyping_advice(&columns, &[])
@@ -103,7 +103,7 @@ impl<'a> Inspection<'a> {
     /// The columns of the unique index whose type is too long, or takes different values for equal.
     fn inexact_index_columns<'s>(&self, schema: &'s Schema) -> Vec<Retyping<'s>> {
         let rules = self.connection.flavor.dialect().text;
-        let converter = Converter::new(&self.layout, &schema.table, rules);
+        let converter = RowConverter::new(&self.layout, &schema.table, rules);
         let unique = self.layout.unique();
         let columns = self.layout.names().zip(converter.value_types());
         // jetsink writes each UUID in one spelling.
@@ -127,7 +127,7 @@ impl<'a> Inspection<'a> {
         &self,
         columns: &[Retyping<'_>],
         foreign_keys: &[String],
-    ) -> Option<Missing> {
+    ) -> Option<TableProblem> {
         let mut problems = Vec::new();
         let mut changes = Vec::new();
         for Retyping {
@@ -148,7 +148,7 @@ impl<'a> Inspection<'a> {
             problems.push(problem);
         }
         let sql = format!("ALTER TABLE {} {};", self.name, changes.join(", "));
-        (!problems.is_empty()).then(|| Missing {
+        (!problems.is_empty()).then(|| TableProblem {
             description: problems.join("; "),
             sql: if changes.is_empty() {
                 String::new()
@@ -242,7 +242,7 @@ impl<'a> Inspection<'a> {
     }
 }
 
-impl Inspect for Inspection<'_> {
+impl TableInspector for Inspection<'_> {
     fn settings(&self) -> &TableSettings {
         &self.settings.table
     }
@@ -255,11 +255,11 @@ impl Inspect for Inspection<'_> {
         self.settings.shown_url()
     }
 
-    fn table(&self) -> Option<&Table> {
+    fn table(&self) -> Option<&TableSchema> {
         self.schema.as_ref().map(|schema| &schema.table)
     }
 
-    fn table_mut(&mut self) -> Option<&mut Table> {
+    fn table_mut(&mut self) -> Option<&mut TableSchema> {
         self.schema.as_mut().map(|schema| &mut schema.table)
     }
 
@@ -297,7 +297,7 @@ impl Inspect for Inspection<'_> {
         let schema = Schema::read(&mut self.connection, &self.name).await;
         self.schema = schema.map_err(|error| self.fault(&error))?;
         let table = self.table();
-        self.layout = Layout::new(&self.settings.table).for_table(table);
+        self.layout = TableLayout::new(&self.settings.table).for_table(table);
         Ok(())
     }
 

@@ -6,7 +6,7 @@ use mysql_async::Error;
 use super::connect::{Connection, TextRow, cell};
 use super::error::{NO_SUCH_TABLE, code_of};
 use super::types::column_type;
-use crate::sinks::kit::table::{ColumnType, NormalForm, Table, TableColumn, quoted};
+use crate::sinks::kit::table::{ColumnType, NormalForm, TableColumn, TableSchema, quoted};
 
 /// The beginnings of the functions that give the current time in the zone of the session.
 const CLOCK_FUNCTIONS: [&str; 6] = [
@@ -22,9 +22,9 @@ const CLOCK_FUNCTIONS: [&str; 6] = [
 #[derive(Debug)]
 pub(super) struct Schema {
     /// What all databases say about a table.
-    pub(super) table: Table,
+    pub(super) table: TableSchema,
     pub(super) columns: Vec<Column>,
-    /// The name of each index in [`Table::unique`].
+    /// The name of each index in [`TableSchema::unique`].
     pub(super) index_names: Vec<String>,
     /// The table's `CREATE TABLE`, as [`definition`] gives it.
     pub(super) definition: String,
@@ -73,7 +73,7 @@ impl Schema {
             rows => definition(&rows?),
         };
         let mut schema = Self {
-            table: Table::default(),
+            table: TableSchema::default(),
             columns: Vec::new(),
             index_names: Vec::new(),
             definition,
@@ -199,7 +199,7 @@ impl Schema {
     }
 
     /// The table with defaults that a statement can contain. `SHOW COLUMNS` does not quote them.
-    pub(super) fn into_table_with_sql_defaults(mut self) -> Table {
+    pub(super) fn into_table_with_sql_defaults(mut self) -> TableSchema {
         for (column, details) in self.table.columns.iter_mut().zip(&self.columns) {
             if let Some(default) = &mut column.default {
                 // NULL asks an `AUTO_INCREMENT` column for its next number.

@@ -16,7 +16,7 @@ use super::schema::definition;
 use crate::disposition::Fault;
 use crate::sinks::kit::table::locks::LOCK_TIMEOUT;
 use crate::sinks::kit::table::{
-    IntegerRows, Literals, Rows, Search, StoredMessage, Version, lifecycle,
+    BatchRows, IntegerRows, Literals, RefusalSearch, RowVersion, StoredMessage, lifecycle,
 };
 
 /// A statement has about this size. Larger ones are no faster, and cost more to repeat.
@@ -31,7 +31,7 @@ pub(super) struct Inserted {
     pub(super) has_changed: bool,
     /// With `key`: the stored versions of a statement's keys, if one of its messages has failed to
     /// replace its row. The caller checks that those rows really are newer.
-    pub(super) conflicting_versions: Vec<Version>,
+    pub(super) conflicting_versions: Vec<RowVersion>,
 }
 
 /// How a transaction ends.
@@ -117,7 +117,7 @@ impl Session {
     /// Inserts the messages that fit the table.
     pub(super) async fn insert(
         &mut self,
-        rows: &Rows,
+        rows: &BatchRows,
         positions: Range<usize>,
         leave_out: LeaveOut<'_>,
     ) -> Result<Inserted, Failure> {
@@ -148,7 +148,7 @@ impl Session {
         // then.
         for query in version_queries {
             let rows = self.integers(&query).await?;
-            let conflicting_versions = rows.iter().filter_map(|row| Version::read(row));
+            let conflicting_versions = rows.iter().filter_map(|row| RowVersion::read(row));
             inserted.conflicting_versions.extend(conflicting_versions);
         }
         Ok(inserted)
@@ -160,7 +160,7 @@ impl Session {
         &mut self,
         counter: &Counter,
         tuples: &Tuples,
-        rows: &Rows,
+        rows: &BatchRows,
         leave_out: LeaveOut<'_>,
     ) -> Result<u64, Failure> {
         let mut plan = counter.plan(self.insert.keys(tuples));
@@ -190,11 +190,11 @@ impl Session {
     async fn send(
         &mut self,
         tuples: &Tuples,
-        rows: &Rows,
+        rows: &BatchRows,
         leave_out: LeaveOut<'_>,
     ) -> Result<u64, Failure> {
         let mut changed = 0;
-        let mut search = Search::new(0..tuples.count(), tuples.count());
+        let mut search = RefusalSearch::new(0..tuples.count(), tuples.count());
         while let Some(part) = search.part() {
             let verdict = match self.execute(self.insert.statement(tuples, part)).await {
                 Ok(of_part) => {
@@ -245,7 +245,7 @@ impl Session {
     /// Which of the messages at these positions the table has.
     pub(super) async fn look_up(
         &mut self,
-        rows: &Rows,
+        rows: &BatchRows,
         positions: &[usize],
     ) -> Result<Vec<StoredMessage>, Failure> {
         let mut queries = self.insert.lookup(rows, positions);
@@ -264,7 +264,7 @@ impl Session {
         Ok(queries.finish())
     }
 
-    pub(super) fn literals(&self, rows: &Rows) -> Literals {
+    pub(super) fn literals(&self, rows: &BatchRows) -> Literals {
         self.insert.literals(rows)
     }
 

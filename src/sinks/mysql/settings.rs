@@ -17,7 +17,7 @@ use crate::disposition::Fault;
 use crate::message::envelope::SourceNames;
 use crate::sinks::kit::table::ledger::LedgerSetup;
 use crate::sinks::kit::table::{
-    Database, Dialect, Layout, SqlSettings, TableSettings, Updater, lifecycle,
+    Database, Dialect, SqlSettings, TableLayout, TableSettings, Updater, lifecycle,
 };
 use crate::sinks::kit::tls::TlsFiles;
 use crate::sinks::kit::url::{UrlSettings, UrlSource};
@@ -134,7 +134,7 @@ impl SqlSettings for MysqlSettings {
         Mysql::open(self).await
     }
 
-    async fn open_updater(&self, layout: &Layout) -> Result<Box<dyn Updater>, ReadBackError> {
+    async fn open_updater(&self, layout: &TableLayout) -> Result<Box<dyn Updater>, ReadBackError> {
         Ok(Box::new(MysqlUpdater::open(self, layout).await?))
     }
 }

@@ -6,7 +6,7 @@ use super::schema::{Column, Schema};
 use super::types::TypeName;
 use crate::base::value::Checks;
 use crate::diagnostics::{Code, Finding};
-use crate::sinks::kit::table::{Layout, Missing};
+use crate::sinks::kit::table::{TableLayout, TableProblem};
 
 const UTC: [&str; 2] = ["+00:00", "UTC"];
 
@@ -32,11 +32,11 @@ pub(super) fn conflict(
     zone: Option<&str>,
     name: &str,
     schema: &Schema,
-    layout: &Layout,
-) -> Option<Missing> {
+    layout: &TableLayout,
+) -> Option<TableProblem> {
     zone.filter(|zone| !UTC.contains(zone))?;
     let column = &written_timestamp(schema, layout)?.name;
-    Some(Missing {
+    Some(TableProblem {
         description: format!(
             "column {column} of table {name} has the type timestamp, which jetsink can write only \
              in UTC: remove the setting time_zone"
@@ -51,7 +51,7 @@ pub(super) async fn warning(
     connection: &mut Connection,
     name: &str,
     schema: &Schema,
-    layout: &Layout,
+    layout: &TableLayout,
 ) -> Option<Finding> {
     let is_local_time = |column: &&Column| {
         let is_written = layout
@@ -82,7 +82,7 @@ pub(super) async fn warning(
     Some(Finding::warning(Code::SinkTable, description, remedy))
 }
 
-fn written_timestamp<'a>(schema: &'a Schema, layout: &Layout) -> Option<&'a Column> {
+fn written_timestamp<'a>(schema: &'a Schema, layout: &TableLayout) -> Option<&'a Column> {
     let mut written = layout.names().filter_map(|name| schema.column(name));
     written.find(|column| TypeName::parse(&column.type_name).family == "timestamp")
 }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::base::json;
 use crate::disposition::Refusal;
-use crate::sinks::kit::table::{Converter, Rows, Value};
+use crate::sinks::kit::table::{BatchRows, ColumnValue, RowConverter};
 
 /// Lines are sent in chunks of about this size, so that the server stores one while jetsink
 /// converts the next.
@@ -23,8 +23,8 @@ pub(super) struct LengthLimit {
 }
 
 impl LengthLimit {
-    fn check(&self, values: &[Value<'_>]) -> Result<(), Refusal> {
-        if let Some(Value::Text(text)) = values.get(self.column)
+    fn check(&self, values: &[ColumnValue<'_>]) -> Result<(), Refusal> {
+        if let Some(ColumnValue::Text(text)) = values.get(self.column)
             && text.len() > self.characters
             && text.trim_end_matches(' ').chars().count() > self.characters
         {
@@ -37,8 +37,8 @@ impl LengthLimit {
 /// Converts rows while `COPY` asks for them, and leaves out each message with a row that does not
 /// fit the table.
 pub(super) struct Lines<'a> {
-    rows: &'a Rows,
-    converter: &'a Converter,
+    rows: &'a BatchRows,
+    converter: &'a RowConverter,
     limits: &'a [LengthLimit],
     /// Whether each line begins with the numbers of its message and of itself, as a temporary table
     /// needs.
@@ -55,9 +55,9 @@ pub(super) struct Lines<'a> {
 
 impl<'a> Lines<'a> {
     pub(super) fn new(
-        rows: &'a Rows,
+        rows: &'a BatchRows,
         positions: Range<usize>,
-        converter: &'a Converter,
+        converter: &'a RowConverter,
         limits: &'a [LengthLimit],
     ) -> Self {
         Self {
@@ -72,7 +72,7 @@ impl<'a> Lines<'a> {
         }
     }
 
-    fn convert(&self, row: usize, values: &mut Vec<Value<'a>>) -> Result<(), Refusal> {
+    fn convert(&self, row: usize, values: &mut Vec<ColumnValue<'a>>) -> Result<(), Refusal> {
         self.converter.convert(self.rows, row, values)?;
         let checked = self.limits.iter().try_for_each(|limit| limit.check(values));
         checked.map_err(|refusal| self.rows.refusal_of(row, refusal))
@@ -115,7 +115,7 @@ impl<'a> Lines<'a> {
     }
 }
 
-fn write_line(values: &[Value<'_>], out: &mut Vec<u8>) {
+fn write_line(values: &[ColumnValue<'_>], out: &mut Vec<u8>) {
     for (column, value) in values.iter().enumerate() {
         if column > 0 {
             out.push(b'\t');
@@ -125,15 +125,15 @@ fn write_line(values: &[Value<'_>], out: &mut Vec<u8>) {
     out.push(b'\n');
 }
 
-fn write_field(value: &Value<'_>, out: &mut Vec<u8>) {
+fn write_field(value: &ColumnValue<'_>, out: &mut Vec<u8>) {
     match value {
-        Value::Null => out.extend_from_slice(b"\\N"),
-        Value::Number(number) => out.extend_from_slice(number.as_bytes()),
-        Value::Text(text) | Value::Unchecked(text) | Value::Json(text) => {
+        ColumnValue::Null => out.extend_from_slice(b"\\N"),
+        ColumnValue::Number(number) => out.extend_from_slice(number.as_bytes()),
+        ColumnValue::Text(text) | ColumnValue::Unchecked(text) | ColumnValue::Json(text) => {
             write_escaped(text.as_bytes(), out)
         }
-        Value::Boolean(value) => out.push(b'0' + u8::from(*value)),
-        Value::Bytes(_) | Value::Array(_) | Value::Map(_) => {
+        ColumnValue::Boolean(value) => out.push(b'0' + u8::from(*value)),
+        ColumnValue::Bytes(_) | ColumnValue::Array(_) | ColumnValue::Map(_) => {
             let mut literal = Vec::with_capacity(USUAL_LITERAL_BYTES);
             write_literal(value, &mut literal);
             write_escaped(&literal, out);
@@ -142,16 +142,19 @@ fn write_field(value: &Value<'_>, out: &mut Vec<u8>) {
 }
 
 /// Appends the text from which PostgreSQL reads the value.
-fn write_literal(value: &Value<'_>, out: &mut Vec<u8>) {
+fn write_literal(value: &ColumnValue<'_>, out: &mut Vec<u8>) {
     match value {
-        Value::Number(text) | Value::Text(text) | Value::Unchecked(text) | Value::Json(text) => {
+        ColumnValue::Number(text)
+        | ColumnValue::Text(text)
+        | ColumnValue::Unchecked(text)
+        | ColumnValue::Json(text) => {
             out.extend_from_slice(text.as_bytes());
         }
-        Value::Bytes(bytes) => {
+        ColumnValue::Bytes(bytes) => {
             out.extend_from_slice(b"\\x");
             json::write_hex(bytes, out);
         }
-        Value::Array(elements) => {
+        ColumnValue::Array(elements) => {
             out.push(b'{');
             for (index, element) in elements.iter().enumerate() {
                 if index > 0 {
@@ -161,20 +164,20 @@ fn write_literal(value: &Value<'_>, out: &mut Vec<u8>) {
             }
             out.push(b'}');
         }
-        Value::Null | Value::Boolean(_) | Value::Map(_) => value.write_json(out),
+        ColumnValue::Null | ColumnValue::Boolean(_) | ColumnValue::Map(_) => value.write_json(out),
     }
 }
 
 /// A string that takes the type of its column, whatever `standard_conforming_strings` is. Poolers
 /// lose prepared statements, so the value is no parameter.
-pub(super) fn sql_literal(value: &Value<'_>) -> String {
+pub(super) fn sql_literal(value: &ColumnValue<'_>) -> String {
     text_literal(&String::from_utf8_lossy(&input_text(value)))
 }
 
 /// The text that a type's input function takes for the value.
-pub(super) fn input_text(value: &Value<'_>) -> Vec<u8> {
+pub(super) fn input_text(value: &ColumnValue<'_>) -> Vec<u8> {
     let mut text = Vec::new();
-    if let Value::Boolean(value) = value {
+    if let ColumnValue::Boolean(value) = value {
         // As in `COPY`: integer columns take these too.
         text.push(b'0' + u8::from(*value));
     } else {
@@ -188,8 +191,8 @@ pub(super) fn text_literal(text: &str) -> String {
 }
 
 /// Quotes keep commas, braces and the word `null` within their element.
-fn write_element(value: &Value<'_>, out: &mut Vec<u8>) {
-    if matches!(value, Value::Null | Value::Array(_)) {
+fn write_element(value: &ColumnValue<'_>, out: &mut Vec<u8>) {
+    if matches!(value, ColumnValue::Null | ColumnValue::Array(_)) {
         return write_literal(value, out);
     }
     out.push(b'"');

@@ -13,7 +13,7 @@ use super::session::InsertMethod;
 use super::stage::STAGE;
 use crate::base::secret::REDACTED;
 use crate::disposition::{Fault, Refusal};
-use crate::sinks::kit::table::Layout;
+use crate::sinks::kit::table::TableLayout;
 use crate::sinks::kit::url::UrlSettings as _;
 
 /// Why a transaction failed. It has stored nothing, but a write that commits in parts keeps its
@@ -46,7 +46,7 @@ pub(super) enum Failure {
 pub(super) struct Classifier {
     /// The table as the server names it in errors; empty if it is unknown.
     pub(super) table: String,
-    pub(super) layout: Layout,
+    pub(super) layout: TableLayout,
     /// The partitions depend on the time at which the stream stored a message.
     pub(super) is_partitioned_by_time: bool,
 }

@@ -11,7 +11,7 @@ use super::query::query;
 use super::session::InsertMethod;
 use crate::delivery::BoxFuture;
 use crate::disposition::Fault;
-use crate::sinks::kit::table::{Layout, Update, Updater, qualified};
+use crate::sinks::kit::table::{TableLayout, Update, Updater, qualified};
 
 /// Limits the wait for a locked row, during which the transaction's other rows block the daemon.
 const SET_UP: &str = "SET LOCAL lock_timeout = '10s'";
@@ -24,7 +24,10 @@ pub(super) struct PostgresUpdater {
 }
 
 impl PostgresUpdater {
-    pub(super) async fn open(settings: &PostgresSettings, layout: &Layout) -> Result<Self, Fault> {
+    pub(super) async fn open(
+        settings: &PostgresSettings,
+        layout: &TableLayout,
+    ) -> Result<Self, Fault> {
         let (client, connection) = connect(settings).await?;
         let name = &settings.table.table;
         Ok(Self {

@@ -8,9 +8,9 @@ use super::query::rows;
 use super::schema::{DIALECT, Schema};
 use crate::diagnostics::Finding;
 use crate::disposition::Fault;
-use crate::sinks::kit::table::lifecycle::Inspect;
+use crate::sinks::kit::table::lifecycle::TableInspector;
 use crate::sinks::kit::table::locks::LOCK_TIMEOUT;
-use crate::sinks::kit::table::{Dialect, Layout, Table, TableSettings};
+use crate::sinks::kit::table::{Dialect, TableLayout, TableSchema, TableSettings};
 use crate::sinks::kit::url::UrlSettings as _;
 
 /// The table of the settings, as the server has it now.
@@ -46,7 +46,7 @@ impl<'a> Inspection<'a> {
     }
 }
 
-impl Inspect for Inspection<'_> {
+impl TableInspector for Inspection<'_> {
     fn settings(&self) -> &TableSettings {
         &self.settings.table
     }
@@ -59,11 +59,11 @@ impl Inspect for Inspection<'_> {
         self.settings.shown_url()
     }
 
-    fn table(&self) -> Option<&Table> {
+    fn table(&self) -> Option<&TableSchema> {
         self.schema.table.as_ref()
     }
 
-    fn table_mut(&mut self) -> Option<&mut Table> {
+    fn table_mut(&mut self) -> Option<&mut TableSchema> {
         self.schema.table.as_mut()
     }
 
@@ -71,7 +71,7 @@ impl Inspect for Inspection<'_> {
         let table = &self.settings.table;
         // The lock timeout lasts as long as this transaction.
         self.run("BEGIN").await?;
-        let schema = Schema::read(self.client, &table.table, &Layout::new(table)).await;
+        let schema = Schema::read(self.client, &table.table, &TableLayout::new(table)).await;
         self.schema = schema.map_err(|error| self.fault(&error))?;
         self.run("COMMIT").await.map(drop)
     }

@@ -45,10 +45,10 @@ use self::session::{InsertMethod, Progress, Session};
 use crate::delivery::BoxFuture;
 use crate::disposition::Fault;
 use crate::sinks::kit::driver::Call;
-use crate::sinks::kit::table::locks::Locks;
+use crate::sinks::kit::table::locks::LockContention;
 use crate::sinks::kit::table::{
-    Database, IntegerRows, Layout, Literals, Rows, StoredMessage, TestRow, Version, lifecycle,
-    qualified,
+    BatchRows, Database, IntegerRows, Literals, RowVersion, StoredMessage, TableLayout, TestRow,
+    lifecycle, qualified,
 };
 use crate::sinks::kit::url::UrlSettings as _;
 
@@ -66,7 +66,7 @@ pub(in crate::sinks) struct Postgres {
     session: Arc<Mutex<Option<Session>>>,
     /// The task that drops the temporary table from time to time.
     _expiry: AbortOnDropHandle<()>,
-    locks: Locks,
+    locks: LockContention,
     /// jetsink has just created the table.
     is_new: bool,
 }
@@ -82,7 +82,7 @@ impl Postgres {
             is_new,
             _expiry: AbortOnDropHandle::new(tokio::spawn(expire_stage(Arc::clone(&session)))),
             session,
-            locks: Locks::default(),
+            locks: LockContention::default(),
         };
         lifecycle::in_time(database.settings.shown_url(), database.probe()).await?;
         Ok(database)
@@ -115,7 +115,7 @@ impl Postgres {
 
     async fn stored_messages(
         &self,
-        rows: &Rows,
+        rows: &BatchRows,
         positions: &[usize],
     ) -> Result<Vec<StoredMessage>, Failure> {
         let mut slot = self.session.lock().await;
@@ -134,7 +134,11 @@ impl Postgres {
     }
 
     /// Stores the messages of the call, or its first messages, and defers the others.
-    async fn store_or_defer(&self, rows: &Rows, call: &Call<'_>) -> Result<Vec<Version>, Failure> {
+    async fn store_or_defer(
+        &self,
+        rows: &BatchRows,
+        call: &Call<'_>,
+    ) -> Result<Vec<RowVersion>, Failure> {
         let method = if rows.may_be_stored() {
             InsertMethod::Staged
         } else {
@@ -173,11 +177,11 @@ impl Postgres {
     /// that, unless a part is committed already.
     async fn write(
         &self,
-        rows: &Rows,
+        rows: &BatchRows,
         positions: Range<usize>,
         mut method: InsertMethod,
         progress: &mut Progress<'_>,
-    ) -> Result<Vec<Version>, Failure> {
+    ) -> Result<Vec<RowVersion>, Failure> {
         let mut slot = self.session.lock().await;
         let mut name_collisions = 0;
         loop {
@@ -230,9 +234,9 @@ impl Database for Postgres {
 
     fn store<'a>(
         &'a self,
-        rows: &'a Arc<Rows>,
+        rows: &'a Arc<BatchRows>,
         call: &'a Call<'a>,
-    ) -> BoxFuture<'a, Result<Vec<Version>, Fault>> {
+    ) -> BoxFuture<'a, Result<Vec<RowVersion>, Fault>> {
         Box::pin(async move {
             let began = Instant::now();
             let written = self.store_or_defer(rows, call).await;
@@ -247,7 +251,7 @@ impl Database for Postgres {
 
     fn look_up<'a>(
         &'a self,
-        rows: &'a Arc<Rows>,
+        rows: &'a Arc<BatchRows>,
         positions: &'a [usize],
         call: &'a Call<'a>,
     ) -> BoxFuture<'a, Result<Vec<StoredMessage>, Fault>> {
@@ -268,7 +272,7 @@ impl Database for Postgres {
         self.is_new
     }
 
-    fn test_row<'a>(&'a self, row: &'a Arc<Rows>) -> BoxFuture<'a, Option<TestRow>> {
+    fn test_row<'a>(&'a self, row: &'a Arc<BatchRows>) -> BoxFuture<'a, Option<TestRow>> {
         Box::pin(async move {
             let is_left_out = AtomicBool::new(false);
             let report = |_, _| is_left_out.store(true, Ordering::Relaxed);
@@ -311,7 +315,7 @@ impl Database for Postgres {
         Box::pin(async move { self.run(&sql).await.map(drop) })
     }
 
-    fn literals<'a>(&'a self, rows: &'a Arc<Rows>) -> BoxFuture<'a, Result<Literals, Fault>> {
+    fn literals<'a>(&'a self, rows: &'a Arc<BatchRows>) -> BoxFuture<'a, Result<Literals, Fault>> {
         Box::pin(async move {
             let mut slot = self.session.lock().await;
             let (session, _) = self.take(&mut slot).await?;
@@ -321,7 +325,7 @@ impl Database for Postgres {
 
     fn probe(&self) -> BoxFuture<'_, Result<(), Fault>> {
         Box::pin(async move {
-            let no_rows = Rows::new(&Layout::new(&self.settings.table));
+            let no_rows = BatchRows::new(&TableLayout::new(&self.settings.table));
             let mut progress = Progress::new(&|_, _| {});
             let written = self
                 .write(&no_rows, 0..0, InsertMethod::Direct, &mut progress)

@@ -9,7 +9,7 @@ use serde::Deserialize;
 use super::copy_text::text_literal;
 use super::error::RowError;
 use super::stage::{NUMBER_COLUMNS, insert, no_rows};
-use crate::sinks::kit::table::{Layout, Table};
+use crate::sinks::kit::table::{TableLayout, TableSchema};
 
 /// The temporary table. Its rows must outlast a commit, so each batch creates and drops it.
 pub(super) const PARTS_TABLE: &str = "jetsink_parts";
@@ -47,7 +47,7 @@ pub(super) struct Step {
 
 impl Parts {
     /// `table` is quoted already.
-    pub(super) fn new(table: &str, existing: &Table, layout: &Layout) -> Self {
+    pub(super) fn new(table: &str, existing: &TableSchema, layout: &TableLayout) -> Self {
         let block = format!(
             include_str!("parts.sql"),
             parts = PARTS_TABLE,

@@ -13,11 +13,11 @@ use super::{Postgres, PostgresSettings};
 use crate::delivery::BoxFuture;
 use crate::sinks::ReadBackError;
 use crate::sinks::kit::table::{
-    Database as _, IntegerRow, Layout, Select, Table, TableSettings, TextRules, TimePrecision,
-    next_in_time, qualified,
+    Database as _, IntegerRow, ReadOnlyDatabase, TableLayout, TableSchema, TableSettings,
+    TextRules, TimePrecision, next_in_time, qualified,
 };
 
-impl Select for PostgresSettings {
+impl ReadOnlyDatabase for PostgresSettings {
     const TIME_PRECISION: TimePrecision = TimePrecision {
         default_digits: 6,
         rounds: true,
@@ -34,10 +34,10 @@ impl Select for PostgresSettings {
     fn describe<'a>(
         &'a self,
         settings: &'a TableSettings,
-    ) -> BoxFuture<'a, Result<(Option<Table>, TextRules), ReadBackError>> {
+    ) -> BoxFuture<'a, Result<(Option<TableSchema>, TextRules), ReadBackError>> {
         Box::pin(async move {
             let (client, _connection) = connect(self).await?;
-            let schema = Schema::read(&client, &settings.table, &Layout::new(settings)).await;
+            let schema = Schema::read(&client, &settings.table, &TableLayout::new(settings)).await;
             let schema = schema.map_err(|error| query_error(self, &settings.table, &error))?;
             Ok((schema.table, DIALECT.text))
         })

@@ -6,8 +6,9 @@ use super::query::rows;
 use super::types::{column_type, sql_type};
 use crate::diagnostics::{Code, Finding};
 use crate::sinks::kit::table::{
-    Dialect, KeySyntax, Layout, Missing, NormalForm, PADDED_NUMBER, Repertoire, Replacement,
-    Syntax, Table, TableColumn, TextRules, literal, nullable_warning, qualified, quoted,
+    Dialect, KeySyntax, NormalForm, PADDED_NUMBER, Repertoire, Replacement, Syntax, TableColumn,
+    TableLayout, TableProblem, TableSchema, TextRules, literal, nullable_warning, qualified,
+    quoted,
 };
 
 pub(super) const DIALECT: Dialect<'_> = Dialect {
@@ -43,7 +44,7 @@ pub(super) const DIALECT: Dialect<'_> = Dialect {
 #[derive(Debug, Default)]
 pub(super) struct Schema {
     /// `None` if the table does not exist.
-    pub(super) table: Option<Table>,
+    pub(super) table: Option<TableSchema>,
     /// A value that changes whenever a column changes: the result of [`version_query`].
     pub(super) version: String,
     /// A column that jetsink writes has a type or a collation that is not built in.
@@ -51,7 +52,7 @@ pub(super) struct Schema {
     pub(super) may_use_plpgsql: bool,
     /// The problem, if the table's PostgreSQL schema is missing or forbidden. The other fields are
     /// then empty.
-    pub(super) namespace: Option<Missing>,
+    pub(super) namespace: Option<TableProblem>,
     /// The name belongs to a view or a foreign table, which cannot have a unique index.
     is_view_or_foreign: bool,
     /// The table, or those of its partitions, that a crash empties.
@@ -68,7 +69,11 @@ pub(super) struct Schema {
 
 impl Schema {
     /// Reads the table.
-    pub(super) async fn read(client: &Client, name: &str, layout: &Layout) -> Result<Self, Error> {
+    pub(super) async fn read(
+        client: &Client,
+        name: &str,
+        layout: &TableLayout,
+    ) -> Result<Self, Error> {
         let namespace = name.rsplit('.').nth(1);
         if let Some(namespace) = namespace
             && let Some(missing) = read_namespace(client, namespace).await?
@@ -172,7 +177,7 @@ impl Schema {
                 .map(|table| format!("ALTER TABLE {table} SET LOGGED;"))
                 .collect();
             warnings.push(
-                Missing {
+                TableProblem {
                     description,
                     sql: sql.join(" "),
                 }
@@ -183,7 +188,7 @@ impl Schema {
     }
 
     /// What can lose or double rows later, although jetsink can write.
-    pub(super) fn warnings(&self, name: &str, layout: &Layout) -> Vec<Finding> {
+    pub(super) fn warnings(&self, name: &str, layout: &TableLayout) -> Vec<Finding> {
         let mut warnings = self.durability_warnings();
         if let Some(column) = self
             .table
@@ -201,7 +206,7 @@ impl Schema {
     }
 
     /// Whether jetsink can create the table, which does not exist.
-    pub(super) fn can_create(&self, layout: &Layout) -> bool {
+    pub(super) fn can_create(&self, layout: &TableLayout) -> bool {
         self.namespace.is_none()
             && self.table.is_none()
             && layout.is_creatable()
@@ -209,12 +214,12 @@ impl Schema {
     }
 
     /// What the table or the user lacks.
-    pub(super) fn missing(&self, name: &str, layout: &Layout) -> Option<Finding> {
+    pub(super) fn missing(&self, name: &str, layout: &TableLayout) -> Option<Finding> {
         self.find_missing(name, layout)
             .map(|missing| missing.finding("run"))
     }
 
-    fn find_missing(&self, name: &str, layout: &Layout) -> Option<Missing> {
+    fn find_missing(&self, name: &str, layout: &TableLayout) -> Option<TableProblem> {
         if let Some(missing) = self
             .namespace
             .clone()
@@ -225,7 +230,7 @@ impl Schema {
         if self.table.is_none() && layout.is_creatable() && !self.grant_to_create.is_empty() {
             let description =
                 format!("table {name} does not exist, and the user may not create it");
-            return Some(Missing {
+            return Some(TableProblem {
                 description,
                 sql: self.grant_to_create.clone(),
             });
@@ -234,7 +239,7 @@ impl Schema {
             .missing(&qualified(name), self.table.as_ref(), layout)
             .or_else(|| {
                 let description = format!("the user lacks a privilege for table {name}");
-                (!self.grants.is_empty()).then(|| Missing {
+                (!self.grants.is_empty()).then(|| TableProblem {
                     description,
                     sql: self.grants.join(" "),
                 })
@@ -242,14 +247,14 @@ impl Schema {
     }
 
     /// Why the server would refuse every row.
-    fn unwritable(&self, name: &str, layout: &Layout) -> Option<Missing> {
+    fn unwritable(&self, name: &str, layout: &TableLayout) -> Option<TableProblem> {
         let written = |columns: &[String]| {
             layout
                 .names()
                 .find(|name| columns.iter().any(|column| column == name))
         };
         let without_sql = |description| {
-            Some(Missing {
+            Some(TableProblem {
                 description,
                 sql: String::new(),
             })
@@ -266,7 +271,7 @@ impl Schema {
         }
         // An insert can override an identity column, but an update cannot.
         let column = written(&self.identity_columns).filter(|_| !layout.key.is_empty())?;
-        Some(Missing {
+        Some(TableProblem {
             description: format!(
                 "column {column} of table {name} is GENERATED ALWAYS, so jetsink cannot replace its rows"
             ),
@@ -281,7 +286,7 @@ impl Schema {
 
 /// What the schema of this name lacks. Without the privilege to use it, every question about its
 /// tables is an error.
-async fn read_namespace(client: &Client, name: &str) -> Result<Option<Missing>, Error> {
+async fn read_namespace(client: &Client, name: &str) -> Result<Option<TableProblem>, Error> {
     let sql = format!(
         "SELECT quote_ident(current_user), oid, has_schema_privilege(oid, 'USAGE')
             FROM (SELECT (SELECT oid FROM pg_namespace WHERE nspname = {})) namespace (oid)",
@@ -301,7 +306,7 @@ async fn read_namespace(client: &Client, name: &str) -> Result<Option<Missing>, 
         ),
         (false, _) => return Ok(None),
     };
-    Ok(Some(Missing { description, sql }))
+    Ok(Some(TableProblem { description, sql }))
 }
 
 /// A query whose result changes whenever a column of the table changes.
@@ -329,7 +334,7 @@ const FIRST_USER_OID: u32 = 16384;
 
 /// The queries about the table. Each result row has a tag that says what it describes, a name, and
 /// a detail.
-fn catalog_query(name: &str, namespace: Option<&str>, layout: &Layout) -> String {
+fn catalog_query(name: &str, namespace: Option<&str>, layout: &TableLayout) -> String {
     let table = format!("to_regclass({})", literal(&qualified(name)));
     let columns =
         format!("FROM pg_attribute a WHERE attrelid = {table} AND attnum > 0 AND NOT attisdropped");

@@ -13,7 +13,7 @@ use tokio_postgres::{Client, Error};
 use super::copy_text::text_literal;
 use super::error::RowError;
 use super::query::rows;
-use crate::sinks::kit::table::Layout;
+use crate::sinks::kit::table::TableLayout;
 
 // The SQLSTATEs that the insert would report.
 const NOT_NULL_VIOLATION: &str = "23502";
@@ -24,7 +24,7 @@ pub(super) async fn screen(
     client: &Client,
     table: &str,
     stage: &str,
-    layout: &Layout,
+    layout: &TableLayout,
 ) -> Result<Vec<RowError>, Error> {
     // The insert takes only the newest row of each key. A bad item that a later item replaces is
     // never checked, so screening could refuse a message that the server accepts.
@@ -81,7 +81,7 @@ fn removal_query<'a>(stage: &str, conditions: impl Iterator<Item = &'a str>) -> 
 ///   `BEFORE INSERT` trigger (bits 2 and 4 of `tgtype`) can change the row.
 /// - A `CHECK` is listed if it reads only known columns (`conkey`), is enforced, and calls no
 ///   user's function (`pg_depend`), which could read earlier rows of the batch.
-fn constraints_query(table: &str, layout: &Layout) -> String {
+fn constraints_query(table: &str, layout: &TableLayout) -> String {
     let table = format!("to_regclass({})", text_literal(table));
     let names = layout.names().filter(|name| !layout.uses_default(name));
     let names = names.map(text_literal).collect::<Vec<_>>().join(", ");

@@ -4,7 +4,7 @@
 use sha2::{Digest as _, Sha256};
 
 use super::Postgres;
-use crate::sinks::kit::table::{Database as _, Layout, Table, list, quoted};
+use crate::sinks::kit::table::{Database as _, TableLayout, TableSchema, list, quoted};
 
 /// The name of the staged rows within a statement, and the beginning of their table's name.
 pub(super) const STAGE: &str = "jetsink_rows";
@@ -31,8 +31,8 @@ impl Stage {
         table: &str,
         version: &str,
         has_custom_types: bool,
-        existing: &Table,
-        layout: &Layout,
+        existing: &TableSchema,
+        layout: &TableLayout,
     ) -> Self {
         let select = no_rows(table, existing, layout);
         // Behind a pooler, a session also serves other pipelines, and outlives a change of the
@@ -56,7 +56,7 @@ impl Stage {
 }
 
 /// The query that gives a temporary table its columns.
-pub(super) fn no_rows(table: &str, existing: &Table, layout: &Layout) -> String {
+pub(super) fn no_rows(table: &str, existing: &TableSchema, layout: &TableLayout) -> String {
     let columns = layout.names().map(|name| {
         let column = quoted(name);
         // A value that will get its default is staged as NULL, which a domain can forbid.
@@ -106,7 +106,12 @@ impl Insert {
 }
 
 /// Inserts the rows of `source` into `table`. Both are SQL.
-pub(super) fn insert(table: &str, source: &str, existing: &Table, layout: &Layout) -> Insert {
+pub(super) fn insert(
+    table: &str,
+    source: &str,
+    existing: &TableSchema,
+    layout: &TableLayout,
+) -> Insert {
     let columns = layout.columns_in_sql();
     let values = layout
         .names()
@@ -163,7 +168,7 @@ pub(super) fn insert(table: &str, source: &str, existing: &Table, layout: &Layou
 pub(super) fn version_conflict_query(
     table: &str,
     source: &str,
-    layout: &Layout,
+    layout: &TableLayout,
     changed: usize,
 ) -> Option<String> {
     if layout.key.is_empty() {
@@ -178,7 +183,7 @@ pub(super) fn version_conflict_query(
 }
 
 /// The end of a subquery for the row of the table that has the key of a staged row.
-fn same_key(table: &str, layout: &Layout) -> String {
+fn same_key(table: &str, layout: &TableLayout) -> String {
     let conditions = layout.unique().into_iter().map(|name| {
         let name = quoted(name);
         format!("jetsink_old.{name} = {STAGE}.{name}")

@@ -1,7 +1,7 @@
 //! Which columns `add_columns` adds. The decision is the same for all databases.
 
 use super::settings::DIALECT;
-use crate::sinks::kit::table::{Table, TableColumn};
+use crate::sinks::kit::table::{TableColumn, TableSchema};
 
 /// The statements for a table that has `columns`, with a unique index on the first.
 fn statements(columns: &[&str], settings: &str) -> Vec<String> {
@@ -13,10 +13,10 @@ fn statements(columns: &[&str], settings: &str) -> Vec<String> {
         default: None,
         needs_value: false,
     };
-    let table = Table {
+    let table = TableSchema {
         columns: columns.iter().map(column).collect(),
         unique: vec![vec![columns[0].to_owned()]],
-        ..Table::default()
+        ..TableSchema::default()
     };
     let settings = toml::from_str(&format!("table = 't'\n{settings}")).unwrap();
     let additions = dialect.additions("t", Some(&table), &settings);

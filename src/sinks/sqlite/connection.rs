@@ -15,8 +15,8 @@ use super::insert::{Insert, execute, sql_literal};
 use super::types::{flexible_type, strict_type};
 use crate::disposition::Fault;
 use crate::sinks::kit::table::{
-    IntegerRows, Literals, NormalForm, Rows, StoredMessage, Table, TableColumn, TableSettings,
-    TestRow, Version,
+    BatchRows, IntegerRows, Literals, NormalForm, RowVersion, StoredMessage, TableColumn,
+    TableSchema, TableSettings, TestRow,
 };
 
 /// How long SQLite waits for another program that writes.
@@ -40,7 +40,7 @@ pub(super) enum Stored {
     Except {
         failed: Vec<(usize, Fault)>,
         /// With `key`: the versions of the stored rows that a message has failed to replace.
-        conflicting_versions: Vec<Version>,
+        conflicting_versions: Vec<RowVersion>,
     },
     /// Nothing, because of the message at this position.
     Nothing { position: usize, fault: Fault },
@@ -61,7 +61,11 @@ impl Connection {
     }
 
     /// Stores some messages in one transaction. They are safe on the disk when this returns.
-    pub(super) fn store(&mut self, rows: &Rows, positions: Range<usize>) -> Result<Stored, Fault> {
+    pub(super) fn store(
+        &mut self,
+        rows: &BatchRows,
+        positions: Range<usize>,
+    ) -> Result<Stored, Fault> {
         let mut failed = Vec::new();
         let mut conflicting_versions = Vec::new();
         let transaction = self
@@ -126,7 +130,7 @@ impl Connection {
     /// Which of the messages at these positions the table has.
     pub(super) fn look_up(
         &mut self,
-        rows: &Rows,
+        rows: &BatchRows,
         positions: &[usize],
     ) -> Result<Vec<StoredMessage>, Fault> {
         self.insert.refresh(&self.inner, &self.settings)?;
@@ -149,7 +153,7 @@ impl Connection {
 
     /// Inserts a test row and rolls back, to see whether the table accepts it. `None`: a trigger
     /// skips it.
-    pub(super) fn rehearse(&mut self, row: &Rows) -> Result<Option<TestRow>, Fault> {
+    pub(super) fn rehearse(&mut self, row: &BatchRows) -> Result<Option<TestRow>, Fault> {
         self.insert.refresh(&self.inner, &self.settings)?;
         let mut values = Vec::new();
         if self.insert.converter.convert(row, 0, &mut values).is_err() {
@@ -197,7 +201,7 @@ impl Connection {
         check_is_in_place(&self.settings.path, self.file)
     }
 
-    pub(super) fn literals(&mut self, rows: &Rows) -> Result<Literals, Fault> {
+    pub(super) fn literals(&mut self, rows: &BatchRows) -> Result<Literals, Fault> {
         self.insert.refresh(&self.inner, &self.settings)?;
         let converter = &self.insert.converter;
         Ok(converter.literals(rows, |_, value| Ok(sql_literal(value))))
@@ -305,12 +309,12 @@ fn enable_wal(connection: &rusqlite::Connection) -> rusqlite::Result<()> {
 pub(super) fn read_table(
     connection: &rusqlite::Connection,
     settings: &TableSettings,
-) -> rusqlite::Result<Option<Table>> {
+) -> rusqlite::Result<Option<TableSchema>> {
     let name = &settings.table;
     let is_strict = connection
         .prepare("SELECT 1 FROM pragma_table_list(?1) WHERE strict")?
         .exists([name])?;
-    let mut table = Table::default();
+    let mut table = TableSchema::default();
     let mut key = Vec::new();
     // An INTEGER PRIMARY KEY gets its value by itself.
     let columns = "SELECT name, type, pk, \"notnull\" AND dflt_value IS NULL AND NOT (pk AND upper(type) = 'INTEGER'), \

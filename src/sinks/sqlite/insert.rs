@@ -9,12 +9,14 @@ use super::settings::DIALECT;
 use super::{Sqlite, SqliteSettings};
 use crate::base::json;
 use crate::disposition::Fault;
-use crate::sinks::kit::table::{Converter, Database as _, Layout, Lookup, Value, Version, quoted};
+use crate::sinks::kit::table::{
+    ColumnValue, Database as _, Lookup, RowConverter, RowVersion, TableLayout, quoted,
+};
 
 /// The SQL, and the conversion of its parameters.
 pub(super) struct Insert {
     pub(super) sql: String,
-    pub(super) converter: Converter,
+    pub(super) converter: RowConverter,
     pub(super) lookup: Lookup,
     /// Whether the table has a trigger, whose changes can outlast a failed statement.
     pub(super) has_triggers: bool,
@@ -38,7 +40,7 @@ impl Insert {
         if let Some(missing) = settings.missing(table.as_ref()) {
             return Err(Fault::sink_down(missing.text()));
         }
-        let layout = Layout::new(&settings.table).for_table(table.as_ref());
+        let layout = TableLayout::new(&settings.table).for_table(table.as_ref());
         let table = table.unwrap_or_default();
         let name = quoted(&settings.table.table);
         let mut columns = layout.columns_in_sql();
@@ -74,7 +76,7 @@ impl Insert {
             ),
             key: layout.key_positions().map(|(index, _)| index).collect(),
             sql: format!("INSERT INTO {name} ({columns}) VALUES ({values}) {on_conflict}"),
-            converter: Converter::new(&layout, &table, DIALECT.text),
+            converter: RowConverter::new(&layout, &table, DIALECT.text),
             lookup: Lookup::new::<Sqlite>(&name, &layout, &table),
             has_triggers: has_triggers(connection, &settings.table.table).map_err(cannot_use)?,
             schema_version,
@@ -85,8 +87,8 @@ impl Insert {
     pub(super) fn stored_version(
         &self,
         connection: &rusqlite::Connection,
-        values: &[Value<'_>],
-    ) -> rusqlite::Result<Option<Version>> {
+        values: &[ColumnValue<'_>],
+    ) -> rusqlite::Result<Option<RowVersion>> {
         if self.key.is_empty() {
             return Ok(None);
         }
@@ -96,7 +98,7 @@ impl Insert {
         let mut rows = query.raw_query();
         Ok(rows.next()?.and_then(|row| {
             let integers: [_; 3] = std::array::from_fn(|column| row.get(column).ok());
-            Version::read(&integers)
+            RowVersion::read(&integers)
         }))
     }
 
@@ -114,26 +116,29 @@ impl Insert {
 }
 
 /// Inserts one row. Returns how many rows have changed.
-pub(super) fn execute(insert: &mut Statement<'_>, values: &[Value<'_>]) -> rusqlite::Result<usize> {
+pub(super) fn execute(
+    insert: &mut Statement<'_>,
+    values: &[ColumnValue<'_>],
+) -> rusqlite::Result<usize> {
     bind(insert, values.iter())?;
     insert.raw_execute()
 }
 
 pub(super) fn bind<'a>(
     statement: &mut Statement<'_>,
-    values: impl Iterator<Item = &'a Value<'a>>,
+    values: impl Iterator<Item = &'a ColumnValue<'a>>,
 ) -> rusqlite::Result<()> {
     for (index, value) in (1..).zip(values) {
         let json;
         let parameter = match value {
-            Value::Null => ValueRef::Null,
-            Value::Boolean(value) => ValueRef::Integer((*value).into()),
-            Value::Number(number) => numeric(number),
-            Value::Text(text) | Value::Unchecked(text) | Value::Json(text) => {
+            ColumnValue::Null => ValueRef::Null,
+            ColumnValue::Boolean(value) => ValueRef::Integer((*value).into()),
+            ColumnValue::Number(number) => numeric(number),
+            ColumnValue::Text(text) | ColumnValue::Unchecked(text) | ColumnValue::Json(text) => {
                 ValueRef::Text(text.as_bytes())
             }
-            Value::Bytes(bytes) => ValueRef::Blob(bytes),
-            Value::Array(_) | Value::Map(_) => {
+            ColumnValue::Bytes(bytes) => ValueRef::Blob(bytes),
+            ColumnValue::Array(_) | ColumnValue::Map(_) => {
                 json = value.to_json();
                 ValueRef::Text(&json)
             }
@@ -144,7 +149,7 @@ pub(super) fn bind<'a>(
 }
 
 /// The SQL for the value that [`bind`] would pass. Text is in hexadecimal, since it can have a NUL.
-pub(super) fn sql_literal(value: &Value<'_>) -> String {
+pub(super) fn sql_literal(value: &ColumnValue<'_>) -> String {
     let blob = |bytes: &[u8]| {
         let mut digits = Vec::new();
         json::write_hex(bytes, &mut digits);
@@ -152,15 +157,15 @@ pub(super) fn sql_literal(value: &Value<'_>) -> String {
     };
     let text = |bytes: &[u8]| format!("CAST({} AS TEXT)", blob(bytes));
     match value {
-        Value::Null => "NULL".to_owned(),
-        Value::Boolean(value) => u8::from(*value).to_string(),
-        Value::Number(number) if number.parse::<f64>().is_ok() => number.to_string(),
-        Value::Number(content)
-        | Value::Text(content)
-        | Value::Unchecked(content)
-        | Value::Json(content) => text(content.as_bytes()),
-        Value::Bytes(bytes) => blob(bytes),
-        Value::Array(_) | Value::Map(_) => text(&value.to_json()),
+        ColumnValue::Null => "NULL".to_owned(),
+        ColumnValue::Boolean(value) => u8::from(*value).to_string(),
+        ColumnValue::Number(number) if number.parse::<f64>().is_ok() => number.to_string(),
+        ColumnValue::Number(content)
+        | ColumnValue::Text(content)
+        | ColumnValue::Unchecked(content)
+        | ColumnValue::Json(content) => text(content.as_bytes()),
+        ColumnValue::Bytes(bytes) => blob(bytes),
+        ColumnValue::Array(_) | ColumnValue::Map(_) => text(&value.to_json()),
     }
 }
 

@@ -9,8 +9,8 @@ use super::settings::{DIALECT, SqliteSettings};
 use crate::diagnostics::{Code, Finding};
 use crate::disposition::Fault;
 use crate::sinks::DestinationCheck;
-use crate::sinks::kit::table::lifecycle::{self, Inspect};
-use crate::sinks::kit::table::{Dialect, Table, TableSettings, nullable_warning, quoted};
+use crate::sinks::kit::table::lifecycle::{self, TableInspector};
+use crate::sinks::kit::table::{Dialect, TableSchema, TableSettings, nullable_warning, quoted};
 
 /// Inspects the file without changing it.
 pub(super) async fn inspect(
@@ -55,7 +55,7 @@ async fn on_blocking_thread<T: Send + 'static>(
 struct Inspection<'a> {
     settings: &'a SqliteSettings,
     connection: Connection,
-    table: Option<Table>,
+    table: Option<TableSchema>,
 }
 
 impl<'a> Inspection<'a> {
@@ -71,7 +71,7 @@ impl<'a> Inspection<'a> {
     }
 }
 
-impl Inspect for Inspection<'_> {
+impl TableInspector for Inspection<'_> {
     fn settings(&self) -> &TableSettings {
         &self.settings.table
     }
@@ -84,11 +84,11 @@ impl Inspect for Inspection<'_> {
         self.settings.path.display().to_string()
     }
 
-    fn table(&self) -> Option<&Table> {
+    fn table(&self) -> Option<&TableSchema> {
         self.table.as_ref()
     }
 
-    fn table_mut(&mut self) -> Option<&mut Table> {
+    fn table_mut(&mut self) -> Option<&mut TableSchema> {
         self.table.as_mut()
     }
 

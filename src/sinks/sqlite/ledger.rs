@@ -19,10 +19,10 @@ use crate::base::clock::{Clock as _, SystemClock};
 use crate::base::value::DataType;
 use crate::disposition::{Fault, Refusal};
 use crate::sinks::kit::table::ledger::{
-    Access, Connect, Description, Execution, FailureCause, Grammar, LedgerConnection, PartFailure,
-    Statement, TextRows,
+    ConnectionPurpose, Execution, FailureCause, Grammar, LedgerConnection, LedgerConnector,
+    SavepointFailure, Statement, TableDescription, TextRows,
 };
-use crate::sinks::kit::table::{Dialect, Layout, TableSettings, Value, literal};
+use crate::sinks::kit::table::{ColumnValue, Dialect, TableLayout, TableSettings, literal};
 
 /// If taking the lock needs longer than this, another connection has held it.
 const NOTICEABLE_WAIT: Duration = Duration::from_millis(5);
@@ -42,9 +42,9 @@ struct OpenFile {
 }
 
 /// The index of a statement, and its values.
-type OwnedExecution = (usize, Vec<Value<'static>>);
+type OwnedExecution = (usize, Vec<ColumnValue<'static>>);
 
-impl Connect for SqliteSettings {
+impl LedgerConnector for SqliteSettings {
     const GRAMMAR: Grammar = Grammar::Sqlite;
     /// A transaction locks the whole file.
     const MAX_TRANSACTION_DURATION: Duration = Duration::from_millis(40);
@@ -53,11 +53,11 @@ impl Connect for SqliteSettings {
     type Connection = SqliteLedger;
 
     /// The file is the application's, so it is never created.
-    async fn connect(&self, access: Access) -> Result<SqliteLedger, Fault> {
+    async fn connect(&self, access: ConnectionPurpose) -> Result<SqliteLedger, Fault> {
         let settings = self.clone();
         let flags = match access {
-            Access::Check => OpenFlags::SQLITE_OPEN_READ_ONLY,
-            Access::Write => OpenFlags::SQLITE_OPEN_READ_WRITE,
+            ConnectionPurpose::Check => OpenFlags::SQLITE_OPEN_READ_ONLY,
+            ConnectionPurpose::Write => OpenFlags::SQLITE_OPEN_READ_WRITE,
         };
         let opening = spawn_blocking(move || {
             if settings.path.try_exists().is_ok_and(|exists| !exists) {
@@ -114,7 +114,7 @@ impl OpenFile {
         rows.collect()
     }
 
-    fn run(&self, part: &[OwnedExecution]) -> Result<Option<PartFailure>, Fault> {
+    fn run(&self, part: &[OwnedExecution]) -> Result<Option<SavepointFailure>, Fault> {
         let run = |sql| self.connection.execute_batch(sql).map_err(own_fault);
         run("SAVEPOINT jetsink_part")?;
         for (index, (number, values)) in part.iter().enumerate() {
@@ -122,7 +122,7 @@ impl OpenFile {
             let statement =
                 statement.ok_or_else(|| Fault::sink_down("a statement is not prepared"))?;
             let mut failure = match self.execute(statement, values) {
-                Ok(false) if statement.must_match() => PartFailure::no_match(index),
+                Ok(false) if statement.must_match() => SavepointFailure::no_match(index),
                 Ok(_) => continue,
                 Err(error) => failure_of_execution(index, error),
             };
@@ -134,7 +134,7 @@ impl OpenFile {
     }
 
     /// Returns whether the statement has found a row.
-    fn execute(&self, statement: &Statement, values: &[Value<'_>]) -> rusqlite::Result<bool> {
+    fn execute(&self, statement: &Statement, values: &[ColumnValue<'_>]) -> rusqlite::Result<bool> {
         let mut prepared = self.connection.prepare_cached(&statement.text)?;
         // Unlike the changes of the statement itself, the total includes those of a view's trigger.
         let earlier_changes = self.connection.total_changes();
@@ -196,16 +196,20 @@ impl LedgerConnection for SqliteLedger {
         self.query(select).await
     }
 
-    async fn describe(&mut self, name: &str, _layout: &Layout) -> Result<Description, Fault> {
+    async fn describe(
+        &mut self,
+        name: &str,
+        _layout: &TableLayout,
+    ) -> Result<TableDescription, Fault> {
         let settings = TableSettings {
             table: name.to_owned(),
             ..TableSettings::default()
         };
         let table =
             self.with_file(move |file| read_table(&file.connection, &settings).map_err(own_fault));
-        Ok(Description {
+        Ok(TableDescription {
             table: table.await?,
-            ..Description::default()
+            ..TableDescription::default()
         })
     }
 
@@ -238,11 +242,11 @@ impl LedgerConnection for SqliteLedger {
         .await
     }
 
-    async fn run(&mut self, part: &[Execution<'_>]) -> Result<(), PartFailure> {
+    async fn run(&mut self, part: &[Execution<'_>]) -> Result<(), SavepointFailure> {
         let part: Vec<_> = part.iter().map(to_owned).collect();
         let failure = self.with_file(move |file| file.run(&part)).await;
         failure
-            .map_err(|fault| PartFailure::new(0, fault))?
+            .map_err(|fault| SavepointFailure::new(0, fault))?
             .map_or(Ok(()), Err)
     }
 
@@ -287,19 +291,19 @@ fn to_owned(execution: &Execution<'_>) -> OwnedExecution {
             (has_fraction && execution.statement.has_division)
                 .then(|| as_real(value))
                 .flatten()
-                .unwrap_or_else(|| Value::clone(value).into_owned())
+                .unwrap_or_else(|| ColumnValue::clone(value).into_owned())
         });
     (execution.number, values.collect())
 }
 
 /// An integer as a real, which SQLite divides without truncating. `None` if that could lose digits.
-fn as_real(value: &Value<'_>) -> Option<Value<'static>> {
-    let Value::Number(number) = value else {
+fn as_real(value: &ColumnValue<'_>) -> Option<ColumnValue<'static>> {
+    let ColumnValue::Number(number) = value else {
         return None;
     };
     let integer: i64 = number.parse().ok()?;
     (integer.unsigned_abs() <= 1 << f64::MANTISSA_DIGITS)
-        .then(|| Value::Number(format!("{integer}.0").into()))
+        .then(|| ColumnValue::Number(format!("{integer}.0").into()))
 }
 
 fn text(value: ValueRef<'_>) -> Option<String> {
@@ -310,7 +314,7 @@ fn text(value: ValueRef<'_>) -> Option<String> {
     }
 }
 
-fn failure_of_execution(index: usize, error: Error) -> PartFailure {
+fn failure_of_execution(index: usize, error: Error) -> SavepointFailure {
     const FOREIGN_KEY_FAILED: &str = "FOREIGN KEY constraint failed";
     // SQLite implements RESTRICT as a trigger, so only the text tells the two apart.
     let is_restricted = is_code(&error, ffi::SQLITE_CONSTRAINT_TRIGGER)
@@ -325,9 +329,9 @@ fn failure_of_execution(index: usize, error: Error) -> PartFailure {
     } else {
         (FailureCause::Other, fault_of_statement(error))
     };
-    PartFailure {
+    SavepointFailure {
         cause,
-        ..PartFailure::new(index, fault)
+        ..SavepointFailure::new(index, fault)
     }
 }
 

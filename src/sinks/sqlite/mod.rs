@@ -24,7 +24,7 @@ use crate::delivery::BoxFuture;
 use crate::disposition::Fault;
 use crate::sinks::kit::driver::Call;
 use crate::sinks::kit::table::{
-    Database, IntegerRows, Literals, Rows, StoredMessage, TestRow, Version, quoted,
+    BatchRows, Database, IntegerRows, Literals, RowVersion, StoredMessage, TestRow, quoted,
 };
 
 /// The database file. One thread uses it at a time.
@@ -80,9 +80,9 @@ impl Database for Sqlite {
 
     fn store<'a>(
         &'a self,
-        rows: &'a Arc<Rows>,
+        rows: &'a Arc<BatchRows>,
         call: &'a Call<'a>,
-    ) -> BoxFuture<'a, Result<Vec<Version>, Fault>> {
+    ) -> BoxFuture<'a, Result<Vec<RowVersion>, Fault>> {
         let (rows, positions) = (Arc::clone(rows), call.positions());
         let stored = self.run(move |connection| connection.store(&rows, positions));
         Box::pin(async {
@@ -106,7 +106,7 @@ impl Database for Sqlite {
 
     fn look_up<'a>(
         &'a self,
-        rows: &'a Arc<Rows>,
+        rows: &'a Arc<BatchRows>,
         positions: &'a [usize],
         _call: &'a Call<'a>,
     ) -> BoxFuture<'a, Result<Vec<StoredMessage>, Fault>> {
@@ -123,7 +123,7 @@ impl Database for Sqlite {
         self.is_new
     }
 
-    fn test_row<'a>(&'a self, row: &'a Arc<Rows>) -> BoxFuture<'a, Option<TestRow>> {
+    fn test_row<'a>(&'a self, row: &'a Arc<BatchRows>) -> BoxFuture<'a, Option<TestRow>> {
         let row = Arc::clone(row);
         let rehearsed = self.run(move |connection| connection.rehearse(&row));
         Box::pin(async { rehearsed.await.ok().flatten() })
@@ -144,7 +144,7 @@ impl Database for Sqlite {
         self.run(move |connection| connection.change(&sql))
     }
 
-    fn literals<'a>(&'a self, rows: &'a Arc<Rows>) -> BoxFuture<'a, Result<Literals, Fault>> {
+    fn literals<'a>(&'a self, rows: &'a Arc<BatchRows>) -> BoxFuture<'a, Result<Literals, Fault>> {
         let rows = Arc::clone(rows);
         self.run(move |connection| connection.literals(&rows))
     }

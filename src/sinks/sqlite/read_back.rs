@@ -11,10 +11,10 @@ use super::{Sqlite, SqliteSettings};
 use crate::delivery::BoxFuture;
 use crate::sinks::ReadBackError;
 use crate::sinks::kit::table::{
-    Database as _, IntegerRow, Select, Table, TableSettings, TextRules, quoted,
+    Database as _, IntegerRow, ReadOnlyDatabase, TableSchema, TableSettings, TextRules, quoted,
 };
 
-impl Select for SqliteSettings {
+impl ReadOnlyDatabase for SqliteSettings {
     const IS_LOCAL: bool = true;
 
     fn microseconds(time: &str) -> String {
@@ -28,7 +28,7 @@ impl Select for SqliteSettings {
     fn describe<'a>(
         &'a self,
         settings: &'a TableSettings,
-    ) -> BoxFuture<'a, Result<(Option<Table>, TextRules), ReadBackError>> {
+    ) -> BoxFuture<'a, Result<(Option<TableSchema>, TextRules), ReadBackError>> {
         Box::pin(async move {
             let table = block_in_place(|| {
                 read_table(&connect(self, OpenFlags::SQLITE_OPEN_READ_ONLY)?, settings)

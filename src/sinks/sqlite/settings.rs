@@ -15,8 +15,8 @@ use crate::disposition::Fault;
 use crate::message::envelope::SourceNames;
 use crate::sinks::kit::table::ledger::LedgerSetup;
 use crate::sinks::kit::table::{
-    Database, Dialect, KeySyntax, Layout, Repertoire, Replacement, SqlSettings, Syntax, Table,
-    TableSettings, TextRules, Updater, quoted,
+    Database, Dialect, KeySyntax, Repertoire, Replacement, SqlSettings, Syntax, TableLayout,
+    TableSchema, TableSettings, TextRules, Updater, quoted,
 };
 use crate::sinks::{ColumnLimits, DestinationCheck, ReadBackError, Shorthand};
 
@@ -74,8 +74,8 @@ pub struct SqliteSettings {
 
 impl SqliteSettings {
     /// What the table lacks.
-    pub(super) fn missing(&self, table: Option<&Table>) -> Option<Finding> {
-        let layout = Layout::new(&self.table).for_table(table);
+    pub(super) fn missing(&self, table: Option<&TableSchema>) -> Option<Finding> {
+        let layout = TableLayout::new(&self.table).for_table(table);
         let missing = DIALECT.missing(&quoted(&self.table.table), table, &layout)?;
         Some(missing.finding(&format!("run this in {}", self.path.display())))
     }
@@ -138,7 +138,7 @@ impl SqlSettings for SqliteSettings {
         Sqlite::open(self).await
     }
 
-    async fn open_updater(&self, _layout: &Layout) -> Result<Box<dyn Updater>, ReadBackError> {
+    async fn open_updater(&self, _layout: &TableLayout) -> Result<Box<dyn Updater>, ReadBackError> {
         Ok(Box::new(SqliteUpdater::open(self)?))
     }
 }

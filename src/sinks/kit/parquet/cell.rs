@@ -5,7 +5,7 @@ use jiff::SignedDuration;
 use jiff::civil::{Date, DateTime, Time, date};
 
 use super::field::Type;
-use crate::sinks::kit::table::Value;
+use crate::sinks::kit::table::ColumnValue;
 
 const EPOCH: Date = date(1970, 1, 1);
 const SECONDS_PER_DAY: i64 = 86_400;
@@ -48,21 +48,29 @@ impl Arena {
 impl Cell {
     /// The cell for a value that was already converted for [`Type::storage`]. `None` if the value
     /// does not fit, which can still happen because that conversion does not parse a time of day.
-    pub(super) fn of(value: &Value<'_>, kind: &Type, arena: &mut Arena) -> Option<Self> {
+    pub(super) fn of(value: &ColumnValue<'_>, kind: &Type, arena: &mut Arena) -> Option<Self> {
         match (value, kind) {
-            (Value::Null, _) => Some(Self::Null),
-            (Value::Boolean(value), Type::Boolean) => Some(Self::Boolean(*value)),
-            (Value::Boolean(value), _) => Self::parse(if *value { "1" } else { "0" }, kind, arena),
-            (Value::Number(text) | Value::Text(text) | Value::Json(text), _) => {
+            (ColumnValue::Null, _) => Some(Self::Null),
+            (ColumnValue::Boolean(value), Type::Boolean) => Some(Self::Boolean(*value)),
+            (ColumnValue::Boolean(value), _) => {
+                Self::parse(if *value { "1" } else { "0" }, kind, arena)
+            }
+            (ColumnValue::Number(text) | ColumnValue::Text(text) | ColumnValue::Json(text), _) => {
                 Self::parse(text, kind, arena)
             }
-            (Value::Bytes(bytes), Type::Bytes) => Some(arena.copy(bytes)),
-            (Value::Array(items), Type::List(element)) => {
+            (ColumnValue::Bytes(bytes), Type::Bytes) => Some(arena.copy(bytes)),
+            (ColumnValue::Array(items), Type::List(element)) => {
                 let items = items.iter();
                 let cells = items.map(|item| Self::of(item, &element.kind, arena));
                 cells.collect::<Option<_>>().map(Self::List)
             }
-            (Value::Bytes(_) | Value::Array(_) | Value::Map(_) | Value::Unchecked(_), _) => None,
+            (
+                ColumnValue::Bytes(_)
+                | ColumnValue::Array(_)
+                | ColumnValue::Map(_)
+                | ColumnValue::Unchecked(_),
+                _,
+            ) => None,
         }
     }
 

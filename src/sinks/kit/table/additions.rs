@@ -1,7 +1,7 @@
 //! The columns that jetsink adds to an existing table, with `add_columns = true`.
 
-use super::existing::{Table, TableColumn};
-use super::layout::{Column, Layout, Source};
+use super::existing::{TableColumn, TableSchema};
+use super::layout::{ColumnSource, LayoutColumn, TableLayout};
 use super::settings::TableSettings;
 use super::sql::{Dialect, quoted};
 use crate::diagnostics::{Code, Finding};
@@ -9,7 +9,7 @@ use crate::disposition::Fault;
 
 /// A configured column that the table lacks.
 #[derive(Debug)]
-pub(in crate::sinks) struct Addition {
+pub(in crate::sinks) struct ColumnAddition {
     /// The `ALTER TABLE`.
     pub(in crate::sinks) sql: String,
     column: TableColumn,
@@ -21,19 +21,19 @@ impl Dialect<'_> {
     pub(in crate::sinks) fn additions(
         &self,
         name: &str,
-        table: Option<&Table>,
+        table: Option<&TableSchema>,
         settings: &TableSettings,
-    ) -> Vec<Addition> {
+    ) -> Vec<ColumnAddition> {
         let Some(table) = table.filter(|_| settings.add_columns) else {
             return Vec::new();
         };
-        let layout = Layout::new(settings).for_table(Some(table));
-        let is_new = |column: &&Column| {
+        let layout = TableLayout::new(settings).for_table(Some(table));
+        let is_new = |column: &&LayoutColumn| {
             table.column(&column.name).is_none() && is_safe_to_add(column, &layout)
         };
-        let addition = |column: &Column| {
+        let addition = |column: &LayoutColumn| {
             let type_name = self.type_for(column, true);
-            Addition {
+            ColumnAddition {
                 sql: format!(
                     "ALTER TABLE {name} ADD COLUMN {} {type_name}",
                     quoted(&column.name)
@@ -62,14 +62,14 @@ impl Dialect<'_> {
     pub(in crate::sinks) fn simulate_additions(
         &self,
         name: &str,
-        table: Option<&mut Table>,
+        table: Option<&mut TableSchema>,
         settings: &TableSettings,
     ) -> Vec<Finding> {
         let Some(table) = table else {
             return Vec::new();
         };
         let mut findings = Vec::new();
-        for Addition { sql, column } in self.additions(name, Some(table), settings) {
+        for ColumnAddition { sql, column } in self.additions(name, Some(table), settings) {
             let description = format!("jetsink will add a column at its start: {sql}");
             findings.push(Finding::info(Code::SinkTable, description));
             table.columns.push(column);
@@ -78,13 +78,13 @@ impl Dialect<'_> {
     }
 }
 
-impl Addition {
+impl ColumnAddition {
     /// Logs the added column, or reports why the statement failed. `table` was read after the
     /// statement, since another daemon can have added the column first.
     pub(in crate::sinks) fn report_result(
         &self,
         result: Result<(), Fault>,
-        table: Option<&Table>,
+        table: Option<&TableSchema>,
     ) -> Result<(), Fault> {
         let name = &self.column.name;
         let is_there = table.is_some_and(|table| table.column(name).is_some());
@@ -104,10 +104,13 @@ impl Addition {
 }
 
 /// Whether existing rows stay correct with a NULL in this column.
-fn is_safe_to_add(column: &Column, layout: &Layout) -> bool {
+fn is_safe_to_add(column: &LayoutColumn, layout: &TableLayout) -> bool {
     let is_configured = matches!(
         column.source,
-        Source::Path(_) | Source::Computed(_) | Source::Headers | Source::Payload
+        ColumnSource::Path(_)
+            | ColumnSource::Computed(_)
+            | ColumnSource::Headers
+            | ColumnSource::Payload
     );
     is_configured && !layout.is_builtin && !layout.key.contains(&column.name)
 }

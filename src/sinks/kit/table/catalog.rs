@@ -1,7 +1,7 @@
 //! The one implementation of [`TableCatalog`] for the SQL databases.
 
 use super::lifecycle::in_time;
-use super::{ColumnType, SqlSettings, Table, TableColumn, TableSettings};
+use super::{ColumnType, SqlSettings, TableColumn, TableSchema, TableSettings};
 use crate::delivery::BoxFuture;
 use crate::sinks::ReadBackError;
 use crate::sinks::catalog::{
@@ -56,7 +56,7 @@ impl<S: SqlSettings> TableCatalog for SqlCatalog<S> {
     }
 }
 
-fn summarize(name: &str, table: Table) -> ExistingTable {
+fn summarize(name: &str, table: TableSchema) -> ExistingTable {
     let columns = table.columns.iter().map(|column| ExistingColumn {
         name: column.name.clone(),
         content: content(column.column_type.innermost(), &column.type_name),
@@ -92,7 +92,7 @@ fn content(column_type: &ColumnType, type_name: &str) -> ColumnContent {
     }
 }
 
-fn fallback(column: &TableColumn, table: &Table) -> ColumnFallback {
+fn fallback(column: &TableColumn, table: &TableSchema) -> ColumnFallback {
     if table.generated_columns.contains(&column.name) {
         ColumnFallback::Computed
     } else if column.needs_value {

@@ -6,13 +6,13 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::column_type::ColumnType;
-use super::convert::{Converter, Repertoire, TextRules, Value};
+use super::convert::{ColumnValue, Repertoire, RowConverter, TextRules};
 use super::encoder::RowEncoder;
 use super::epochs::Epochs;
-use super::existing::{Table, TableColumn};
-use super::layout::Layout;
+use super::existing::{TableColumn, TableSchema};
+use super::layout::TableLayout;
 use super::options::{ColumnOptions, ColumnSetting};
-use super::rows::Rows;
+use super::rows::BatchRows;
 use crate::base::value::{Checks, DataType};
 use crate::disposition::Refusal;
 use crate::message::expression::RowExpression;
@@ -169,14 +169,14 @@ impl From<DeclaredColumns> for BTreeMap<String, ColumnSetting> {
 /// Takes the values of the declared columns out of a message, and converts them.
 #[derive(Debug)]
 pub(in crate::sinks) struct ValueReader {
-    layout: Layout,
-    converter: Converter,
+    layout: TableLayout,
+    converter: RowConverter,
     payload_mode: PayloadMode,
 }
 
 /// Holds the text of the values of one message. It is reused for the next message.
 #[derive(Debug, Default)]
-pub(in crate::sinks) struct ValueBuffer(Option<Rows>);
+pub(in crate::sinks) struct ValueBuffer(Option<BatchRows>);
 
 impl ValueReader {
     /// `storage_of` gives the name of a column's type, and what that type holds.
@@ -186,7 +186,7 @@ impl ValueReader {
         storage_of: impl Fn(&DeclaredColumn) -> (String, ColumnType),
     ) -> Self {
         let values = columns.iter();
-        let layout = Layout::of_values(values.map(|column| {
+        let layout = TableLayout::of_values(values.map(|column| {
             let name = column.name.as_str();
             (name, column.from.clone(), column.options.clone())
         }));
@@ -200,12 +200,12 @@ impl ValueReader {
                 needs_value: false,
             }
         });
-        let table = Table {
+        let table = TableSchema {
             columns: stored.collect(),
-            ..Table::default()
+            ..TableSchema::default()
         };
         Self {
-            converter: Converter::new(&layout, &table, TEXT_RULES),
+            converter: RowConverter::new(&layout, &table, TEXT_RULES),
             layout,
             payload_mode,
         }
@@ -219,12 +219,12 @@ impl ValueReader {
         &self,
         record: &Record,
         buffer: &'a mut ValueBuffer,
-    ) -> Result<Vec<Value<'a>>, Refusal> {
+    ) -> Result<Vec<ColumnValue<'a>>, Refusal> {
         let mut values = Vec::with_capacity(self.layout.columns.len());
         if self.layout.columns.is_empty() {
             return Ok(values);
         }
-        let rows = buffer.0.get_or_insert_with(|| Rows::new(&self.layout));
+        let rows = buffer.0.get_or_insert_with(|| BatchRows::new(&self.layout));
         rows.reset(&self.layout);
         RowEncoder::new(&self.layout, self.payload_mode, Epochs::default()).write(record, rows)?;
         self.converter.convert(rows, 0, &mut values)?;

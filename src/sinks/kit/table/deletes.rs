@@ -4,9 +4,9 @@
 //! redelivery of an old message would bring the row back.
 
 use super::column_type::ColumnType;
-use super::existing::{Table, TableColumn};
-use super::layout::{Column, DELETED, Layout, Source};
-use super::requirements::Missing;
+use super::existing::{TableColumn, TableSchema};
+use super::layout::{ColumnSource, DELETED, LayoutColumn, TableLayout};
+use super::requirements::TableProblem;
 use super::settings::TableSettings;
 use super::sql::{Dialect, list, quoted};
 use crate::base::value::DataType;
@@ -29,11 +29,11 @@ pub(in crate::sinks) enum Replacement {
 impl TableSettings {
     /// Whether the markers that the server leaves for removed messages delete rows.
     pub(in crate::sinks) fn takes_markers(&self, stream: &str) -> bool {
-        Layout::new(&self.for_stream(stream)).takes_markers()
+        TableLayout::new(&self.for_stream(stream)).takes_markers()
     }
 }
 
-impl Layout {
+impl TableLayout {
     /// Whether the subject alone gives the key, or the parent key. A deletion marker has no
     /// payload.
     pub(super) fn has_key_in_subject(&self) -> bool {
@@ -43,16 +43,16 @@ impl Layout {
         let needs_more = |path: &FieldPath| !path.follows_from_subject();
         !self.key.is_empty()
             && self.key_columns().all(|column| match &column.source {
-                Source::Stream => true,
-                Source::Path(path) => !needs_more(path),
-                Source::Computed(value) => !value.reads_item() && !value.reads(needs_more),
-                Source::StreamSequence
-                | Source::Timestamp
-                | Source::StreamCreated
-                | Source::ItemIndex
-                | Source::Deleted
-                | Source::Headers
-                | Source::Payload => false,
+                ColumnSource::Stream => true,
+                ColumnSource::Path(path) => !needs_more(path),
+                ColumnSource::Computed(value) => !value.reads_item() && !value.reads(needs_more),
+                ColumnSource::StreamSequence
+                | ColumnSource::Timestamp
+                | ColumnSource::StreamCreated
+                | ColumnSource::ItemIndex
+                | ColumnSource::Deleted
+                | ColumnSource::Headers
+                | ColumnSource::Payload => false,
             })
     }
 
@@ -62,16 +62,16 @@ impl Layout {
 
     /// Whether jetsink writes the column `deleted`.
     pub(super) fn marks_deleted(&self) -> bool {
-        self.column_of(&Source::Deleted).is_some()
+        self.column_of(&ColumnSource::Deleted).is_some()
     }
 
     /// The layout without `deleted`, if the table exists and lacks it. That column is the last, so
     /// rows of the whole layout still fit. A table with `parent_key` must have it.
-    pub(in crate::sinks) fn for_table(mut self, table: Option<&Table>) -> Self {
+    pub(in crate::sinks) fn for_table(mut self, table: Option<&TableSchema>) -> Self {
         let lacks_flag = table.is_some_and(|table| !table.columns.iter().any(is_deleted_flag));
         if lacks_flag && self.parents.is_none() {
             self.columns
-                .pop_if(|column| column.source == Source::Deleted);
+                .pop_if(|column| column.source == ColumnSource::Deleted);
         }
         self
     }
@@ -95,12 +95,12 @@ fn is_deleted_flag(column: &TableColumn) -> bool {
 
 impl Dialect<'_> {
     /// What the operator should know about deletes in the table `name`, which is quoted already.
-    /// `layout` is [for this table](Layout::for_table).
+    /// `layout` is [for this table](TableLayout::for_table).
     pub(in crate::sinks) fn delete_findings(
         &self,
         name: &str,
-        table: Option<&Table>,
-        layout: &Layout,
+        table: Option<&TableSchema>,
+        layout: &TableLayout,
     ) -> Vec<Finding> {
         let mut findings = Vec::from_iter(bucket_key_finding(layout));
         if layout.has_deletes {
@@ -123,10 +123,10 @@ impl Dialect<'_> {
     pub(super) fn not_null_problem(
         &self,
         name: &str,
-        table: &Table,
-        layout: &Layout,
-    ) -> Option<Missing> {
-        let refuses_null = |column: &Column| {
+        table: &TableSchema,
+        layout: &TableLayout,
+    ) -> Option<TableProblem> {
+        let refuses_null = |column: &LayoutColumn| {
             let existing = table.column(&column.name)?;
             // A default does not replace a NULL that a statement names, except in ClickHouse.
             let ignores_default = existing.default.is_some()
@@ -158,11 +158,11 @@ impl Dialect<'_> {
         };
         Some(
             match columns.iter().map(change).collect::<Option<Vec<_>>>() {
-                Some(changes) => Missing {
+                Some(changes) => TableProblem {
                     description,
                     sql: format!("ALTER TABLE {name} {};", changes.join(", ")),
                 },
-                None => Missing {
+                None => TableProblem {
                     description: format!(
                         "{description}; create the table again without NOT NULL there"
                     ),
@@ -172,7 +172,7 @@ impl Dialect<'_> {
         )
     }
 
-    fn missing_flag_finding(&self, name: &str, table: Option<&Table>) -> Finding {
+    fn missing_flag_finding(&self, name: &str, table: Option<&TableSchema>) -> Finding {
         let description = format!(
             "table {name} has no boolean column {DELETED} for jetsink, so a delete only sets the \
              values of its row to NULL"
@@ -190,7 +190,7 @@ impl Dialect<'_> {
         )
     }
 
-    fn view_and_cleanup_advice(&self, name: &str, layout: &Layout) -> [Finding; 2] {
+    fn view_and_cleanup_advice(&self, name: &str, layout: &TableLayout) -> [Finding; 2] {
         let (modifier, merge) = match self.replacement {
             Replacement::Immediate => ("", String::new()),
             Replacement::OnMerge => (" FINAL", format!("OPTIMIZE TABLE {name} FINAL; ")),
@@ -230,7 +230,7 @@ impl Dialect<'_> {
 }
 
 /// Warns if the table's key cannot mirror the deletes of a key-value bucket.
-pub(super) fn bucket_key_finding(layout: &Layout) -> Option<Finding> {
+pub(super) fn bucket_key_finding(layout: &TableLayout) -> Option<Finding> {
     if !layout.is_of_bucket || layout.key.is_empty() {
         return None;
     }

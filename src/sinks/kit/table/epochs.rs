@@ -12,9 +12,9 @@
 //! would look older than the rows of the lost messages, so each step back starts an epoch that is
 //! one microsecond later. All daemons compute the same value, and read it from the table.
 
-use super::layout::{Layout, Source};
+use super::layout::{ColumnSource, TableLayout};
 use super::sql::{literal, quoted};
-use super::version::Version;
+use super::version::RowVersion;
 use crate::base::clock::Timestamp;
 use crate::delivery::StreamAge;
 
@@ -37,7 +37,7 @@ pub(super) struct Epoch {
 
 /// The epoch that a step back has started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Step {
+pub(super) struct StepBack {
     pub(super) created: Timestamp,
     /// The lowest sequence that is known to belong to the epoch.
     pub(super) first_sequence: u64,
@@ -60,16 +60,21 @@ pub(super) struct Epochs {
     closed: Vec<Epoch>,
     /// The time for new messages, unless the stream has stepped back.
     current: Timestamp,
-    steps: Vec<Step>,
+    steps: Vec<StepBack>,
 }
 
 impl EpochQuery {
     /// `microseconds` gives the SQL for a time as microseconds since 1970.
-    pub(super) fn new(layout: &Layout, stream: &str, microseconds: fn(&str) -> String) -> Self {
+    pub(super) fn new(
+        layout: &TableLayout,
+        stream: &str,
+        microseconds: fn(&str) -> String,
+    ) -> Self {
         let column = |source| layout.column_of(&source).map(quoted);
-        let created = column(Source::StreamCreated).unwrap_or_default();
-        let sequence = column(Source::StreamSequence).unwrap_or_default();
-        let time = column(Source::Timestamp).map(|time| microseconds(&format!("max({time})")));
+        let created = column(ColumnSource::StreamCreated).unwrap_or_default();
+        let sequence = column(ColumnSource::StreamSequence).unwrap_or_default();
+        let time =
+            column(ColumnSource::Timestamp).map(|time| microseconds(&format!("max({time})")));
         let columns = [
             microseconds(&created),
             format!("min({sequence})"),
@@ -77,7 +82,7 @@ impl EpochQuery {
             time.unwrap_or_else(|| "NULL".to_owned()),
         ];
         let of_stream =
-            column(Source::Stream).map(|name| format!("WHERE {name} = {}", literal(stream)));
+            column(ColumnSource::Stream).map(|name| format!("WHERE {name} = {}", literal(stream)));
         let clauses = format!(
             "{} GROUP BY {created} ORDER BY {created} DESC LIMIT 1000",
             of_stream.unwrap_or_default()
@@ -107,16 +112,16 @@ impl Epoch {
     }
 
     /// The version of its newest row.
-    pub(super) const fn newest(&self) -> Version {
-        Version {
+    pub(super) const fn newest(&self) -> RowVersion {
+        RowVersion {
             created: self.created,
             sequence: self.last_sequence,
             stored_at: self.last_stored_at,
         }
     }
 
-    pub(super) const fn as_step(&self) -> Step {
-        Step {
+    pub(super) const fn as_step(&self) -> StepBack {
+        StepBack {
             created: self.created,
             first_sequence: self.first_sequence,
         }
@@ -125,7 +130,10 @@ impl Epoch {
     /// Merges each epoch that a step back has started into its predecessor. Returns one epoch for
     /// each creation time that a server has reported, and the steps. `created` is the time that the
     /// server reports now.
-    pub(super) fn without_steps(in_table: &[Self], created: Timestamp) -> (Vec<Self>, Vec<Step>) {
+    pub(super) fn without_steps(
+        in_table: &[Self],
+        created: Timestamp,
+    ) -> (Vec<Self>, Vec<StepBack>) {
         let created = truncate_to_microseconds(created);
         let mut in_table = in_table.to_vec();
         in_table.sort_by_key(|epoch| epoch.created);
@@ -240,25 +248,25 @@ impl Epochs {
 
     /// Whether a row with this value of `stream_created` is from this stream.
     pub(super) fn contains(&self, created: Timestamp) -> bool {
-        self.reported()
+        self.reported_times()
             .any(|reported| derives_from(created, reported))
     }
 
-    fn reported(&self) -> impl Iterator<Item = Timestamp> {
+    fn reported_times(&self) -> impl Iterator<Item = Timestamp> {
         let closed = self.closed.iter().map(|epoch| epoch.created);
         closed.chain([self.current])
     }
 
     /// Whether a step back has started a later epoch at or below the sequence of this row.
-    pub(super) fn supersedes(&self, row: Version) -> bool {
-        let is_later = |step: &Step| step.created > row.created;
+    pub(super) fn supersedes(&self, row: RowVersion) -> bool {
+        let is_later = |step: &StepBack| step.created > row.created;
         let mut steps = self.steps.iter();
         steps.any(|step| is_later(step) && step.first_sequence <= row.sequence)
     }
 
     /// The epoch after the one of this row, from this sequence on.
-    pub(super) const fn step_after(row: Version, first_sequence: u64) -> Step {
-        Step {
+    pub(super) const fn step_after(row: RowVersion, first_sequence: u64) -> StepBack {
+        StepBack {
             created: Timestamp(row.created.0.saturating_add(MICROSECOND)),
             first_sequence,
         }
@@ -266,9 +274,9 @@ impl Epochs {
 
     /// Starts the epoch, or lowers its first sequence. Returns false if that changes nothing, or if
     /// it is no step of this stream.
-    pub(super) fn add(&mut self, step: Step) -> bool {
+    pub(super) fn add(&mut self, step: StepBack) -> bool {
         let is_step =
-            self.contains(step.created) && self.reported().all(|time| time != step.created);
+            self.contains(step.created) && self.reported_times().all(|time| time != step.created);
         let is_new = is_step && self.created_for(step.first_sequence) < step.created;
         if is_new {
             self.steps.retain(|known| known.created != step.created);
@@ -277,7 +285,7 @@ impl Epochs {
         is_new
     }
 
-    pub(super) fn steps(&self) -> &[Step] {
+    pub(super) fn steps(&self) -> &[StepBack] {
         &self.steps
     }
 }

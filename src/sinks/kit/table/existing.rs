@@ -1,16 +1,16 @@
 //! An existing table as the database's catalog describes it. Its methods compare the table with a
-//! [`Layout`], the columns that jetsink writes.
+//! [`TableLayout`], the columns that jetsink writes.
 
 use std::collections::BTreeMap;
 
 use super::column_type::ColumnType;
-use super::layout::Layout;
+use super::layout::TableLayout;
 use super::normal_form::NormalForm;
 use crate::base::text::nearest;
 
 /// The columns, indexes and partitioning of a table.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(in crate::sinks) struct Table {
+pub(in crate::sinks) struct TableSchema {
     pub(in crate::sinks) columns: Vec<TableColumn>,
     /// For each NOT NULL column, the clause of `ALTER TABLE` that lets it take NULL, in a database
     /// that needs its whole definition for that.
@@ -48,7 +48,7 @@ pub(in crate::sinks) struct TableColumn {
     pub(in crate::sinks) needs_value: bool,
 }
 
-impl Table {
+impl TableSchema {
     /// The type of a column.
     pub(in crate::sinks) fn type_of(&self, column: &str) -> Option<&str> {
         self.column(column).map(|found| found.type_name.as_str())
@@ -57,7 +57,7 @@ impl Table {
     /// The SQL for the value of a column: `value`, or the column's default where that applies.
     pub(in crate::sinks) fn value_or_default(
         &self,
-        layout: &Layout,
+        layout: &TableLayout,
         name: &str,
         value: &str,
     ) -> String {
@@ -69,7 +69,7 @@ impl Table {
     }
 
     /// The auto-increment columns whose numbers the updates of a key would use up.
-    pub(in crate::sinks) fn auto_increments_at_risk(&self, layout: &Layout) -> Vec<&str> {
+    pub(in crate::sinks) fn auto_increments_at_risk(&self, layout: &TableLayout) -> Vec<&str> {
         let is_written = |name: &str| {
             layout
                 .names()
@@ -93,7 +93,7 @@ impl Table {
 
     /// A column of the unique index that is NULL for a message without its value. The index then
     /// does not recognize that message.
-    pub(in crate::sinks) fn nullable_in_index(&self, layout: &Layout) -> Option<&str> {
+    pub(in crate::sinks) fn nullable_in_index(&self, layout: &TableLayout) -> Option<&str> {
         let always_set = layout.unique();
         let may_be_null = |name: &&String| {
             self.nullable.contains(name)
@@ -114,7 +114,7 @@ impl Table {
     /// The unique index by which the database recognizes a message or its key. An index for
     /// messages can have more columns that jetsink writes: a partitioned table needs the column of
     /// its partitions in each unique index, and a message always has the same value there.
-    pub(in crate::sinks) fn index_for(&self, layout: &Layout) -> Option<&[String]> {
+    pub(in crate::sinks) fn index_for(&self, layout: &TableLayout) -> Option<&[String]> {
         let is_in = |names: &[String], name: &str| {
             names.iter().any(|other| other.eq_ignore_ascii_case(name))
         };

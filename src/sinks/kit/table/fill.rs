@@ -2,12 +2,12 @@
 //! existed (docs/guides/tables.md#when-the-messages-change). The messages are read again, and each
 //! row gets an `UPDATE` that matches only if that message has written the row.
 
-use super::convert::{Converter, Value};
+use super::convert::{ColumnValue, RowConverter};
 use super::encoder::RowEncoder;
-use super::epochs::{Epoch, EpochQuery, Epochs, MAX_STEPS, Step};
-use super::layout::{Layout, STREAM_CREATED, Source, original_of};
+use super::epochs::{Epoch, EpochQuery, Epochs, MAX_STEPS, StepBack};
+use super::layout::{ColumnSource, STREAM_CREATED, TableLayout, original_of};
 use super::read_back::{IntegerRow, next_in_time};
-use super::rows::Rows;
+use super::rows::BatchRows;
 use super::settings::TableSettings;
 use super::sql::quoted;
 use super::sql_settings::SqlSettings;
@@ -32,7 +32,7 @@ pub(in crate::sinks) struct Update {
     /// The stream sequence of the message.
     sequence: u64,
     /// The column to set and its value; then the columns that identify the row, and their values.
-    pub(in crate::sinks) values: Row,
+    pub(in crate::sinks) values: NamedValues,
     /// A further SQL condition, with its `AND`.
     condition: String,
 }
@@ -59,33 +59,33 @@ pub(super) struct TableFill<S> {
     column: String,
     /// The earliest time at which the stream is known to have existed.
     stream_existed_at: Timestamp,
-    tables: Vec<Target>,
+    tables: Vec<TableToFill>,
 }
 
 /// One table to fill.
-struct Target {
+struct TableToFill {
     settings: TableSettings,
     /// The column to fill, and those that identify a row. Other columns cannot refuse a message.
-    with_column: Columns,
+    with_column: ColumnSubset,
     /// Only the columns that identify a row.
-    identity: Columns,
+    identity: ColumnSubset,
     /// The filter for a table with `key` and without a timestamp. Only `stream_created` tells two
     /// messages with the same sequence apart there.
     epoch_filter: Option<EpochFilter>,
     /// With `key`: the SQL condition, with its `AND`, for the rows of earlier streams.
-    of_earlier_streams: Option<String>,
+    earlier_streams_condition: Option<String>,
     updater: Box<dyn Updater>,
 }
 
 /// Some columns of a table.
-struct Columns {
+struct ColumnSubset {
     /// The columns, and where their values come from.
-    layout: Layout,
-    converter: Converter,
+    layout: TableLayout,
+    converter: RowConverter,
 }
 
 /// The values of a row, each with the name of its column.
-type Row = Vec<(String, Value<'static>)>;
+type NamedValues = Vec<(String, ColumnValue<'static>)>;
 
 /// The values of `stream_created` that the rows of the present stream have.
 struct EpochFilter {
@@ -94,7 +94,7 @@ struct EpochFilter {
     earliest: Timestamp,
     latest: Timestamp,
     /// Where the server has lost writes and reused their sequences, with a later `stream_created`.
-    steps: Vec<Step>,
+    steps: Vec<StepBack>,
 }
 
 impl<S: SqlSettings> TableFill<S> {
@@ -108,7 +108,7 @@ impl<S: SqlSettings> TableFill<S> {
     ) -> Result<Self, ReadBackError> {
         let mut targets = Vec::new();
         for table in tables {
-            targets.push(Target::open(&table, column, scope, stream).await?);
+            targets.push(TableToFill::open(&table, column, scope, stream).await?);
         }
         Ok(Self {
             database,
@@ -155,7 +155,7 @@ impl<S: SqlSettings> ColumnFill for TableFill<S> {
             let mut nulls = 0;
             let mut visit = |[count, ..]: IntegerRow| nulls += count.map_or(0, i64::unsigned_abs);
             for name in self.database.table().table_names() {
-                let table = <S as super::Select>::table(name);
+                let table = <S as super::ReadOnlyDatabase>::table(name);
                 let sql = format!("SELECT count(*) FROM {table} WHERE {column} IS NULL");
                 self.database.select(name, sql, &mut visit).await?;
             }
@@ -164,7 +164,7 @@ impl<S: SqlSettings> ColumnFill for TableFill<S> {
     }
 }
 
-impl Target {
+impl TableToFill {
     async fn open<S: SqlSettings>(
         database: &S,
         column: &str,
@@ -174,11 +174,12 @@ impl Target {
         let settings = database.table();
         let name = &settings.table;
         check_column(settings, column)?;
-        let updater = next_in_time(name, database.open_updater(&Layout::new(settings))).await??;
+        let updater =
+            next_in_time(name, database.open_updater(&TableLayout::new(settings))).await??;
         let (table, text) = next_in_time(name, database.describe(settings)).await??;
         let absent = || ReadBackError::Unavailable(format!("table {name} does not exist"));
         let table = table.ok_or_else(absent)?;
-        let layout = Layout::new(settings).for_table(Some(&table));
+        let layout = TableLayout::new(settings).for_table(Some(&table));
         if let Some(absent) = layout.names().find(|name| table.column(name).is_none()) {
             return Err(ReadBackError::Unavailable(format!(
                 "table {name} has no column {absent}; start the daemon with this configuration first"
@@ -188,21 +189,21 @@ impl Target {
         if !layout.key.is_empty() && layout.timestamp().is_none() {
             epoch_filter = Some(EpochFilter::read(database, &layout, scope, stream).await?);
         }
-        let of_earlier_streams = (!layout.key.is_empty()).then(|| {
+        let earlier_streams_condition = (!layout.key.is_empty()).then(|| {
             let created = S::microseconds(&quoted(STREAM_CREATED));
             format!(
                 " AND {created} < {}",
                 scope.stream_existed_at.0.div_euclid(1000)
             )
         });
-        let identity = identity(&layout);
+        let identity = identity_columns(&layout);
         let subset = |names: &[&str]| {
             let mut layout = layout.clone();
             layout
                 .columns
                 .retain(|candidate| names.contains(&&*candidate.name));
-            Columns {
-                converter: Converter::new(&layout, &table, text),
+            ColumnSubset {
+                converter: RowConverter::new(&layout, &table, text),
                 layout,
             }
         };
@@ -212,7 +213,7 @@ impl Target {
             identity: subset(&identity),
             settings: settings.clone(),
             epoch_filter,
-            of_earlier_streams,
+            earlier_streams_condition,
         })
     }
 
@@ -244,7 +245,7 @@ impl Target {
         let mut updates = Vec::new();
         for mut values in rows {
             values.sort_by_key(|(name, _)| name != column);
-            if values.iter().all(|(_, value)| *value != Value::Null) {
+            if values.iter().all(|(_, value)| *value != ColumnValue::Null) {
                 updates.push(Update {
                     sequence: record.stream_sequence,
                     values,
@@ -265,16 +266,16 @@ impl Target {
     /// The same update for a row in which a restored message ranks as its original. The timestamp of
     /// that row can be that of either message.
     fn for_original(&self, update: &Update, original: Identity) -> Option<Update> {
-        let of_earlier_streams = self.of_earlier_streams.as_ref()?;
+        let earlier_streams_condition = self.earlier_streams_condition.as_ref()?;
         let layout = &self.identity.layout;
-        let sequence = layout.column_of(&Source::StreamSequence)?;
+        let sequence = layout.column_of(&ColumnSource::StreamSequence)?;
         let mut values = update.values.clone();
         values.retain(|(name, _)| name != sequence && layout.timestamp() != Some(name.as_str()));
         Some(Update {
             sequence: update.sequence,
             values,
             condition: format!(
-                " AND {} = {}{of_earlier_streams}",
+                " AND {} = {}{earlier_streams_condition}",
                 quoted(sequence),
                 original.sequence
             ),
@@ -303,16 +304,16 @@ impl Target {
     }
 }
 
-impl Columns {
-    fn rows(&self, record: &Record, mode: PayloadMode) -> Result<Vec<Row>, Refusal> {
-        let mut rows = Rows::new(&self.layout);
+impl ColumnSubset {
+    fn rows(&self, record: &Record, mode: PayloadMode) -> Result<Vec<NamedValues>, Refusal> {
+        let mut rows = BatchRows::new(&self.layout);
         RowEncoder::new(&self.layout, mode, Epochs::default()).write(record, &mut rows)?;
         let convert = |row| {
             let mut values = Vec::new();
             self.converter.convert(&rows, row, &mut values)?;
             let names = self.layout.names().map(str::to_owned);
             Ok(names
-                .zip(values.into_iter().map(Value::into_owned))
+                .zip(values.into_iter().map(ColumnValue::into_owned))
                 .collect())
         };
         (0..rows.len()).map(convert).collect()
@@ -322,17 +323,21 @@ impl Columns {
 impl EpochFilter {
     async fn read<S: SqlSettings>(
         database: &S,
-        layout: &Layout,
+        layout: &TableLayout,
         scope: &ReadScope,
         stream: &str,
     ) -> Result<Self, ReadBackError> {
         let name = &database.table().table;
         let query = EpochQuery::new(layout, stream, S::microseconds);
-        let sql = query.sql(&<S as super::Select>::table(name));
+        let sql = query.sql(&<S as super::ReadOnlyDatabase>::table(name));
         let mut in_table = Vec::new();
         let mut visit = |row: IntegerRow| in_table.extend(Epoch::read(&row));
         database.select(name, sql, &mut visit).await?;
-        let created = quoted(layout.column_of(&Source::StreamCreated).unwrap_or_default());
+        let created = quoted(
+            layout
+                .column_of(&ColumnSource::StreamCreated)
+                .unwrap_or_default(),
+        );
         Ok(Self::new(S::microseconds(&created), &in_table, scope))
     }
 
@@ -367,20 +372,20 @@ impl EpochFilter {
 }
 
 /// The columns that together say which message, and which of its items, has written a row.
-fn identity(layout: &Layout) -> Vec<&str> {
+fn identity_columns(layout: &TableLayout) -> Vec<&str> {
     let sources = [
-        Source::Stream,
-        Source::StreamSequence,
-        Source::Timestamp,
-        Source::ItemIndex,
+        ColumnSource::Stream,
+        ColumnSource::StreamSequence,
+        ColumnSource::Timestamp,
+        ColumnSource::ItemIndex,
     ];
     let of_message = sources.iter().filter_map(|source| layout.column_of(source));
     of_message.chain(layout.unique()).collect()
 }
 
 fn check_column(settings: &TableSettings, column: &str) -> Result<(), ReadBackError> {
-    let layout = Layout::new(settings);
-    let identity = identity(&layout);
+    let layout = TableLayout::new(settings);
+    let identity = identity_columns(&layout);
     let configured = settings.values().into_keys();
     let fillable: Vec<_> = configured
         .filter(|name| !identity.contains(&name.as_str()))

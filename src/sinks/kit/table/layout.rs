@@ -1,4 +1,4 @@
-//! Which columns jetsink writes, and where their values come from. A [`Layout`] has the configured
+//! Which columns jetsink writes, and where their values come from. A [`TableLayout`] has the configured
 //! columns, and those that jetsink adds to recognize a redelivery.
 //!
 //! Without the setting `key`, each message has its own row. With `key`, the newest message of each
@@ -41,10 +41,10 @@ pub(super) const DELETED: &str = "deleted";
 
 /// The columns that jetsink writes.
 #[derive(Clone, Debug, Default)]
-pub(in crate::sinks) struct Layout {
+pub(in crate::sinks) struct TableLayout {
     /// No columns are configured, so the table has the [`BUILTIN`] columns.
     pub(super) is_builtin: bool,
-    pub(super) columns: Vec<Column>,
+    pub(super) columns: Vec<LayoutColumn>,
     /// The columns that tell rows apart, if a newer message replaces the row of an older one.
     /// Otherwise empty.
     pub(in crate::sinks) key: Vec<String>,
@@ -64,15 +64,15 @@ pub(in crate::sinks) struct Layout {
 
 /// A column that jetsink writes.
 #[derive(Clone, Debug)]
-pub(super) struct Column {
+pub(super) struct LayoutColumn {
     pub(super) name: String,
-    pub(super) source: Source,
+    pub(super) source: ColumnSource,
     pub(super) options: ColumnOptions,
 }
 
 /// Where the value of a column comes from.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Source {
+pub(super) enum ColumnSource {
     Stream,
     StreamSequence,
     Timestamp,
@@ -89,14 +89,14 @@ pub(super) enum Source {
 
 /// The ranges that select the rows of some messages of one stream.
 #[derive(Clone, Debug)]
-pub(in crate::sinks) struct Scope<'a> {
+pub(in crate::sinks) struct MessageRanges<'a> {
     pub(in crate::sinks) stream: &'a str,
     pub(in crate::sinks) created: RangeInclusive<Timestamp>,
     pub(in crate::sinks) sequences: RangeInclusive<u64>,
     pub(in crate::sinks) stored_at: RangeInclusive<Timestamp>,
 }
 
-impl Source {
+impl ColumnSource {
     /// Whether jetsink compares this value to recognize a message, or the newer of two.
     pub(super) const fn identifies_message(&self) -> bool {
         matches!(
@@ -125,9 +125,9 @@ impl Source {
     }
 }
 
-impl Column {
+impl LayoutColumn {
     /// A column that jetsink adds.
-    pub(super) fn added(name: &str, source: Source, data_type: Option<DataType>) -> Self {
+    pub(super) fn added(name: &str, source: ColumnSource, data_type: Option<DataType>) -> Self {
         Self {
             name: name.to_owned(),
             source,
@@ -143,11 +143,11 @@ impl Column {
             return Self::new(name, path, options);
         }
         if name == ITEM_INDEX && value.as_item_path().is_some_and(ItemPath::is_index) {
-            return Self::added(name, Source::ItemIndex, None);
+            return Self::added(name, ColumnSource::ItemIndex, None);
         }
         Self {
             name: name.to_owned(),
-            source: Source::Computed(value),
+            source: ColumnSource::Computed(value),
             options,
         }
     }
@@ -160,12 +160,12 @@ impl Column {
                 .is_none_or(|declared| declared == data_type)
         };
         let source = match path.to_string().as_str() {
-            "stream" if has_type(DataType::Text) => Source::Stream,
-            "stream_sequence" if has_type(DataType::Integer) => Source::StreamSequence,
-            "timestamp" if has_type(DataType::Timestamp) => Source::Timestamp,
-            "headers" => Source::Headers,
-            "payload" => Source::Payload,
-            _ => Source::Path(path.clone()),
+            "stream" if has_type(DataType::Text) => ColumnSource::Stream,
+            "stream_sequence" if has_type(DataType::Integer) => ColumnSource::StreamSequence,
+            "timestamp" if has_type(DataType::Timestamp) => ColumnSource::Timestamp,
+            "headers" => ColumnSource::Headers,
+            "payload" => ColumnSource::Payload,
+            _ => ColumnSource::Path(path.clone()),
         };
         Self {
             name: name.to_owned(),
@@ -175,7 +175,7 @@ impl Column {
     }
 }
 
-impl Layout {
+impl TableLayout {
     pub(in crate::sinks) fn new(settings: &TableSettings) -> Self {
         if settings.ledger().is_some() {
             return Self::with_ledger(settings);
@@ -191,7 +191,7 @@ impl Layout {
     pub(super) fn without_parents(settings: &TableSettings) -> Self {
         let configured = settings.values().into_iter().map(|(name, value)| {
             let options = settings.column_options.get(&name).cloned();
-            Column::configured(&name, value, options.unwrap_or_default())
+            LayoutColumn::configured(&name, value, options.unwrap_or_default())
         });
         let mut columns: Vec<_> = configured.collect();
         let is_builtin = columns.is_empty();
@@ -213,13 +213,17 @@ impl Layout {
             let Ok(path) = FieldPath::parse(name) else {
                 continue;
             };
-            let column = Column::new(name, &path, ColumnOptions::default());
+            let column = LayoutColumn::new(name, &path, ColumnOptions::default());
             if !columns.iter().any(|other| other.source == column.source) {
                 columns.push(column);
             }
         }
         if is_upsert {
-            columns.push(Column::added(STREAM_CREATED, Source::StreamCreated, None));
+            columns.push(LayoutColumn::added(
+                STREAM_CREATED,
+                ColumnSource::StreamCreated,
+                None,
+            ));
         }
         let mapping = &settings.mapping;
         let mut layout = Self {
@@ -233,8 +237,8 @@ impl Layout {
             parents: None,
             ledger: None,
         };
-        if layout.has_items() && layout.column_of(&Source::ItemIndex).is_none() {
-            let column = Column::added(ITEM_INDEX, Source::ItemIndex, None);
+        if layout.has_items() && layout.column_of(&ColumnSource::ItemIndex).is_none() {
+            let column = LayoutColumn::added(ITEM_INDEX, ColumnSource::ItemIndex, None);
             layout.columns.push(column);
         }
         let configures_deletes = mapping.delete_when.is_some()
@@ -247,7 +251,8 @@ impl Layout {
                 .names()
                 .any(|name| name.eq_ignore_ascii_case(DELETED))
         {
-            let column = Column::added(DELETED, Source::Deleted, Some(DataType::Boolean));
+            let column =
+                LayoutColumn::added(DELETED, ColumnSource::Deleted, Some(DataType::Boolean));
             layout.columns.push(column);
         }
         layout
@@ -259,9 +264,9 @@ impl Layout {
     ) -> Self {
         let columns = values.map(|(name, value, options)| {
             let path = value.as_path().cloned();
-            let mut column = Column::configured(name, value, options);
+            let mut column = LayoutColumn::configured(name, value, options);
             if let Some(path) = path.filter(|_| column.source.identifies_message()) {
-                column.source = Source::Path(path);
+                column.source = ColumnSource::Path(path);
             }
             column
         });
@@ -275,7 +280,7 @@ impl Layout {
     pub(in crate::sinks) fn is_creatable(&self) -> bool {
         self.is_builtin
             || self.columns.iter().any(|column| {
-                column.options.data_type.is_some() && column.source != Source::Deleted
+                column.options.data_type.is_some() && column.source != ColumnSource::Deleted
             })
     }
 
@@ -294,7 +299,7 @@ impl Layout {
     /// Whether the rows of a message can be far larger than the message.
     pub(super) fn can_expand(&self) -> bool {
         let mut columns = self.columns.iter();
-        self.has_items() || columns.any(|column| matches!(column.source, Source::Computed(_)))
+        self.has_items() || columns.any(|column| matches!(column.source, ColumnSource::Computed(_)))
     }
 
     /// Whether the rows of one message can differ in this column, and so are told apart by it.
@@ -302,11 +307,11 @@ impl Layout {
         self.columns.iter().any(|column| {
             column.name.eq_ignore_ascii_case(name)
                 && column.source.differs_by_item()
-                && column.source != Source::Deleted
+                && column.source != ColumnSource::Deleted
         })
     }
 
-    pub(super) fn key_columns(&self) -> impl Iterator<Item = &Column> {
+    pub(super) fn key_columns(&self) -> impl Iterator<Item = &LayoutColumn> {
         let columns = self.columns.iter();
         columns.filter(|column| self.key.contains(&column.name))
     }
@@ -323,7 +328,7 @@ impl Layout {
     }
 
     /// Whether the column is NULL in a deleted row.
-    pub(super) fn delete_clears(&self, column: &Column) -> bool {
+    pub(super) fn delete_clears(&self, column: &LayoutColumn) -> bool {
         self.has_deletes && column.source.reads_content() && !self.key.contains(&column.name)
     }
 
@@ -334,7 +339,7 @@ impl Layout {
 
     /// The column with this value. Of several it is the first by name, so that reordering the
     /// configuration does not change which columns identify a message.
-    pub(super) fn column_of(&self, source: &Source) -> Option<&str> {
+    pub(super) fn column_of(&self, source: &ColumnSource) -> Option<&str> {
         let columns = self
             .columns
             .iter()
@@ -346,10 +351,10 @@ impl Layout {
     pub(in crate::sinks) fn unique(&self) -> Vec<&str> {
         if self.key.is_empty() {
             let identity = [
-                Source::Stream,
-                Source::StreamSequence,
-                Source::Timestamp,
-                Source::ItemIndex,
+                ColumnSource::Stream,
+                ColumnSource::StreamSequence,
+                ColumnSource::Timestamp,
+                ColumnSource::ItemIndex,
             ];
             identity
                 .iter()
@@ -367,7 +372,7 @@ impl Layout {
 
     /// The columns that say which of two messages is newer, for tables with a `key`.
     pub(in crate::sinks) fn version(&self) -> Vec<&str> {
-        [Source::StreamCreated, Source::StreamSequence]
+        [ColumnSource::StreamCreated, ColumnSource::StreamSequence]
             .iter()
             .filter_map(|source| self.column_of(source))
             .collect()
@@ -377,13 +382,13 @@ impl Layout {
     /// item.
     pub(in crate::sinks) fn precedence(&self) -> Vec<&str> {
         let mut columns = self.version();
-        columns.extend(self.column_of(&Source::ItemIndex));
+        columns.extend(self.column_of(&ColumnSource::ItemIndex));
         columns
     }
 
     /// The column with the time at which the stream stored a message.
     pub(in crate::sinks) fn timestamp(&self) -> Option<&str> {
-        self.column_of(&Source::Timestamp)
+        self.column_of(&ColumnSource::Timestamp)
     }
 
     /// The positions of stream, sequence and time among the columns, if these tell the rows apart.
@@ -393,9 +398,9 @@ impl Layout {
             self.names().position(|name| name == wanted)
         };
         let positions = [
-            position(Source::Stream)?,
-            position(Source::StreamSequence)?,
-            position(Source::Timestamp)?,
+            position(ColumnSource::Stream)?,
+            position(ColumnSource::StreamSequence)?,
+            position(ColumnSource::Timestamp)?,
         ];
         self.key.is_empty().then_some(positions)
     }
@@ -403,40 +408,40 @@ impl Layout {
     /// The SQL condition for the rows of these messages. `time`: how the database reads a time.
     pub(in crate::sinks) fn condition(
         &self,
-        scope: &Scope<'_>,
+        scope: &MessageRanges<'_>,
         time: fn(&str) -> String,
     ) -> String {
         let timestamp = |time_of: Timestamp| time(&time_text(time_of));
         let parts = self.columns.iter().filter_map(|column| {
             let value = match column.source {
-                Source::Stream => format!("= {}", literal(scope.stream)),
-                Source::StreamCreated => {
+                ColumnSource::Stream => format!("= {}", literal(scope.stream)),
+                ColumnSource::StreamCreated => {
                     format!(
                         "BETWEEN {} AND {}",
                         timestamp(*scope.created.start()),
                         timestamp(*scope.created.end())
                     )
                 }
-                Source::StreamSequence => {
+                ColumnSource::StreamSequence => {
                     format!(
                         "BETWEEN '{}' AND '{}'",
                         scope.sequences.start(),
                         scope.sequences.end()
                     )
                 }
-                Source::Timestamp => {
+                ColumnSource::Timestamp => {
                     format!(
                         "BETWEEN {} AND {}",
                         timestamp(*scope.stored_at.start()),
                         timestamp(*scope.stored_at.end())
                     )
                 }
-                Source::Headers
-                | Source::Payload
-                | Source::Path(_)
-                | Source::Computed(_)
-                | Source::ItemIndex
-                | Source::Deleted => return None,
+                ColumnSource::Headers
+                | ColumnSource::Payload
+                | ColumnSource::Path(_)
+                | ColumnSource::Computed(_)
+                | ColumnSource::ItemIndex
+                | ColumnSource::Deleted => return None,
             };
             Some(format!("{} {value}", quoted(&column.name)))
         });
@@ -470,7 +475,7 @@ impl Layout {
     }
 
     /// The SQL condition for the rows of the streams that had this name before the time `created`.
-    pub(super) fn of_earlier_streams(
+    pub(super) fn earlier_streams_condition(
         &self,
         stream: &str,
         created: Timestamp,
@@ -489,7 +494,10 @@ impl Layout {
         created: Timestamp,
         time: fn(&str) -> String,
     ) -> String {
-        let sequence = quoted(self.column_of(&Source::StreamSequence).unwrap_or_default());
+        let sequence = quoted(
+            self.column_of(&ColumnSource::StreamSequence)
+                .unwrap_or_default(),
+        );
         let is_present = format!(
             "{} >= {}",
             quoted(STREAM_CREATED),
@@ -501,7 +509,7 @@ impl Layout {
 
     /// Limits an SQL condition to the rows of this stream, if a column names it.
     fn of_stream(&self, stream: &str, condition: String) -> String {
-        match self.column_of(&Source::Stream) {
+        match self.column_of(&ColumnSource::Stream) {
             Some(column) => format!("{} = {} AND {condition}", quoted(column), literal(stream)),
             None => condition,
         }
@@ -540,7 +548,7 @@ mod tests {
 
     #[test]
     fn a_table_of_the_operator_gets_its_columns_and_those_that_tell_messages_apart() {
-        let layout = |text: &str| Layout::new(&toml::from_str(text).unwrap());
+        let layout = |text: &str| TableLayout::new(&toml::from_str(text).unwrap());
         let message_version =
             layout("columns = { id = \"payload.id\", seq = \"stream_sequence\" }");
         assert_eq!(
@@ -557,7 +565,7 @@ mod tests {
             (newest.unique(), newest.version()),
             (vec!["id"], vec!["stream_created", "stream_sequence"])
         );
-        let scope = Scope {
+        let scope = MessageRanges {
             stream: "O'S",
             created: Timestamp(0)..=Timestamp(0),
             sequences: 1..=2,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use super::{Dialect, Layout, Table, TableSettings, qualified};
+use super::{Dialect, TableLayout, TableSchema, TableSettings, qualified};
 use crate::diagnostics::Finding;
 use crate::disposition::Fault;
 use crate::jetstream::preflight::DestinationHistory;
@@ -15,7 +15,7 @@ use crate::sinks::DestinationCheck;
 const INSPECTION_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A connection, and what it has last read about one table.
-pub(in crate::sinks) trait Inspect: Send {
+pub(in crate::sinks) trait TableInspector: Send {
     fn settings(&self) -> &TableSettings;
 
     fn dialect(&self) -> Dialect<'static>;
@@ -37,13 +37,13 @@ pub(in crate::sinks) trait Inspect: Send {
     fn read(&mut self) -> impl Future<Output = Result<(), Fault>> + Send;
 
     /// `None` if the table does not exist.
-    fn table(&self) -> Option<&Table>;
+    fn table(&self) -> Option<&TableSchema>;
 
-    fn table_mut(&mut self) -> Option<&mut Table>;
+    fn table_mut(&mut self) -> Option<&mut TableSchema>;
 
     /// The columns that jetsink writes into this table.
-    fn layout(&self) -> Layout {
-        Layout::new(self.settings()).for_table(self.table())
+    fn layout(&self) -> TableLayout {
+        TableLayout::new(self.settings()).for_table(self.table())
     }
 
     /// Whether the table does not exist, and jetsink can create it.
@@ -73,7 +73,7 @@ pub(in crate::sinks) trait Inspect: Send {
 
 /// Compares the table with the settings, and changes nothing.
 pub(in crate::sinks) async fn inspect(
-    database: &mut impl Inspect,
+    database: &mut impl TableInspector,
     stream: &str,
 ) -> Result<DestinationCheck, Fault> {
     in_time(database.location(), compare(database, stream)).await
@@ -82,7 +82,7 @@ pub(in crate::sinks) async fn inspect(
 /// Reads the table, and fails unless jetsink can write to it. With `may_change`, it first creates
 /// the table or adds columns. Returns whether it has created the table.
 pub(in crate::sinks) async fn prepare(
-    database: &mut impl Inspect,
+    database: &mut impl TableInspector,
     may_change: bool,
 ) -> Result<bool, Fault> {
     in_time(database.location(), async {
@@ -115,7 +115,10 @@ pub(in crate::sinks) fn in_time<T>(
     }
 }
 
-async fn compare<D: Inspect>(database: &mut D, stream: &str) -> Result<DestinationCheck, Fault> {
+async fn compare<D: TableInspector>(
+    database: &mut D,
+    stream: &str,
+) -> Result<DestinationCheck, Fault> {
     let for_operator = |finding: Finding| Finding {
         remedy: D::for_operator(finding.remedy),
         ..finding
@@ -161,7 +164,7 @@ async fn compare<D: Inspect>(database: &mut D, stream: &str) -> Result<Destinati
 }
 
 /// Returns whether this call has created the table.
-async fn create(database: &mut impl Inspect) -> Result<bool, Fault> {
+async fn create(database: &mut impl TableInspector) -> Result<bool, Fault> {
     if !database.can_create() {
         return Ok(false);
     }
@@ -175,7 +178,7 @@ async fn create(database: &mut impl Inspect) -> Result<bool, Fault> {
     }
 }
 
-async fn add_columns<D: Inspect>(database: &mut D) -> Result<(), Fault> {
+async fn add_columns<D: TableInspector>(database: &mut D) -> Result<(), Fault> {
     let dialect = database.dialect();
     let additions = dialect.additions(&database.name(), database.table(), database.settings());
     for mut addition in additions {

@@ -19,11 +19,11 @@ const CONTENTION_LIFETIME: Duration = Duration::from_secs(60);
 
 /// Whether another session has lately held a lock on a table for long.
 #[derive(Debug, Default)]
-pub(in crate::sinks) struct Locks {
+pub(in crate::sinks) struct LockContention {
     timed_out_at: Mutex<Option<Instant>>,
 }
 
-impl Locks {
+impl LockContention {
     /// Whether the next transaction must use the shortest timeout that the server has.
     pub(in crate::sinks) fn are_contended(&self) -> bool {
         let timed_out_at = *self.timed_out_at.lock();

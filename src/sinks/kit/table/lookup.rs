@@ -5,13 +5,13 @@ use std::ops::Range;
 
 use rustc_hash::FxHashMap;
 
-use super::convert::{Converter, Value};
-use super::existing::Table;
-use super::layout::{Layout, Source, time_text};
-use super::rows::Rows;
+use super::convert::{ColumnValue, RowConverter};
+use super::existing::TableSchema;
+use super::layout::{ColumnSource, TableLayout, time_text};
+use super::rows::BatchRows;
 use super::sink::{Database, IntegerRows};
 use super::sql::{list, literal, quoted};
-use super::version::Version;
+use super::version::RowVersion;
 use crate::base::clock::Timestamp;
 
 const SEQUENCES_PER_QUERY: usize = 1000;
@@ -25,13 +25,13 @@ pub(super) const MAX_CONDITION_BYTES: usize = 8 << 10;
 pub(in crate::sinks) struct StoredMessage {
     pub(super) position: usize,
     /// With `key`: the versions of the stored rows.
-    pub(super) versions: Vec<Version>,
+    pub(super) versions: Vec<RowVersion>,
 }
 
 /// Plans lookups in one table, as the table was when it was read.
 pub(in crate::sinks) struct Lookup {
     table: String,
-    layout: Layout,
+    layout: TableLayout,
     /// The position and the quoted name of each column of the unique index.
     index: Vec<(usize, String)>,
     time: fn(&str) -> String,
@@ -39,16 +39,16 @@ pub(in crate::sinks) struct Lookup {
 }
 
 /// One lookup in progress. The caller runs each [query](Self::next_query) and notes its result.
-pub(in crate::sinks) struct Queries<'a> {
+pub(in crate::sinks) struct LookupQueries<'a> {
     lookup: &'a Lookup,
-    rows: &'a Rows,
-    wanted: Wanted<'a>,
+    rows: &'a BatchRows,
+    wanted: LookupTargets<'a>,
     /// A stack of the parts of `wanted` that still need a query.
     parts: Vec<Range<usize>>,
     found: IntegerRows,
 }
 
-enum Wanted<'a> {
+enum LookupTargets<'a> {
     /// The index has only jetsink's columns, so a list of sequences finds the rows.
     Messages(Vec<WantedMessage<'a>>),
     /// The index has values of the messages. Each row has its number and its SQL condition.
@@ -66,8 +66,8 @@ impl Lookup {
     /// `table` is quoted already.
     pub(in crate::sinks) fn new<D: Database>(
         table: &str,
-        layout: &Layout,
-        existing: &Table,
+        layout: &TableLayout,
+        existing: &TableSchema,
     ) -> Self {
         let indexed = existing.index_for(layout).unwrap_or_default();
         let is_indexed = |name: &str| indexed.iter().any(|other| other.eq_ignore_ascii_case(name));
@@ -89,17 +89,17 @@ impl Lookup {
     /// column cannot hold the value.
     pub(in crate::sinks) fn begin<'a>(
         &'a self,
-        rows: &'a Rows,
+        rows: &'a BatchRows,
         positions: &[usize],
-        converter: &Converter,
-        has_value: impl Fn(usize, &str, &Value<'_>) -> Option<String>,
-    ) -> Queries<'a> {
+        converter: &RowConverter,
+        has_value: impl Fn(usize, &str, &ColumnValue<'_>) -> Option<String>,
+    ) -> LookupQueries<'a> {
         let positions = positions.iter().copied();
         let has_plain_index = self.index.len() == self.layout.unique().len();
         let wanted = match self.layout.identity().filter(|_| has_plain_index) {
             Some(columns) => {
                 let message = |position| WantedMessage::read(rows, position, columns);
-                Wanted::Messages(positions.filter_map(message).collect())
+                LookupTargets::Messages(positions.filter_map(message).collect())
             }
             None => {
                 let mut values = Vec::new();
@@ -108,10 +108,10 @@ impl Lookup {
                     Some((row, self.condition(&values, &has_value)?))
                 };
                 let numbers = positions.flat_map(|position| rows.of_message(position));
-                Wanted::Rows(numbers.filter_map(with_condition).collect())
+                LookupTargets::Rows(numbers.filter_map(with_condition).collect())
             }
         };
-        Queries {
+        LookupQueries {
             lookup: self,
             rows,
             parts: wanted.parts(),
@@ -122,13 +122,13 @@ impl Lookup {
 
     fn condition(
         &self,
-        values: &[Value<'_>],
-        has_value: impl Fn(usize, &str, &Value<'_>) -> Option<String>,
+        values: &[ColumnValue<'_>],
+        has_value: impl Fn(usize, &str, &ColumnValue<'_>) -> Option<String>,
     ) -> Option<String> {
         let mut conditions = Vec::new();
         for (column, name) in &self.index {
             let value = values.get(*column)?;
-            if *value != Value::Null {
+            if *value != ColumnValue::Null {
                 conditions.push(has_value(*column, name, value)?);
             } else if !self.layout.key.is_empty() {
                 // Without `key`, the other columns still identify the message.
@@ -141,9 +141,9 @@ impl Lookup {
     /// Each row of the result has the sequence and the time of a stored row.
     fn query_for_messages(&self, messages: &[WantedMessage<'_>]) -> Option<String> {
         let column = |source| list(self.layout.column_of(&source));
-        let stream = column(Source::Stream);
-        let sequence = column(Source::StreamSequence);
-        let time = column(Source::Timestamp);
+        let stream = column(ColumnSource::Stream);
+        let sequence = column(ColumnSource::StreamSequence);
+        let time = column(ColumnSource::Timestamp);
         // With only the list, PostgreSQL can choose to read the whole index.
         let sequences = messages.iter().map(|message| message.sequence);
         let lowest = sequences.clone().min()?;
@@ -176,13 +176,15 @@ impl Lookup {
     }
 }
 
-impl Queries<'_> {
+impl LookupQueries<'_> {
     /// `None` at the end.
     pub(in crate::sinks) fn next_query(&self) -> Option<String> {
         let part = self.parts.last()?.clone();
         match &self.wanted {
-            Wanted::Messages(messages) => self.lookup.query_for_messages(messages.get(part)?),
-            Wanted::Rows(rows) => Some(self.lookup.query_for_rows(rows.get(part)?)),
+            LookupTargets::Messages(messages) => {
+                self.lookup.query_for_messages(messages.get(part)?)
+            }
+            LookupTargets::Rows(rows) => Some(self.lookup.query_for_rows(rows.get(part)?)),
         }
     }
 
@@ -203,8 +205,8 @@ impl Queries<'_> {
     /// The stored messages, in the order of their positions.
     pub(in crate::sinks) fn finish(self) -> Vec<StoredMessage> {
         match &self.wanted {
-            Wanted::Messages(messages) => self.stored_by_identity(messages),
-            Wanted::Rows(rows) => self.stored_by_condition(rows),
+            LookupTargets::Messages(messages) => self.stored_by_identity(messages),
+            LookupTargets::Rows(rows) => self.stored_by_condition(rows),
         }
     }
 
@@ -237,7 +239,8 @@ impl Queries<'_> {
                 let version = found.get(&row)?;
                 if !layout.key.is_empty() {
                     let rank = layout.rank_of(self.rows, row)?;
-                    versions.push(Version::read(version).filter(|stored| stored.rank() >= rank)?);
+                    versions
+                        .push(RowVersion::read(version).filter(|stored| stored.rank() >= rank)?);
                 }
             }
             Some(StoredMessage { position, versions })
@@ -249,7 +252,7 @@ impl Queries<'_> {
     }
 }
 
-impl Wanted<'_> {
+impl LookupTargets<'_> {
     /// The ranges that each get one query.
     fn parts(&self) -> Vec<Range<usize>> {
         let (count, size) = match self {
@@ -262,8 +265,8 @@ impl Wanted<'_> {
 }
 
 impl<'a> WantedMessage<'a> {
-    /// `columns` are those of [`Layout::identity`].
-    fn read(rows: &'a Rows, position: usize, columns: [usize; 3]) -> Option<Self> {
+    /// `columns` are those of [`TableLayout::identity`].
+    fn read(rows: &'a BatchRows, position: usize, columns: [usize; 3]) -> Option<Self> {
         let row = rows.of_message(position).next()?;
         let [stream, sequence, time] = columns.map(|column| rows.text(row, column));
         Some(Self {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::layout::{DELETED, ITEM_INDEX, Layout};
+use super::layout::{DELETED, ITEM_INDEX, TableLayout};
 use super::ledger::LedgerKeys;
 use crate::base::value::Checks;
 use crate::message::expression::RowExpression;
@@ -30,7 +30,7 @@ pub struct RowMapping {
 
 impl RowMapping {
     /// Finds settings that contradict each other, or that would drop items.
-    pub(super) fn check(&self, layout: &Layout, checks: &mut Checks<'_>) {
+    pub(super) fn check(&self, layout: &TableLayout, checks: &mut Checks<'_>) {
         match &self.rows {
             Some(rows) => check_rows(rows, layout, checks),
             None => self.refuse_items(checks),
@@ -68,7 +68,7 @@ impl RowMapping {
     }
 }
 
-fn check_rows(rows: &RowExpression, layout: &Layout, checks: &mut Checks<'_>) {
+fn check_rows(rows: &RowExpression, layout: &TableLayout, checks: &mut Checks<'_>) {
     checks.require(
         !rows.reads_item(),
         &["rows"],

@@ -61,22 +61,24 @@ pub use settings::TableSettings;
 
 pub(in crate::sinks) use column_type::{ColumnType, DurationKind, Elements, IntegerRange};
 pub(in crate::sinks) use convert::time::{TimeLimits, TimeReader};
-pub(in crate::sinks) use convert::{Converter, Repertoire, TextRules, Value, WarnedColumns};
+pub(in crate::sinks) use convert::{
+    ColumnValue, Repertoire, RowConverter, TextRules, WarnedColumns,
+};
 #[cfg(feature = "object_store")]
 pub(in crate::sinks) use declared::{DeclaredColumn, ValueBuffer, ValueReader};
 pub(in crate::sinks) use deletes::Replacement;
-pub(in crate::sinks) use existing::{Table, TableColumn};
+pub(in crate::sinks) use existing::{TableColumn, TableSchema};
 pub(in crate::sinks) use fill::{Update, Updater};
-pub(in crate::sinks) use layout::{ITEM_INDEX, Layout};
-pub(in crate::sinks) use lookup::{Lookup, Queries, StoredMessage};
+pub(in crate::sinks) use layout::{ITEM_INDEX, TableLayout};
+pub(in crate::sinks) use lookup::{Lookup, LookupQueries, StoredMessage};
 pub(in crate::sinks) use normal_form::{KeySyntax, NormalForm, PADDED_NUMBER};
 pub(in crate::sinks) use parents::{Literals, ParentVersion};
-pub(in crate::sinks) use read_back::{IntegerRow, Select, TableReader, next_in_time};
-pub(in crate::sinks) use requirements::{Missing, nullable_warning};
+pub(in crate::sinks) use read_back::{IntegerRow, ReadOnlyDatabase, TableReader, next_in_time};
+pub(in crate::sinks) use requirements::{TableProblem, nullable_warning};
 pub(in crate::sinks) use row_key::TimePrecision;
-pub(in crate::sinks) use rows::{Field, Rows};
-pub(in crate::sinks) use search::Search;
+pub(in crate::sinks) use rows::{BatchRows, MessageValue};
+pub(in crate::sinks) use search::RefusalSearch;
 pub(in crate::sinks) use sink::{Database, IntegerRows, TableSink, TestRow};
 pub(in crate::sinks) use sql::{Dialect, Syntax, list, literal, qualified, quoted};
 pub(in crate::sinks) use sql_settings::SqlSettings;
-pub(in crate::sinks) use version::Version;
+pub(in crate::sinks) use version::RowVersion;

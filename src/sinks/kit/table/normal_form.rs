@@ -8,8 +8,8 @@
 
 use super::column_type::ColumnType;
 use super::deletes::Replacement;
-use super::existing::Table;
-use super::layout::{Column, Layout, Source};
+use super::existing::TableSchema;
+use super::layout::{ColumnSource, LayoutColumn, TableLayout};
 use super::sql::{Dialect, list, quoted};
 use crate::base::value::DataType;
 use crate::diagnostics::{Code, Finding};
@@ -64,7 +64,7 @@ impl KeySyntax {
     };
 
     /// The value of a column in the normal form.
-    fn normal(&self, form: NormalForm, column: &str) -> String {
+    fn normalizing_sql(&self, form: NormalForm, column: &str) -> String {
         let column = quoted(column);
         let (condition, value) = match form {
             NormalForm::Numbers => ((self.is_padded)(&column), (self.without_padding)(&column)),
@@ -105,12 +105,12 @@ impl NormalForm {
 
     /// The form that a column of the key needs, if it has the type `type_name`, which holds
     /// `storage`.
-    pub(super) fn of(column: &Column, type_name: &str, storage: &ColumnType) -> Option<Self> {
+    pub(super) fn of(column: &LayoutColumn, type_name: &str, storage: &ColumnType) -> Option<Self> {
         if *storage != ColumnType::Text {
             return None;
         }
-        let can_be_json_number = matches!(column.source, Source::Computed(_))
-            || (matches!(column.source, Source::Path(_)) && column.source.reads_content());
+        let can_be_json_number = matches!(column.source, ColumnSource::Computed(_))
+            || (matches!(column.source, ColumnSource::Path(_)) && column.source.reads_content());
         match column.options.declared_type() {
             Some(DataType::Uuid) if holds_hyphenated_uuid(type_name) => Some(Self::Uuids),
             Some(DataType::Decimal(None) | DataType::Float) => Some(Self::Numbers),
@@ -132,10 +132,10 @@ impl Dialect<'_> {
     /// column.
     pub(super) fn marks(
         &self,
-        layout: &Layout,
-        type_name_of: impl Fn(&Column) -> String,
+        layout: &TableLayout,
+        type_name_of: impl Fn(&LayoutColumn) -> String,
     ) -> String {
-        let form_of = |column: &Column| {
+        let form_of = |column: &LayoutColumn| {
             let type_name = type_name_of(column);
             let storage = if type_name == self.syntax.text {
                 ColumnType::Text
@@ -161,18 +161,18 @@ impl Dialect<'_> {
     pub(in crate::sinks) fn spelling_checks(
         &self,
         name: &str,
-        table: Option<&Table>,
-        layout: &Layout,
+        table: Option<&TableSchema>,
+        layout: &TableLayout,
     ) -> Vec<SpellingCheck> {
         let check = |form| {
             let table = table.filter(|table| !table.normal_forms.contains(&form))?;
-            let needs_form = |column: &&Column| {
+            let needs_form = |column: &&LayoutColumn| {
                 let found = table.column(&column.name);
                 found.and_then(|found| NormalForm::of(column, &found.type_name, &found.column_type))
                     == Some(form)
             };
             let columns = layout.key_columns().filter(needs_form);
-            let migration = Migration {
+            let migration = KeyMigration {
                 dialect: self,
                 name,
                 layout,
@@ -189,20 +189,20 @@ impl Dialect<'_> {
 }
 
 /// The change of an existing table to one normal form.
-struct Migration<'a> {
+struct KeyMigration<'a> {
     dialect: &'a Dialect<'a>,
     name: &'a str,
-    layout: &'a Layout,
+    layout: &'a TableLayout,
     form: NormalForm,
     /// The columns of the key that need the form.
     columns: Vec<&'a str>,
 }
 
-impl Migration<'_> {
+impl KeyMigration<'_> {
     fn query(&self) -> String {
         let key = list(self.layout.unique());
         let found = match self.form {
-            NormalForm::Uuids => format!("WHERE {}", self.differs()),
+            NormalForm::Uuids => format!("WHERE {}", self.other_spelling_condition()),
             // `1.0` alone can be a string. Beside `1` it is probably a number.
             NormalForm::Numbers => format!("GROUP BY {} HAVING count(*) > 1", self.normal_key()),
         };
@@ -237,7 +237,7 @@ impl Migration<'_> {
 
     fn sql(&self) -> String {
         let name = self.name;
-        let differs = self.differs();
+        let differs = self.other_spelling_condition();
         let mark = self.mark();
         if matches!(self.dialect.replacement, Replacement::OnMerge) {
             // A column of the sorting key cannot be updated. The engine keeps the newest row.
@@ -280,7 +280,7 @@ impl Migration<'_> {
     }
 
     /// The condition that a row has another spelling.
-    fn differs(&self) -> String {
+    fn other_spelling_condition(&self) -> String {
         self.map_columns(|column, normal| format!("{column} <> {normal}"))
             .join(" OR ")
     }
@@ -289,7 +289,7 @@ impl Migration<'_> {
     fn normal_key(&self) -> String {
         let values = self.layout.unique().into_iter().map(|column| {
             if self.columns.contains(&column) {
-                self.dialect.syntax.keys.normal(self.form, column)
+                self.dialect.syntax.keys.normalizing_sql(self.form, column)
             } else {
                 quoted(column)
             }
@@ -302,7 +302,7 @@ impl Migration<'_> {
         let syntax = &self.dialect.syntax.keys;
         let columns = self.columns.iter();
         columns
-            .map(|column| write(&quoted(column), &syntax.normal(self.form, column)))
+            .map(|column| write(&quoted(column), &syntax.normalizing_sql(self.form, column)))
             .collect()
     }
 }

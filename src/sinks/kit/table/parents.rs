@@ -7,10 +7,10 @@
 
 use std::collections::BTreeMap;
 
-use super::convert::{Converter, Value};
-use super::layout::{DELETED, Layout, Source};
+use super::convert::{ColumnValue, RowConverter};
+use super::layout::{ColumnSource, DELETED, TableLayout};
 use super::mapping::RowMapping;
-use super::rows::Rows;
+use super::rows::BatchRows;
 use super::settings::TableSettings;
 use super::sql::{list, quoted};
 use crate::base::value::{Checks, DataType};
@@ -40,7 +40,7 @@ impl TableSettings {
         if key.is_empty() {
             return None;
         }
-        let items = Layout::without_parents(self);
+        let items = TableLayout::without_parents(self);
         let is_kept = |name: &String| {
             let mut columns = items.columns.iter();
             key.contains(name)
@@ -62,7 +62,7 @@ impl TableSettings {
         })
     }
 
-    pub(super) fn check_parent_key(&self, layout: &Layout, checks: &mut Checks<'_>) {
+    pub(super) fn check_parent_key(&self, layout: &TableLayout, checks: &mut Checks<'_>) {
         let parent_key = &self.mapping.parent_key;
         if parent_key.is_empty() {
             return;
@@ -120,12 +120,12 @@ fn filter_columns<T: Clone>(
     columns
 }
 
-impl Converter {
+impl RowConverter {
     /// The values of each row, as `spell` writes them for the column at a position.
     pub(in crate::sinks) fn literals(
         &self,
-        rows: &Rows,
-        spell: impl Fn(usize, &Value<'_>) -> Result<String, Refusal>,
+        rows: &BatchRows,
+        spell: impl Fn(usize, &ColumnValue<'_>) -> Result<String, Refusal>,
     ) -> Literals {
         let of_row = |row| {
             let mut values = Vec::new();
@@ -137,7 +137,7 @@ impl Converter {
     }
 }
 
-impl Layout {
+impl TableLayout {
     /// The statements that mark the items from older messages as deleted. `deleted` is the literal
     /// for true in that column.
     pub(in crate::sinks) fn delete_items_by_update(
@@ -151,8 +151,8 @@ impl Layout {
         let cleared = cleared.map(|column| format!("{} = NULL, ", quoted(&column.name)));
         let cleared: String = cleared.collect();
         let flag = quoted(DELETED);
-        let created = list(self.column_of(&Source::StreamCreated));
-        let sequence = list(self.column_of(&Source::StreamSequence));
+        let created = list(self.column_of(&ColumnSource::StreamCreated));
+        let sequence = list(self.column_of(&ColumnSource::StreamSequence));
         let statements = parents.iter().map(|newest| {
             format!(
                 "UPDATE {table} SET {cleared}{flag} = {deleted}, {created} = {}, {sequence} = {} \
@@ -160,7 +160,7 @@ impl Layout {
                 newest.created,
                 newest.sequence,
                 newest.items,
-                self.is_current(newest)
+                self.up_to_date_condition(newest)
             )
         });
         statements.collect::<Vec<_>>().join("; ")
@@ -184,11 +184,11 @@ impl Layout {
         let (names, values): (Vec<_>, Vec<_>) = columns
             .filter(|column| !self.delete_clears(column))
             .map(|column| {
-                let value = if column.source == Source::StreamCreated {
+                let value = if column.source == ColumnSource::StreamCreated {
                     by_parent(|newest| newest.created.clone())
-                } else if column.source == Source::StreamSequence {
+                } else if column.source == ColumnSource::StreamSequence {
                     by_parent(|newest| newest.sequence.to_string())
-                } else if column.source == Source::Deleted {
+                } else if column.source == ColumnSource::Deleted {
                     deleted.to_owned()
                 } else {
                     quoted(&column.name)
@@ -196,9 +196,13 @@ impl Layout {
                 (column.name.as_str(), value)
             })
             .unzip();
-        let outdated = parents
-            .iter()
-            .map(|newest| format!("({} AND NOT ({}))", newest.items, self.is_current(newest)));
+        let outdated = parents.iter().map(|newest| {
+            format!(
+                "({} AND NOT ({}))",
+                newest.items,
+                self.up_to_date_condition(newest)
+            )
+        });
         format!(
             "INSERT INTO {table} ({}) SELECT {} FROM {table} FINAL WHERE ifNull({}, 0) = 0 AND ({})",
             list(names),
@@ -209,9 +213,9 @@ impl Layout {
     }
 
     /// The condition that a row is from the newest message of its parent, or from a later one.
-    fn is_current(&self, newest: &ParentVersion) -> String {
-        let created = list(self.column_of(&Source::StreamCreated));
-        let sequence = list(self.column_of(&Source::StreamSequence));
+    fn up_to_date_condition(&self, newest: &ParentVersion) -> String {
+        let created = list(self.column_of(&ColumnSource::StreamCreated));
+        let sequence = list(self.column_of(&ColumnSource::StreamSequence));
         format!(
             "{created} > {time} OR ({created} = {time} AND {sequence} >= {})",
             newest.sequence,

@@ -2,9 +2,9 @@
 //! connection only the declared types are known.
 
 use super::column_type::ColumnType;
-use super::convert::{Converter, Value};
-use super::existing::{Table, TableColumn};
-use super::layout::{Layout, Source};
+use super::convert::{ColumnValue, RowConverter};
+use super::existing::{TableColumn, TableSchema};
+use super::layout::{ColumnSource, TableLayout};
 use super::settings::TableSettings;
 use super::sql::Dialect;
 use crate::disposition::Refusal;
@@ -13,11 +13,11 @@ use crate::sinks::{RowValue, TableRows};
 
 impl Dialect<'_> {
     /// The table as far as the configuration declares its types.
-    pub(super) fn declared_table(&self, layout: &Layout) -> Table {
+    pub(super) fn declared_table(&self, layout: &TableLayout) -> TableSchema {
         let columns = layout.columns.iter().map(|column| {
             let is_known = layout.is_builtin
                 || column.source.identifies_message()
-                || column.source == Source::ItemIndex
+                || column.source == ColumnSource::ItemIndex
                 || column.options.declared_type().is_some();
             let type_name = if is_known {
                 self.type_for(
@@ -40,9 +40,9 @@ impl Dialect<'_> {
                 default: None,
             }
         });
-        Table {
+        TableSchema {
             columns: columns.collect(),
-            ..Table::default()
+            ..TableSchema::default()
         }
     }
 
@@ -56,19 +56,19 @@ impl Dialect<'_> {
         record: &Record,
     ) -> Result<TableRows, Refusal> {
         let name = settings.table_of(record)?;
-        let layout = Layout::new(&settings.for_stream(&record.source.stream));
+        let layout = TableLayout::new(&settings.for_stream(&record.source.stream));
         let rows = settings.rows(&layout, record)?;
         let layout = layout.into_parameters();
         let table = self.declared_table(&layout);
-        let converter = Converter::new(&layout, &table, self.text);
+        let converter = RowConverter::new(&layout, &table, self.text);
         let preview = |row| {
             let mut values = Vec::new();
             converter.convert(&rows, row, &mut values)?;
             let described = table.columns.iter().zip(&layout.columns).zip(values);
             let row = described.map(|((existing, column), value)| RowValue {
                 is_converted: !existing.type_name.is_empty()
-                    && !matches!(value, Value::Unchecked(_)),
-                uses_default: value == Value::Null && column.options.use_default,
+                    && !matches!(value, ColumnValue::Unchecked(_)),
+                uses_default: value == ColumnValue::Null && column.options.use_default,
                 value: display_text(&value),
                 column: existing.name.clone(),
                 column_type: Some(existing.type_name.clone())
@@ -85,16 +85,16 @@ impl Dialect<'_> {
     }
 }
 
-fn display_text(value: &Value<'_>) -> Option<String> {
-    if let Value::Text(text) | Value::Unchecked(text) = value {
+fn display_text(value: &ColumnValue<'_>) -> Option<String> {
+    if let ColumnValue::Text(text) | ColumnValue::Unchecked(text) = value {
         return Some(text.to_string());
     }
-    let bytes = if let Value::Bytes(bytes) = value {
+    let bytes = if let ColumnValue::Bytes(bytes) = value {
         bytes.to_vec()
     } else {
         value.to_json()
     };
     let text = String::from_utf8(bytes)
         .unwrap_or_else(|error| error.as_bytes().escape_ascii().to_string());
-    (*value != Value::Null).then_some(text)
+    (*value != ColumnValue::Null).then_some(text)
 }

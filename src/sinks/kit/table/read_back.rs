@@ -9,9 +9,9 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use super::convert::TextRules;
-use super::epochs::{Epoch, EpochQuery, MAX_STEPS, Step};
-use super::existing::Table;
-use super::layout::{Layout, Source};
+use super::epochs::{Epoch, EpochQuery, MAX_STEPS, StepBack};
+use super::existing::TableSchema;
+use super::layout::{ColumnSource, TableLayout};
 use super::row_key::{KeyMaker, TimePrecision};
 use super::settings::TableSettings;
 use super::sql::{literal, quoted};
@@ -31,7 +31,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 pub(in crate::sinks) type IntegerRow = [Option<i64>; 4];
 
 /// Runs queries without changing the database.
-pub(in crate::sinks) trait Select: Send + Sync {
+pub(in crate::sinks) trait ReadOnlyDatabase: Send + Sync {
     /// The type of `CAST` for an integer of 64 bits.
     const INTEGER: &'static str = "bigint";
 
@@ -53,7 +53,7 @@ pub(in crate::sinks) trait Select: Send + Sync {
     fn describe<'a>(
         &'a self,
         settings: &'a TableSettings,
-    ) -> BoxFuture<'a, Result<(Option<Table>, TextRules), ReadBackError>>;
+    ) -> BoxFuture<'a, Result<(Option<TableSchema>, TextRules), ReadBackError>>;
 
     /// Calls `visit` for each row as it arrives. All rows come from one snapshot of the table, so
     /// a row that the daemon replaces meanwhile appears exactly once.
@@ -69,19 +69,19 @@ pub(in crate::sinks) trait Select: Send + Sync {
 pub(in crate::sinks) struct TableReader<D> {
     database: D,
     settings: TableSettings,
-    layout: Layout,
+    layout: TableLayout,
     stream: String,
     /// The maker of row keys for each table, once the audit has asked for keys.
     key_makers: Vec<KeyMaker>,
 }
 
-impl<D: Select> TableReader<D> {
+impl<D: ReadOnlyDatabase> TableReader<D> {
     pub(in crate::sinks) fn new(
         database: D,
         settings: &TableSettings,
         stream: &str,
     ) -> Result<Self, ReadBackError> {
-        let layout = Layout::new(settings);
+        let layout = TableLayout::new(settings);
         if layout.has_items() && !layout.key.is_empty() {
             return Err(ReadBackError::Refused(
                 "a table with both rows and key cannot be audited: it does not show which items of a \
@@ -98,13 +98,13 @@ impl<D: Select> TableReader<D> {
         })
     }
 
-    fn column(&self, source: &Source) -> Option<String> {
+    fn column(&self, source: &ColumnSource) -> Option<String> {
         self.layout.column_of(source).map(quoted)
     }
 
     /// Reads the steps back from the table. A table with timestamps does not need them to tell the
     /// rows of lost messages from others.
-    async fn steps(&self, table: &str, scope: &ReadScope) -> Result<Vec<Step>, ReadBackError> {
+    async fn steps(&self, table: &str, scope: &ReadScope) -> Result<Vec<StepBack>, ReadBackError> {
         if self.layout.key.is_empty() || self.layout.timestamp().is_some() {
             return Ok(Vec::new());
         }
@@ -120,20 +120,22 @@ impl<D: Select> TableReader<D> {
     }
 
     /// The query that gives an [`IntegerRow`] for each stored message in the scope.
-    fn query(&self, table: &str, scope: &ReadScope, steps: &[Step]) -> String {
-        let sequence = self.column(&Source::StreamSequence).unwrap_or_default();
+    fn query(&self, table: &str, scope: &ReadScope, steps: &[StepBack]) -> String {
+        let sequence = self
+            .column(&ColumnSource::StreamSequence)
+            .unwrap_or_default();
         let [first, last] = [scope.sequences.start(), scope.sequences.end()]
             .map(|bound| i64::try_from(*bound).unwrap_or(i64::MAX));
-        let of_stream = self.column(&Source::Stream).map_or_else(
+        let of_stream = self.column(&ColumnSource::Stream).map_or_else(
             || "1 = 1".to_owned(),
             |column| format!("{column} = {}", literal(&self.stream)),
         );
         let rows = format!("FROM {table} WHERE {of_stream}");
         let in_scope = format!("{rows} AND {sequence} BETWEEN {first} AND {last}");
         let select = format!("SELECT CAST({sequence} AS {})", D::INTEGER);
-        if let Some(created) = self.column(&Source::StreamCreated) {
+        if let Some(created) = self.column(&ColumnSource::StreamCreated) {
             let created = D::microseconds(&created);
-            let mut is_current = is_of_present_stream(&created, &rows, scope);
+            let mut is_current = present_stream_condition(&created, &rows, scope);
             for step in steps {
                 is_current.push_str(&format!(
                     " AND ({created} >= {} OR {sequence} < {})",
@@ -141,13 +143,13 @@ impl<D: Select> TableReader<D> {
                     step.first_sequence
                 ));
             }
-            let time = self.column(&Source::Timestamp);
+            let time = self.column(&ColumnSource::Timestamp);
             let time = time.map_or_else(|| "NULL".to_owned(), |time| D::microseconds(&time));
             return format!("{select}, {time}, 1, 1 {in_scope} AND {is_current}");
         }
-        let time = self.column(&Source::Timestamp).unwrap_or_default();
+        let time = self.column(&ColumnSource::Timestamp).unwrap_or_default();
         let select = format!("{select}, {}", D::microseconds(&time));
-        match self.column(&Source::ItemIndex) {
+        match self.column(&ColumnSource::ItemIndex) {
             Some(item) => format!(
                 "{select}, count(DISTINCT {item}), count(*) {in_scope} GROUP BY {sequence}, {time}"
             ),
@@ -156,7 +158,7 @@ impl<D: Select> TableReader<D> {
     }
 }
 
-impl<D: Select> ReadBack for TableReader<D> {
+impl<D: ReadOnlyDatabase> ReadBack for TableReader<D> {
     fn shape(&self) -> RecordShape {
         if self.layout.has_items() {
             RecordShape::OnePerItem
@@ -226,7 +228,7 @@ impl<D: Select> ReadBack for TableReader<D> {
 ///
 /// If the server has moved the creation time, the stream's rows begin with the last time before it
 /// is known to have existed (`epochs.rs`).
-fn is_of_present_stream(created: &str, rows: &str, scope: &ReadScope) -> String {
+fn present_stream_condition(created: &str, rows: &str, scope: &ReadScope) -> String {
     let stated = microseconds(scope.stream_created);
     let latest = stated + MAX_STEPS;
     let existed_at = microseconds(scope.stream_existed_at);

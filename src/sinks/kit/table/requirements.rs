@@ -1,12 +1,12 @@
-//! Finds what keeps jetsink from writing its columns (a [`Layout`]) into an existing table, and the
+//! Finds what keeps jetsink from writing its columns (a [`TableLayout`]) into an existing table, and the
 //! SQL with which the operator can repair that. A `Dialect` has a database's types and syntax. With
 //! the setting `rows`, each item of an array in the message gets a row.
 
 use super::column_type::ColumnType;
 use super::convert::target_type;
 use super::deletes::Replacement;
-use super::existing::{Table, TableColumn};
-use super::layout::{BUILTIN, ITEM_INDEX, Layout, STREAM_CREATED, Source};
+use super::existing::{TableColumn, TableSchema};
+use super::layout::{BUILTIN, ColumnSource, ITEM_INDEX, STREAM_CREATED, TableLayout};
 use super::sql::{Dialect, Syntax, list, quoted};
 use crate::diagnostics::{Code, Finding};
 
@@ -15,12 +15,12 @@ const LEDGER_OFFER: &str = ". To leave the table as it is, set ledger (docs/guid
 
 /// What a table lacks, and the SQL for it. The SQL is empty if the settings must change instead.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::sinks) struct Missing {
+pub(in crate::sinks) struct TableProblem {
     pub(in crate::sinks) description: String,
     pub(in crate::sinks) sql: String,
 }
 
-impl Missing {
+impl TableProblem {
     /// The finding that names what is missing. `run`: where to run the SQL.
     pub(in crate::sinks) fn finding(self, run: &str) -> Finding {
         let remedy = if self.sql.is_empty() {
@@ -47,12 +47,12 @@ impl Dialect<'_> {
     pub(in crate::sinks) fn missing(
         &self,
         name: &str,
-        table: Option<&Table>,
-        layout: &Layout,
-    ) -> Option<Missing> {
+        table: Option<&TableSchema>,
+        layout: &TableLayout,
+    ) -> Option<TableProblem> {
         let Some(table) = table else {
             let description = format!("table {name} does not exist");
-            return Some(Missing {
+            return Some(TableProblem {
                 description,
                 sql: self.create(name, layout, None),
             });
@@ -117,15 +117,15 @@ impl Dialect<'_> {
                 format!("table {name} has no column {}{offer}", names.join(", "))
             }
         };
-        Some(Missing {
+        Some(TableProblem {
             description,
             sql: sql.join(" "),
         })
     }
 
     /// Whether the table looks like an application's own, and a ledger would work for it.
-    fn suggests_ledger(&self, table: &Table, layout: &Layout) -> bool {
-        let sequence = layout.column_of(&Source::StreamSequence);
+    fn suggests_ledger(&self, table: &TableSchema, layout: &TableLayout) -> bool {
+        let sequence = layout.column_of(&ColumnSource::StreamSequence);
         matches!(self.replacement, Replacement::Immediate)
             && !layout.has_items()
             && sequence.is_some_and(|name| table.column(name).is_none())
@@ -135,9 +135,9 @@ impl Dialect<'_> {
     pub(super) fn wrong_letter_case(
         &self,
         name: &str,
-        table: &Table,
-        layout: &Layout,
-    ) -> Option<Missing> {
+        table: &TableSchema,
+        layout: &TableLayout,
+    ) -> Option<TableProblem> {
         let misspelt = layout.names().find_map(|wanted| {
             let existing = &table.column(wanted)?.name;
             (self.is_case_sensitive && existing != wanted).then_some((wanted, existing))
@@ -147,25 +147,30 @@ impl Dialect<'_> {
             "table {name} has no column {wanted}, but {existing}, and the case matters: write {existing} in the setting columns, or rename \
              the column"
         );
-        Some(Missing {
+        Some(TableProblem {
             description,
             sql: String::new(),
         })
     }
 
     /// A column that identifies messages, and whose type would lose digits or compare wrongly.
-    fn unfit_identity_type(&self, name: &str, table: &Table, layout: &Layout) -> Option<Missing> {
+    fn unfit_identity_type(
+        &self,
+        name: &str,
+        table: &TableSchema,
+        layout: &TableLayout,
+    ) -> Option<TableProblem> {
         layout.columns.iter().find_map(|column| {
             let is_fit = match column.source {
-                Source::StreamSequence => self.is_number,
-                Source::Timestamp | Source::StreamCreated => self.is_time,
-                Source::ItemIndex => is_whole_number,
-                Source::Stream
-                | Source::Headers
-                | Source::Payload
-                | Source::Path(_)
-                | Source::Computed(_)
-                | Source::Deleted => return None,
+                ColumnSource::StreamSequence => self.is_number,
+                ColumnSource::Timestamp | ColumnSource::StreamCreated => self.is_time,
+                ColumnSource::ItemIndex => is_whole_number,
+                ColumnSource::Stream
+                | ColumnSource::Headers
+                | ColumnSource::Payload
+                | ColumnSource::Path(_)
+                | ColumnSource::Computed(_)
+                | ColumnSource::Deleted => return None,
             };
             let type_name = table.type_of(&column.name).filter(|type_name| !is_fit(type_name))?;
             let needed = self.type_for(column, false);
@@ -183,7 +188,7 @@ impl Dialect<'_> {
                 String::new()
             };
             let sql = format!("ALTER TABLE {name} ALTER COLUMN {column} TYPE {needed}{cast};");
-            Some(Missing {
+            Some(TableProblem {
                 description: if is_fixed {
                     format!("{description}; create the table again with that type")
                 } else {
@@ -208,9 +213,9 @@ fn is_whole_number(type_name: &str) -> bool {
 /// A column that needs a value in each row, and that jetsink does not write.
 pub(super) fn unwritten_required_column(
     name: &str,
-    table: &Table,
-    layout: &Layout,
-) -> Option<Missing> {
+    table: &TableSchema,
+    layout: &TableLayout,
+) -> Option<TableProblem> {
     let is_written = |column: &TableColumn| {
         layout
             .names()
@@ -231,7 +236,7 @@ pub(super) fn unwritten_required_column(
             column.name
         ),
     };
-    Some(Missing {
+    Some(TableProblem {
         description,
         sql: String::new(),
     })
@@ -239,7 +244,11 @@ pub(super) fn unwritten_required_column(
 
 /// How the table was made, if `unwritten` is one of jetsink's own columns and is left over because
 /// the setting `key` was added or removed.
-fn former_key_setting(table: &Table, layout: &Layout, unwritten: &str) -> Option<&'static str> {
+fn former_key_setting(
+    table: &TableSchema,
+    layout: &TableLayout,
+    unwritten: &str,
+) -> Option<&'static str> {
     if layout.ledger.is_some() || table.column("stream_sequence").is_none() {
         return None;
     }
@@ -252,7 +261,11 @@ fn former_key_setting(table: &Table, layout: &Layout, unwritten: &str) -> Option
 }
 
 /// A unique index on values that all items of a message share, which admits only one of them.
-fn index_without_item(name: &str, table: &Table, layout: &Layout) -> Option<Missing> {
+fn index_without_item(
+    name: &str,
+    table: &TableSchema,
+    layout: &TableLayout,
+) -> Option<TableProblem> {
     let is_shared = |column: &String| {
         layout
             .names()
@@ -261,7 +274,7 @@ fn index_without_item(name: &str, table: &Table, layout: &Layout) -> Option<Miss
     };
     let mut indexes = table.unique.iter().filter(|_| layout.has_items());
     let index = indexes.find(|index| !index.is_empty() && index.iter().all(is_shared))?;
-    Some(Missing {
+    Some(TableProblem {
         description: format!(
             "table {name} has a unique index on {}, which admits only one row of each message: \
              drop it, or add {ITEM_INDEX} to it",
@@ -272,7 +285,11 @@ fn index_without_item(name: &str, table: &Table, layout: &Layout) -> Option<Miss
 }
 
 /// An option that would have no effect on its column, or would double rows.
-pub(super) fn unfit_option(name: &str, table: &Table, layout: &Layout) -> Option<Missing> {
+pub(super) fn unfit_option(
+    name: &str,
+    table: &TableSchema,
+    layout: &TableLayout,
+) -> Option<TableProblem> {
     let description = layout.columns.iter().find_map(|column| {
         let existing = table.column(&column.name)?;
         let options = &column.options;
@@ -315,7 +332,7 @@ pub(super) fn unfit_option(name: &str, table: &Table, layout: &Layout) -> Option
             existing.name
         ))
     })?;
-    Some(Missing {
+    Some(TableProblem {
         description,
         sql: String::new(),
     })
@@ -324,10 +341,10 @@ pub(super) fn unfit_option(name: &str, table: &Table, layout: &Layout) -> Option
 /// The SQL that creates the unique index, or why the table cannot have it.
 fn create_index(
     name: &str,
-    table: &Table,
-    layout: &Layout,
+    table: &TableSchema,
+    layout: &TableLayout,
     syntax: Syntax,
-) -> Result<String, Missing> {
+) -> Result<String, TableProblem> {
     let mut columns = layout.unique();
     for column in &table.partitioned_by {
         let is_same = |name: &str| name.eq_ignore_ascii_case(column);
@@ -349,7 +366,7 @@ fn create_index(
                     column
                 }
             );
-            return Err(Missing {
+            return Err(TableProblem {
                 description,
                 sql: String::new(),
             });

@@ -4,9 +4,9 @@
 use std::sync::Arc;
 
 use super::column_type::ColumnType;
-use super::convert::Converter;
-use super::existing::{Table, TableColumn};
-use super::layout::{BUILTIN, Column, Layout, Source};
+use super::convert::RowConverter;
+use super::existing::{TableColumn, TableSchema};
+use super::layout::{BUILTIN, ColumnSource, LayoutColumn, TableLayout};
 use super::normal_form::holds_hyphenated_uuid;
 use super::settings::TableSettings;
 use super::sql::{Dialect, quoted};
@@ -21,11 +21,11 @@ impl Dialect<'_> {
     pub(in crate::sinks) fn review(
         &self,
         name: &str,
-        table: Option<&Table>,
+        table: Option<&TableSchema>,
         settings: &TableSettings,
         check: &mut DestinationCheck,
     ) {
-        let layout = Layout::new(settings).for_table(table);
+        let layout = TableLayout::new(settings).for_table(table);
         let Some(table) = table else {
             return self.add_row_check(&self.declared_table(&layout), layout, settings, check);
         };
@@ -43,7 +43,12 @@ impl Dialect<'_> {
     }
 
     /// Warns of columns whose types do not hold what the configuration declares.
-    pub(super) fn type_findings(&self, name: &str, table: &Table, layout: &Layout) -> Vec<Finding> {
+    pub(super) fn type_findings(
+        &self,
+        name: &str,
+        table: &TableSchema,
+        layout: &TableLayout,
+    ) -> Vec<Finding> {
         let columns = layout.columns.iter();
         let narrow = columns.filter_map(|column| self.narrow_column(name, table, column));
         let key = layout.key_columns();
@@ -53,12 +58,12 @@ impl Dialect<'_> {
 
     fn add_row_check(
         &self,
-        table: &Table,
-        layout: Layout,
+        table: &TableSchema,
+        layout: TableLayout,
         settings: &TableSettings,
         check: &mut DestinationCheck,
     ) {
-        let converter = Converter::new(&layout, table, self.text);
+        let converter = RowConverter::new(&layout, table, self.text);
         let table_settings = settings.clone();
         let try_record = move |record: &Record| {
             let rows = table_settings.rows(&layout, record)?;
@@ -74,7 +79,12 @@ impl Dialect<'_> {
     }
 
     /// Warns if the column's type in the database holds less than its configured type.
-    fn narrow_column(&self, name: &str, table: &Table, column: &Column) -> Option<Finding> {
+    fn narrow_column(
+        &self,
+        name: &str,
+        table: &TableSchema,
+        column: &LayoutColumn,
+    ) -> Option<Finding> {
         // `unit` and `format` alone fit a date as well as a timestamp.
         let declared = column.options.data_type.clone()?;
         let existing = table.column(&column.name)?;
@@ -107,12 +117,12 @@ impl Dialect<'_> {
 /// Notes a UUID key in a column such as `char(32)`. jetsink cannot respell those keys itself,
 /// since the table may have rows in the messages' spelling. Messages without hyphens work there, so
 /// the finding does not change the exit code.
-fn short_uuid_key(name: &str, table: &Table, column: &Column) -> Option<Finding> {
+fn short_uuid_key(name: &str, table: &TableSchema, column: &LayoutColumn) -> Option<Finding> {
     let existing = table.column(&column.name)?;
     let is_short = column.options.data_type == Some(DataType::Uuid)
         && existing.column_type == ColumnType::Text
         && !holds_hyphenated_uuid(&existing.type_name);
-    (is_short && matches!(column.source, Source::Path(_))).then(|| {
+    (is_short && matches!(column.source, ColumnSource::Path(_))).then(|| {
         let seen = format!(
             "column {} of table {name} has the type {}, for UUIDs without hyphens. jetsink keeps \
              the spelling of each message there, so a key with hyphens does not find its row",
@@ -170,7 +180,7 @@ const fn is_widening(existing: &TableColumn, declared: &DataType) -> bool {
 }
 
 /// Warns of built-in columns that the table has, but that the setting `columns` now leaves out.
-fn unwritten_columns(name: &str, layout: &Layout) -> Option<Finding> {
+fn unwritten_columns(name: &str, layout: &TableLayout) -> Option<Finding> {
     let is_written = |builtin: &&str| {
         layout
             .names()

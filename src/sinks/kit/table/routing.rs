@@ -15,12 +15,12 @@ const MAX_TABLES: usize = 32;
 
 /// The template of `table`, and the names that it may give.
 #[derive(Debug)]
-pub(super) struct Router {
+pub(super) struct TableRouter {
     template: Template,
     tables: Vec<String>,
 }
 
-impl Router {
+impl TableRouter {
     /// `None` without `tables`: braces in the name of the one table are then text.
     pub(super) fn new(settings: &TableSettings) -> Option<Self> {
         let tables = &settings.mapping.tables;
@@ -64,7 +64,7 @@ impl TableSettings {
             .unwrap_or(&self.table)
     }
 
-    /// The name of each table, in the order of [`Router::route`].
+    /// The name of each table, in the order of [`TableRouter::route`].
     pub(in crate::sinks) fn table_names(&self) -> &[String] {
         match self.mapping.tables.as_slice() {
             [] => std::slice::from_ref(self.shown_name()),

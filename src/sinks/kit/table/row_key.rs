@@ -6,9 +6,9 @@ use jiff::tz::TimeZone;
 
 use super::column_type::ColumnType;
 use super::convert::time::TimeReader;
-use super::convert::{Converter, TextRules, Value};
-use super::existing::{Table, TableColumn};
-use super::layout::Layout;
+use super::convert::{ColumnValue, RowConverter, TextRules};
+use super::existing::{TableColumn, TableSchema};
+use super::layout::TableLayout;
 use super::settings::TableSettings;
 use crate::message::record::Record;
 use crate::sinks::RowKey;
@@ -28,22 +28,22 @@ pub(in crate::sinks) struct TimePrecision {
 pub(super) struct KeyMaker {
     /// The settings of a sink that has only this table.
     settings: TableSettings,
-    layout: Layout,
-    converter: Converter,
-    table: Table,
+    layout: TableLayout,
+    converter: RowConverter,
+    table: TableSchema,
     precision: TimePrecision,
 }
 
 impl KeyMaker {
     pub(super) fn new(
         settings: TableSettings,
-        table: Table,
+        table: TableSchema,
         text: TextRules,
         precision: TimePrecision,
     ) -> Self {
-        let layout = Layout::new(&settings).for_table(Some(&table));
+        let layout = TableLayout::new(&settings).for_table(Some(&table));
         Self {
-            converter: Converter::new(&layout, &table, text),
+            converter: RowConverter::new(&layout, &table, text),
             settings,
             layout,
             table,
@@ -85,22 +85,35 @@ fn append(key: &mut Vec<u8>, part: &[u8]) {
 /// One spelling for all values that the column holds as the same. `None`: only the database can
 /// read this value. Ledgers store hashes of these spellings, so they must not change.
 pub(super) fn comparable(
-    value: &Value<'_>,
+    value: &ColumnValue<'_>,
     column: &TableColumn,
     precision: TimePrecision,
 ) -> Option<Vec<u8>> {
     let text = match (value, &column.column_type) {
-        (Value::Unchecked(_), _) => return None,
-        (Value::Number(number), ColumnType::Float32) => number.parse::<f32>().ok()?.to_string(),
-        (Value::Number(number), ColumnType::Float64) => number.parse::<f64>().ok()?.to_string(),
-        (Value::Number(number), _) => exact_number(number)?,
-        (Value::Text(uuid), ColumnType::Uuid) => uuid.replace('-', "").to_ascii_lowercase(),
-        (Value::Text(time), ColumnType::Timestamp(limits)) if limits.reader != TimeReader::None => {
+        (ColumnValue::Unchecked(_), _) => return None,
+        (ColumnValue::Number(number), ColumnType::Float32) => {
+            number.parse::<f32>().ok()?.to_string()
+        }
+        (ColumnValue::Number(number), ColumnType::Float64) => {
+            number.parse::<f64>().ok()?.to_string()
+        }
+        (ColumnValue::Number(number), _) => exact_number(number)?,
+        (ColumnValue::Text(uuid), ColumnType::Uuid) => uuid.replace('-', "").to_ascii_lowercase(),
+        (ColumnValue::Text(time), ColumnType::Timestamp(limits))
+            if limits.reader != TimeReader::None =>
+        {
             stored_time(time, &column.type_name, precision)?.to_string()
         }
-        (Value::Text(text), _) => text.to_string(),
-        (Value::Bytes(bytes), _) => return Some(bytes.to_vec()),
-        (Value::Null | Value::Boolean(_) | Value::Json(_) | Value::Array(_) | Value::Map(_), _) => {
+        (ColumnValue::Text(text), _) => text.to_string(),
+        (ColumnValue::Bytes(bytes), _) => return Some(bytes.to_vec()),
+        (
+            ColumnValue::Null
+            | ColumnValue::Boolean(_)
+            | ColumnValue::Json(_)
+            | ColumnValue::Array(_)
+            | ColumnValue::Map(_),
+            _,
+        ) => {
             return Some(value.to_json());
         }
     };
@@ -177,7 +190,7 @@ mod tests {
     /// The key of a JSON value in a column whose type the configuration does not declare.
     fn key(column_type: &ColumnType, type_name: &str, value: &str) -> RowKey {
         let settings = "table = 't'\nkey = ['id']\ncolumns = { id = 'payload.id' }";
-        let table = Table {
+        let table = TableSchema {
             columns: vec![TableColumn {
                 name: "id".into(),
                 type_name: type_name.into(),
@@ -185,7 +198,7 @@ mod tests {
                 default: None,
                 needs_value: false,
             }],
-            ..Table::default()
+            ..TableSchema::default()
         };
         let text = TextRules {
             repertoire: Repertoire::Utf8,

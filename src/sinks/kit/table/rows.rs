@@ -2,27 +2,27 @@
 //! column types, so they stay valid if the table changes before they are stored.
 //!
 //! A "position" counts the messages of the batch. A message can have no row or several. The
-//! `Layout` lists the columns. A parent groups the items of an array, as an order groups its lines.
+//! `TableLayout` lists the columns. A parent groups the items of an array, as an order groups its lines.
 
 use std::fmt;
 use std::ops::Range;
 
-use super::layout::{Layout, Source, time_text};
+use super::layout::{ColumnSource, TableLayout, time_text};
 use crate::base::clock::Timestamp;
 use crate::disposition::{Fault, Refusal};
 
-/// jetsink keeps no larger row for [`Rows::as_test_row`].
+/// jetsink keeps no larger row for [`BatchRows::as_test_row`].
 const MAX_TEST_ROW_BYTES: usize = 64 << 10;
 /// A stream sequence that no message has, and that is newer than all.
 const UNUSED_SEQUENCE: &[u8] = b"9223372036854775807";
 
 /// The rows of a batch.
 #[derive(Clone)]
-pub(in crate::sinks) struct Rows {
+pub(in crate::sinks) struct BatchRows {
     /// The bytes of all values, without separators. The value that is being written is at the end.
     pub(super) bytes: Vec<u8>,
     /// The end and the kind of each value, row by row.
-    cells: Vec<Cell>,
+    cells: Vec<ValueBoundary>,
     columns: usize,
     /// Where the rows of each message end. `None` if each message has exactly one row.
     message_ends: Option<Vec<usize>>,
@@ -49,14 +49,14 @@ pub(super) enum DebeziumRow {
 
 /// A value ends here in the buffer, and begins where the one before ends.
 #[derive(Clone, Copy)]
-struct Cell {
+struct ValueBoundary {
     end: usize,
-    kind: Kind,
+    kind: MessageValueKind,
 }
 
-/// Which [`Field`] some bytes are.
+/// Which [`MessageValue`] some bytes are.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum MessageValueKind {
     Missing,
     /// Text without a JSON type, such as a subject or a header.
     Text,
@@ -71,7 +71,7 @@ pub(super) enum Kind {
 
 /// A value as the message has it.
 #[derive(Clone, Copy)]
-pub(in crate::sinks) enum Field<'a> {
+pub(in crate::sinks) enum MessageValue<'a> {
     Missing,
     /// Text without a JSON type, such as a subject or a header.
     Text(&'a str),
@@ -87,8 +87,8 @@ pub(in crate::sinks) enum Field<'a> {
     },
 }
 
-impl Rows {
-    pub(in crate::sinks) fn new(layout: &Layout) -> Self {
+impl BatchRows {
+    pub(in crate::sinks) fn new(layout: &TableLayout) -> Self {
         Self {
             bytes: Vec::new(),
             cells: Vec::new(),
@@ -109,7 +109,7 @@ impl Rows {
 
     /// As [`new`](Self::new), but keeps the memory.
     #[cfg(feature = "object_store")]
-    pub(super) fn reset(&mut self, layout: &Layout) {
+    pub(super) fn reset(&mut self, layout: &TableLayout) {
         self.bytes.clear();
         self.cells.clear();
         *self = Self {
@@ -127,7 +127,7 @@ impl Rows {
     /// The memory that the rows take.
     pub(super) fn size(&self) -> usize {
         let parents = self.parents.as_deref().map_or(0, Self::size);
-        self.bytes.len() + self.cells.len() * size_of::<Cell>() + parents
+        self.bytes.len() + self.cells.len() * size_of::<ValueBoundary>() + parents
     }
 
     /// The rows of the message at this position.
@@ -193,7 +193,7 @@ impl Rows {
     pub(in crate::sinks) fn may_need_defaults(
         &self,
         mut numbers: Range<usize>,
-        layout: &Layout,
+        layout: &TableLayout,
     ) -> bool {
         let uses_default = || {
             layout
@@ -203,40 +203,44 @@ impl Rows {
         };
         // A whole payload can be `null`.
         let may_be_missing = |((kind, _), uses_default)| {
-            uses_default && matches!(kind, Kind::Missing | Kind::Body { .. })
+            uses_default
+                && matches!(
+                    kind,
+                    MessageValueKind::Missing | MessageValueKind::Body { .. }
+                )
         };
         uses_default().any(|uses| uses)
             && numbers.any(|row| self.cells(row).zip(uses_default()).any(may_be_missing))
     }
 
     /// The values of a row, in the order of the columns.
-    pub(in crate::sinks) fn row(&self, number: usize) -> impl Iterator<Item = Field<'_>> {
+    pub(in crate::sinks) fn row(&self, number: usize) -> impl Iterator<Item = MessageValue<'_>> {
         self.cells(number).map(|(kind, bytes)| {
             let text = || std::str::from_utf8(bytes).unwrap_or_default();
             match kind {
-                Kind::Missing => Field::Missing,
-                Kind::Text => Field::Text(text()),
-                Kind::String => Field::String(text()),
-                Kind::Json => Field::Json(text()),
-                Kind::Body { is_json } => Field::Body { bytes, is_json },
+                MessageValueKind::Missing => MessageValue::Missing,
+                MessageValueKind::Text => MessageValue::Text(text()),
+                MessageValueKind::String => MessageValue::String(text()),
+                MessageValueKind::Json => MessageValue::Json(text()),
+                MessageValueKind::Body { is_json } => MessageValue::Body { bytes, is_json },
             }
         })
     }
 
-    /// One value of a row, if it is a [`Field::Text`].
+    /// One value of a row, if it is a [`MessageValue::Text`].
     pub(super) fn text(&self, row: usize, column: usize) -> Option<&str> {
         let (kind, bytes) = self.cells(row).nth(column)?;
         std::str::from_utf8(bytes)
             .ok()
-            .filter(|_| kind == Kind::Text)
+            .filter(|_| kind == MessageValueKind::Text)
     }
 
     /// A copy of one row with an unused sequence, to test whether the table still accepts rows.
     /// `None` if the row is large.
-    pub(super) fn as_test_row(&self, number: usize, layout: &Layout) -> Option<Self> {
+    pub(super) fn as_test_row(&self, number: usize, layout: &TableLayout) -> Option<Self> {
         let mut test_row = Self::new(layout);
         for ((kind, bytes), column) in self.cells(number).zip(&layout.columns) {
-            let is_sequence = column.source == Source::StreamSequence;
+            let is_sequence = column.source == ColumnSource::StreamSequence;
             test_row
                 .bytes
                 .extend_from_slice(if is_sequence { UNUSED_SEQUENCE } else { bytes });
@@ -249,7 +253,7 @@ impl Rows {
     /// A copy in which the messages at these positions have another `stream_created`.
     pub(super) fn with_stream_created(
         &self,
-        layout: &Layout,
+        layout: &TableLayout,
         messages: &[(usize, Timestamp)],
     ) -> Self {
         let mut copy = self.clone();
@@ -257,7 +261,8 @@ impl Rows {
         copy.parents =
             parents.map(|(rows, layout)| Box::new(rows.with_stream_created(layout, messages)));
         let mut columns = layout.columns.iter();
-        let Some(column) = columns.position(|column| column.source == Source::StreamCreated) else {
+        let Some(column) = columns.position(|column| column.source == ColumnSource::StreamCreated)
+        else {
             return copy;
         };
         for &(position, created) in messages {
@@ -297,7 +302,7 @@ impl Rows {
     }
 
     /// For each row of a parent, a deleted item that has only the values of that row.
-    pub(super) fn as_deleted_items(&self, parents: &Layout, items: &Layout) -> Self {
+    pub(super) fn as_deleted_items(&self, parents: &TableLayout, items: &TableLayout) -> Self {
         let mut deleted = Self {
             columns: items.columns.len(),
             message_ends: None,
@@ -308,8 +313,10 @@ impl Rows {
                 let of_parent = parents.names().position(|name| name == column.name);
                 deleted.push_value(match of_parent.and_then(|at| self.cells(row).nth(at)) {
                     Some(cell) => cell,
-                    None if column.source == Source::Deleted => (Kind::Json, b"true".as_slice()),
-                    None => (Kind::Missing, b"".as_slice()),
+                    None if column.source == ColumnSource::Deleted => {
+                        (MessageValueKind::Json, b"true".as_slice())
+                    }
+                    None => (MessageValueKind::Missing, b"".as_slice()),
                 });
             }
         }
@@ -330,7 +337,7 @@ impl Rows {
         }
     }
 
-    fn push_value(&mut self, (kind, bytes): (Kind, &[u8])) {
+    fn push_value(&mut self, (kind, bytes): (MessageValueKind, &[u8])) {
         self.bytes.extend_from_slice(bytes);
         self.end_value(kind);
     }
@@ -349,8 +356,8 @@ impl Rows {
 
     /// Ends a value, which has the bytes appended since the previous value. Only a payload may be
     /// other than UTF-8.
-    pub(super) fn end_value(&mut self, kind: Kind) {
-        self.cells.push(Cell {
+    pub(super) fn end_value(&mut self, kind: MessageValueKind) {
+        self.cells.push(ValueBoundary {
             end: self.bytes.len(),
             kind,
         });
@@ -360,7 +367,7 @@ impl Rows {
     pub(super) fn repeat_value(&mut self, row: usize) {
         let index = row * self.columns + self.cells.len() % self.columns.max(1);
         let Some(cell) = self.cells.get(index).copied() else {
-            return self.end_value(Kind::Missing);
+            return self.end_value(MessageValueKind::Missing);
         };
         let before = index.checked_sub(1).and_then(|index| self.cells.get(index));
         let start = before.map_or(0, |before| before.end);
@@ -392,7 +399,7 @@ impl Rows {
         }
     }
 
-    fn cells(&self, row: usize) -> impl Iterator<Item = (Kind, &[u8])> {
+    fn cells(&self, row: usize) -> impl Iterator<Item = (MessageValueKind, &[u8])> {
         let first = row * self.columns;
         let before = first
             .checked_sub(1)
@@ -410,10 +417,10 @@ impl Rows {
 }
 
 /// Shows no values.
-impl fmt::Debug for Rows {
+impl fmt::Debug for BatchRows {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter
-            .debug_struct("Rows")
+            .debug_struct("BatchRows")
             .field("len", &self.len())
             .finish_non_exhaustive()
     }

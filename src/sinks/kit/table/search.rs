@@ -8,12 +8,12 @@ use std::ops::Range;
 
 /// The parts in which some messages are written.
 #[derive(Debug)]
-pub(in crate::sinks) struct Search {
+pub(in crate::sinks) struct RefusalSearch {
     remaining: Range<usize>,
     part_size: usize,
 }
 
-impl Search {
+impl RefusalSearch {
     /// The first part has `part_size` messages.
     pub(in crate::sinks) fn new(messages: Range<usize>, part_size: usize) -> Self {
         Self {
@@ -57,7 +57,7 @@ mod tests {
 
     /// Returns how many rows were written and how many statements that took.
     fn cost(count: usize, is_bad: fn(usize) -> bool) -> (usize, usize) {
-        let mut search = Search::new(0..count, count);
+        let mut search = RefusalSearch::new(0..count, count);
         let mut stored = Vec::new();
         let mut found = Vec::new();
         let mut rows = 0;

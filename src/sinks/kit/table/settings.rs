@@ -7,12 +7,12 @@ use serde::{Deserialize, Serialize};
 
 use super::encoder::RowEncoder;
 use super::epochs::Epochs;
-use super::layout::{ITEM_INDEX, Layout};
+use super::layout::{ITEM_INDEX, TableLayout};
 use super::ledger::{LedgerKeys, SqlSetting};
 use super::mapping::RowMapping;
 use super::options::{ColumnOptions, ColumnSetting};
-use super::routing::Router;
-use super::rows::Rows;
+use super::routing::TableRouter;
+use super::rows::BatchRows;
 use crate::base::value::Checks;
 use crate::disposition::Refusal;
 use crate::message::expression::RowExpression;
@@ -214,14 +214,14 @@ impl TableSettings {
                 options.refuse_insert_only(name, checks);
             }
         }
-        let layout = Layout::new(self);
+        let layout = TableLayout::new(self);
         self.mapping.check(&layout, checks);
         self.check_parent_key(&layout, checks);
         self.check_column_names(&layout, checks);
     }
 
     /// Refuses a column that clashes with a column of jetsink, and a key that names no column.
-    fn check_column_names(&self, layout: &Layout, checks: &mut Checks<'_>) {
+    fn check_column_names(&self, layout: &TableLayout, checks: &mut Checks<'_>) {
         for name in self.values().keys() {
             if layout.names().filter(|written| written == name).count() < 2 {
                 continue;
@@ -283,14 +283,14 @@ impl TableSettings {
 
     /// Why no table can have a row for this message, whatever the types of its columns.
     pub(in crate::sinks) fn refuses(&self, record: &Record) -> Option<Refusal> {
-        let layout = Layout::new(&self.for_stream(&record.source.stream));
+        let layout = TableLayout::new(&self.for_stream(&record.source.stream));
         let table = self.table_of(record);
         table.and_then(|_| self.rows(&layout, record)).err()
     }
 
     /// What the row key depends on; `None` without `key`.
     pub(in crate::sinks) fn record_key(&self) -> Option<RecordKey> {
-        let layout = Layout::new(self);
+        let layout = TableLayout::new(self);
         let mut key = layout.key_columns();
         let reads_subject = key.any(|column| column.source.reads(FieldPath::follows_from_subject));
         (!self.key.is_empty()).then(|| RecordKey {
@@ -305,13 +305,13 @@ impl TableSettings {
 
     /// The name of the table for one message.
     pub(super) fn table_of(&self, record: &Record) -> Result<&String, Refusal> {
-        let position = Router::new(self).map_or(Ok(0), |router| router.route(record))?;
+        let position = TableRouter::new(self).map_or(Ok(0), |router| router.route(record))?;
         Ok(self.table_names().get(position).unwrap_or(&self.table))
     }
 
     /// The values of one message.
-    pub(super) fn rows(&self, layout: &Layout, record: &Record) -> Result<Rows, Refusal> {
-        let mut rows = Rows::new(layout);
+    pub(super) fn rows(&self, layout: &TableLayout, record: &Record) -> Result<BatchRows, Refusal> {
+        let mut rows = BatchRows::new(layout);
         RowEncoder::new(layout, self.payload_mode, Epochs::default()).write(record, &mut rows)?;
         Ok(rows)
     }

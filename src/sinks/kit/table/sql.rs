@@ -3,8 +3,8 @@
 use super::column_type::ColumnType;
 use super::convert::TextRules;
 use super::deletes::Replacement;
-use super::existing::Table;
-use super::layout::{Column, Layout, Source};
+use super::existing::TableSchema;
+use super::layout::{ColumnSource, LayoutColumn, TableLayout};
 use super::normal_form::KeySyntax;
 use crate::base::value::DataType;
 
@@ -74,18 +74,22 @@ impl Dialect<'_> {
     pub(in crate::sinks) fn create(
         &self,
         name: &str,
-        layout: &Layout,
-        old: Option<&Table>,
+        layout: &TableLayout,
+        old: Option<&TableSchema>,
     ) -> String {
         let needed: Vec<_> = layout
             .unique()
             .into_iter()
             .chain(layout.version())
             .collect();
-        let definition = |column: &Column| {
+        let definition = |column: &LayoutColumn| {
             let is_needed = needed.contains(&column.name.as_str());
-            let known =
-                old.filter(|_| matches!(column.source, Source::Path(_) | Source::Computed(_)));
+            let known = old.filter(|_| {
+                matches!(
+                    column.source,
+                    ColumnSource::Path(_) | ColumnSource::Computed(_)
+                )
+            });
             match known.and_then(|old| old.type_of(&column.name)) {
                 Some(type_name) => (type_name.to_owned(), is_needed),
                 None => {
@@ -114,7 +118,12 @@ impl Dialect<'_> {
     }
 
     /// The type of a new column, which suits the unique index if it belongs to it.
-    pub(super) fn new_type(&self, column: &Column, layout: &Layout, nullable: bool) -> String {
+    pub(super) fn new_type(
+        &self,
+        column: &LayoutColumn,
+        layout: &TableLayout,
+        nullable: bool,
+    ) -> String {
         let usual = self.type_for(column, nullable);
         if layout.unique().contains(&column.name.as_str()) {
             (self.syntax.key_type)(usual, layout.long_key_columns())
@@ -124,21 +133,22 @@ impl Dialect<'_> {
     }
 
     /// The usual type of a column.
-    pub(super) fn type_for(&self, column: &Column, nullable: bool) -> String {
+    pub(super) fn type_for(&self, column: &LayoutColumn, nullable: bool) -> String {
         match (&column.source, column.options.declared_type()) {
-            (Source::StreamSequence | Source::ItemIndex, _) => self.number.to_owned(),
-            (Source::Deleted, _) => (self.sql_type)(&DataType::Boolean, false),
-            (Source::Timestamp | Source::StreamCreated, _) => self.time.to_owned(),
-            (Source::Stream, _) | (Source::Path(_) | Source::Computed(_), None) => {
+            (ColumnSource::StreamSequence | ColumnSource::ItemIndex, _) => self.number.to_owned(),
+            (ColumnSource::Deleted, _) => (self.sql_type)(&DataType::Boolean, false),
+            (ColumnSource::Timestamp | ColumnSource::StreamCreated, _) => self.time.to_owned(),
+            (ColumnSource::Stream, _)
+            | (ColumnSource::Path(_) | ColumnSource::Computed(_), None) => {
                 self.syntax.text.to_owned()
             }
-            (Source::Headers | Source::Payload, None) => self.json.to_owned(),
+            (ColumnSource::Headers | ColumnSource::Payload, None) => self.json.to_owned(),
             (_, Some(declared)) => (self.sql_type)(&declared, nullable),
         }
     }
 }
 
-impl Layout {
+impl TableLayout {
     /// The end of an INSERT into the table `name`: a message that is there already changes nothing,
     /// and with `key` only a newer message replaces a row. `index`: the columns of the unique
     /// index.
@@ -171,11 +181,11 @@ impl Layout {
 
     /// The query whether jetsink has written into the table `name`.
     pub(in crate::sinks) fn has_rows(&self, name: &str, stream: &str) -> String {
-        let condition = match self.column_of(&Source::Stream) {
+        let condition = match self.column_of(&ColumnSource::Stream) {
             Some(column) => format!("{} = {}", quoted(column), literal(stream)),
             None => format!(
                 "{} IS NOT NULL",
-                list(self.column_of(&Source::StreamCreated))
+                list(self.column_of(&ColumnSource::StreamCreated))
             ),
         };
         format!("SELECT EXISTS (SELECT 1 FROM {name} WHERE {condition})")
@@ -184,7 +194,10 @@ impl Layout {
     /// The query that counts the messages whose rows in the table `name` match the condition.
     pub(in crate::sinks) fn count_messages(&self, name: &str, condition: &str) -> String {
         let counted = if self.has_items() {
-            format!("DISTINCT {}", list(self.column_of(&Source::StreamSequence)))
+            format!(
+                "DISTINCT {}",
+                list(self.column_of(&ColumnSource::StreamSequence))
+            )
         } else {
             "*".to_owned()
         };

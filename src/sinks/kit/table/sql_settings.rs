@@ -7,7 +7,10 @@ use super::catalog::SqlCatalog;
 use super::fill::TableFill;
 use super::ledger::LedgerSetup;
 use super::routing::check_tables;
-use super::{Database, Dialect, Layout, Select, TableReader, TableSettings, TableSink, Updater};
+use super::{
+    Database, Dialect, ReadOnlyDatabase, TableLayout, TableReader, TableSettings, TableSink,
+    Updater,
+};
 use crate::base::value::Checks;
 use crate::delivery::{BoxFuture, Sink};
 use crate::disposition::{Fault, PartialOutages, Refusal};
@@ -19,7 +22,9 @@ use crate::sinks::{
 };
 
 /// What differs between the settings of the SQL sinks.
-pub(in crate::sinks) trait SqlSettings: Select + Clone + 'static {
+pub(in crate::sinks) trait SqlSettings:
+    ReadOnlyDatabase + Clone + 'static
+{
     const SHORTHAND: Shorthand;
     const COLUMN_LIMITS: ColumnLimits = ColumnLimits::DEFAULT;
 
@@ -63,7 +68,7 @@ pub(in crate::sinks) trait SqlSettings: Select + Clone + 'static {
     /// Connects for updates of these columns in the single table of these settings.
     fn open_updater(
         &self,
-        layout: &Layout,
+        layout: &TableLayout,
     ) -> impl Future<Output = Result<Box<dyn Updater>, ReadBackError>> + Send;
 }
 

@@ -3,8 +3,8 @@
 
 use std::ops::Range;
 
-use super::layout::{Layout, Source};
-use super::rows::Rows;
+use super::layout::{ColumnSource, TableLayout};
+use super::rows::BatchRows;
 use super::sql::quoted;
 use crate::base::clock::Timestamp;
 
@@ -13,7 +13,7 @@ pub(super) type Rank = (Timestamp, u64);
 
 /// Of two rows of a key, the one with the higher `created` and then `sequence` wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::sinks) struct Version {
+pub(in crate::sinks) struct RowVersion {
     /// The column `stream_created`, which makes the messages of a re-created stream newer.
     pub(super) created: Timestamp,
     pub(super) sequence: u64,
@@ -21,8 +21,8 @@ pub(in crate::sinks) struct Version {
     pub(super) stored_at: Option<Timestamp>,
 }
 
-impl Version {
-    /// Reads the [columns](Layout::version_in_sql) of a row. `None`: jetsink has not written it.
+impl RowVersion {
+    /// Reads the [columns](TableLayout::version_in_sql) of a row. `None`: jetsink has not written it.
     pub(in crate::sinks) fn read(row: &[Option<i64>]) -> Option<Self> {
         let number = |column: usize| row.get(column).copied().flatten();
         let time = |column| Some(Timestamp(number(column)?.checked_mul(1000)?));
@@ -38,14 +38,14 @@ impl Version {
     }
 }
 
-impl Layout {
-    /// The SQL for the integers of a [`Version`]. `microseconds` gives that for a time.
+impl TableLayout {
+    /// The SQL for the integers of a [`RowVersion`]. `microseconds` gives that for a time.
     pub(in crate::sinks) fn version_in_sql(&self, microseconds: fn(&str) -> String) -> String {
         let column = |source| self.column_of(&source).map(quoted);
         let columns = [
-            column(Source::StreamCreated).map(|time| microseconds(&time)),
-            column(Source::StreamSequence),
-            column(Source::Timestamp).map(|time| microseconds(&time)),
+            column(ColumnSource::StreamCreated).map(|time| microseconds(&time)),
+            column(ColumnSource::StreamSequence),
+            column(ColumnSource::Timestamp).map(|time| microseconds(&time)),
         ];
         let columns: Vec<_> = columns.into_iter().flatten().collect();
         columns.join(", ")
@@ -55,12 +55,12 @@ impl Layout {
     /// rows. `time`: how the database reads a time.
     pub(in crate::sinks) fn can_outrank(
         &self,
-        rows: &Rows,
+        rows: &BatchRows,
         numbers: Range<usize>,
         time: fn(&str) -> String,
     ) -> Option<String> {
-        let created = self.column_of(&Source::StreamCreated)?;
-        let sequence = self.column_of(&Source::StreamSequence)?;
+        let created = self.column_of(&ColumnSource::StreamCreated)?;
+        let sequence = self.column_of(&ColumnSource::StreamSequence)?;
         let values = |name: &str| {
             let column = self.names().position(|other| other == name);
             numbers
@@ -76,17 +76,17 @@ impl Layout {
         ))
     }
 
-    /// The [rank](Version::rank) that this row will have in the table.
-    pub(super) fn rank_of(&self, rows: &Rows, row: usize) -> Option<Rank> {
-        let text = |source: Source| {
+    /// The [rank](RowVersion::rank) that this row will have in the table.
+    pub(super) fn rank_of(&self, rows: &BatchRows, row: usize) -> Option<Rank> {
+        let text = |source: ColumnSource| {
             let column = self
                 .columns
                 .iter()
                 .position(|column| column.source == source)?;
             rows.text(row, column)
         };
-        let created = Timestamp::from_rfc3339(text(Source::StreamCreated)?)?;
-        Some((created, text(Source::StreamSequence)?.parse().ok()?))
+        let created = Timestamp::from_rfc3339(text(ColumnSource::StreamCreated)?)?;
+        Some((created, text(ColumnSource::StreamSequence)?.parse().ok()?))
     }
 
     /// The position of each column of the key among all columns, and its name.

@@ -14,10 +14,10 @@ use super::session::{STATEMENT_BYTES, set_lock_timeout};
 use super::{Mysql, MysqlSettings, time_zone};
 use crate::disposition::Fault;
 use crate::sinks::kit::table::ledger::{
-    Access, Connect, Description, Execution, FailureCause, Grammar, LEDGER_LOCK_TIMEOUT,
-    LedgerConnection, PartFailure, Statement, TextRows,
+    ConnectionPurpose, Execution, FailureCause, Grammar, LEDGER_LOCK_TIMEOUT, LedgerConnection,
+    LedgerConnector, SavepointFailure, Statement, TableDescription, TextRows,
 };
-use crate::sinks::kit::table::{Dialect, Layout, qualified};
+use crate::sinks::kit::table::{Dialect, TableLayout, qualified};
 
 pub(in crate::sinks) struct MysqlLedger {
     connection: Connection,
@@ -33,13 +33,13 @@ pub(in crate::sinks) struct MysqlLedger {
     waits_for_locks: bool,
 }
 
-impl Connect for MysqlSettings {
+impl LedgerConnector for MysqlSettings {
     const GRAMMAR: Grammar = Grammar::Mysql;
 
     type Plain = Mysql;
     type Connection = MysqlLedger;
 
-    async fn connect(&self, _access: Access) -> Result<MysqlLedger, Fault> {
+    async fn connect(&self, _access: ConnectionPurpose) -> Result<MysqlLedger, Fault> {
         Ok(MysqlLedger {
             connection: Connection::open(self).await?,
             time_zone: self.time_zone.clone(),
@@ -57,7 +57,7 @@ impl MysqlLedger {
         &mut self,
         savepoint: &str,
         part: &[Execution<'_>],
-    ) -> Result<(), PartFailure> {
+    ) -> Result<(), SavepointFailure> {
         let mut row_counts = Vec::new();
         let sent = self.send_all(savepoint, part, &mut row_counts).await;
         let mut previous_rows = 0;
@@ -74,7 +74,7 @@ impl MysqlLedger {
         savepoint: &str,
         part: &[Execution<'_>],
         row_counts: &mut Vec<u64>,
-    ) -> Result<(), PartFailure> {
+    ) -> Result<(), SavepointFailure> {
         let max_packet = self.connection.max_packet;
         let mut request = Request::before(0, &format!("SAVEPOINT {savepoint}"));
         // A rollback does not restore the timeout, so each part sets it.
@@ -98,7 +98,7 @@ impl MysqlLedger {
                     self.send(std::mem::take(&mut request), part, row_counts)
                         .await?;
                 }
-                request.append(next.map_err(|fault| PartFailure::new(index, fault))?);
+                request.append(next.map_err(|fault| SavepointFailure::new(index, fault))?);
             }
         }
         self.send(request, part, row_counts).await
@@ -109,7 +109,7 @@ impl MysqlLedger {
         request: Request,
         part: &[Execution<'_>],
         row_counts: &mut Vec<u64>,
-    ) -> Result<(), PartFailure> {
+    ) -> Result<(), SavepointFailure> {
         let Err((index, error)) = request.send(&mut self.connection.client, row_counts).await
         else {
             return Ok(());
@@ -126,9 +126,9 @@ impl MysqlLedger {
             (_, Some(3819 | 4025)) => FailureCause::Check,
             _ => FailureCause::Other,
         };
-        Err(PartFailure {
+        Err(SavepointFailure {
             cause,
-            ..PartFailure::new(index, verdict.into_fault())
+            ..SavepointFailure::new(index, verdict.into_fault())
         })
     }
 
@@ -191,10 +191,14 @@ impl LedgerConnection for MysqlLedger {
         self.query(&sql).await
     }
 
-    async fn describe(&mut self, name: &str, layout: &Layout) -> Result<Description, Fault> {
-        let mut description = Description {
+    async fn describe(
+        &mut self,
+        name: &str,
+        layout: &TableLayout,
+    ) -> Result<TableDescription, Fault> {
+        let mut description = TableDescription {
             warnings: Vec::from_iter(self.connection.durability_warning()),
-            ..Description::default()
+            ..TableDescription::default()
         };
         let schema = Schema::read(&mut self.connection, &qualified(name)).await;
         let Some(schema) = schema.map_err(|error| own_fault(&error))? else {
@@ -253,7 +257,7 @@ impl LedgerConnection for MysqlLedger {
         Ok(Vec::new())
     }
 
-    async fn run(&mut self, part: &[Execution<'_>]) -> Result<(), PartFailure> {
+    async fn run(&mut self, part: &[Execution<'_>]) -> Result<(), SavepointFailure> {
         self.parts += 1;
         let savepoint = format!("jetsink_{}", self.parts);
         let Err(mut failure) = self.execute(&savepoint, part).await else {

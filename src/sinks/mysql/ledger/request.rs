@@ -5,7 +5,7 @@ use mysql_async::prelude::Queryable as _;
 use mysql_async::{Conn, Error};
 
 use crate::disposition::{Fault, Refusal};
-use crate::sinks::kit::table::Value;
+use crate::sinks::kit::table::ColumnValue;
 use crate::sinks::kit::table::ledger::{Execution, Parameter, Statement};
 use crate::sinks::mysql::error::Verdict;
 use crate::sinks::mysql::literal::{Spelling, write_quoted};
@@ -139,7 +139,11 @@ impl Request {
         Ok(())
     }
 
-    fn write_value(&mut self, parameter: &Parameter, value: &Value<'_>) -> Result<(), Refusal> {
+    fn write_value(
+        &mut self,
+        parameter: &Parameter,
+        value: &ColumnValue<'_>,
+    ) -> Result<(), Refusal> {
         let Parameter {
             column,
             value_type,
@@ -151,7 +155,7 @@ impl Request {
             Spelling::new(&column.type_name, value_type)
         };
         // The server would compute with a quoted number as with a float.
-        if let (Spelling::Plain, Value::Number(number)) = (&spelling, value)
+        if let (Spelling::Plain, ColumnValue::Number(number)) = (&spelling, value)
             && number.parse().is_ok_and(f64::is_finite)
         {
             self.write(number);

@@ -22,10 +22,10 @@ use super::{MAX_NAME_COLLISIONS, Postgres, PostgresSettings};
 use crate::diagnostics::{Code, Finding};
 use crate::disposition::{Fault, Refusal};
 use crate::sinks::kit::table::ledger::{
-    Access, Connect, Description, Execution, FailureCause, Grammar, LEDGER_LOCK_TIMEOUT,
-    LedgerConnection, PartFailure, Statement, TextRows,
+    ConnectionPurpose, Execution, FailureCause, Grammar, LEDGER_LOCK_TIMEOUT, LedgerConnection,
+    LedgerConnector, SavepointFailure, Statement, TableDescription, TextRows,
 };
-use crate::sinks::kit::table::{Dialect, Layout, Value, qualified};
+use crate::sinks::kit::table::{ColumnValue, Dialect, TableLayout, qualified};
 
 /// A stricter isolation would hide the entries that the previous holder of the lock has added. The
 /// timeout frees the ledger if this process freezes.
@@ -42,13 +42,13 @@ pub(in crate::sinks) struct PostgresLedger {
     inferred_only: HashMap<String, Vec<Type>>,
 }
 
-impl Connect for PostgresSettings {
+impl LedgerConnector for PostgresSettings {
     const GRAMMAR: Grammar = Grammar::Postgres;
 
     type Plain = Postgres;
     type Connection = PostgresLedger;
 
-    async fn connect(&self, _access: Access) -> Result<PostgresLedger, Fault> {
+    async fn connect(&self, _access: ConnectionPurpose) -> Result<PostgresLedger, Fault> {
         let (client, connection) = connect(self).await?;
         Ok(PostgresLedger {
             client,
@@ -126,7 +126,7 @@ impl PostgresLedger {
         statement: &Statement,
         prepared: &tokio_postgres::Statement,
     ) -> Result<Vec<String>, Error> {
-        let null = TextParameter(&Value::Null);
+        let null = TextParameter(&ColumnValue::Null);
         let nulls: Vec<_> = prepared
             .params()
             .iter()
@@ -160,7 +160,11 @@ impl PostgresLedger {
     }
 
     /// Warns of written columns whose sequence would later give the application the same numbers.
-    async fn bypassed_sequences(&self, name: &str, layout: &Layout) -> Result<Vec<Finding>, Error> {
+    async fn bypassed_sequences(
+        &self,
+        name: &str,
+        layout: &TableLayout,
+    ) -> Result<Vec<Finding>, Error> {
         let sql = format!(
             "SELECT attname, seqrelid::regclass FROM pg_sequence \
              JOIN pg_depend ON classid = 'pg_class'::regclass AND objid = seqrelid AND refclassid = classid \
@@ -187,7 +191,7 @@ impl PostgresLedger {
     }
 
     /// Sends all executions before it reads the first response.
-    async fn pipeline(&self, part: &[Execution<'_>]) -> Result<(), PartFailure> {
+    async fn pipeline(&self, part: &[Execution<'_>]) -> Result<(), SavepointFailure> {
         let mut pending = Vec::new();
         let shorten_timeout = set_lock_timeout(false);
         let mut shortened_timeout = None;
@@ -197,7 +201,7 @@ impl PostgresLedger {
             }
             let prepared = self.prepared.get(execution.number);
             let prepared = prepared.ok_or_else(|| {
-                PartFailure::new(0, execution.statement.unusable("it is not prepared"))
+                SavepointFailure::new(0, execution.statement.unusable("it is not prepared"))
             })?;
             let values: Vec<_> = execution
                 .arguments
@@ -211,7 +215,7 @@ impl PostgresLedger {
             if let Some(response) = shortened_timeout.take_if(|_| !execution.may_wait) {
                 response
                     .await
-                    .map_err(|error| PartFailure::new(index, own_fault(&error)))?;
+                    .map_err(|error| SavepointFailure::new(index, own_fault(&error)))?;
             }
             let rows = response
                 .await
@@ -259,7 +263,11 @@ impl LedgerConnection for PostgresLedger {
         self.query(&sql).await
     }
 
-    async fn describe(&mut self, name: &str, layout: &Layout) -> Result<Description, Fault> {
+    async fn describe(
+        &mut self,
+        name: &str,
+        layout: &TableLayout,
+    ) -> Result<TableDescription, Fault> {
         let schema = Schema::read(&self.client, name, layout)
             .await
             .map_err(|error| own_fault(&error))?;
@@ -273,7 +281,7 @@ impl LedgerConnection for PostgresLedger {
                 .map_err(|error| own_fault(&error))?,
         );
         let row_security = self.query(&select_row_security(name)).await?;
-        Ok(Description {
+        Ok(TableDescription {
             has_row_security: !row_security.is_empty(),
             table: schema.table,
             warnings,
@@ -344,11 +352,11 @@ impl LedgerConnection for PostgresLedger {
         Ok(())
     }
 
-    async fn run(&mut self, part: &[Execution<'_>]) -> Result<(), PartFailure> {
+    async fn run(&mut self, part: &[Execution<'_>]) -> Result<(), SavepointFailure> {
         let savepoint = send_now(self.client.batch_execute("SAVEPOINT jetsink_part"));
         let (saved, result) = tokio::join!(savepoint, self.pipeline(part));
         // Without its own savepoint, a rollback would also undo the previous part.
-        saved.map_err(|error| PartFailure::new(0, own_fault(&error)))?;
+        saved.map_err(|error| SavepointFailure::new(0, own_fault(&error)))?;
         let Err(mut failure) = result else {
             return Ok(());
         };
@@ -384,7 +392,7 @@ fn select_row_security(name: &str) -> String {
     )
 }
 
-fn failure_of_execution(index: usize, error: &Error) -> PartFailure {
+fn failure_of_execution(index: usize, error: &Error) -> SavepointFailure {
     let fault = fault_of_statement(error);
     let detail = fault.detail().to_owned();
     // A trigger can raise the same codes, but then names no constraint.
@@ -404,9 +412,9 @@ fn failure_of_execution(index: usize, error: &Error) -> PartFailure {
         ),
         _ => (FailureCause::Other, fault),
     };
-    PartFailure {
+    SavepointFailure {
         cause,
-        ..PartFailure::new(index, fault)
+        ..SavepointFailure::new(index, fault)
     }
 }
 

@@ -7,15 +7,15 @@ use bytes::BytesMut;
 use tokio_postgres::types::{Format, IsNull, Kind, ToSql, Type, to_sql_checked};
 
 use crate::base::value::DataType;
-use crate::sinks::kit::table::Value;
+use crate::sinks::kit::table::ColumnValue;
 use crate::sinks::postgres::copy_text::input_text;
 
 /// A value that is bound as text, so that the server reads it as `COPY` would.
-pub(super) struct TextParameter<'a>(pub(super) &'a Value<'a>);
+pub(super) struct TextParameter<'a>(pub(super) &'a ColumnValue<'a>);
 
 impl ToSql for TextParameter<'_> {
     fn to_sql(&self, _: &Type, out: &mut BytesMut) -> Result<IsNull, Box<dyn Error + Sync + Send>> {
-        if *self.0 == Value::Null {
+        if *self.0 == ColumnValue::Null {
             return Ok(IsNull::Yes);
         }
         out.extend_from_slice(&input_text(self.0));

@@ -29,10 +29,10 @@ use super::stage::{NUMBER_COLUMNS, Stage, version_conflict_query};
 use super::types::max_length;
 use super::{Postgres, PostgresSettings};
 use crate::disposition::Fault;
-use crate::sinks::kit::table::lifecycle::{self, Inspect as _};
+use crate::sinks::kit::table::lifecycle::{self, TableInspector as _};
 use crate::sinks::kit::table::locks::LOCK_TIMEOUT;
 use crate::sinks::kit::table::{
-    Converter, IntegerRows, Literals, Lookup, Rows, StoredMessage, Version, qualified,
+    BatchRows, IntegerRows, Literals, Lookup, RowConverter, RowVersion, StoredMessage, qualified,
 };
 
 /// The smallest batch for a search method. It is cheaper to split a smaller batch around its bad
@@ -104,7 +104,7 @@ pub(super) struct Session {
     pub(super) waits_for_locks: bool,
     /// The version of the table's columns for which `converter` and `stage` are made.
     version: String,
-    converter: Converter,
+    converter: RowConverter,
     lookup: Lookup,
     length_limits: Vec<LengthLimit>,
 }
@@ -162,7 +162,7 @@ impl Session {
             waits_for_locks: true,
             version_sql: format!("SELECT FROM ONLY {table} LIMIT 0; {}", version_query(name)),
             version: schema.version,
-            converter: Converter::new(layout, &existing, DIALECT.text),
+            converter: RowConverter::new(layout, &existing, DIALECT.text),
             lookup: Lookup::new::<Postgres>(&table, layout, &existing),
             length_limits,
             classifier,
@@ -176,11 +176,11 @@ impl Session {
     /// replace its row. The caller checks that those rows really are newer.
     pub(super) async fn write(
         &mut self,
-        rows: &Rows,
+        rows: &BatchRows,
         positions: Range<usize>,
         method: InsertMethod,
         progress: &mut Progress<'_>,
-    ) -> Result<Vec<Version>, Failure> {
+    ) -> Result<Vec<RowVersion>, Failure> {
         let messages = positions.len();
         let method = self.choose_method(rows, positions.clone(), method);
         self.has_staged |= method != InsertMethod::Direct;
@@ -231,7 +231,7 @@ impl Session {
     /// The requested method, unless these rows or the previous batch call for a slower method.
     fn choose_method(
         &mut self,
-        rows: &Rows,
+        rows: &BatchRows,
         positions: Range<usize>,
         requested: InsertMethod,
     ) -> InsertMethod {
@@ -281,11 +281,11 @@ impl Session {
 
     async fn transaction(
         &self,
-        rows: &Rows,
+        rows: &BatchRows,
         lines: &mut Lines<'_>,
         method: InsertMethod,
         progress: &mut Progress<'_>,
-    ) -> Result<Vec<Version>, Abort> {
+    ) -> Result<Vec<RowVersion>, Abort> {
         let responses = query(&self.client, &self.begin()).await?;
         self.check_version(&responses).map_err(Abort::Classified)?;
         let mut screened_out = Vec::new();
@@ -384,7 +384,7 @@ impl Session {
     fn faults_of_left_out(
         &self,
         errors: &[RowError],
-        rows: &Rows,
+        rows: &BatchRows,
         lines: &Lines<'_>,
     ) -> Result<Vec<(usize, Fault)>, Abort> {
         let of_message = |error: &RowError| match (
@@ -414,14 +414,17 @@ impl Session {
         &self,
         source: &str,
         changed: usize,
-    ) -> Result<Vec<Version>, Error> {
+    ) -> Result<Vec<RowVersion>, Error> {
         let Some(query) =
             version_conflict_query(&self.table, source, &self.classifier.layout, changed)
         else {
             return Ok(Vec::new());
         };
         let rows = self.integers(&query).await?;
-        Ok(rows.iter().filter_map(|row| Version::read(row)).collect())
+        Ok(rows
+            .iter()
+            .filter_map(|row| RowVersion::read(row))
+            .collect())
     }
 
     /// Whether the next transaction can use this connection.
@@ -445,7 +448,7 @@ impl Session {
     /// Which of the messages at these positions the table has.
     pub(super) async fn look_up(
         &self,
-        rows: &Rows,
+        rows: &BatchRows,
         positions: &[usize],
     ) -> Result<Vec<StoredMessage>, Failure> {
         let mut queries =
@@ -491,7 +494,7 @@ impl Session {
         rows.map_err(failure)
     }
 
-    pub(super) fn literals(&self, rows: &Rows) -> Literals {
+    pub(super) fn literals(&self, rows: &BatchRows) -> Literals {
         self.converter
             .literals(rows, |_, value| Ok(sql_literal(value)))
     }

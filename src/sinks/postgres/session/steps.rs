@@ -5,7 +5,7 @@ use tokio_postgres::Error;
 
 use super::{Abort, InsertMethod, Session};
 use crate::disposition::Fault;
-use crate::sinks::kit::table::Rows;
+use crate::sinks::kit::table::BatchRows;
 use crate::sinks::postgres::copy_text::Lines;
 use crate::sinks::postgres::error::Failure;
 use crate::sinks::postgres::parts::{PARTS_TABLE, Parts, Step};
@@ -50,7 +50,7 @@ impl Session {
     pub(super) async fn insert_in_parts(
         &self,
         parts: &Parts,
-        rows: &Rows,
+        rows: &BatchRows,
         lines: &mut Lines<'_>,
         progress: &mut Progress<'_>,
     ) -> Result<(), Abort> {

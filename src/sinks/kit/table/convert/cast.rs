@@ -1,4 +1,4 @@
-//! Converts one value of a message (a [`Field`]) to the type of its column, or says why it does not
+//! Converts one value of a message (a [`MessageValue`]) to the type of its column, or says why it does not
 //! fit.
 
 use std::borrow::Cow;
@@ -9,7 +9,7 @@ use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 
 use super::duration::duration;
 use super::number::Number;
-use super::{Mismatch, Repertoire, TextRules, Value, time};
+use super::{ColumnValue, ConversionError, Repertoire, TextRules, time};
 use crate::base::json;
 use crate::base::text::is_uuid;
 use crate::message::record::JsonBody;
@@ -17,7 +17,7 @@ use crate::message::record::PayloadMode;
 use crate::message::record::payload::PayloadWriter;
 use crate::sinks::kit::table::column_type::{ColumnType, Elements};
 use crate::sinks::kit::table::options::ColumnOptions;
-use crate::sinks::kit::table::rows::Field;
+use crate::sinks::kit::table::rows::MessageValue;
 use crate::sinks::kit::table::storable::{has_escaped_nul, write_storable_payload};
 
 const TRUE: [&str; 6] = ["true", "t", "yes", "y", "on", "1"];
@@ -26,27 +26,29 @@ const NOT_FINITE: [&str; 3] = ["nan", "inf", "infinity"];
 
 /// The column's options and the database's rules, on which a conversion depends beside the type.
 #[derive(Clone, Copy)]
-pub(super) struct Cast<'a> {
+pub(super) struct CastContext<'a> {
     pub(super) options: &'a ColumnOptions,
     pub(super) rules: TextRules,
     /// The column is in the row key or in a unique index.
     pub(super) is_key: bool,
 }
 
-impl Cast<'_> {
-    pub(super) fn to<'a>(
+impl CastContext<'_> {
+    pub(super) fn convert_to<'a>(
         &self,
         target: &ColumnType,
-        field: Field<'a>,
-    ) -> Result<Value<'a>, Mismatch> {
+        field: MessageValue<'a>,
+    ) -> Result<ColumnValue<'a>, ConversionError> {
         let text = match field {
-            Field::Missing => return Ok(Value::Null),
-            Field::Body { bytes, is_json } => {
-                return self.payload_to(target, JsonBody::with_validity(bytes, is_json));
+            MessageValue::Missing => return Ok(ColumnValue::Null),
+            MessageValue::Body { bytes, is_json } => {
+                return self.convert_payload(target, JsonBody::with_validity(bytes, is_json));
             }
-            Field::Text(text) | Field::String(text) | Field::Json(text) => text,
+            MessageValue::Text(text) | MessageValue::String(text) | MessageValue::Json(text) => {
+                text
+            }
         };
-        let is_json = matches!(field, Field::Json(_));
+        let is_json = matches!(field, MessageValue::Json(_));
         // Strict JSON also has a limited depth.
         let as_json = || {
             if is_json {
@@ -59,10 +61,10 @@ impl Cast<'_> {
             ColumnType::Text | ColumnType::Other | ColumnType::Flexible(_) => self.text(text),
             ColumnType::Bytes => self.bytes(text),
             ColumnType::Json => self.refuse_nul(json_value(field, text)),
-            _ if text.is_empty() => Err(Mismatch::Empty),
+            _ if text.is_empty() => Err(ConversionError::Empty),
             ColumnType::Integer(range) => match text {
-                "true" => Ok(Value::Number("1".into())),
-                "false" => Ok(Value::Number("0".into())),
+                "true" => Ok(ColumnValue::Number("1".into())),
+                "false" => Ok(ColumnValue::Number("0".into())),
                 _ => self.number(text, |number| number.integer(*range)),
             },
             ColumnType::Decimal(None) => self.number(text, |number| Ok(number.json())),
@@ -70,13 +72,13 @@ impl Cast<'_> {
                 self.number(text, |number| Ok(number.decimal(*digits)?.into()))
             }
             ColumnType::Float32 | ColumnType::Float64 if is_not_finite(text) => {
-                Ok(Value::Text(text.into()))
+                Ok(ColumnValue::Text(text.into()))
             }
             ColumnType::Float32 => self.number(text, Number::float32),
             ColumnType::Float64 => self.number(text, Number::float64),
             ColumnType::Boolean => match boolean(text) {
-                Some(value) => Ok(Value::Boolean(value)),
-                None => self.unknown_spelling(text, Mismatch::NotBoolean),
+                Some(value) => Ok(ColumnValue::Boolean(value)),
+                None => self.unknown_spelling(text, ConversionError::NotBoolean),
             },
             ColumnType::Timestamp(limits) => {
                 self.refuse_nul(time::timestamp(text, is_json, limits, self)?)
@@ -85,54 +87,61 @@ impl Cast<'_> {
             ColumnType::Duration(kind) => {
                 self.refuse_nul(duration(text, is_json, *kind, self.options.unit)?)
             }
-            ColumnType::Uuid if is_uuid_spelling(text) => Ok(Value::Text(text.into())),
-            ColumnType::Uuid => self.unknown_spelling(text, Mismatch::NotUuid),
+            ColumnType::Uuid if is_uuid_spelling(text) => Ok(ColumnValue::Text(text.into())),
+            ColumnType::Uuid => self.unknown_spelling(text, ConversionError::NotUuid),
             ColumnType::Array(elements) => match as_json().and_then(json::items) {
                 Some(items) => self.array(&items, elements),
-                None if is_json => Err(Mismatch::NotArray),
-                None => self.unknown_spelling(text, Mismatch::NotArray),
+                None if is_json => Err(ConversionError::NotArray),
+                None => self.unknown_spelling(text, ConversionError::NotArray),
             },
             ColumnType::Map(values) => {
                 let entries = as_json()
                     .and_then(json::fields)
-                    .ok_or(Mismatch::NotObject)?
+                    .ok_or(ConversionError::NotObject)?
                     .into_iter();
                 let entries = entries
                     .map(|(key, value)| Ok((key.into_owned(), self.element(value, values)?)));
-                entries.collect::<Result<_, _>>().map(Value::Map)
+                entries.collect::<Result<_, _>>().map(ColumnValue::Map)
             }
         }
     }
 
     /// Turns a value of a declared type into text, for a database column that holds text.
-    pub(super) fn stored_as_text<'a>(&self, value: Value<'a>) -> Result<Value<'a>, Mismatch> {
+    pub(super) fn stored_as_text<'a>(
+        &self,
+        value: ColumnValue<'a>,
+    ) -> Result<ColumnValue<'a>, ConversionError> {
         let bytes = match value {
-            Value::Null | Value::Text(_) => return Ok(value),
+            ColumnValue::Null | ColumnValue::Text(_) => return Ok(value),
             // The database does not validate a text column, so nothing would check this value.
-            Value::Unchecked(_) => return Err(Mismatch::NotDeclaredType),
-            Value::Number(text) | Value::Json(text) => return Ok(Value::Text(text)),
-            Value::Bytes(bytes) => bytes,
-            Value::Boolean(_) | Value::Array(_) | Value::Map(_) => value.to_json().into(),
+            ColumnValue::Unchecked(_) => return Err(ConversionError::NotDeclaredType),
+            ColumnValue::Number(text) | ColumnValue::Json(text) => {
+                return Ok(ColumnValue::Text(text));
+            }
+            ColumnValue::Bytes(bytes) => bytes,
+            ColumnValue::Boolean(_) | ColumnValue::Array(_) | ColumnValue::Map(_) => {
+                value.to_json().into()
+            }
         };
         if self.rules.repertoire == Repertoire::AnyBytes {
-            return Ok(Value::Bytes(bytes));
+            return Ok(ColumnValue::Bytes(bytes));
         }
-        let text = String::from_utf8(bytes.into_owned()).map_err(|_| Mismatch::NotUtf8)?;
-        self.refuse_nul(Value::Text(text.into()))
+        let text = String::from_utf8(bytes.into_owned()).map_err(|_| ConversionError::NotUtf8)?;
+        self.refuse_nul(ColumnValue::Text(text.into()))
     }
 
     /// Converts the whole payload. Text and bytes take it unchanged. Other types read it as one
     /// JSON value, or else as text.
-    fn payload_to<'a>(
+    fn convert_payload<'a>(
         &self,
         target: &ColumnType,
         body: JsonBody<'a>,
-    ) -> Result<Value<'a>, Mismatch> {
+    ) -> Result<ColumnValue<'a>, ConversionError> {
         let takes_bytes = match target {
             ColumnType::Bytes => !self.options.is_base64(),
             ColumnType::Text => self.rules.repertoire == Repertoire::AnyBytes,
             ColumnType::Json => {
-                return Ok(Value::Json(
+                return Ok(ColumnValue::Json(
                     enveloped(&body, PayloadMode::JsonOrEnvelope).into(),
                 ));
             }
@@ -151,52 +160,68 @@ impl Cast<'_> {
             | ColumnType::Other => false,
         };
         if takes_bytes {
-            return Ok(Value::Bytes(body.bytes().into()));
+            return Ok(ColumnValue::Bytes(body.bytes().into()));
         }
-        let text = std::str::from_utf8(body.bytes()).map_err(|_| Mismatch::NotUtf8);
+        let text = std::str::from_utf8(body.bytes()).map_err(|_| ConversionError::NotUtf8);
         if matches!(target, ColumnType::Text | ColumnType::Other) {
             // A payload that is no valid text is still stored, encoded in a JSON envelope.
             let in_envelope = |_| {
-                Ok(Value::Text(
+                Ok(ColumnValue::Text(
                     enveloped(&body, PayloadMode::BytesEnvelope).into(),
                 ))
             };
             return text.and_then(|text| self.text(text)).or_else(in_envelope);
         }
         match body.skipping_byte_order_mark().text() {
-            Some(json) => self.json_to(target, json),
-            None => self.to(target, Field::Text(text?.trim_ascii())),
+            Some(json) => self.convert_json(target, json),
+            None => self.convert_to(target, MessageValue::Text(text?.trim_ascii())),
         }
     }
 
     /// Converts a value that is still written as JSON.
-    fn json_to(&self, target: &ColumnType, json: &str) -> Result<Value<'static>, Mismatch> {
+    fn convert_json(
+        &self,
+        target: &ColumnType,
+        json: &str,
+    ) -> Result<ColumnValue<'static>, ConversionError> {
         let value = match json::string(json) {
-            Some(text) if text.is_empty() && self.options.empty_is_null => Value::Null,
-            Some(text) => self.to(target, Field::String(&text))?.into_owned(),
-            None if json == "null" => Value::Null,
-            None => self.to(target, Field::Json(json))?.into_owned(),
+            Some(text) if text.is_empty() && self.options.empty_is_null => ColumnValue::Null,
+            Some(text) => self
+                .convert_to(target, MessageValue::String(&text))?
+                .into_owned(),
+            None if json == "null" => ColumnValue::Null,
+            None => self
+                .convert_to(target, MessageValue::Json(json))?
+                .into_owned(),
         };
         Ok(value)
     }
 
-    fn array(&self, items: &[&str], elements: &Elements) -> Result<Value<'static>, Mismatch> {
+    fn array(
+        &self,
+        items: &[&str],
+        elements: &Elements,
+    ) -> Result<ColumnValue<'static>, ConversionError> {
         let items = items.iter().map(|item| self.element(item, elements));
-        items.collect::<Result<_, _>>().map(Value::Array)
+        items.collect::<Result<_, _>>().map(ColumnValue::Array)
     }
 
-    fn element(&self, json: &str, elements: &Elements) -> Result<Value<'static>, Mismatch> {
+    fn element(
+        &self,
+        json: &str,
+        elements: &Elements,
+    ) -> Result<ColumnValue<'static>, ConversionError> {
         let is_dimension = elements.any_dimensions && elements.column_type != ColumnType::Json;
         if is_dimension && let Some(items) = json::items(json) {
             // PostgreSQL would store `[[], []]` as `[]`.
             if items.is_empty() {
-                return Err(Mismatch::EmptyDimension);
+                return Err(ConversionError::EmptyDimension);
             }
             return self.array(&items, elements);
         }
-        let value = self.json_to(&elements.column_type, json)?;
-        if value == Value::Null && !elements.nullable {
-            return Err(Mismatch::NullElement);
+        let value = self.convert_json(&elements.column_type, json)?;
+        if value == ColumnValue::Null && !elements.nullable {
+            return Err(ConversionError::NullElement);
         }
         Ok(value)
     }
@@ -204,77 +229,82 @@ impl Cast<'_> {
     fn number<'a>(
         &self,
         text: &'a str,
-        fit: impl FnOnce(&Number<'a>) -> Result<Cow<'a, str>, Mismatch>,
-    ) -> Result<Value<'a>, Mismatch> {
+        fit: impl FnOnce(&Number<'a>) -> Result<Cow<'a, str>, ConversionError>,
+    ) -> Result<ColumnValue<'a>, ConversionError> {
         match Number::parse(text) {
-            Some(number) => fit(&number).map(Value::Number),
+            Some(number) => fit(&number).map(ColumnValue::Number),
             // PostgreSQL also reads `0x1F`, `1_000` and `NaN`.
             None if is_not_finite(text)
                 || text.contains(|character: char| character.is_ascii_digit()) =>
             {
-                self.unknown_spelling(text, Mismatch::NotNumber)
+                self.unknown_spelling(text, ConversionError::NotNumber)
             }
-            None => Err(Mismatch::NotNumber),
+            None => Err(ConversionError::NotNumber),
         }
     }
 
-    fn bytes<'a>(&self, text: &'a str) -> Result<Value<'a>, Mismatch> {
+    fn bytes<'a>(&self, text: &'a str) -> Result<ColumnValue<'a>, ConversionError> {
         if self.options.is_base64() {
-            return decode_base64(text).map(|bytes| Value::Bytes(bytes.into()));
+            return decode_base64(text).map(|bytes| ColumnValue::Bytes(bytes.into()));
         }
         let is_hex = |digits: &str| {
             digits.len().is_multiple_of(2) && digits.bytes().all(|digit| digit.is_ascii_hexdigit())
         };
         // `\x00ff` is PostgreSQL's own spelling of bytes.
         if self.rules.validates && text.strip_prefix("\\x").is_some_and(is_hex) {
-            return Ok(Value::Unchecked(text.into()));
+            return Ok(ColumnValue::Unchecked(text.into()));
         }
-        Ok(Value::Bytes(text.as_bytes().into()))
+        Ok(ColumnValue::Bytes(text.as_bytes().into()))
     }
 
-    fn text<'a>(&self, text: &'a str) -> Result<Value<'a>, Mismatch> {
-        self.refuse_nul(Value::Text(text.into()))
+    fn text<'a>(&self, text: &'a str) -> Result<ColumnValue<'a>, ConversionError> {
+        self.refuse_nul(ColumnValue::Text(text.into()))
     }
 
     /// Passes a text that jetsink cannot parse to the database, if the database validates it.
     fn unknown_spelling<'a>(
         &self,
         text: &'a str,
-        mismatch: Mismatch,
-    ) -> Result<Value<'a>, Mismatch> {
+        mismatch: ConversionError,
+    ) -> Result<ColumnValue<'a>, ConversionError> {
         if self.rules.validates {
-            self.refuse_nul(Value::Unchecked(text.into()))
+            self.refuse_nul(ColumnValue::Unchecked(text.into()))
         } else {
             Err(mismatch)
         }
     }
 
     /// Refuses a NUL character here, since the database would not name the column.
-    fn refuse_nul<'a>(&self, value: Value<'a>) -> Result<Value<'a>, Mismatch> {
+    fn refuse_nul<'a>(&self, value: ColumnValue<'a>) -> Result<ColumnValue<'a>, ConversionError> {
         let has_nul = || match &value {
-            Value::Text(text) | Value::Unchecked(text) => text.contains('\0'),
-            Value::Json(json) => json.contains('\\') && has_escaped_nul(json.as_bytes()),
-            Value::Null
-            | Value::Boolean(_)
-            | Value::Number(_)
-            | Value::Bytes(_)
-            | Value::Array(_)
-            | Value::Map(_) => false,
+            ColumnValue::Text(text) | ColumnValue::Unchecked(text) => text.contains('\0'),
+            ColumnValue::Json(json) => json.contains('\\') && has_escaped_nul(json.as_bytes()),
+            ColumnValue::Null
+            | ColumnValue::Boolean(_)
+            | ColumnValue::Number(_)
+            | ColumnValue::Bytes(_)
+            | ColumnValue::Array(_)
+            | ColumnValue::Map(_) => false,
         };
         if self.rules.repertoire == Repertoire::Utf8WithoutNul && has_nul() {
-            return Err(Mismatch::Nul);
+            return Err(ConversionError::Nul);
         }
         Ok(value)
     }
 }
 
 /// Plain text, such as a header, has no JSON type: it counts as JSON if it reads as JSON.
-fn json_value<'a>(field: Field<'a>, text: &'a str) -> Value<'a> {
+fn json_value<'a>(field: MessageValue<'a>, text: &'a str) -> ColumnValue<'a> {
     match field {
-        Field::Json(_) => Value::Json(text.into()),
-        Field::Text(_) if json::strict(text.as_bytes()).is_some() => Value::Json(text.into()),
-        Field::Text(_) | Field::String(_) | Field::Body { .. } | Field::Missing => {
-            Value::Json(serde_json::Value::from(text).to_string().into())
+        MessageValue::Json(_) => ColumnValue::Json(text.into()),
+        MessageValue::Text(_) if json::strict(text.as_bytes()).is_some() => {
+            ColumnValue::Json(text.into())
+        }
+        MessageValue::Text(_)
+        | MessageValue::String(_)
+        | MessageValue::Body { .. }
+        | MessageValue::Missing => {
+            ColumnValue::Json(serde_json::Value::from(text).to_string().into())
         }
     }
 }
@@ -316,7 +346,7 @@ fn is_uuid_spelling(text: &str) -> bool {
 }
 
 /// Accepts either alphabet, with or without padding, as the JSON of Protobuf allows.
-fn decode_base64(text: &str) -> Result<Vec<u8>, Mismatch> {
+fn decode_base64(text: &str) -> Result<Vec<u8>, ConversionError> {
     const CONFIG: GeneralPurposeConfig =
         GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent);
     const STANDARD: GeneralPurpose = GeneralPurpose::new(&alphabet::STANDARD, CONFIG);
@@ -324,5 +354,5 @@ fn decode_base64(text: &str) -> Result<Vec<u8>, Mismatch> {
     STANDARD
         .decode(text)
         .or_else(|_| URL_SAFE.decode(text))
-        .map_err(|_| Mismatch::NotBase64)
+        .map_err(|_| ConversionError::NotBase64)
 }

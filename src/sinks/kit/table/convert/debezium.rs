@@ -1,12 +1,12 @@
 //! Refuses the values of a Debezium row that a column would misread. Without the schema of the
 //! event, only the type of the column shows that a value is encoded.
 
-use super::{ColumnConverter, Converter, Number};
+use super::{ColumnConverter, Number, RowConverter};
 use crate::base::json::{self, Members};
 use crate::base::value::DataType;
 use crate::disposition::Refusal;
 use crate::sinks::kit::table::column_type::ColumnType;
-use crate::sinks::kit::table::rows::{DebeziumRow, Field, Rows};
+use crate::sinks::kit::table::rows::{BatchRows, DebeziumRow, MessageValue};
 
 const WITH_SCHEMAS: &str = "let Debezium send the schema with each event (schemas.enable=true)";
 
@@ -36,9 +36,9 @@ enum Ambiguity {
     Bytes,
 }
 
-impl Converter {
+impl RowConverter {
     /// Refuses the row if one of its values looks encoded. Rows that are not from Debezium pass.
-    pub(super) fn check_debezium_row(&self, rows: &Rows, row: usize) -> Result<(), Refusal> {
+    pub(super) fn check_debezium_row(&self, rows: &BatchRows, row: usize) -> Result<(), Refusal> {
         let Some(origin) = rows.debezium_row(row) else {
             return Ok(());
         };
@@ -53,16 +53,17 @@ impl Converter {
 }
 
 impl ColumnConverter {
-    fn ambiguity(&self, field: Field<'_>, origin: DebeziumRow) -> Option<Ambiguity> {
+    fn ambiguity(&self, field: MessageValue<'_>, origin: DebeziumRow) -> Option<Ambiguity> {
         let ambiguity = match field {
-            Field::String(text) => self.ambiguity_of_string(text),
-            Field::Json(array) if matches!(self.target, ColumnType::Array(_)) => Members::of(array)
-                .find_map(|item| match json::string(item.value) {
+            MessageValue::String(text) => self.ambiguity_of_string(text),
+            MessageValue::Json(array) if matches!(self.target, ColumnType::Array(_)) => {
+                Members::of(array).find_map(|item| match json::string(item.value) {
                     Some(text) => self.ambiguity_of_string(&text),
                     None => self.ambiguity_of_json(item.value),
-                }),
-            Field::Json(json) => self.ambiguity_of_json(json),
-            Field::Missing | Field::Text(_) | Field::Body { .. } => None,
+                })
+            }
+            MessageValue::Json(json) => self.ambiguity_of_json(json),
+            MessageValue::Missing | MessageValue::Text(_) | MessageValue::Body { .. } => None,
         };
         match origin {
             DebeziumRow::Converted => ambiguity.filter(|ambiguity| *ambiguity == Ambiguity::Bytes),

@@ -3,7 +3,7 @@
 
 use super::number::Number;
 use super::time::nanoseconds;
-use super::{Mismatch, Value};
+use super::{ColumnValue, ConversionError};
 use crate::base::time::NANOSECONDS;
 use crate::base::time::Unit;
 use crate::sinks::kit::table::column_type::DurationKind;
@@ -23,12 +23,12 @@ pub(super) fn duration(
     is_json: bool,
     kind: DurationKind,
     unit: Option<Unit>,
-) -> Result<Value<'_>, Mismatch> {
-    let as_written = Ok(Value::Text(text.into()));
+) -> Result<ColumnValue<'_>, ConversionError> {
+    let as_written = Ok(ColumnValue::Text(text.into()));
     let Some(number) = Number::parse(text) else {
         // A database would pick the digits out of an array such as `[9, 30]`.
         return if is_json {
-            Err(Mismatch::NotDuration)
+            Err(ConversionError::NotDuration)
         } else {
             as_written
         };
@@ -44,8 +44,8 @@ pub(super) fn duration(
         };
         return match text {
             _ if is_unambiguous => as_written,
-            "0" => Ok(Value::Text(clock_text(0).into())),
-            _ => Err(Mismatch::NoUnit),
+            "0" => Ok(ColumnValue::Text(clock_text(0).into())),
+            _ => Err(ConversionError::NoUnit),
         };
     };
     let range = match kind {
@@ -54,8 +54,8 @@ pub(super) fn duration(
         DurationKind::SignedTime => -MAX_SIGNED_TIME..=MAX_SIGNED_TIME,
     };
     let length = nanoseconds(&number, unit).filter(|length| range.contains(length));
-    let length = length.ok_or(Mismatch::DurationOutOfRange)?;
-    Ok(Value::Text(clock_text(length).into()))
+    let length = length.ok_or(ConversionError::DurationOutOfRange)?;
+    Ok(ColumnValue::Text(clock_text(length).into()))
 }
 
 /// `-100:30:00.250000`: all databases read this spelling, and none stores more digits.
@@ -79,12 +79,12 @@ mod tests {
 
     #[test]
     fn a_number_needs_a_unit_and_must_fit() {
-        let too_long = Err(Mismatch::DurationOutOfRange);
+        let too_long = Err(ConversionError::DurationOutOfRange);
         for (json, kind, unit, expected) in [
-            ("900000000", Interval, None, Err(Mismatch::NoUnit)),
-            ("\"3600\"", SignedTime, None, Err(Mismatch::NoUnit)),
-            ("120000", TimeOfDay, None, Err(Mismatch::NoUnit)),
-            ("[9,30]", TimeOfDay, None, Err(Mismatch::NotDuration)),
+            ("900000000", Interval, None, Err(ConversionError::NoUnit)),
+            ("\"3600\"", SignedTime, None, Err(ConversionError::NoUnit)),
+            ("120000", TimeOfDay, None, Err(ConversionError::NoUnit)),
+            ("[9,30]", TimeOfDay, None, Err(ConversionError::NotDuration)),
             ("0", TimeOfDay, None, Ok("00:00:00.000000")),
             ("2592000", Interval, None, Ok("2592000")),
             ("3", IntervalOfUnit, None, Ok("3")),
@@ -99,7 +99,7 @@ mod tests {
             ("1e60", Interval, Some(Unit::S), too_long),
         ] {
             let text = json.trim_matches('"');
-            let expected = expected.map(|text| Value::Text(text.into()));
+            let expected = expected.map(|text| ColumnValue::Text(text.into()));
             assert_eq!(duration(text, text == json, kind, unit), expected, "{json}");
         }
     }

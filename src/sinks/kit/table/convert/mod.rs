@@ -8,21 +8,21 @@ mod duration;
 mod number;
 mod respelling;
 pub(super) mod time;
-mod time_doubt;
+mod time_risk;
 mod value;
 
-pub(in crate::sinks) use time_doubt::WarnedColumns;
+pub(in crate::sinks) use time_risk::WarnedColumns;
 use tracing::warn;
-pub(in crate::sinks) use value::Value;
+pub(in crate::sinks) use value::ColumnValue;
 
-use self::cast::Cast;
+use self::cast::CastContext;
 use self::number::Number;
 use self::respelling::Respelling;
 use super::column_type::{ColumnType, DurationKind};
-use super::existing::Table;
-use super::layout::{Column, Layout};
+use super::existing::TableSchema;
+use super::layout::{LayoutColumn, TableLayout};
 use super::options::ColumnOptions;
-use super::rows::{Field, Rows};
+use super::rows::{BatchRows, MessageValue};
 use crate::base::value::DataType;
 use crate::disposition::Refusal;
 
@@ -45,7 +45,7 @@ pub(in crate::sinks) enum Repertoire {
 
 /// Why a value does not fit its column. No text quotes the value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-enum Mismatch {
+enum ConversionError {
     #[error("the value is an empty string; to store NULL, set empty_is_null = true for the column")]
     Empty,
     #[error("the value is not a number")]
@@ -96,7 +96,7 @@ enum Mismatch {
 
 /// Converts rows for one table, as the table was when it was read.
 #[derive(Debug)]
-pub(in crate::sinks) struct Converter {
+pub(in crate::sinks) struct RowConverter {
     columns: Vec<ColumnConverter>,
     /// The extra step of the few columns that normalize UUIDs or numbers, with the column's
     /// position. The list is separate, so that other columns pay nothing for it.
@@ -120,13 +120,17 @@ struct ColumnConverter {
     is_key: bool,
 }
 
-impl Converter {
-    pub(in crate::sinks) fn new(layout: &Layout, table: &Table, rules: TextRules) -> Self {
+impl RowConverter {
+    pub(in crate::sinks) fn new(
+        layout: &TableLayout,
+        table: &TableSchema,
+        rules: TextRules,
+    ) -> Self {
         let columns = layout
             .columns
             .iter()
             .map(|column| ColumnConverter::new(column, layout, table));
-        let respelling = |(position, column): (usize, &Column)| {
+        let respelling = |(position, column): (usize, &LayoutColumn)| {
             let is_key = layout.key.contains(&column.name);
             Some((position, Respelling::of(column, is_key, table)?))
         };
@@ -145,9 +149,9 @@ impl Converter {
     /// A value does not fit its column.
     pub(in crate::sinks) fn convert<'a>(
         &self,
-        rows: &'a Rows,
+        rows: &'a BatchRows,
         row: usize,
-        values: &mut Vec<Value<'a>>,
+        values: &mut Vec<ColumnValue<'a>>,
     ) -> Result<(), Refusal> {
         values.clear();
         self.check_debezium_row(rows, row)?;
@@ -181,7 +185,7 @@ impl Converter {
     }
 }
 
-impl Field<'_> {
+impl MessageValue<'_> {
     /// Whether this is a number that a decimal with this scale holds only rounded.
     pub(in crate::sinks) fn exceeds_scale(self, scale: u8) -> bool {
         let text = match self {
@@ -222,7 +226,7 @@ pub(super) fn target_type(storage: &ColumnType, options: &ColumnOptions) -> Colu
 }
 
 impl ColumnConverter {
-    fn new(column: &Column, layout: &Layout, table: &Table) -> Self {
+    fn new(column: &LayoutColumn, layout: &TableLayout, table: &TableSchema) -> Self {
         // jetsink writes the values that identify a message in a spelling which their columns take.
         let existing = table
             .column(&column.name)
@@ -252,20 +256,24 @@ impl ColumnConverter {
         }
     }
 
-    fn convert<'a>(&self, field: Field<'a>, rules: TextRules) -> Result<Value<'a>, Mismatch> {
-        let cast = Cast {
+    fn convert<'a>(
+        &self,
+        field: MessageValue<'a>,
+        rules: TextRules,
+    ) -> Result<ColumnValue<'a>, ConversionError> {
+        let cast = CastContext {
             options: &self.options,
             is_key: self.is_key,
             rules,
         };
-        let value = cast.to(&self.target, field);
+        let value = cast.convert_to(&self.target, field);
 
         match &self.storage {
             ColumnType::Flexible(_) => {
                 // Without a declared type such a column takes any value, as SQLite itself does.
                 let value = match value {
                     Err(_) if self.options.declared_type().is_none() => {
-                        cast.to(&ColumnType::Other, field)
+                        cast.convert_to(&ColumnType::Other, field)
                     }
                     value => value,
                 };
@@ -295,11 +303,11 @@ impl ColumnConverter {
 }
 
 /// SQLite turns numeric text into a number, and drops the digits that do not fit.
-fn with_numeric_affinity(value: Value<'_>) -> Result<Value<'_>, Mismatch> {
-    if let Value::Text(text) | Value::Json(text) = &value
+fn with_numeric_affinity(value: ColumnValue<'_>) -> Result<ColumnValue<'_>, ConversionError> {
+    if let ColumnValue::Text(text) | ColumnValue::Json(text) = &value
         && let Some(number) = Number::parse(text)
     {
-        return Ok(Value::Number(
+        return Ok(ColumnValue::Number(
             number.integer_or_float()?.into_owned().into(),
         ));
     }

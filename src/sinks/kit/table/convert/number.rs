@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use super::Mismatch;
+use super::ConversionError;
 use crate::base::value::Digits;
 use crate::sinks::kit::table::IntegerRange;
 
@@ -92,7 +92,7 @@ impl<'a> Number<'a> {
     }
 
     /// The number as an integer of this range.
-    pub(super) fn integer(&self, range: IntegerRange) -> Result<Cow<'a, str>, Mismatch> {
+    pub(super) fn integer(&self, range: IntegerRange) -> Result<Cow<'a, str>, ConversionError> {
         let is_plain = self.text.strip_prefix('-').unwrap_or(self.text) == self.whole
             && !self.whole.starts_with('0');
         let integer: Cow<'a, str> = if is_plain {
@@ -100,50 +100,53 @@ impl<'a> Number<'a> {
         } else {
             let rounded = self.shifted(0)?;
             if !rounded.is_exact {
-                return Err(Mismatch::Fraction);
+                return Err(ConversionError::Fraction);
             }
             rounded.integer.into()
         };
         if range.contains(&integer) {
             Ok(integer)
         } else {
-            Err(Mismatch::OutOfRange)
+            Err(ConversionError::OutOfRange)
         }
     }
 
     /// The number with exactly `scale` digits after the point.
-    pub(super) fn decimal(&self, Digits { precision, scale }: Digits) -> Result<String, Mismatch> {
+    pub(super) fn decimal(
+        &self,
+        Digits { precision, scale }: Digits,
+    ) -> Result<String, ConversionError> {
         let Rounded { integer, .. } = self.shifted(scale.into())?;
         let digits = integer.trim_start_matches('-');
         if digits.len() > precision.into() {
-            return Err(Mismatch::OutOfRange);
+            return Err(ConversionError::OutOfRange);
         }
         Ok(with_point(&integer, scale.into()))
     }
 
     /// The number, if a float of 64 bits takes it without turning it into infinity or zero.
-    pub(super) fn float64(&self) -> Result<Cow<'a, str>, Mismatch> {
+    pub(super) fn float64(&self) -> Result<Cow<'a, str>, ConversionError> {
         self.unless_out_of_range(self.text.parse().unwrap_or(f64::INFINITY))
     }
 
     /// The same for a float of 32 bits.
-    pub(super) fn float32(&self) -> Result<Cow<'a, str>, Mismatch> {
+    pub(super) fn float32(&self) -> Result<Cow<'a, str>, ConversionError> {
         self.unless_out_of_range(self.text.parse().unwrap_or(f32::INFINITY).into())
     }
 
     /// The number as an integer of 64 bits, or else as a double. A whole number must keep all its
     /// digits, since two identifiers could become one.
-    pub(super) fn integer_or_float(&self) -> Result<Cow<'a, str>, Mismatch> {
+    pub(super) fn integer_or_float(&self) -> Result<Cow<'a, str>, ConversionError> {
         match self.integer(IntegerRange::I64) {
-            Err(Mismatch::Fraction) => self.float64(),
-            Err(Mismatch::OutOfRange) => {
+            Err(ConversionError::Fraction) => self.float64(),
+            Err(ConversionError::OutOfRange) => {
                 let float = self.float64()?;
                 let stored = format!("{:e}", self.text.parse().unwrap_or(f64::NAN));
-                let stored = Number::parse(&stored).ok_or(Mismatch::OutOfRange)?;
+                let stored = Number::parse(&stored).ok_or(ConversionError::OutOfRange)?;
                 if stored.shifted(0)?.integer == self.shifted(0)?.integer {
                     Ok(float)
                 } else {
-                    Err(Mismatch::OutOfRange)
+                    Err(ConversionError::OutOfRange)
                 }
             }
             integer => integer,
@@ -151,7 +154,7 @@ impl<'a> Number<'a> {
     }
 
     /// The number times `10^places`, rounded half away from zero as PostgreSQL does.
-    pub(super) fn shifted(&self, places: i64) -> Result<Rounded, Mismatch> {
+    pub(super) fn shifted(&self, places: i64) -> Result<Rounded, ConversionError> {
         let mut digits = Vec::with_capacity(USUAL_DIGITS);
         digits.extend_from_slice(self.whole.as_bytes());
         digits.extend_from_slice(self.fraction.as_bytes());
@@ -160,7 +163,7 @@ impl<'a> Number<'a> {
         let mut is_exact = true;
         if !digits.is_empty() {
             match usize::try_from(signed_length(digits.len()) + shift) {
-                Ok(kept) if kept > MAX_DIGITS => return Err(Mismatch::OutOfRange),
+                Ok(kept) if kept > MAX_DIGITS => return Err(ConversionError::OutOfRange),
                 Ok(kept) if kept >= digits.len() => digits.resize(kept, b'0'),
                 Ok(kept) => {
                     let dropped = digits.split_off(kept);
@@ -180,17 +183,17 @@ impl<'a> Number<'a> {
         } else if self.is_negative {
             digits.insert(0, b'-');
         }
-        let integer = String::from_utf8(digits).map_err(|_| Mismatch::NotNumber)?;
+        let integer = String::from_utf8(digits).map_err(|_| ConversionError::NotNumber)?;
         Ok(Rounded { integer, is_exact })
     }
 
-    fn unless_out_of_range(&self, float: f64) -> Result<Cow<'a, str>, Mismatch> {
+    fn unless_out_of_range(&self, float: f64) -> Result<Cow<'a, str>, ConversionError> {
         let mut digits = self.whole.bytes().chain(self.fraction.bytes());
         let underflows = float == 0.0 && digits.any(|digit| digit != b'0');
         if float.is_finite() && !underflows {
             Ok(self.json())
         } else {
-            Err(Mismatch::OutOfRange)
+            Err(ConversionError::OutOfRange)
         }
     }
 }
@@ -263,10 +266,10 @@ mod tests {
             ("-0.0", Ok("0")),
             ("0e99999999999", Ok("0")),
             ("-32768", Ok("-32768")),
-            ("32768", Err(Mismatch::OutOfRange)),
-            ("1e99999999999", Err(Mismatch::OutOfRange)),
-            ("1.00000000000000000001", Err(Mismatch::Fraction)),
-            ("1e-99999999999", Err(Mismatch::Fraction)),
+            ("32768", Err(ConversionError::OutOfRange)),
+            ("1e99999999999", Err(ConversionError::OutOfRange)),
+            ("1.00000000000000000001", Err(ConversionError::Fraction)),
+            ("1e-99999999999", Err(ConversionError::Fraction)),
         ] {
             let integer = number(text).integer(IntegerRange::I16);
             assert_eq!(integer, expected.map(Cow::from), "{text}");
@@ -289,7 +292,7 @@ mod tests {
             ("-0.005", Ok("-0.01")),
             ("-0.004", Ok("0.00")),
             ("9.995", Ok("10.00")),
-            ("99.995", Err(Mismatch::OutOfRange)),
+            ("99.995", Err(ConversionError::OutOfRange)),
         ] {
             assert_eq!(
                 number(text).decimal(digits),
@@ -301,11 +304,11 @@ mod tests {
 
     #[test]
     fn floats_neither_overflow_nor_merge_identifiers() {
-        assert_eq!(number("1e39").float32(), Err(Mismatch::OutOfRange));
-        assert_eq!(number("1e-50").float32(), Err(Mismatch::OutOfRange));
+        assert_eq!(number("1e39").float32(), Err(ConversionError::OutOfRange));
+        assert_eq!(number("1e-50").float32(), Err(ConversionError::OutOfRange));
         assert_eq!(number("+.5e1").float32().unwrap(), "0.5e1");
         assert_eq!(number("1e30").integer_or_float().unwrap(), "1e30");
         let large = number("18446744073709551615");
-        assert_eq!(large.integer_or_float(), Err(Mismatch::OutOfRange));
+        assert_eq!(large.integer_or_float(), Err(ConversionError::OutOfRange));
     }
 }

@@ -1,14 +1,14 @@
 //! Normalizes UUIDs and numbers after their conversion, so that `1.0` and `1` are the same key in a
 //! text column. Also packs a UUID for a column of 16 bytes.
 
-use super::Value;
+use super::ColumnValue;
 use super::number::Number;
 use crate::base::value::DataType;
 use crate::sinks::kit::table::column_type::ColumnType;
-use crate::sinks::kit::table::existing::{Table, TableColumn};
-use crate::sinks::kit::table::layout::Column;
+use crate::sinks::kit::table::existing::{TableColumn, TableSchema};
+use crate::sinks::kit::table::layout::LayoutColumn;
 use crate::sinks::kit::table::normal_form::NormalForm;
-use crate::sinks::kit::table::rows::Field;
+use crate::sinks::kit::table::rows::MessageValue;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Respelling {
@@ -24,7 +24,7 @@ pub(super) enum Respelling {
 impl Respelling {
     /// The respelling that the column needs, if any. A key is normalized only in a table that is
     /// marked for it, since older rows can have other spellings.
-    pub(super) fn of(column: &Column, is_key: bool, table: &Table) -> Option<Self> {
+    pub(super) fn of(column: &LayoutColumn, is_key: bool, table: &TableSchema) -> Option<Self> {
         let existing = table.column(&column.name)?;
         let declared = column.options.declared_type();
         if declared == Some(DataType::Uuid) && holds_uuid_bytes(existing) {
@@ -40,20 +40,20 @@ impl Respelling {
     }
 
     /// Rewrites `value`, which is the result of converting `field`.
-    pub(super) fn apply(self, field: Field<'_>, value: &mut Value<'_>) {
-        let Value::Text(text) = &*value else {
+    pub(super) fn apply(self, field: MessageValue<'_>, value: &mut ColumnValue<'_>) {
+        let ColumnValue::Text(text) = &*value else {
             return;
         };
         let respelt = match self {
             Self::UuidAsBytes => {
-                uuid(text).map(|id| Value::Bytes(id.to_be_bytes().to_vec().into()))
+                uuid(text).map(|id| ColumnValue::Bytes(id.to_be_bytes().to_vec().into()))
             }
-            Self::UuidAsText => uuid(text).map(|id| Value::Text(uuid_text(id).into())),
-            Self::JsonNumber if !matches!(field, Field::Json(_)) => None,
+            Self::UuidAsText => uuid(text).map(|id| ColumnValue::Text(uuid_text(id).into())),
+            Self::JsonNumber if !matches!(field, MessageValue::Json(_)) => None,
             Self::Number | Self::JsonNumber if !text.contains(['.', 'e', 'E']) => None,
             Self::Number | Self::JsonNumber => Number::parse(text)
                 .and_then(|number| number.shortest())
-                .map(|number| Value::Text(number.into())),
+                .map(|number| ColumnValue::Text(number.into())),
         };
         if let Some(respelt) = respelt {
             *value = respelt;

@@ -2,16 +2,16 @@
 //!
 //! Columns of a row key (`is_key`) have exceptions. Earlier releases let the database interpret
 //! some spellings, and a key must stay equal to those already stored, so that interpretation stays.
-//! A `Cast` has the column's options, and `Value::Unchecked` is text that the database must parse.
+//! A `CastContext` has the column's options, and `ColumnValue::Unchecked` is text that the database must parse.
 
 use std::borrow::Cow;
 
 use jiff::civil::{DateTime, datetime};
 use jiff::tz::Offset;
 
-use super::cast::Cast;
+use super::cast::CastContext;
 use super::number::Number;
-use super::{Mismatch, Value};
+use super::{ColumnValue, ConversionError};
 use crate::base::time::{EPOCH, Unit, WrittenTime};
 use crate::sinks::kit::table::options::ColumnOptions;
 
@@ -75,11 +75,11 @@ impl TimeLimits {
         last.build().unwrap_or(time)
     }
 
-    fn check(&self, time: DateTime) -> Result<DateTime, Mismatch> {
+    fn check(&self, time: DateTime) -> Result<DateTime, ConversionError> {
         if (self.first..=self.last).contains(&time) {
             Ok(time)
         } else {
-            Err(Mismatch::TimeOutOfRange)
+            Err(ConversionError::TimeOutOfRange)
         }
     }
 }
@@ -89,30 +89,30 @@ pub(super) fn timestamp<'a>(
     text: &'a str,
     is_json: bool,
     limits: &TimeLimits,
-    cast: &Cast<'_>,
-) -> Result<Value<'a>, Mismatch> {
+    cast: &CastContext<'_>,
+) -> Result<ColumnValue<'a>, ConversionError> {
     if cast.is_key && is_leap_second_for_database(text, limits.reader, cast.options) {
-        return Ok(Value::Text(text.into()));
+        return Ok(ColumnValue::Text(text.into()));
     }
     let Some(mut time) = parse(text, is_json, limits.reader.guesses(), limits, cast)? else {
         if has_misread_zone(text, limits.reader) {
-            return Err(Mismatch::NotTime);
+            return Err(ConversionError::NotTime);
         }
         return unknown_spelling(text, limits, cast.options);
     };
     if !cast.is_key {
         time.local = limits.without_carry(time.local);
     }
-    unambiguous(time, limits).map(|text| Value::Text(text.into()))
+    format_unambiguously(time, limits).map(|text| ColumnValue::Text(text.into()))
 }
 
 /// Formats the time as RFC 3339 in UTC. A time without an offset gets none if the database applies
 /// a time zone itself.
-fn unambiguous(time: WrittenTime, limits: &TimeLimits) -> Result<String, Mismatch> {
+fn format_unambiguously(time: WrittenTime, limits: &TimeLimits) -> Result<String, ConversionError> {
     let Some(utc) = time.utc().filter(|utc| limits.check(*utc).is_ok()) else {
         // With an offset, .NET's smallest and largest time leave the years 1 to 9999.
         let offset = time.offset.filter(|_| limits.reader == TimeReader::Strict);
-        let offset = offset.ok_or(Mismatch::TimeOutOfRange)?;
+        let offset = offset.ok_or(ConversionError::TimeOutOfRange)?;
         return Ok(format!("{}{offset}", limits.check(time.local)?));
     };
     let zone = if time.offset.is_some() { "Z" } else { "" };
@@ -120,7 +120,7 @@ fn unambiguous(time: WrittenTime, limits: &TimeLimits) -> Result<String, Mismatc
         TimeReader::None => Ok(format!("{utc:.6}Z")),
         TimeReader::Guessing {
             early_fractions: false,
-        } if utc < EPOCH && utc.subsec_nanosecond() != 0 => Err(Mismatch::EarlyFraction),
+        } if utc < EPOCH && utc.subsec_nanosecond() != 0 => Err(ConversionError::EarlyFraction),
         TimeReader::Strict | TimeReader::StrictWithoutOffset | TimeReader::Guessing { .. } => {
             Ok(format!("{utc}{zone}"))
         }
@@ -146,12 +146,12 @@ pub(super) fn date<'a>(
     text: &'a str,
     is_json: bool,
     limits: &TimeLimits,
-    cast: &Cast<'_>,
-) -> Result<Value<'a>, Mismatch> {
+    cast: &CastContext<'_>,
+) -> Result<ColumnValue<'a>, ConversionError> {
     match parse(text, is_json, false, limits, cast)? {
         Some(time) => {
             let day = limits.check(time.local.start_of_day())?;
-            Ok(Value::Text(day.date().to_string().into()))
+            Ok(ColumnValue::Text(day.date().to_string().into()))
         }
         None => unknown_spelling(text, limits, cast.options),
     }
@@ -164,8 +164,8 @@ fn parse(
     is_json: bool,
     guesses_unit: bool,
     limits: &TimeLimits,
-    cast: &Cast<'_>,
-) -> Result<Option<WrittenTime>, Mismatch> {
+    cast: &CastContext<'_>,
+) -> Result<Option<WrittenTime>, ConversionError> {
     let options = cast.options;
     if let Some(format) = options.time_format()
         && let Some(mut time) = WrittenTime::with_format(text, format)
@@ -178,7 +178,9 @@ fn parse(
     let Some(number) = Number::parse(text) else {
         // A database would pick the digits out of an array such as `[2026, 1]`.
         if is_json {
-            return WrittenTime::of_php(text).map(Some).ok_or(Mismatch::NotTime);
+            return WrittenTime::of_php(text)
+                .map(Some)
+                .ok_or(ConversionError::NotTime);
         }
         let time = WrittenTime::standard(text).or_else(|| with_separate_zone(text));
         // ClickHouse has its own reading of some printed times. It adds up Go's `-0300 -03`.
@@ -195,14 +197,14 @@ fn parse(
     };
     if let Some(unit) = options.unit.or_else(guessed) {
         let time = nanoseconds(&number, unit).and_then(WrittenTime::since_1970);
-        return time.map(Some).ok_or(Mismatch::TimeOutOfRange);
+        return time.map(Some).ok_or(ConversionError::TimeOutOfRange);
     }
     let compact = match text.len() {
         8 if !is_json => WrittenTime::with_format(text, "%Y%m%d"),
         14 if !is_json => WrittenTime::with_format(text, "%Y%m%d%H%M%S"),
         _ => None,
     };
-    compact.map(Some).ok_or(Mismatch::NoUnit)
+    compact.map(Some).ok_or(ConversionError::NoUnit)
 }
 
 /// Whether the format has UTC as plain text, as `%H:%M:%SZ` does.
@@ -252,10 +254,10 @@ fn unknown_spelling<'a>(
     text: &'a str,
     limits: &TimeLimits,
     options: &ColumnOptions,
-) -> Result<Value<'a>, Mismatch> {
+) -> Result<ColumnValue<'a>, ConversionError> {
     // The database could swap day and month of a text that misses the format by a little.
     if options.time_format().is_some() {
-        return Err(Mismatch::NotInFormat);
+        return Err(ConversionError::NotInFormat);
     }
     let text = match (limits.reader, NumericDate::of(text)) {
         (TimeReader::Strict | TimeReader::StrictWithoutOffset, Some(date)) => {
@@ -270,9 +272,9 @@ fn unknown_spelling<'a>(
         TimeReader::Guessing { .. } => has_year_within(&text, limits) && !is_impossible_date(&text),
     };
     if is_safe {
-        Ok(Value::Unchecked(text))
+        Ok(ColumnValue::Unchecked(text))
     } else {
-        Err(Mismatch::NotTime)
+        Err(ConversionError::NotTime)
     }
 }
 
@@ -307,14 +309,14 @@ impl<'a> NumericDate<'a> {
     }
 
     /// Rewrites `26.12.2026` as `2026-12-26`, since PostgreSQL by default reads the month first.
-    fn for_month_first_reader(&self) -> Result<Cow<'a, str>, Mismatch> {
+    fn for_month_first_reader(&self) -> Result<Cow<'a, str>, ConversionError> {
         let [day, month] = self.numbers;
         if self.separator != '.' || month > 12 {
             Ok(self.text.into())
         } else if self.year.len() == 4 {
             Ok(format!("{}-{month:02}-{day:02}{}", self.year, self.remainder).into())
         } else {
-            Err(Mismatch::NotTime)
+            Err(ConversionError::NotTime)
         }
     }
 }

@@ -7,7 +7,7 @@ use crate::base::json;
 /// A converted value. Each sink only has to write it in its database's syntax.
 #[derive(Clone, PartialEq, Eq)]
 #[cfg_attr(test, derive(Debug))]
-pub(in crate::sinks) enum Value<'a> {
+pub(in crate::sinks) enum ColumnValue<'a> {
     Null,
     Boolean(bool),
     /// In the spelling of JSON.
@@ -21,7 +21,7 @@ pub(in crate::sinks) enum Value<'a> {
     Map(Vec<(String, Self)>),
 }
 
-impl Value<'_> {
+impl ColumnValue<'_> {
     /// Appends the value as JSON on one line. Bytes go into a string as they are, so the result is
     /// UTF-8 only if they are.
     pub(in crate::sinks) fn write_json(&self, out: &mut Vec<u8>) {
@@ -65,23 +65,23 @@ impl Value<'_> {
         json
     }
 
-    pub(in crate::sinks) fn into_owned(self) -> Value<'static> {
+    pub(in crate::sinks) fn into_owned(self) -> ColumnValue<'static> {
         match self {
-            Self::Null => Value::Null,
-            Self::Boolean(value) => Value::Boolean(value),
-            Self::Number(text) => Value::Number(text.into_owned().into()),
-            Self::Text(text) => Value::Text(text.into_owned().into()),
-            Self::Unchecked(text) => Value::Unchecked(text.into_owned().into()),
-            Self::Json(text) => Value::Json(text.into_owned().into()),
-            Self::Bytes(bytes) => Value::Bytes(bytes.into_owned().into()),
+            Self::Null => ColumnValue::Null,
+            Self::Boolean(value) => ColumnValue::Boolean(value),
+            Self::Number(text) => ColumnValue::Number(text.into_owned().into()),
+            Self::Text(text) => ColumnValue::Text(text.into_owned().into()),
+            Self::Unchecked(text) => ColumnValue::Unchecked(text.into_owned().into()),
+            Self::Json(text) => ColumnValue::Json(text.into_owned().into()),
+            Self::Bytes(bytes) => ColumnValue::Bytes(bytes.into_owned().into()),
             Self::Array(elements) => {
-                Value::Array(elements.into_iter().map(Self::into_owned).collect())
+                ColumnValue::Array(elements.into_iter().map(Self::into_owned).collect())
             }
             Self::Map(entries) => {
                 let entries = entries
                     .into_iter()
                     .map(|(key, value)| (key, value.into_owned()));
-                Value::Map(entries.collect())
+                ColumnValue::Map(entries.collect())
             }
         }
     }

@@ -3,12 +3,12 @@
 
 use std::borrow::Cow;
 
-use super::{Message, Row, RowEncoder};
+use super::{MessageContext, RowContext, RowEncoder};
 use crate::base::json::{Members, strict};
 use crate::disposition::Refusal;
 use crate::message::expression::{Failure, Item, RowExpression};
 use crate::message::record::{JsonBody, PathValue, Record};
-use crate::sinks::kit::table::rows::Rows;
+use crate::sinks::kit::table::rows::BatchRows;
 
 const MAX_ITEMS: usize = 10_000;
 /// The limit for all rows of one message. Each row repeats values of the message, so the size of
@@ -40,8 +40,8 @@ impl RowEncoder<'_> {
     pub(super) fn write_array(
         &mut self,
         array: &RowExpression,
-        message: &Message<'_>,
-        rows: &mut Rows,
+        message: &MessageContext<'_>,
+        rows: &mut BatchRows,
     ) -> Result<(), Refusal> {
         let layout = self.layout;
         let record = message.record;
@@ -52,7 +52,7 @@ impl RowEncoder<'_> {
             let is_delete = is_bare_delete
                 || record.ends_key()
                 || (is_about_parent && self.is_delete(message, None, &mut None)?);
-            let row = Row {
+            let row = RowContext {
                 item: None,
                 is_delete,
             };
@@ -77,8 +77,8 @@ impl RowEncoder<'_> {
     fn write_items(
         &mut self,
         array: &RowExpression,
-        message: &Message<'_>,
-        rows: &mut Rows,
+        message: &MessageContext<'_>,
+        rows: &mut BatchRows,
     ) -> Result<(), Refusal> {
         let json = array_of(array, message.record, &message.body)
             .map_err(|failure| message.failed("rows", &failure))?;
@@ -117,7 +117,13 @@ impl RowEncoder<'_> {
                 match *first {
                     Some(first) if !column.source.differs_by_item() => rows.repeat_value(first),
                     Some(_) | None => self
-                        .write_cell(column, message, Row { item, is_delete }, evaluation, rows)
+                        .write_cell(
+                            column,
+                            message,
+                            RowContext { item, is_delete },
+                            evaluation,
+                            rows,
+                        )
                         .map_err(of_item)?,
                 }
             }

@@ -1,12 +1,12 @@
-//! Extracts the value of each column from a message, and appends it to the [`Rows`] of a batch. The
-//! values are converted to the types of the database later. The `Layout` lists the columns. An item
+//! Extracts the value of each column from a message, and appends it to the [`BatchRows`] of a batch. The
+//! values are converted to the types of the database later. The `TableLayout` lists the columns. An item
 //! is an element of the array that the setting `rows` names.
 
 mod items;
 
 use super::epochs::Epochs;
-use super::layout::{Column, Layout, Source, write_time};
-use super::rows::{DebeziumRow, Kind, Rows};
+use super::layout::{ColumnSource, LayoutColumn, TableLayout, write_time};
+use super::rows::{BatchRows, DebeziumRow, MessageValueKind};
 use super::storable::{replace_escaped_nul, write_storable_payload};
 use super::version::Rank;
 use crate::base::clock::Timestamp;
@@ -29,7 +29,7 @@ const DECIMAL_SCHEMA: &[u8] = b"\"org.apache.kafka.connect.data.Decimal\"";
 
 /// Turns messages into rows.
 pub(super) struct RowEncoder<'a> {
-    layout: &'a Layout,
+    layout: &'a TableLayout,
     /// Gives the column `stream_created` its value for each sequence.
     pub(super) epochs: Epochs,
     /// Writes a whole payload as JSON. `None`: the type of its column decides how it is stored.
@@ -45,7 +45,7 @@ pub(super) struct RowEncoder<'a> {
 }
 
 /// A message, with what all its columns share.
-struct Message<'a> {
+struct MessageContext<'a> {
     record: &'a Record,
     body: JsonBody<'a>,
     stream_created: Timestamp,
@@ -54,13 +54,13 @@ struct Message<'a> {
 
 /// One of the rows of a message.
 #[derive(Clone, Copy)]
-struct Row<'a> {
+struct RowContext<'a> {
     item: Option<Item<'a>>,
     is_delete: bool,
 }
 
 impl<'a> RowEncoder<'a> {
-    pub(super) fn new(layout: &'a Layout, mode: PayloadMode, epochs: Epochs) -> Self {
+    pub(super) fn new(layout: &'a TableLayout, mode: PayloadMode, epochs: Epochs) -> Self {
         let is_always_json = layout.is_builtin || mode != PayloadMode::default();
         Self {
             layout,
@@ -79,7 +79,7 @@ impl<'a> RowEncoder<'a> {
     /// # Errors
     /// The message lacks a value that is required or belongs to the key, or its payload is not what
     /// `payload_mode` or a value needs. There is no new row.
-    pub(super) fn write(&mut self, record: &Record, rows: &mut Rows) -> Result<(), Refusal> {
+    pub(super) fn write(&mut self, record: &Record, rows: &mut BatchRows) -> Result<(), Refusal> {
         let rank = self.layout.version_of(record, &self.epochs)?;
         self.write_ranked(record, rank, rows)
     }
@@ -89,7 +89,7 @@ impl<'a> RowEncoder<'a> {
         &mut self,
         record: &Record,
         rank: Rank,
-        rows: &mut Rows,
+        rows: &mut BatchRows,
     ) -> Result<(), Refusal> {
         self.write_rows(record, rank, rows)
             .inspect_err(|_| rows.drop_incomplete_message())?;
@@ -102,10 +102,10 @@ impl<'a> RowEncoder<'a> {
         &mut self,
         record: &Record,
         (stream_created, sequence): Rank,
-        rows: &mut Rows,
+        rows: &mut BatchRows,
     ) -> Result<(), Refusal> {
         let body = record.json_body().skipping_byte_order_mark();
-        let message = Message {
+        let message = MessageContext {
             record,
             body,
             stream_created,
@@ -115,7 +115,7 @@ impl<'a> RowEncoder<'a> {
             return self.write_message(&message, rows);
         };
         let first = rows.len();
-        let first_parent = rows.parents.as_deref().map_or(0, Rows::len);
+        let first_parent = rows.parents.as_deref().map_or(0, BatchRows::len);
         self.write_message(&message, rows)?;
         rows.note_debezium(first, origin);
         if let Some(parents) = &mut rows.parents {
@@ -138,13 +138,17 @@ impl<'a> RowEncoder<'a> {
         }
     }
 
-    fn write_message(&mut self, message: &Message<'_>, rows: &mut Rows) -> Result<(), Refusal> {
+    fn write_message(
+        &mut self,
+        message: &MessageContext<'_>,
+        rows: &mut BatchRows,
+    ) -> Result<(), Refusal> {
         let layout = self.layout;
         if let Some(array) = &layout.rows {
             return self.write_array(array, message, rows);
         }
         let is_delete = layout.has_deletes && self.is_delete(message, None, &mut None)?;
-        let row = Row {
+        let row = RowContext {
             item: None,
             is_delete,
         };
@@ -164,7 +168,7 @@ impl<'a> RowEncoder<'a> {
     /// item.
     fn is_delete(
         &self,
-        message: &Message<'_>,
+        message: &MessageContext<'_>,
         item: Option<Item<'_>>,
         evaluation: &mut Option<Evaluation<'a>>,
     ) -> Result<bool, Refusal> {
@@ -190,22 +194,22 @@ impl<'a> RowEncoder<'a> {
     /// Appends one value. `evaluation` caches the column's prepared expression for the next item.
     fn write_cell(
         &mut self,
-        column: &'a Column,
-        message: &Message<'_>,
-        row: Row<'_>,
+        column: &'a LayoutColumn,
+        message: &MessageContext<'_>,
+        row: RowContext<'_>,
         evaluation: &mut Option<Evaluation<'a>>,
-        rows: &mut Rows,
+        rows: &mut BatchRows,
     ) -> Result<(), Refusal> {
         if row.is_delete && self.layout.delete_clears(column) {
-            rows.end_value(Kind::Missing);
+            rows.end_value(MessageValueKind::Missing);
             return Ok(());
         }
         let start = rows.bytes.len();
         let mut kind = self.write_value(column, message, row, evaluation, &mut rows.bytes)?;
         if column.options.empty_is_null && rows.bytes.len() == start {
-            kind = Kind::Missing;
+            kind = MessageValueKind::Missing;
         }
-        if kind == Kind::Missing {
+        if kind == MessageValueKind::Missing {
             self.check_may_be_missing(column, message, row)?;
         } else if !self.layout.key.is_empty() {
             refuse_placeholder(column, kind, rows.bytes.get(start..).unwrap_or_default())?;
@@ -216,41 +220,41 @@ impl<'a> RowEncoder<'a> {
 
     fn write_value(
         &mut self,
-        column: &'a Column,
-        message: &Message<'_>,
-        row: Row<'_>,
+        column: &'a LayoutColumn,
+        message: &MessageContext<'_>,
+        row: RowContext<'_>,
         evaluation: &mut Option<Evaluation<'a>>,
         out: &mut Vec<u8>,
-    ) -> Result<Kind, Refusal> {
+    ) -> Result<MessageValueKind, Refusal> {
         let record = message.record;
         Ok(match &column.source {
-            Source::Stream => {
+            ColumnSource::Stream => {
                 out.extend_from_slice(record.source.stream.as_bytes());
-                Kind::Text
+                MessageValueKind::Text
             }
-            Source::StreamSequence => {
+            ColumnSource::StreamSequence => {
                 json::write_number(message.sequence, out);
-                Kind::Text
+                MessageValueKind::Text
             }
-            Source::Timestamp => {
+            ColumnSource::Timestamp => {
                 write_time(&mut self.time, record.stored_at, out);
-                Kind::Text
+                MessageValueKind::Text
             }
-            Source::StreamCreated => {
+            ColumnSource::StreamCreated => {
                 write_time(&mut self.time, message.stream_created, out);
-                Kind::Text
+                MessageValueKind::Text
             }
-            Source::Headers => {
+            ColumnSource::Headers => {
                 let start = out.len();
                 self.headers.write_headers(&record.headers, out);
                 replace_escaped_nul(out, start);
-                Kind::Json
+                MessageValueKind::Json
             }
-            Source::Payload if record.body != Body::Present => Kind::Missing,
-            Source::Payload => match &mut self.payload {
+            ColumnSource::Payload if record.body != Body::Present => MessageValueKind::Missing,
+            ColumnSource::Payload => match &mut self.payload {
                 Some(writer) => {
                     write_storable_payload(writer, &record.json_body(), out)?;
-                    Kind::Json
+                    MessageValueKind::Json
                 }
                 None => {
                     out.extend_from_slice(&record.payload);
@@ -260,47 +264,54 @@ impl<'a> RowEncoder<'a> {
                     } else {
                         message.body.validity()
                     };
-                    Kind::Body { is_json }
+                    MessageValueKind::Body { is_json }
                 }
             },
-            Source::Path(path) => self.write_path(path, message, out),
-            Source::Computed(value) => {
+            ColumnSource::Path(path) => self.write_path(path, message, out),
+            ColumnSource::Computed(value) => {
                 let evaluation =
                     evaluation.get_or_insert_with(|| value.prepare(record, &message.body));
                 match evaluation.json(row.item) {
                     Ok(Some(json)) => write_json(&json, out),
-                    Ok(None) => Kind::Missing,
+                    Ok(None) => MessageValueKind::Missing,
                     // A delete is not expected to have more than its key.
                     Err(_) if row.is_delete && !self.layout.key.contains(&column.name) => {
-                        Kind::Missing
+                        MessageValueKind::Missing
                     }
-                    Err(Failure::NotJson) if row.is_delete || !has_values(record) => Kind::Missing,
+                    Err(Failure::NotJson) if row.is_delete || !has_values(record) => {
+                        MessageValueKind::Missing
+                    }
                     Err(failure) => {
                         return Err(message.failed(&format!("column {}", column.name), &failure));
                     }
                 }
             }
-            Source::ItemIndex => {
+            ColumnSource::ItemIndex => {
                 let index = row.item.map_or(0, |item| item.index);
                 json::write_number(index.try_into().unwrap_or(u64::MAX), out);
-                Kind::Text
+                MessageValueKind::Text
             }
-            Source::Deleted => write_json(if row.is_delete { "true" } else { "false" }, out),
+            ColumnSource::Deleted => write_json(if row.is_delete { "true" } else { "false" }, out),
         })
     }
 
-    fn write_path(&self, path: &FieldPath, message: &Message<'_>, out: &mut Vec<u8>) -> Kind {
+    fn write_path(
+        &self,
+        path: &FieldPath,
+        message: &MessageContext<'_>,
+        out: &mut Vec<u8>,
+    ) -> MessageValueKind {
         let mut write = |text: &str, kind| {
             out.extend_from_slice(text.as_bytes());
             kind
         };
         match path.find(message.record, &message.body) {
-            None => Kind::Missing,
+            None => MessageValueKind::Missing,
             // jetsink's own table takes every message.
             Some(PathValue::Text(text)) if self.layout.is_builtin && text.contains('\0') => {
-                write(&text.replace('\0', "\u{fffd}"), Kind::Text)
+                write(&text.replace('\0', "\u{fffd}"), MessageValueKind::Text)
             }
-            Some(PathValue::Text(text)) => write(&text, Kind::Text),
+            Some(PathValue::Text(text)) => write(&text, MessageValueKind::Text),
             Some(PathValue::Json(json)) => write_json(&json, out),
         }
     }
@@ -309,9 +320,9 @@ impl<'a> RowEncoder<'a> {
     /// value.
     fn check_may_be_missing(
         &self,
-        column: &Column,
-        message: &Message<'_>,
-        row: Row<'_>,
+        column: &LayoutColumn,
+        message: &MessageContext<'_>,
+        row: RowContext<'_>,
     ) -> Result<(), Refusal> {
         let name = &column.name;
         let (record, body) = (message.record, &message.body);
@@ -345,7 +356,7 @@ impl<'a> RowEncoder<'a> {
     }
 }
 
-impl Message<'_> {
+impl MessageContext<'_> {
     fn is_array(&self) -> bool {
         self.body.bytes().trim_ascii_start().starts_with(b"[")
     }
@@ -362,16 +373,23 @@ impl Message<'_> {
 
 /// Refuses the placeholder that Debezium sends for an unchanged large value. In a table with `key`,
 /// it would overwrite the real value.
-fn refuse_placeholder(column: &Column, kind: Kind, value: &[u8]) -> Result<(), Refusal> {
-    let is_field = matches!(column.source, Source::Path(_) | Source::Computed(_));
+fn refuse_placeholder(
+    column: &LayoutColumn,
+    kind: MessageValueKind,
+    value: &[u8],
+) -> Result<(), Refusal> {
+    let is_field = matches!(
+        column.source,
+        ColumnSource::Path(_) | ColumnSource::Computed(_)
+    );
     if !is_field || value.len() < unavailable::MIN_BYTES {
         return Ok(());
     }
     // Debezium writes its placeholder as a JSON string. `Text` is a subject or a header.
     let is_placeholder = match kind {
-        Kind::String => unavailable::is_text(value),
-        Kind::Json => str::from_utf8(value).is_ok_and(unavailable::is_within),
-        Kind::Missing | Kind::Text | Kind::Body { .. } => false,
+        MessageValueKind::String => unavailable::is_text(value),
+        MessageValueKind::Json => str::from_utf8(value).is_ok_and(unavailable::is_within),
+        MessageValueKind::Missing | MessageValueKind::Text | MessageValueKind::Body { .. } => false,
     };
     if is_placeholder {
         let detail = format!(
@@ -384,30 +402,30 @@ fn refuse_placeholder(column: &Column, kind: Kind, value: &[u8]) -> Result<(), R
     Ok(())
 }
 
-fn write_json(json: &str, out: &mut Vec<u8>) -> Kind {
+fn write_json(json: &str, out: &mut Vec<u8>) -> MessageValueKind {
     if json == "null" {
-        return Kind::Missing;
+        return MessageValueKind::Missing;
     }
     match json::string(json) {
         Some(content) => {
             out.extend_from_slice(content.as_bytes());
-            Kind::String
+            MessageValueKind::String
         }
         None => {
             out.extend_from_slice(json.as_bytes());
-            Kind::Json
+            MessageValueKind::Json
         }
     }
 }
 
-fn reads_json(column: &Column) -> bool {
+fn reads_json(column: &LayoutColumn) -> bool {
     column.source.reads(FieldPath::is_within_payload)
 }
 
 /// Whether no column would keep anything of a payload that is an array.
-fn needs_object(layout: &Layout) -> bool {
-    let takes_array = |column: &Column| {
-        column.source == Source::Payload
+fn needs_object(layout: &TableLayout) -> bool {
+    let takes_array = |column: &LayoutColumn| {
+        column.source == ColumnSource::Payload
             || column
                 .source
                 .reads(|path| path.reads_body() && !path.needs_object())

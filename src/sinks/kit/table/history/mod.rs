@@ -5,7 +5,7 @@
 //! higher. After a step back, new messages would lose against the rows of the lost messages. So
 //! they get a later `stream_created`, which is called a new epoch.
 //!
-//! A writer calls [`History::prepare`], writes, and calls [`History::review`]. jetsink asks the
+//! A writer calls [`TableHistory::prepare`], writes, and calls [`TableHistory::review`]. jetsink asks the
 //! stream for proof of a loss after a scan of the table, when a sequence arrives out of order, and
 //! when a message has failed to replace a row. Messages that arrive in order and replace their rows
 //! cost no request.
@@ -21,12 +21,12 @@ use tokio::sync::OnceCell;
 use tracing::warn;
 
 pub(super) use self::restored::RestoredRanks;
-pub(super) use self::state::Message;
+pub(super) use self::state::RankedMessage;
 
 use self::proof::{Presence, StreamQueries};
-use self::state::{LossEvidence, State};
-use super::epochs::{Epoch, Epochs, Step};
-use super::version::Version;
+use self::state::{HistoryState, LossEvidence};
+use super::epochs::{Epoch, Epochs, StepBack};
+use super::version::RowVersion;
 use crate::delivery::{StreamHistory, StreamUnavailable};
 use crate::message::envelope::Identity;
 
@@ -37,15 +37,15 @@ const MAX_COMPARED_ROWS: usize = 16;
 
 /// The history of the stream, as one table knows it.
 #[derive(Debug)]
-pub(super) struct History {
-    state: Mutex<State>,
+pub(super) struct TableHistory {
+    state: Mutex<HistoryState>,
     /// Read from the table when the first restored message arrives.
     pub(super) restored: OnceCell<Mutex<RestoredRanks>>,
 }
 
 /// What follows from a write.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Outcome {
+pub(super) enum WriteVerdict {
     /// The messages must be written again, since some have a later epoch now or a scan is due.
     Repeat,
     /// Each message is stored or older than its row, except the redriven dead letters at these
@@ -54,10 +54,10 @@ pub(super) enum Outcome {
     Done { undecided: Vec<usize> },
 }
 
-impl History {
+impl TableHistory {
     pub(super) fn new(epochs: Epochs) -> Self {
         Self {
-            state: Mutex::new(State::new(epochs)),
+            state: Mutex::new(HistoryState::new(epochs)),
             restored: OnceCell::new(),
         }
     }
@@ -76,7 +76,7 @@ impl History {
         self.state.lock().scanned_at_connect != Some(stream.connects())
     }
 
-    pub(super) fn expire_scan(&self) {
+    pub(super) fn invalidate_scan(&self) {
         self.state.lock().scanned_at_connect = None;
     }
 
@@ -129,7 +129,7 @@ impl History {
             return Ok(true);
         }
         let state = self.state.lock();
-        let is_ahead = |step: &Step| step.first_sequence > message.sequence;
+        let is_ahead = |step: &StepBack| step.first_sequence > message.sequence;
         let is_unreplaced = |row| !state.epochs.supersedes(row);
         Ok(state.lost_row.is_some_and(is_unreplaced)
             || state.epochs.steps().iter().any(is_ahead)
@@ -140,7 +140,7 @@ impl History {
     /// changed.
     pub(super) async fn prepare(
         &self,
-        messages: &mut [Message],
+        messages: &mut [RankedMessage],
         stream: &dyn StreamHistory,
     ) -> Result<bool, StreamUnavailable> {
         self.verify_newest_row(stream).await?;
@@ -165,11 +165,11 @@ impl History {
     /// failed to replace. Without `has_skipped_rows`, the messages may have written all these rows.
     pub(super) async fn review(
         &self,
-        messages: &[Message],
-        rows: Vec<Version>,
+        messages: &[RankedMessage],
+        rows: Vec<RowVersion>,
         has_skipped_rows: bool,
         stream: &dyn StreamHistory,
-    ) -> Result<Outcome, StreamUnavailable> {
+    ) -> Result<WriteVerdict, StreamUnavailable> {
         let lacks_times = rows.iter().all(|row| row.stored_at.is_none());
         let conflicting_versions = self.adopt_epochs(rows, messages);
         let queries = StreamQueries::new(stream);
@@ -180,9 +180,9 @@ impl History {
             self.start_epoch_after(row, messages, &queries).await?;
         }
         let mut state = self.state.lock();
-        let is_outdated = |message: &Message| message.created != state.created_for(message);
+        let is_outdated = |message: &RankedMessage| message.created != state.created_for(message);
         if messages.iter().any(is_outdated) {
-            return Ok(Outcome::Repeat);
+            return Ok(WriteVerdict::Repeat);
         }
         if has_skipped_rows
             && lacks_times
@@ -190,7 +190,7 @@ impl History {
             && state.requests_scan(messages)
         {
             state.scanned_at_connect = None;
-            return Ok(Outcome::Repeat);
+            return Ok(WriteVerdict::Repeat);
         }
         let mut undecided = Vec::new();
         for (index, message) in messages.iter().enumerate() {
@@ -200,18 +200,18 @@ impl History {
                 state.recent.insert(message.identity);
             }
         }
-        Ok(Outcome::Done { undecided })
+        Ok(WriteVerdict::Done { undecided })
     }
 
     /// Learns the epochs that other daemons have started. Returns the rows that may have won
     /// against one of the messages, the newest first.
-    fn adopt_epochs(&self, rows: Vec<Version>, messages: &[Message]) -> Vec<Version> {
+    fn adopt_epochs(&self, rows: Vec<RowVersion>, messages: &[RankedMessage]) -> Vec<RowVersion> {
         if rows.is_empty() {
             return rows;
         }
         let mut state = self.state.lock();
         for row in &rows {
-            let step = Step {
+            let step = StepBack {
                 created: row.created,
                 first_sequence: row.sequence,
             };
@@ -223,15 +223,15 @@ impl History {
     /// The newest of these rows whose message the stream has provably lost.
     async fn find_lost(
         &self,
-        conflicting_versions: &[Version],
-        messages: &[Message],
+        conflicting_versions: &[RowVersion],
+        messages: &[RankedMessage],
         queries: &StreamQueries<'_>,
-    ) -> Result<Option<Version>, StreamUnavailable> {
+    ) -> Result<Option<RowVersion>, StreamUnavailable> {
         let mut compared = 0;
         for &row in conflicting_versions {
             let is_superseded = self.state.lock().epochs.supersedes(row);
             // Without a step back, a higher sequence never has an earlier time.
-            let is_inverted = |message: &Message| {
+            let is_inverted = |message: &RankedMessage| {
                 message.identity.sequence <= row.sequence && message.is_later_than(row)
             };
             if is_superseded || queries.ends_below(row.sequence).await? {
@@ -251,8 +251,8 @@ impl History {
     /// Starts the epoch after a lost row, at the first of the messages that is new.
     async fn start_epoch_after(
         &self,
-        lost: Version,
-        messages: &[Message],
+        lost: RowVersion,
+        messages: &[RankedMessage],
         queries: &StreamQueries<'_>,
     ) -> Result<(), StreamUnavailable> {
         let successors = self.state.lock().successors(lost, messages);
@@ -279,7 +279,7 @@ impl History {
     /// Returns whether any value has changed.
     async fn assign_epochs(
         &self,
-        messages: &mut [Message],
+        messages: &mut [RankedMessage],
         queries: &StreamQueries<'_>,
     ) -> Result<bool, StreamUnavailable> {
         let unverified: Vec<_> = {

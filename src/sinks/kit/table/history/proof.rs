@@ -7,7 +7,7 @@ use tokio::sync::OnceCell;
 use crate::base::clock::Timestamp;
 use crate::delivery::{StreamHistory, StreamUnavailable};
 use crate::message::envelope::Identity;
-use crate::sinks::kit::table::version::Version;
+use crate::sinks::kit::table::version::RowVersion;
 
 /// Times that are this close count as equal. A table keeps fewer digits than the stream, and no
 /// server restarts so fast.
@@ -56,7 +56,7 @@ impl<'a> StreamQueries<'a> {
 
     /// Whether the message of this row is lost. A time that is later than the stream's proves
     /// nothing: a redriven copy has its own time, and the sequence that its headers name.
-    pub(super) async fn is_row_lost(&self, row: Version) -> Result<bool, StreamUnavailable> {
+    pub(super) async fn is_row_lost(&self, row: RowVersion) -> Result<bool, StreamUnavailable> {
         if self.ends_below(row.sequence).await? {
             return Ok(true);
         }

@@ -12,9 +12,9 @@ const CAPACITY: usize = 10_000;
 
 /// For each sequence, the time at which the stream stored its message.
 #[derive(Debug, Default)]
-pub(super) struct Recent(BTreeMap<u64, Timestamp>);
+pub(super) struct RecentMessages(BTreeMap<u64, Timestamp>);
 
-impl Recent {
+impl RecentMessages {
     pub(super) fn insert(&mut self, message: Identity) {
         self.0.insert(message.sequence, message.stored_at);
         if self.0.len() > CAPACITY {

@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use super::proof::is_before;
 use crate::base::clock::Timestamp;
 use crate::message::envelope::Identity;
-use crate::sinks::kit::table::epochs::{Epoch, Epochs, Step};
-use crate::sinks::kit::table::version::{Rank, Version};
+use crate::sinks::kit::table::epochs::{Epoch, Epochs, StepBack};
+use crate::sinks::kit::table::version::{Rank, RowVersion};
 
 /// The `stream_created` of an original that is older than all epochs of the table: the year 2000,
 /// which precedes every stream. This is a stored format, on which all daemons must agree.
@@ -20,8 +20,8 @@ const BEFORE_ALL_STREAMS: Timestamp = Timestamp(946_684_800_000_000_000);
 #[derive(Debug)]
 pub(in crate::sinks::kit::table) struct RestoredRanks {
     /// The newest row of each earlier stream, oldest first.
-    earlier: Vec<Version>,
-    steps: Vec<Step>,
+    earlier: Vec<RowVersion>,
+    steps: Vec<StepBack>,
     /// For each earlier stream, the original with the highest sequence so far.
     highest: BTreeMap<Timestamp, Identity>,
     /// From this sequence of the present stream on, restored messages rank as new.
@@ -55,7 +55,7 @@ impl RestoredRanks {
         original: Identity,
     ) -> Option<Rank> {
         // A server can report a creation time that is later than the stream's messages.
-        let had_begun = |row: &&Version| {
+        let had_begun = |row: &&RowVersion| {
             row.stored_at
                 .map_or(row.created, |time| time.min(row.created))
                 <= original.stored_at

@@ -10,18 +10,18 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::proof::is_before;
-use super::recent::Recent;
+use super::recent::RecentMessages;
 use crate::base::clock::Timestamp;
 use crate::message::envelope::{Envelope, Identity, Origin};
-use crate::sinks::kit::table::epochs::{Epoch, Epochs, Step};
-use crate::sinks::kit::table::version::Version;
+use crate::sinks::kit::table::epochs::{Epoch, Epochs, StepBack};
+use crate::sinks::kit::table::version::RowVersion;
 
 /// Messages ask for a scan of the table at most this often.
 const SCAN_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A message that is being written.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::sinks::kit::table) struct Message {
+pub(in crate::sinks::kit::table) struct RankedMessage {
     pub(super) identity: Identity,
     /// The sequence in its rows, which for a redriven copy is that of the original.
     pub(super) row_sequence: u64,
@@ -51,14 +51,14 @@ pub(super) enum LossEvidence {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct State {
+pub(super) struct HistoryState {
     pub(super) epochs: Epochs,
     /// The messages that this process has stored last.
-    pub(super) recent: Recent,
+    pub(super) recent: RecentMessages,
     /// The newest row when the table was read, until it is compared with the stream.
-    pub(super) unverified_row: Option<Version>,
+    pub(super) unverified_row: Option<RowVersion>,
     /// The table's newest row, if the comparison has shown that the stream has lost its message.
-    pub(super) lost_row: Option<Version>,
+    pub(super) lost_row: Option<RowVersion>,
     /// The highest sequence that a lost message is known to have had.
     lost_through: u64,
     /// How often the client had connected when the table was scanned; `None` after a bind.
@@ -68,7 +68,7 @@ pub(super) struct State {
     scan_requested_at: Option<Instant>,
 }
 
-impl Message {
+impl RankedMessage {
     /// `epochs` are those with which its rows were encoded.
     pub(in crate::sinks::kit::table) fn new(envelope: &Envelope, epochs: &Epochs) -> Self {
         let sequence = envelope.stream_sequence;
@@ -99,18 +99,18 @@ impl Message {
     }
 
     /// Whether the row can be one that this message has written.
-    pub(super) fn matches(&self, row: Version) -> bool {
+    pub(super) fn matches(&self, row: RowVersion) -> bool {
         self.rank() == row.rank() && !self.is_later_than(row)
     }
 
     /// Whether the row says that its message was stored before this one.
-    pub(super) fn is_later_than(&self, row: Version) -> bool {
+    pub(super) fn is_later_than(&self, row: RowVersion) -> bool {
         let is_earlier = |time| is_before(time, self.identity.stored_at);
         row.stored_at.is_some_and(is_earlier)
     }
 }
 
-impl State {
+impl HistoryState {
     pub(super) fn new(epochs: Epochs) -> Self {
         Self {
             epochs,
@@ -137,8 +137,8 @@ impl State {
     /// Without a timestamp column, only the table's newest row can show whether that row is from a
     /// lost message. Redelivered, redriven and unordered messages meet rows anyway, and prove
     /// nothing.
-    pub(super) fn requests_scan(&mut self, messages: &[Message]) -> bool {
-        let is_new = |message: &Message| {
+    pub(super) fn requests_scan(&mut self, messages: &[RankedMessage]) -> bool {
+        let is_new = |message: &RankedMessage| {
             message.arrival == Arrival::FirstDelivery
                 && message.identity.sequence > self.scanned_through
                 && !message.is_redriven()
@@ -155,13 +155,13 @@ impl State {
     }
 
     /// Whether the message is neither lost nor stored already.
-    pub(super) fn may_need_new_epoch(&self, message: &Message) -> bool {
+    pub(super) fn may_need_new_epoch(&self, message: &RankedMessage) -> bool {
         !message.is_lost && !self.recent.contains(message.identity)
     }
 
     /// The stored message that may be lost, if one of these messages is not above all stored
     /// sequences.
-    pub(super) fn loss_evidence(&self, messages: &[Message]) -> Option<LossEvidence> {
+    pub(super) fn loss_evidence(&self, messages: &[RankedMessage]) -> Option<LossEvidence> {
         let last = self.recent.last()?;
         let mut behind = messages
             .iter()
@@ -179,8 +179,8 @@ impl State {
     }
 
     /// The version of the row that this message has written.
-    pub(super) fn version_of(&self, message: Identity) -> Version {
-        Version {
+    pub(super) fn version_of(&self, message: Identity) -> RowVersion {
+        RowVersion {
             created: self.epochs.created_for(message.sequence),
             sequence: message.sequence,
             stored_at: Some(message.stored_at),
@@ -188,7 +188,7 @@ impl State {
     }
 
     /// The messages that would start the epoch after a lost row, lowest sequence first.
-    pub(super) fn successors(&self, lost: Version, messages: &[Message]) -> Vec<Identity> {
+    pub(super) fn successors(&self, lost: RowVersion, messages: &[RankedMessage]) -> Vec<Identity> {
         let mut successors: Vec<_> = messages
             .iter()
             .filter(|message| {
@@ -207,7 +207,7 @@ impl State {
     /// Whether the message is from before the step back that lost this row. Clocks can go back, so
     /// times count only for a redelivery, or for a message from below an epoch that has begun
     /// already. Otherwise a message counts as new, since dropping it would lose it.
-    fn precedes(&self, message: &Message, lost: Version) -> bool {
+    fn precedes(&self, message: &RankedMessage, lost: RowVersion) -> bool {
         let is_repeated = match message.arrival {
             Arrival::FirstDelivery => self.epochs.supersedes(lost),
             Arrival::Redelivery => true,
@@ -217,7 +217,7 @@ impl State {
     }
 
     /// Records the start of an epoch. Returns whether that has changed anything.
-    pub(super) fn add_step(&mut self, step: Step, lost_through: u64) -> bool {
+    pub(super) fn add_step(&mut self, step: StepBack, lost_through: u64) -> bool {
         let is_new = self.epochs.add(step);
         if is_new {
             let stored_through = self.recent.last().map_or(0, |last| last.sequence);
@@ -234,7 +234,7 @@ impl State {
 
     /// Whether the message would get a later epoch although it may be a lost one: it was delivered
     /// before the step back and has waited, or the epoch has begun since it was encoded.
-    pub(super) fn needs_presence_check(&self, message: &Message) -> bool {
+    pub(super) fn needs_presence_check(&self, message: &RankedMessage) -> bool {
         self.has_stepped_back_by(message.row_sequence)
             && self.may_need_new_epoch(message)
             && (message.created != self.created_for(message)
@@ -247,7 +247,7 @@ impl State {
     }
 
     /// The value of `stream_created` that the message must have now.
-    pub(super) fn created_for(&self, message: &Message) -> Timestamp {
+    pub(super) fn created_for(&self, message: &RankedMessage) -> Timestamp {
         if message.is_lost {
             self.epochs.created_before_steps(message.row_sequence)
         } else {
@@ -258,9 +258,9 @@ impl State {
     /// The rows that may have won against one of the messages, the newest first.
     pub(super) fn conflicting_versions(
         &self,
-        mut rows: Vec<Version>,
-        messages: &[Message],
-    ) -> Vec<Version> {
+        mut rows: Vec<RowVersion>,
+        messages: &[RankedMessage],
+    ) -> Vec<RowVersion> {
         let mut by_rank: Vec<_> = messages.iter().collect();
         by_rank.sort_by_key(|message| message.rank());
         let Some(lowest) = by_rank
@@ -269,7 +269,7 @@ impl State {
         else {
             return Vec::new();
         };
-        let is_from_batch = |row: Version| {
+        let is_from_batch = |row: RowVersion| {
             let first = by_rank.partition_point(|message| message.rank() < row.rank());
             by_rank
                 .get(first)

@@ -4,10 +4,12 @@ use std::time::Duration;
 
 use super::parameters::Parameter;
 use super::parse::Grammar;
-use super::statements::{Role, Statement};
+use super::statements::{Statement, StatementRole};
 use crate::diagnostics::Finding;
 use crate::disposition::{Fault, Refusal};
-use crate::sinks::kit::table::{Database, Dialect, Layout, SqlSettings, Table, Value};
+use crate::sinks::kit::table::{
+    ColumnValue, Database, Dialect, SqlSettings, TableLayout, TableSchema,
+};
 
 /// How long a transaction waits for the ledger, at which all daemons and partitions take turns.
 pub(in crate::sinks) const LEDGER_LOCK_TIMEOUT: Duration = Duration::from_secs(15);
@@ -16,7 +18,7 @@ pub(in crate::sinks) const LEDGER_LOCK_TIMEOUT: Duration = Duration::from_secs(1
 pub(in crate::sinks) type TextRows = Vec<Vec<Option<String>>>;
 
 /// The settings of a database that supports a ledger.
-pub(in crate::sinks) trait Connect: SqlSettings {
+pub(in crate::sinks) trait LedgerConnector: SqlSettings {
     const GRAMMAR: Grammar;
 
     /// No part of a transaction begins after this time, since the application waits for its locks.
@@ -28,22 +30,22 @@ pub(in crate::sinks) trait Connect: SqlSettings {
 
     fn connect(
         &self,
-        access: Access,
+        access: ConnectionPurpose,
     ) -> impl Future<Output = Result<Self::Connection, Fault>> + Send;
 }
 
 /// What a connection is opened for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::sinks) enum Access {
+pub(in crate::sinks) enum ConnectionPurpose {
     Check,
     Write,
 }
 
 /// A table as the catalog has it.
 #[derive(Default)]
-pub(in crate::sinks) struct Description {
+pub(in crate::sinks) struct TableDescription {
     /// `None` if the table does not exist. Its defaults are SQL expressions.
-    pub(in crate::sinks) table: Option<Table>,
+    pub(in crate::sinks) table: Option<TableSchema>,
     pub(in crate::sinks) warnings: Vec<Finding>,
     /// Row-level security applies to jetsink's user.
     pub(in crate::sinks) has_row_security: bool,
@@ -57,7 +59,7 @@ pub(in crate::sinks) struct Execution<'a> {
     pub(in crate::sinks) number: usize,
     pub(in crate::sinks) statement: &'a Statement,
     /// The value of each placeholder.
-    pub(in crate::sinks) arguments: Vec<(&'a Parameter, &'a Value<'a>)>,
+    pub(in crate::sinks) arguments: Vec<(&'a Parameter, &'a ColumnValue<'a>)>,
     /// The execution may wait for a lock. No execution that may wait follows one that may not.
     pub(in crate::sinks) may_wait: bool,
     /// The message is not repeated, so a mirror accepts that it has changed nothing.
@@ -80,7 +82,7 @@ pub(in crate::sinks) enum FailureCause {
 
 /// The first failure in a part of a transaction.
 #[derive(Debug)]
-pub(in crate::sinks) struct PartFailure {
+pub(in crate::sinks) struct SavepointFailure {
     /// The index of the execution that has failed.
     pub(in crate::sinks) execution: usize,
     pub(in crate::sinks) fault: Fault,
@@ -89,7 +91,7 @@ pub(in crate::sinks) struct PartFailure {
     pub(in crate::sinks) is_undone: bool,
 }
 
-impl PartFailure {
+impl SavepointFailure {
     pub(in crate::sinks) const fn new(execution: usize, fault: Fault) -> Self {
         Self {
             execution,
@@ -113,24 +115,30 @@ impl Execution<'_> {
         index: usize,
         rows: u64,
         previous_rows: u64,
-    ) -> Result<(), PartFailure> {
-        let unchanged = |fault| PartFailure {
+    ) -> Result<(), SavepointFailure> {
+        let unchanged = |fault| SavepointFailure {
             cause: FailureCause::Unchanged,
-            ..PartFailure::new(index, fault)
+            ..SavepointFailure::new(index, fault)
         };
         match self.statement.role {
-            Role::MustMatch if rows == 0 => Err(PartFailure::no_match(index)),
-            Role::InsertAfterUpdate if rows == 0 && previous_rows == 0 && !self.is_last_try => Err(
-                unchanged(Fault::throttled("another session has inserted the row")),
-            ),
-            Role::SecurityTest if rows == 0 => Err(unchanged(Fault::Refused(Refusal::by_sink(
-                "row-level security lets the user read the row, but not change it; add a policy",
-            )))),
-            Role::Plain
-            | Role::MustMatch
-            | Role::InsertAfterUpdate
-            | Role::SecurityTest
-            | Role::LockWithoutWait => Ok(()),
+            StatementRole::MustMatch if rows == 0 => Err(SavepointFailure::no_match(index)),
+            StatementRole::InsertAfterUpdate
+                if rows == 0 && previous_rows == 0 && !self.is_last_try =>
+            {
+                Err(unchanged(Fault::throttled(
+                    "another session has inserted the row",
+                )))
+            }
+            StatementRole::SecurityTest if rows == 0 => {
+                Err(unchanged(Fault::Refused(Refusal::by_sink(
+                    "row-level security lets the user read the row, but not change it; add a policy",
+                ))))
+            }
+            StatementRole::Plain
+            | StatementRole::MustMatch
+            | StatementRole::InsertAfterUpdate
+            | StatementRole::SecurityTest
+            | StatementRole::LockWithoutWait => Ok(()),
         }
     }
 }
@@ -163,8 +171,8 @@ pub(in crate::sinks) trait LedgerConnection: Send + Sync + 'static {
     fn describe(
         &mut self,
         name: &str,
-        layout: &Layout,
-    ) -> impl Future<Output = Result<Description, Fault>> + Send;
+        layout: &TableLayout,
+    ) -> impl Future<Output = Result<TableDescription, Fault>> + Send;
 
     /// The query for the names of the tables whose rows a delete in this table deletes or changes.
     fn select_cascades(name: &str) -> String;
@@ -197,8 +205,8 @@ pub(in crate::sinks) trait LedgerConnection: Send + Sync + 'static {
     /// Runs a part of the transaction in order, under a savepoint.
     fn run(
         &mut self,
-        part: &[Execution<'_>],
-    ) -> impl Future<Output = Result<(), PartFailure>> + Send;
+        batch: &[Execution<'_>],
+    ) -> impl Future<Output = Result<(), SavepointFailure>> + Send;
 
     fn commit(&mut self) -> impl Future<Output = Result<(), Fault>> + Send;
 

@@ -7,19 +7,23 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use super::connection::{Access, Connect, FailureCause, LedgerConnection as _, TextRows};
+use super::connection::{
+    ConnectionPurpose, FailureCause, LedgerConnection as _, LedgerConnector, TextRows,
+};
 use super::parameters::RunMode;
 use super::prune::Pruning;
-use super::session::{Plan, Session};
+use super::session::{LedgerContext, LedgerSession};
 use super::tables::integers;
-use super::transaction::{Message, Outcome};
+use super::transaction::{PositionedMessage, TransactionOutcome};
 use super::waits::WaitingMessages;
 use crate::base::clock::Timestamp;
 use crate::delivery::{BoxFuture, SinkNotice, StreamHistory};
 use crate::disposition::Fault;
 use crate::sinks::kit::driver::Call;
-use crate::sinks::kit::table::locks::Locks;
-use crate::sinks::kit::table::{Database, IntegerRows, Literals, Rows, Search, TestRow, Version};
+use crate::sinks::kit::table::locks::LockContention;
+use crate::sinks::kit::table::{
+    BatchRows, Database, IntegerRows, Literals, RefusalSearch, RowVersion, TestRow,
+};
 
 /// After this time a call leaves its other messages to the next call, so that slow statements never
 /// reach the write timeout.
@@ -37,13 +41,13 @@ enum TransactionFailure {
     Database(Fault),
 }
 
-pub(super) struct Ledger<S: Connect> {
-    pub(super) plan: Plan<S>,
+pub(super) struct Ledger<S: LedgerConnector> {
+    pub(super) context: LedgerContext<S>,
     /// The open session. Each use takes it out, so a cancelled or failed use drops the session and
     /// with it the transaction.
-    pub(super) session: Mutex<Option<Session<S>>>,
+    pub(super) session: Mutex<Option<LedgerSession<S>>>,
     pruning: Mutex<Pruning>,
-    locks: Locks,
+    locks: LockContention,
     waiting: parking_lot::Mutex<WaitingMessages>,
     /// Until when [`CONTENDED_MESSAGES`] applies.
     contended_until: parking_lot::Mutex<Option<Instant>>,
@@ -51,25 +55,30 @@ pub(super) struct Ledger<S: Connect> {
     is_new: bool,
 }
 
-impl<S: Connect> Ledger<S> {
-    pub(super) fn new(plan: Plan<S>, session: Session<S>, is_new: bool) -> Self {
-        let max_retry_delay = plan.settings.table().mapping.ledger.max_retry_delay;
+impl<S: LedgerConnector> Ledger<S> {
+    pub(super) fn new(context: LedgerContext<S>, session: LedgerSession<S>, is_new: bool) -> Self {
+        let max_retry_delay = context.settings.table().mapping.ledger.max_retry_delay;
         Self {
-            plan,
+            context,
             waiting: WaitingMessages::new(max_retry_delay).into(),
             contended_until: None.into(),
             session: Mutex::new(Some(session)),
             pruning: Mutex::default(),
-            locks: Locks::default(),
+            locks: LockContention::default(),
             is_new,
         }
     }
 
-    fn connect(&self) -> BoxFuture<'_, Result<Session<S>, Fault>> {
+    fn connect(&self) -> BoxFuture<'_, Result<LedgerSession<S>, Fault>> {
         Box::pin(async {
-            let mut session = Session::new(self.plan.settings.connect(Access::Write).await?);
-            session.verify(&self.plan).await?;
-            session.verify_ledger(&self.plan.tables).await?;
+            let mut session = LedgerSession::new(
+                self.context
+                    .settings
+                    .connect(ConnectionPurpose::Write)
+                    .await?,
+            );
+            session.verify(&self.context).await?;
+            session.verify_ledger(&self.context.tables).await?;
             Ok(session)
         })
     }
@@ -78,19 +87,19 @@ impl<S: Connect> Ledger<S> {
     /// dead. Also returns the mark of pruning.
     pub(super) async fn lock(
         &self,
-        slot: &mut Option<Session<S>>,
-    ) -> Result<(Session<S>, Option<Timestamp>), Fault> {
+        slot: &mut Option<LedgerSession<S>>,
+    ) -> Result<(LedgerSession<S>, Option<Timestamp>), Fault> {
         let waits_for_locks = !self.locks.are_contended();
         if let Some(mut session) = slot.take() {
-            match session.lock(&self.plan.tables, waits_for_locks).await {
-                Ok(mark) => return Ok((session, mark)),
+            match session.lock(&self.context.tables, waits_for_locks).await {
+                Ok(pruned_until) => return Ok((session, pruned_until)),
                 Err(fault) if fault.is_throttling() => return Err(fault),
                 Err(_) => {}
             }
         }
         let mut session = self.connect().await?;
-        let mark = session.lock(&self.plan.tables, waits_for_locks).await?;
-        Ok((session, mark))
+        let pruned_until = session.lock(&self.context.tables, waits_for_locks).await?;
+        Ok((session, pruned_until))
     }
 
     /// Runs a query in the open session, or else in a new one.
@@ -109,20 +118,20 @@ impl<S: Connect> Ledger<S> {
     }
 
     /// Applies the first of these messages, and perhaps more.
-    async fn transaction(
+    async fn run_transaction(
         &self,
-        rows: &Rows,
-        messages: &[Message<'_>],
+        rows: &BatchRows,
+        messages: &[PositionedMessage<'_>],
         call: &Call<'_>,
-    ) -> Result<Outcome, TransactionFailure> {
+    ) -> Result<TransactionOutcome, TransactionFailure> {
         let mut slot = self.session.lock().await;
-        let (mut session, mark) = self
+        let (mut session, pruned_until) = self
             .lock(&mut slot)
             .await
             .map_err(TransactionFailure::Database)?;
         let began = Instant::now();
         let result = self
-            .apply_and_commit(&mut session, rows, messages, mark, call)
+            .apply_and_commit(&mut session, rows, messages, pruned_until, call)
             .await;
         let message_fault = match &result {
             Ok(outcome) => outcome.last_fault(),
@@ -135,7 +144,7 @@ impl<S: Connect> Ledger<S> {
         let has_met_lock = message_fault.is_some_and(Fault::is_throttling)
             || result.as_ref().is_ok_and(|outcome| outcome.has_yielded);
         if has_met_lock
-            && self.plan.settings.table().has_sql()
+            && self.context.settings.table().has_sql()
             && !session.connection.has_short_lock_timeout()
         {
             *self.contended_until.lock() = Some(Instant::now() + CONTENTION_LIFETIME);
@@ -152,18 +161,18 @@ impl<S: Connect> Ledger<S> {
 
     async fn apply_and_commit(
         &self,
-        session: &mut Session<S>,
-        rows: &Rows,
-        messages: &[Message<'_>],
-        mark: Option<Timestamp>,
+        session: &mut LedgerSession<S>,
+        rows: &BatchRows,
+        messages: &[PositionedMessage<'_>],
+        pruned_until: Option<Timestamp>,
         call: &Call<'_>,
-    ) -> Result<Outcome, TransactionFailure> {
+    ) -> Result<TransactionOutcome, TransactionFailure> {
         let program = session
-            .prepare(&self.plan)
+            .prepare(&self.context)
             .await
             .map_err(TransactionFailure::Database)?;
         let outcome = match session
-            .apply(&self.plan, &program, rows, messages, mark)
+            .apply(&self.context, &program, rows, messages, pruned_until)
             .await
         {
             Ok(outcome) => outcome,
@@ -175,7 +184,7 @@ impl<S: Connect> Ledger<S> {
         let Err(fault) = session.connection.commit().await else {
             if let Some(entry) = outcome.written_entry {
                 let handled = messages.iter().take(outcome.handled);
-                self.plan
+                self.context
                     .commits
                     .note_commit(entry, handled.map(|(_, record)| record.stream_sequence));
             }
@@ -210,8 +219,8 @@ impl<S: Connect> Ledger<S> {
     /// Notes the result of a message, and reports a failure to the call.
     fn report(
         &self,
-        rows: &Rows,
-        (position, record): Message<'_>,
+        rows: &BatchRows,
+        (position, record): PositionedMessage<'_>,
         failure: Option<(Fault, FailureCause)>,
         call: &Call<'_>,
     ) {
@@ -225,7 +234,10 @@ impl<S: Connect> Ledger<S> {
     }
 
     /// The first of these messages that one transaction may have.
-    fn limited<'a>(&self, messages: &'a [Message<'a>]) -> &'a [Message<'a>] {
+    fn limit_during_contention<'a>(
+        &self,
+        messages: &'a [PositionedMessage<'a>],
+    ) -> &'a [PositionedMessage<'a>] {
         let is_contended = self
             .contended_until
             .lock()
@@ -238,7 +250,7 @@ impl<S: Connect> Ledger<S> {
 
     /// Runs transactions until each message has a result or is deferred. A deferred constraint or
     /// a deadlock fails a whole transaction, so smaller transactions search for its message.
-    async fn apply(&self, rows: &Rows, call: &Call<'_>) -> Result<Vec<Version>, Fault> {
+    async fn apply(&self, rows: &BatchRows, call: &Call<'_>) -> Result<Vec<RowVersion>, Fault> {
         let mut messages: Vec<_> = call
             .positions()
             .zip(call.messages().iter().copied())
@@ -247,12 +259,15 @@ impl<S: Connect> Ledger<S> {
             !rows.of_message(*position).is_empty() && !call.has_failed(*position)
         });
         let deadline = Instant::now() + MAX_CALL_DURATION;
-        let mut search = Search::new(0..messages.len(), messages.len());
+        let mut search = RefusalSearch::new(0..messages.len(), messages.len());
         let mut superseding = Vec::new();
         let mut handled = 0;
         let mut repeated = None;
         while let Some(part) = search.part().and_then(|part| messages.get(part)) {
-            let mut outcome = match self.transaction(rows, self.limited(part), call).await {
+            let mut outcome = match self
+                .run_transaction(rows, self.limit_during_contention(part), call)
+                .await
+            {
                 Ok(outcome) => {
                     search.note_first_stored(outcome.handled);
                     outcome
@@ -260,7 +275,7 @@ impl<S: Connect> Ledger<S> {
                 // A deferred unique index reports a race with an insert only at the commit.
                 Err(TransactionFailure::SomeMessage(_, FailureCause::Conflict))
                     if part.len() == 1
-                        && self.plan.tables.has_key()
+                        && self.context.tables.has_key()
                         && repeated != Some(handled) =>
                 {
                     repeated = Some(handled);
@@ -272,10 +287,10 @@ impl<S: Connect> Ledger<S> {
                     else {
                         continue;
                     };
-                    Outcome {
+                    TransactionOutcome {
                         handled: 1,
                         faults: [(*position, (fault, cause))].into(),
-                        ..Outcome::default()
+                        ..TransactionOutcome::default()
                     }
                 }
                 Err(TransactionFailure::Database(fault)) if handled == 0 => {
@@ -308,10 +323,10 @@ impl<S: Connect> Ledger<S> {
     }
 
     /// Runs the statements of a message that was applied before, and rolls back.
-    async fn rehearse(&self, row: &Rows) -> Result<Option<TestRow>, Fault> {
+    async fn rehearse(&self, row: &BatchRows) -> Result<Option<TestRow>, Fault> {
         let mut slot = self.session.lock().await;
         let (mut session, _) = self.lock(&mut slot).await?;
-        let program = session.prepare(&self.plan).await?;
+        let program = session.prepare(&self.context).await?;
         let mut result = Some(TestRow::Refused);
         if let Ok(values) = program.convert(row, 0) {
             let mode = RunMode {
@@ -332,7 +347,7 @@ impl<S: Connect> Ledger<S> {
                 // It can also have used up what a CHECK guards, such as a stock.
                 Err(failure)
                     if failure.cause == FailureCause::Check
-                        && self.plan.settings.table().has_sql() =>
+                        && self.context.settings.table().has_sql() =>
                 {
                     Some(TestRow::Duplicate)
                 }
@@ -346,29 +361,29 @@ impl<S: Connect> Ledger<S> {
     }
 }
 
-impl<S: Connect> Database for Ledger<S> {
+impl<S: LedgerConnector> Database for Ledger<S> {
     const NAME: &'static str = S::Plain::NAME;
 
     fn store<'a>(
         &'a self,
-        rows: &'a Arc<Rows>,
+        rows: &'a Arc<BatchRows>,
         call: &'a Call<'a>,
-    ) -> BoxFuture<'a, Result<Vec<Version>, Fault>> {
+    ) -> BoxFuture<'a, Result<Vec<RowVersion>, Fault>> {
         Box::pin(self.apply(rows, call))
     }
 
     fn table(&self) -> String {
-        self.plan.tables.entries.clone()
+        self.context.tables.entries.clone()
     }
 
     fn is_new(&self) -> bool {
         self.is_new
     }
 
-    fn test_row<'a>(&'a self, row: &'a Arc<Rows>) -> BoxFuture<'a, Option<TestRow>> {
+    fn test_row<'a>(&'a self, row: &'a Arc<BatchRows>) -> BoxFuture<'a, Option<TestRow>> {
         Box::pin(async move {
             // A delete says nothing about the rows that the table accepts.
-            if self.plan.layout.is_delete(row, 0) {
+            if self.context.layout.is_delete(row, 0) {
                 return None;
             }
             self.rehearse(row).await.ok().flatten()
@@ -398,16 +413,16 @@ impl<S: Connect> Database for Ledger<S> {
         Box::pin(std::future::ready(Err(no_parent_key())))
     }
 
-    fn literals<'a>(&'a self, _rows: &'a Arc<Rows>) -> BoxFuture<'a, Result<Literals, Fault>> {
+    fn literals<'a>(&'a self, _rows: &'a Arc<BatchRows>) -> BoxFuture<'a, Result<Literals, Fault>> {
         Box::pin(std::future::ready(Err(no_parent_key())))
     }
 
     fn note_stream(&self, began: Timestamp) {
-        self.plan.commits.note_stream(began);
+        self.context.commits.note_stream(began);
     }
 
     fn take_notices(&self) -> Vec<SinkNotice> {
-        self.plan.commits.notices.take()
+        self.context.commits.notices.take()
     }
 
     fn maintain(&self, stream: Arc<dyn StreamHistory>) -> BoxFuture<'_, ()> {
@@ -416,17 +431,19 @@ impl<S: Connect> Database for Ledger<S> {
 
     fn probe(&self) -> BoxFuture<'_, Result<(), Fault>> {
         Box::pin(async move {
-            let tables = &self.plan.tables;
+            let tables = &self.context.tables;
             let state = self.select(&tables.select_state()).await?;
-            let mark = tables
+            let pruned_until = tables
                 .read_state(&state)
                 .map_err(|refusal| Fault::sink_down(refusal.text()))?;
             let mut slot = self.session.lock().await;
             if let Some(mut session) = slot.take() {
-                session.verify(&self.plan).await?;
+                session.verify(&self.context).await?;
                 // An idle pipeline has no transaction that would notice a lost commit.
                 session.connection.begin().await?;
-                session.read_entries(&self.plan, Vec::new(), mark).await?;
+                session
+                    .read_entries(&self.context, Vec::new(), pruned_until)
+                    .await?;
                 session.connection.roll_back().await?;
                 *slot = Some(session);
             }

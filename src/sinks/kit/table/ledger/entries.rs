@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::base::clock::Timestamp;
 use crate::message::envelope::{Envelope, Identity, Origin};
-use crate::sinks::kit::table::Version;
+use crate::sinks::kit::table::RowVersion;
 
 /// An original can seem this much newer than its copy.
 const MAX_CLOCK_ERROR: Duration = Duration::from_secs(24 * 3600);
@@ -19,11 +19,11 @@ pub(super) enum EntryId {
 }
 
 /// Entries of the ledger. Only those of keys have a version.
-pub(super) type Entries = BTreeMap<EntryId, Option<Version>>;
+pub(super) type Entries = BTreeMap<EntryId, Option<RowVersion>>;
 
 /// How the ledger knows a message.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Claim {
+pub(super) enum LedgerIdentity {
     /// The two identities differ for a redriven or restored copy.
     Message {
         own: Identity,
@@ -31,24 +31,24 @@ pub(super) enum Claim {
     },
     Key {
         hash: u128,
-        version: Version,
+        version: RowVersion,
     },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Decision {
+pub(super) enum LedgerDecision {
     Apply,
     /// The message, its original or another copy is applied.
     Applied,
     /// The key has this version, which is at least as new.
-    Superseded(Version),
+    Superseded(RowVersion),
     /// The ledger has pruned up to this time, and so cannot tell.
     Unknown(Timestamp),
 }
 
 /// The entries that one transaction has read and added.
 #[derive(Debug, Default)]
-pub(super) struct View {
+pub(super) struct TransactionEntries {
     pub(super) stored: Entries,
     /// The entries of the parts that have succeeded.
     pub(super) added: Entries,
@@ -58,16 +58,16 @@ pub(super) struct View {
 }
 
 /// An identity as the ledger stores it.
-pub(super) const fn recorded(sequence: u64, stored_at: Timestamp) -> Identity {
+pub(super) const fn stored_identity(sequence: u64, stored_at: Timestamp) -> Identity {
     Identity {
         sequence,
         stored_at: Timestamp(stored_at.0 / 1000 * 1000),
     }
 }
 
-impl Claim {
+impl LedgerIdentity {
     pub(super) fn of_message(envelope: &Envelope) -> Self {
-        let own = recorded(envelope.stream_sequence, envelope.stored_at);
+        let own = stored_identity(envelope.stream_sequence, envelope.stored_at);
         let origin = Origin::of_repeated(&envelope.headers, &envelope.source.stream);
         // Any publisher can write these headers. The ledger's columns must hold their values, and a
         // late time would eventually move the mark of pruning past new messages.
@@ -75,7 +75,9 @@ impl Claim {
         let origin = origin.filter(|origin| {
             i64::try_from(origin.sequence).is_ok() && plausible_times.contains(&origin.stored_at)
         });
-        let original = origin.map_or(own, |origin| recorded(origin.sequence, origin.stored_at));
+        let original = origin.map_or(own, |origin| {
+            stored_identity(origin.sequence, origin.stored_at)
+        });
         Self::Message { own, original }
     }
 
@@ -88,27 +90,29 @@ impl Claim {
     }
 }
 
-impl View {
-    pub(super) fn decide(&self, claim: Claim) -> Decision {
-        let entry = claim.entry_ids().into_iter().find_map(|id| self.get(id));
-        match (claim, entry) {
-            (Claim::Message { .. }, Some(_)) => Decision::Applied,
-            (Claim::Message { original, .. }, None) => {
+impl TransactionEntries {
+    pub(super) fn decide(&self, identity: LedgerIdentity) -> LedgerDecision {
+        let entry = identity.entry_ids().into_iter().find_map(|id| self.get(id));
+        match (identity, entry) {
+            (LedgerIdentity::Message { .. }, Some(_)) => LedgerDecision::Applied,
+            (LedgerIdentity::Message { original, .. }, None) => {
                 let mark = self.pruned_until.filter(|mark| original.stored_at <= *mark);
-                mark.map_or(Decision::Apply, Decision::Unknown)
+                mark.map_or(LedgerDecision::Apply, LedgerDecision::Unknown)
             }
-            (Claim::Key { version, .. }, Some(Some(stored))) if stored.rank() >= version.rank() => {
-                Decision::Superseded(*stored)
+            (LedgerIdentity::Key { version, .. }, Some(Some(stored)))
+                if stored.rank() >= version.rank() =>
+            {
+                LedgerDecision::Superseded(*stored)
             }
-            (Claim::Key { .. }, _) => Decision::Apply,
+            (LedgerIdentity::Key { .. }, _) => LedgerDecision::Apply,
         }
     }
 
     /// Adds the entries of an applied message to the current part. A copy whose original is applied
     /// needs an entry too, or an audit would miss it.
-    pub(super) fn record(&mut self, claim: Claim) {
-        for id in claim.entry_ids() {
-            if let Claim::Key { version, .. } = claim {
+    pub(super) fn record(&mut self, identity: LedgerIdentity) {
+        for id in identity.entry_ids() {
+            if let LedgerIdentity::Key { version, .. } = identity {
                 self.tentative.insert(id, Some(version));
             } else if self.get(id).is_none() {
                 self.tentative.insert(id, None);
@@ -116,7 +120,7 @@ impl View {
         }
     }
 
-    fn get(&self, id: EntryId) -> Option<&Option<Version>> {
+    fn get(&self, id: EntryId) -> Option<&Option<RowVersion>> {
         [&self.tentative, &self.added, &self.stored]
             .into_iter()
             .find_map(|entries| entries.get(&id))
@@ -127,60 +131,60 @@ impl View {
 mod tests {
     use super::*;
 
-    fn copy(own: u32, original: u32) -> Claim {
+    fn copy(own: u32, original: u32) -> LedgerIdentity {
         let [own, original] = [own, original]
-            .map(|number| recorded(number.into(), Timestamp(i64::from(number) * 1000)));
-        Claim::Message { own, original }
+            .map(|number| stored_identity(number.into(), Timestamp(i64::from(number) * 1000)));
+        LedgerIdentity::Message { own, original }
     }
 
     #[test]
     fn an_original_and_its_copies_are_applied_once_in_any_order() {
-        let claims = [copy(1, 1), copy(5, 1), copy(9, 1)];
-        for first in claims {
-            let mut view = View::default();
-            assert_eq!(view.decide(first), Decision::Apply);
-            view.record(first);
+        let identities = [copy(1, 1), copy(5, 1), copy(9, 1)];
+        for first in identities {
+            let mut entries = TransactionEntries::default();
+            assert_eq!(entries.decide(first), LedgerDecision::Apply);
+            entries.record(first);
             assert_eq!(
-                claims.map(|claim| view.decide(claim)),
-                [Decision::Applied; 3]
+                identities.map(|identity| entries.decide(identity)),
+                [LedgerDecision::Applied; 3]
             );
-            assert_eq!(view.decide(copy(2, 2)), Decision::Apply);
+            assert_eq!(entries.decide(copy(2, 2)), LedgerDecision::Apply);
         }
     }
 
     #[test]
     fn a_message_from_before_the_mark_is_unknown_unless_it_has_an_entry() {
         let mark = Timestamp(3000);
-        let mut view = View {
+        let mut entries = TransactionEntries {
             pruned_until: Some(mark),
-            ..View::default()
+            ..TransactionEntries::default()
         };
-        view.record(copy(2, 2));
-        assert_eq!(view.decide(copy(9, 2)), Decision::Applied);
-        assert_eq!(view.decide(copy(9, 3)), Decision::Unknown(mark));
-        assert_eq!(view.decide(copy(3, 3)), Decision::Unknown(mark));
-        assert_eq!(view.decide(copy(9, 4)), Decision::Apply);
+        entries.record(copy(2, 2));
+        assert_eq!(entries.decide(copy(9, 2)), LedgerDecision::Applied);
+        assert_eq!(entries.decide(copy(9, 3)), LedgerDecision::Unknown(mark));
+        assert_eq!(entries.decide(copy(3, 3)), LedgerDecision::Unknown(mark));
+        assert_eq!(entries.decide(copy(9, 4)), LedgerDecision::Apply);
     }
 
     #[test]
     fn only_a_newer_message_of_a_key_is_applied() {
-        let version = |created, sequence| Version {
+        let version = |created, sequence| RowVersion {
             created: Timestamp(created),
             sequence,
             stored_at: None,
         };
-        let key = |hash, version| Claim::Key { hash, version };
-        let mut view = View::default();
-        view.record(key(7, version(1, 5)));
+        let key = |hash, version| LedgerIdentity::Key { hash, version };
+        let mut entries = TransactionEntries::default();
+        entries.record(key(7, version(1, 5)));
         for older in [version(1, 5), version(1, 4), version(0, 9)] {
             assert_eq!(
-                view.decide(key(7, older)),
-                Decision::Superseded(version(1, 5))
+                entries.decide(key(7, older)),
+                LedgerDecision::Superseded(version(1, 5))
             );
-            assert_eq!(view.decide(key(8, older)), Decision::Apply);
+            assert_eq!(entries.decide(key(8, older)), LedgerDecision::Apply);
         }
         for newer in [version(1, 6), version(2, 1)] {
-            assert_eq!(view.decide(key(7, newer)), Decision::Apply);
+            assert_eq!(entries.decide(key(7, newer)), LedgerDecision::Apply);
         }
     }
 }

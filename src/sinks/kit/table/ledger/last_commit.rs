@@ -8,14 +8,14 @@ use std::ops::RangeInclusive;
 
 use parking_lot::Mutex;
 
-use super::connection::{Connect, LedgerConnection as _};
+use super::connection::{LedgerConnection as _, LedgerConnector};
 use super::entries::{Entries, EntryId};
-use super::session::{Plan, Session};
+use super::session::{LedgerContext, LedgerSession};
 use crate::base::clock::Timestamp;
 use crate::delivery::{SinkNotice, SinkNotices};
 use crate::diagnostics::describe_lost_commits;
 use crate::disposition::Fault;
-use crate::sinks::kit::table::Version;
+use crate::sinks::kit::table::RowVersion;
 
 /// What this process has committed to the ledger.
 #[derive(Debug, Default)]
@@ -28,7 +28,7 @@ pub(super) struct CommitWatch {
 
 #[derive(Clone, Debug)]
 struct LastCommit {
-    entry: (EntryId, Option<Version>),
+    entry: (EntryId, Option<RowVersion>),
     /// The lowest and the highest stream sequence of all commits so far.
     sequences: RangeInclusive<u64>,
 }
@@ -43,7 +43,7 @@ impl CommitWatch {
     /// Notes a commit that has written this entry, for messages with these sequences.
     pub(super) fn note_commit(
         &self,
-        entry: (EntryId, Option<Version>),
+        entry: (EntryId, Option<RowVersion>),
         sequences: impl Iterator<Item = u64> + Clone,
     ) {
         let mut last = self.last.lock();
@@ -58,7 +58,7 @@ impl CommitWatch {
         });
     }
 
-    /// The entry that [`Session::compare_with_last_commit`] needs.
+    /// The entry that [`LedgerSession::compare_with_last_commit`] needs.
     pub(super) fn entry_id(&self) -> Option<EntryId> {
         self.last.lock().as_ref().map(|last| last.entry.0)
     }
@@ -68,28 +68,28 @@ impl LastCommit {
     fn is_lost(&self, stored: &Entries, pruned_until: Option<Timestamp>) -> bool {
         let (id, version) = self.entry;
         match (stored.get(&id), id) {
-            (Some(found), _) => found.map(Version::rank) < version.map(Version::rank),
+            (Some(found), _) => found.map(RowVersion::rank) < version.map(RowVersion::rank),
             (None, EntryId::Message(message)) => Some(message.stored_at) > pruned_until,
             (None, EntryId::KeyHash(_)) => true,
         }
     }
 }
 
-impl<S: Connect> Session<S> {
+impl<S: LedgerConnector> LedgerSession<S> {
     /// Adds a notice, once, if the entries show that the last commit is lost.
     pub(super) async fn compare_with_last_commit(
         &mut self,
-        plan: &Plan<S>,
+        context: &LedgerContext<S>,
         stored: &Entries,
         pruned_until: Option<Timestamp>,
     ) -> Result<(), Fault> {
-        let watch = &plan.commits;
+        let watch = &context.commits;
         let commit = watch.last.lock().clone();
         let Some(lost) = commit.filter(|commit| commit.is_lost(stored, pruned_until)) else {
             return Ok(());
         };
         let (lowest, highest) = lost.sequences.into_inner();
-        let sql = plan
+        let sql = context
             .tables
             .select_newest(highest, *watch.stream_began.lock());
         let rows = self.connection.query(&sql).await?;
@@ -112,7 +112,7 @@ impl<S: Connect> Session<S> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sinks::kit::table::ledger::entries::recorded;
+    use crate::sinks::kit::table::ledger::entries::stored_identity;
 
     #[test]
     fn a_pruned_or_replaced_entry_is_not_lost() {
@@ -120,7 +120,7 @@ mod tests {
             entry,
             sequences: 1..=5,
         };
-        let message = (EntryId::Message(recorded(5, Timestamp(5000))), None);
+        let message = (EntryId::Message(stored_identity(5, Timestamp(5000))), None);
         assert!(!commit(message).is_lost(&[message].into(), None));
         assert!(commit(message).is_lost(&Entries::new(), Some(Timestamp(4000))));
         assert!(!commit(message).is_lost(&Entries::new(), Some(Timestamp(5000))));
@@ -128,7 +128,7 @@ mod tests {
         let key = |sequence| {
             (
                 EntryId::KeyHash(1),
-                Version::read(&[Some(1), Some(sequence)]),
+                RowVersion::read(&[Some(1), Some(sequence)]),
             )
         };
         let are_lost = [4, 5, 6].map(|stored| commit(key(5)).is_lost(&[key(stored)].into(), None));

@@ -1,13 +1,13 @@
 //! The layouts of a sink with a ledger: that of its encoded rows, and that of the ledger itself.
 
-use crate::sinks::kit::table::layout::{Column, STREAM_CREATED, Source};
-use crate::sinks::kit::table::{Field, Layout, Rows, TableSettings};
+use crate::sinks::kit::table::layout::{ColumnSource, LayoutColumn, STREAM_CREATED};
+use crate::sinks::kit::table::{BatchRows, MessageValue, TableLayout, TableSettings};
 
 /// The name of the values that follow the configured columns in a row. They reach no statement, so
 /// the application's table can have columns such as `deleted` or `timestamp`.
 const UNNAMED: &str = "";
 
-impl Layout {
+impl TableLayout {
     pub(in crate::sinks::kit::table) fn with_ledger(settings: &TableSettings) -> Self {
         let values = settings.ordered_values();
         let configured = values.iter().map(|(name, value)| {
@@ -16,13 +16,13 @@ impl Layout {
         });
         let has_key = !settings.key.is_empty();
         let mut columns = Self::of_values(configured).columns;
-        let unnamed = [Source::StreamSequence].into_iter().chain(
+        let unnamed = [ColumnSource::StreamSequence].into_iter().chain(
             has_key
-                .then_some([Source::StreamCreated, Source::Deleted])
+                .then_some([ColumnSource::StreamCreated, ColumnSource::Deleted])
                 .into_iter()
                 .flatten(),
         );
-        columns.extend(unnamed.map(|source| Column::added(UNNAMED, source, None)));
+        columns.extend(unnamed.map(|source| LayoutColumn::added(UNNAMED, source, None)));
         Self {
             is_builtin: false,
             columns,
@@ -35,16 +35,18 @@ impl Layout {
     pub(super) fn of_ledger(has_key: bool) -> Self {
         let mut ledger = Self {
             columns: vec![
-                Column::added("stream_sequence", Source::StreamSequence, None),
-                Column::added("timestamp", Source::Timestamp, None),
+                LayoutColumn::added("stream_sequence", ColumnSource::StreamSequence, None),
+                LayoutColumn::added("timestamp", ColumnSource::Timestamp, None),
             ],
             ..Self::default()
         };
         if has_key {
             ledger.key.push("key_hash".to_owned());
-            ledger
-                .columns
-                .push(Column::added(STREAM_CREATED, Source::StreamCreated, None));
+            ledger.columns.push(LayoutColumn::added(
+                STREAM_CREATED,
+                ColumnSource::StreamCreated,
+                None,
+            ));
         }
         ledger
     }
@@ -65,7 +67,7 @@ impl Layout {
     }
 
     /// Whether the row deletes its key.
-    pub(super) fn is_delete(&self, rows: &Rows, row: usize) -> bool {
-        self.has_deletes && matches!(rows.row(row).last(), Some(Field::Json("true")))
+    pub(super) fn is_delete(&self, rows: &BatchRows, row: usize) -> bool {
+        self.has_deletes && matches!(rows.row(row).last(), Some(MessageValue::Json("true")))
     }
 }

@@ -27,8 +27,8 @@ mod transaction;
 mod waits;
 
 pub(in crate::sinks) use connection::{
-    Access, Connect, Description, Execution, FailureCause, LEDGER_LOCK_TIMEOUT, LedgerConnection,
-    PartFailure, TextRows,
+    ConnectionPurpose, Execution, FailureCause, LEDGER_LOCK_TIMEOUT, LedgerConnection,
+    LedgerConnector, SavepointFailure, TableDescription, TextRows,
 };
 pub(in crate::sinks) use parameters::Parameter;
 pub(in crate::sinks) use parse::Grammar;

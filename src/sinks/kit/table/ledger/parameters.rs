@@ -7,15 +7,15 @@
 use sha2::{Digest as _, Sha256};
 
 use super::connection::Execution;
-use super::statements::{Role, Statement};
+use super::statements::{Statement, StatementRole};
 use crate::base::value::DataType;
 use crate::diagnostics::Finding;
 use crate::disposition::Refusal;
-use crate::sinks::kit::table::layout::{Column, Source};
+use crate::sinks::kit::table::layout::{ColumnSource, LayoutColumn};
 use crate::sinks::kit::table::row_key::comparable;
 use crate::sinks::kit::table::{
-    ColumnType, Converter, Dialect, Field, Layout, Rows, Table, TableColumn, TimePrecision, Value,
-    WarnedColumns,
+    BatchRows, ColumnType, ColumnValue, Dialect, MessageValue, RowConverter, TableColumn,
+    TableLayout, TableSchema, TimePrecision, WarnedColumns,
 };
 
 /// One member of the list of values.
@@ -30,12 +30,12 @@ pub(in crate::sinks) struct Parameter {
 
 /// The statements, and the conversions for their placeholders.
 #[derive(Debug)]
-pub(super) struct Program {
+pub(super) struct StatementProgram {
     pub(super) statements: Vec<Statement>,
     parameters: Vec<Parameter>,
     /// For each statement, the index in `parameters` of each placeholder.
     bindings: Vec<Vec<usize>>,
-    converters: Vec<Converter>,
+    converters: Vec<RowConverter>,
 }
 
 /// How the statements of one message run. See [`Execution`].
@@ -47,18 +47,18 @@ pub(super) struct RunMode {
 }
 
 /// Where the types of the parameters come from.
-pub(super) enum Types<'a> {
-    Target(&'a Table),
+pub(super) enum ParameterTypes<'a> {
+    Target(&'a TableSchema),
     /// For each statement, the type names that the database has inferred, if it does so.
     Inferred(&'a [Vec<String>]),
 }
 
-impl Program {
+impl StatementProgram {
     /// `layout` has only the configured columns.
     pub(super) fn new(
         statements: Vec<Statement>,
-        layout: &Layout,
-        types: &Types<'_>,
+        layout: &TableLayout,
+        types: &ParameterTypes<'_>,
         dialect: &Dialect<'_>,
         warned: &WarnedColumns,
     ) -> Self {
@@ -67,17 +67,20 @@ impl Program {
             .map(|statement| statement.columns.clone())
             .collect();
         let tables = match types {
-            Types::Target(table) => vec![Table::clone(table)],
-            Types::Inferred(inferred) => inferred_tables(inferred, layout, dialect, &mut bindings),
+            ParameterTypes::Target(table) => vec![TableSchema::clone(table)],
+            ParameterTypes::Inferred(inferred) => {
+                inferred_tables(inferred, layout, dialect, &mut bindings)
+            }
         };
         let mut parameters = Vec::new();
         let mut converters = Vec::new();
         for table in &tables {
-            let converter = Converter::new(layout, table, dialect.text).with_warned(warned.clone());
+            let converter =
+                RowConverter::new(layout, table, dialect.text).with_warned(warned.clone());
             for (column, value_type) in layout.columns.iter().zip(converter.value_types()) {
                 let existing = table.column(&column.name).cloned();
                 parameters.push(Parameter {
-                    column: existing.unwrap_or_else(|| typed(column, None, dialect)),
+                    column: existing.unwrap_or_else(|| parameter_as_column(column, None, dialect)),
                     value_type: value_type.clone(),
                     is_key: layout.key.contains(&column.name),
                 });
@@ -95,9 +98,9 @@ impl Program {
     /// The value of each parameter for a row.
     pub(super) fn convert<'a>(
         &self,
-        rows: &'a Rows,
+        rows: &'a BatchRows,
         row: usize,
-    ) -> Result<Vec<Value<'a>>, Refusal> {
+    ) -> Result<Vec<ColumnValue<'a>>, Refusal> {
         let mut values = Vec::new();
         let mut converted = Vec::new();
         for converter in &self.converters {
@@ -109,7 +112,7 @@ impl Program {
         {
             let is_untyped =
                 parameter.column.type_name.is_empty() && parameter.value_type == ColumnType::Other;
-            if is_untyped && let Field::Json(json) = field {
+            if is_untyped && let MessageValue::Json(json) = field {
                 *value = with_json_type(json);
             }
         }
@@ -117,7 +120,7 @@ impl Program {
     }
 
     /// Converts a sample, and returns the warnings about its values.
-    pub(super) fn try_row(&self, rows: &Rows) -> Result<Vec<Finding>, Refusal> {
+    pub(super) fn try_row(&self, rows: &BatchRows) -> Result<Vec<Finding>, Refusal> {
         let values = self.convert(rows, 0)?;
         let first = self.converters.iter().take(1);
         Ok(first
@@ -128,7 +131,7 @@ impl Program {
     /// The statements of a message with these values.
     pub(super) fn executions<'a>(
         &'a self,
-        values: &'a [Value<'a>],
+        values: &'a [ColumnValue<'a>],
         mode: RunMode,
     ) -> impl Iterator<Item = Execution<'a>> {
         let statements = self.statements.iter().zip(&self.bindings).enumerate();
@@ -136,7 +139,7 @@ impl Program {
         statements
             .filter(move |(_, (statement, _))| statement.is_for_deletes == mode.is_delete)
             .filter(move |(_, (statement, _))| {
-                !mode.may_wait || statement.role != Role::LockWithoutWait
+                !mode.may_wait || statement.role != StatementRole::LockWithoutWait
             })
             .map(move |(number, (statement, binding))| Execution {
                 number,
@@ -149,7 +152,7 @@ impl Program {
 
     /// The ledger's `key_hash` for these values. This is a stored format
     /// (docs/reference/formats.md#ledger).
-    pub(super) fn key_hash(&self, values: &[Value<'_>], precision: TimePrecision) -> u128 {
+    pub(super) fn key_hash(&self, values: &[ColumnValue<'_>], precision: TimePrecision) -> u128 {
         let mut key: Vec<_> = self
             .parameters
             .iter()
@@ -160,7 +163,7 @@ impl Program {
         let mut hash = Sha256::new();
         for (parameter, value) in key {
             let bytes = match (value, &parameter.value_type) {
-                (Value::Text(uuid), ColumnType::Uuid) => {
+                (ColumnValue::Text(uuid), ColumnType::Uuid) => {
                     uuid.replace('-', "").to_ascii_lowercase().into()
                 }
                 _ => comparable(value, &parameter.column, precision)
@@ -176,10 +179,10 @@ impl Program {
 /// As many tables as a column has types. Points each binding to the table with its type.
 fn inferred_tables(
     inferred: &[Vec<String>],
-    layout: &Layout,
+    layout: &TableLayout,
     dialect: &Dialect<'_>,
     bindings: &mut [Vec<usize>],
-) -> Vec<Table> {
+) -> Vec<TableSchema> {
     let width = layout.columns.len();
     let mut types_of_columns = vec![Vec::new(); width];
     for (index, type_name) in bindings.iter_mut().flatten().zip(inferred.iter().flatten()) {
@@ -197,15 +200,15 @@ fn inferred_tables(
     let table = |number: usize| {
         let columns = layout.columns.iter().zip(&types_of_columns);
         let columns = columns.map(|(column, types)| {
-            typed(
+            parameter_as_column(
                 column,
                 types.get(number).or_else(|| types.first()).copied(),
                 dialect,
             )
         });
-        Table {
+        TableSchema {
             columns: columns.collect(),
-            ..Table::default()
+            ..TableSchema::default()
         }
     };
     let count = types_of_columns.iter().map(Vec::len).fold(1, usize::max);
@@ -213,8 +216,13 @@ fn inferred_tables(
 }
 
 /// A parameter of the user's statements, described as the column of a table.
-fn typed(column: &Column, inferred: Option<&String>, dialect: &Dialect<'_>) -> TableColumn {
-    let is_time = matches!(&column.source, Source::Path(path) if path.to_string() == "timestamp");
+fn parameter_as_column(
+    column: &LayoutColumn,
+    inferred: Option<&String>,
+    dialect: &Dialect<'_>,
+) -> TableColumn {
+    let is_time =
+        matches!(&column.source, ColumnSource::Path(path) if path.to_string() == "timestamp");
     let declared = column
         .options
         .declared_type()
@@ -237,10 +245,10 @@ fn typed(column: &Column, inferred: Option<&String>, dialect: &Dialect<'_>) -> T
 }
 
 /// A JSON value other than a string, for a parameter whose type nobody knows.
-fn with_json_type(json: &str) -> Value<'_> {
+fn with_json_type(json: &str) -> ColumnValue<'_> {
     match json.parse() {
-        Ok(boolean) => Value::Boolean(boolean),
-        Err(_) if json.starts_with(['{', '[', '"']) => Value::Json(json.into()),
-        Err(_) => Value::Number(json.into()),
+        Ok(boolean) => ColumnValue::Boolean(boolean),
+        Err(_) if json.starts_with(['{', '[', '"']) => ColumnValue::Json(json.into()),
+        Err(_) => ColumnValue::Number(json.into()),
     }
 }

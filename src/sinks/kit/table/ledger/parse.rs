@@ -19,7 +19,7 @@ pub(in crate::sinks) enum Grammar {
 
 /// A statement with the database's own placeholders.
 #[derive(Debug, Default)]
-pub(super) struct Parsed {
+pub(super) struct ParsedStatement {
     pub(super) text: String,
     /// The first keyword, in upper case.
     pub(super) command: &'static str,
@@ -48,7 +48,7 @@ pub(super) enum SqlError {
     MatchOfCall,
 }
 
-enum Token {
+enum SqlToken {
     /// White space or a comment.
     Blank,
     Parameter,
@@ -93,8 +93,8 @@ impl Grammar {
 
     /// Gives each occurrence of a name its own placeholder, since PostgreSQL can infer different
     /// types for them.
-    pub(super) fn parse(self, sql: &str, names: &[&str]) -> Result<Parsed, SqlError> {
-        let mut parsed = Parsed::default();
+    pub(super) fn parse(self, sql: &str, names: &[&str]) -> Result<ParsedStatement, SqlError> {
+        let mut parsed = ParsedStatement::default();
         let mut has_ended = false;
         let mut remainder = sql;
         while !remainder.is_empty() {
@@ -103,13 +103,13 @@ impl Grammar {
             (text, remainder) = remainder.split_at(length);
             parsed.has_division |= text == "/";
             match token {
-                Token::Blank if has_ended => {}
-                Token::Blank => parsed.text.push_str(text),
-                Token::Semicolon => has_ended = true,
-                Token::Parameter | Token::Other if has_ended => {
+                SqlToken::Blank if has_ended => {}
+                SqlToken::Blank => parsed.text.push_str(text),
+                SqlToken::Semicolon => has_ended = true,
+                SqlToken::Parameter | SqlToken::Other if has_ended => {
                     return Err(SqlError::SeveralStatements);
                 }
-                Token::Parameter | Token::Other if parsed.command.is_empty() => {
+                SqlToken::Parameter | SqlToken::Other if parsed.command.is_empty() => {
                     let command = COMMANDS
                         .into_iter()
                         .find(|command| command.eq_ignore_ascii_case(text));
@@ -117,7 +117,7 @@ impl Grammar {
                     parsed.text.push_str(text);
                 }
                 // A colon right after an operand belongs to an array slice, as in `tags[1:n]`.
-                Token::Parameter if !parsed.text.bytes().last().is_some_and(ends_operand) => {
+                SqlToken::Parameter if !parsed.text.bytes().last().is_some_and(ends_operand) => {
                     parsed
                         .columns
                         .push(position_of(text.trim_start_matches(':'), names)?);
@@ -125,7 +125,7 @@ impl Grammar {
                         .text
                         .push_str(&self.placeholder(parsed.columns.len()));
                 }
-                Token::Parameter | Token::Other => parsed.text.push_str(text),
+                SqlToken::Parameter | SqlToken::Other => parsed.text.push_str(text),
             }
         }
         if parsed.command.is_empty() {
@@ -135,35 +135,39 @@ impl Grammar {
     }
 
     /// The kind and the length of the token at the start of `sql`.
-    fn next_token(self, sql: &[u8]) -> Result<(Token, usize), SqlError> {
+    fn next_token(self, sql: &[u8]) -> Result<(SqlToken, usize), SqlError> {
         let line = || memchr::memchr(b'\n', sql).unwrap_or(sql.len());
         Ok(match (self, sql) {
-            (_, [first, ..]) if first.is_ascii_whitespace() => (Token::Blank, 1),
+            (_, [first, ..]) if first.is_ascii_whitespace() => (SqlToken::Blank, 1),
             (Self::Mysql, [b'-', b'-', next, ..]) if !next.is_ascii_whitespace() => {
-                (Token::Other, 1)
+                (SqlToken::Other, 1)
             }
-            (_, [b'-', b'-', ..]) | (Self::Mysql, [b'#', ..]) => (Token::Blank, line()),
-            (Self::Postgres, [b'/', b'*', ..]) => (Token::Blank, nested_comment(sql)?),
-            (_, [b'/', b'*', rest @ ..]) => (Token::Blank, 2 + through(rest, b"*/")?),
+            (_, [b'-', b'-', ..]) | (Self::Mysql, [b'#', ..]) => (SqlToken::Blank, line()),
+            (Self::Postgres, [b'/', b'*', ..]) => (SqlToken::Blank, nested_comment_length(sql)?),
+            (_, [b'/', b'*', rest @ ..]) => (SqlToken::Blank, 2 + length_through(rest, b"*/")?),
             (Self::Postgres, [b'E' | b'e', b'\'', rest @ ..]) => {
-                (Token::Other, 2 + escaped_string(rest)?)
+                (SqlToken::Other, 2 + escaped_string_length(rest)?)
             }
-            (Self::Mysql, [b'\'', rest @ ..]) => (Token::Other, 1 + escaped_string(rest)?),
+            (Self::Mysql, [b'\'', rest @ ..]) => {
+                (SqlToken::Other, 1 + escaped_string_length(rest)?)
+            }
             // A doubled quote reads as two adjacent tokens.
             (_, [quote @ (b'\'' | b'"'), rest @ ..])
             | (Self::Mysql | Self::Sqlite, [quote @ b'`', rest @ ..]) => {
-                (Token::Other, 1 + through(rest, &[*quote])?)
+                (SqlToken::Other, 1 + length_through(rest, &[*quote])?)
             }
-            (Self::Sqlite, [b'[', rest @ ..]) => (Token::Other, 1 + through(rest, b"]")?),
-            (Self::Postgres, [b'$', ..]) => (Token::Other, dollar_string(sql)?),
+            (Self::Sqlite, [b'[', rest @ ..]) => (SqlToken::Other, 1 + length_through(rest, b"]")?),
+            (Self::Postgres, [b'$', ..]) => (SqlToken::Other, dollar_string_length(sql)?),
             (Self::Mysql | Self::Sqlite, [sign @ b'?', ..])
             | (Self::Sqlite, [sign @ (b'$' | b'@'), ..] | [sign @ b':', b'0'..=b'9', ..]) => {
                 return Err(SqlError::NativePlaceholder(char::from(*sign)));
             }
-            (_, [b':', b':' | b'0'..=b'9', ..]) => (Token::Other, 2),
-            (_, [b':', rest @ ..]) if word(rest) > 0 => (Token::Parameter, 1 + word(rest)),
-            (_, [b';', ..]) => (Token::Semicolon, 1),
-            _ => (Token::Other, word(sql).max(1)),
+            (_, [b':', b':' | b'0'..=b'9', ..]) => (SqlToken::Other, 2),
+            (_, [b':', rest @ ..]) if word_length(rest) > 0 => {
+                (SqlToken::Parameter, 1 + word_length(rest))
+            }
+            (_, [b';', ..]) => (SqlToken::Semicolon, 1),
+            _ => (SqlToken::Other, word_length(sql).max(1)),
         })
     }
 }
@@ -185,18 +189,18 @@ const fn ends_operand(byte: u8) -> bool {
 }
 
 /// The length of the word at the start of `sql`.
-fn word(sql: &[u8]) -> usize {
+fn word_length(sql: &[u8]) -> usize {
     sql.iter().take_while(|byte| is_in_word(**byte)).count()
 }
 
 /// The length up to and including the first `end`.
-fn through(sql: &[u8], end: &[u8]) -> Result<usize, SqlError> {
+fn length_through(sql: &[u8], end: &[u8]) -> Result<usize, SqlError> {
     let start = memchr::memmem::find(sql, end).ok_or(SqlError::Unterminated)?;
     Ok(start + end.len())
 }
 
 /// The length of a string with backslash escapes, after its opening quote.
-fn escaped_string(sql: &[u8]) -> Result<usize, SqlError> {
+fn escaped_string_length(sql: &[u8]) -> Result<usize, SqlError> {
     let mut remainder = sql;
     loop {
         remainder = match remainder {
@@ -209,16 +213,16 @@ fn escaped_string(sql: &[u8]) -> Result<usize, SqlError> {
 }
 
 /// The length of a string like `$tag$text$tag$`.
-fn dollar_string(sql: &[u8]) -> Result<usize, SqlError> {
-    let mut first_word = sql.iter().take(word(sql)).skip(1);
+fn dollar_string_length(sql: &[u8]) -> Result<usize, SqlError> {
+    let mut first_word = sql.iter().take(word_length(sql)).skip(1);
     let tag_length = first_word.position(|byte| *byte == b'$');
     let tag_length = tag_length.ok_or(SqlError::NativePlaceholder('$'))?;
     let (delimiter, rest) = sql.split_at(tag_length + 2);
-    Ok(delimiter.len() + through(rest, delimiter)?)
+    Ok(delimiter.len() + length_through(rest, delimiter)?)
 }
 
 /// The length of a comment that can contain other comments.
-fn nested_comment(sql: &[u8]) -> Result<usize, SqlError> {
+fn nested_comment_length(sql: &[u8]) -> Result<usize, SqlError> {
     let mut depth = 0;
     let mut remainder = sql;
     loop {

@@ -9,9 +9,9 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 use tracing::warn;
 
-use super::connection::{Connect, LedgerConnection as _};
+use super::connection::{LedgerConnection as _, LedgerConnector};
 use super::database::Ledger;
-use super::entries::recorded;
+use super::entries::stored_identity;
 use super::tables::{AppliedMessage, ENTRIES_PER_STATEMENT, read_applied};
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::delivery::{StreamHistory, StreamUnavailable};
@@ -33,7 +33,7 @@ pub(super) struct Pruning {
 }
 
 /// A walk through the entries, in the order of their sequences.
-struct Pass<'a> {
+struct PruningPass<'a> {
     stream: &'a dyn StreamHistory,
     now: Timestamp,
     /// The sequence of the next entry to read.
@@ -43,12 +43,12 @@ struct Pass<'a> {
 }
 
 impl Pruning {
-    pub(super) async fn run_if_due<S: Connect>(
+    pub(super) async fn run_if_due<S: LedgerConnector>(
         &mut self,
         ledger: &Ledger<S>,
         stream: &dyn StreamHistory,
     ) {
-        let tables = &ledger.plan.tables;
+        let tables = &ledger.context.tables;
         if tables.has_key() || self.last_run.is_some_and(|time| time.elapsed() < INTERVAL) {
             return;
         }
@@ -62,12 +62,12 @@ impl Pruning {
         }
     }
 
-    async fn run<S: Connect>(
+    async fn run<S: LedgerConnector>(
         &mut self,
         ledger: &Ledger<S>,
         stream: &dyn StreamHistory,
     ) -> Result<(), Fault> {
-        let pass = |next, budget| Pass {
+        let pass = |next, budget| PruningPass {
             stream,
             now: SystemClock.now(),
             next,
@@ -83,9 +83,9 @@ impl Pruning {
     }
 }
 
-impl Pass<'_> {
+impl PruningPass<'_> {
     /// Returns where the pass has ended, or `None` if no old entries follow.
-    async fn run<S: Connect>(mut self, ledger: &Ledger<S>) -> Result<Option<u64>, Fault> {
+    async fn run<S: LedgerConnector>(mut self, ledger: &Ledger<S>) -> Result<Option<u64>, Fault> {
         while self.budget > 0 {
             let pruned = timeout(PAGE_TIMEOUT, Box::pin(self.prune_page(ledger))).await;
             let has_old_entries = pruned
@@ -98,8 +98,8 @@ impl Pass<'_> {
     }
 
     /// Returns whether the page had old entries.
-    async fn prune_page<S: Connect>(&mut self, ledger: &Ledger<S>) -> Result<bool, Fault> {
-        let tables = &ledger.plan.tables;
+    async fn prune_page<S: LedgerConnector>(&mut self, ledger: &Ledger<S>) -> Result<bool, Fault> {
+        let tables = &ledger.context.tables;
         let page = ledger
             .select(&tables.select_applied(self.next, ENTRIES_PER_STATEMENT))
             .await?;
@@ -109,7 +109,7 @@ impl Pass<'_> {
             .map(|entry| entry.identity)
             .collect();
         let removed = self
-            .removed(&old)
+            .find_removed(&old)
             .await
             .map_err(|error| Fault::transient(error.detail))?;
         if !removed.is_empty() {
@@ -125,8 +125,11 @@ impl Pass<'_> {
     }
 
     /// The messages that the stream no longer has, as far as the budget reaches.
-    async fn removed(&mut self, messages: &[Identity]) -> Result<Vec<Identity>, StreamUnavailable> {
-        const END: Identity = recorded(u64::MAX, Timestamp(0));
+    async fn find_removed(
+        &mut self,
+        messages: &[Identity],
+    ) -> Result<Vec<Identity>, StreamUnavailable> {
+        const END: Identity = stored_identity(u64::MAX, Timestamp(0));
         let mut removed = Vec::new();
         let mut following: Option<Identity> = None;
         for message in messages {
@@ -135,8 +138,9 @@ impl Pass<'_> {
                     break;
                 }
                 let found = self.stream.first_from(message.sequence).await?;
-                following =
-                    Some(found.map_or(END, |found| recorded(found.sequence, found.stored_at)));
+                following = Some(found.map_or(END, |found| {
+                    stored_identity(found.sequence, found.stored_at)
+                }));
             }
             if following.is_some_and(|following| following.sequence == message.sequence) {
                 self.budget = self.budget.saturating_sub(1);
@@ -191,17 +195,21 @@ mod tests {
 
     #[tokio::test]
     async fn a_pass_finds_gaps_and_reused_sequences_within_its_budget() {
-        let message = |sequence| recorded(sequence, Timestamp(1000));
-        let stream = Stream(vec![message(3), message(4), recorded(6, Timestamp(9000))]);
+        let message = |sequence| stored_identity(sequence, Timestamp(1000));
+        let stream = Stream(vec![
+            message(3),
+            message(4),
+            stored_identity(6, Timestamp(9000)),
+        ]);
         let entries: Vec<_> = (1..=8).map(message).collect();
         for (budget, expected, next) in [(1, vec![1, 2], 4), (9, vec![1, 2, 5, 6, 7, 8], 9)] {
-            let mut pass = Pass {
+            let mut pass = PruningPass {
                 stream: &stream,
                 now: Timestamp(0),
                 next: 0,
                 budget,
             };
-            let removed = pass.removed(&entries).await.unwrap();
+            let removed = pass.find_removed(&entries).await.unwrap();
             assert_eq!(
                 removed,
                 expected.into_iter().map(message).collect::<Vec<_>>()
@@ -213,7 +221,7 @@ mod tests {
     #[test]
     fn an_entry_is_old_after_thirty_days_unless_its_time_is_in_the_future() {
         let entry = |stored_at| AppliedMessage {
-            identity: recorded(1, stored_at),
+            identity: stored_identity(1, stored_at),
             applied_at: Timestamp(1),
         };
         let due = Timestamp(1).plus(RETENTION);

@@ -1,44 +1,44 @@
 //! A pipeline's settings for the ledger, and one connection with what it has read.
 
-use super::connection::{Connect, LedgerConnection as _, TextRows};
+use super::connection::{LedgerConnection as _, LedgerConnector, TextRows};
 use super::last_commit::CommitWatch;
-use super::parameters::{Program, Types};
-use super::statements::{Generator, Statement};
+use super::parameters::{ParameterTypes, StatementProgram};
+use super::statements::{Statement, StatementGenerator};
 use super::tables::LedgerTables;
 use super::target;
 use crate::base::clock::Timestamp;
 use crate::diagnostics::Finding;
 use crate::disposition::Fault;
 use crate::message::envelope::SourceNames;
-use crate::sinks::kit::table::{Layout, Select, Table, WarnedColumns};
+use crate::sinks::kit::table::{ReadOnlyDatabase, TableLayout, TableSchema, WarnedColumns};
 
 /// What stays the same for all connections of a sink.
-pub(super) struct Plan<S> {
+pub(super) struct LedgerContext<S> {
     pub(super) settings: S,
     /// The columns of the encoded rows.
-    pub(super) layout: Layout,
+    pub(super) layout: TableLayout,
     /// The configured columns, with which each row begins.
-    parameters: Layout,
+    parameters: TableLayout,
     pub(super) tables: LedgerTables,
     warned: WarnedColumns,
     pub(super) commits: CommitWatch,
 }
 
-pub(super) struct Session<S: Connect> {
+pub(super) struct LedgerSession<S: LedgerConnector> {
     pub(super) connection: S::Connection,
     /// The version of the target table, and the table.
-    target: Option<(String, Table)>,
+    target: Option<(String, TableSchema)>,
     /// Row-level security applies to jetsink's user in the target table.
     pub(super) has_row_security: bool,
     /// The warnings about the target table.
     pub(super) findings: Vec<Finding>,
     /// How many messages the next part of a transaction has.
-    pub(super) part_size: usize,
+    pub(super) savepoint_batch_size: usize,
 }
 
-impl<S: Connect> Plan<S> {
+impl<S: LedgerConnector> LedgerContext<S> {
     pub(super) fn new(settings: &S, source: &SourceNames) -> Self {
-        let layout = Layout::new(&settings.table().for_stream(&source.stream));
+        let layout = TableLayout::new(&settings.table().for_stream(&source.stream));
         Self {
             settings: settings.clone(),
             parameters: layout.clone().into_parameters(),
@@ -59,21 +59,24 @@ impl<S: Connect> Plan<S> {
     }
 }
 
-impl<S: Connect> Session<S> {
+impl<S: LedgerConnector> LedgerSession<S> {
     pub(super) const fn new(connection: S::Connection) -> Self {
         Self {
             connection,
             target: None,
             has_row_security: false,
             findings: Vec::new(),
-            part_size: 1,
+            savepoint_batch_size: 1,
         }
     }
 
     /// Checks that the statements for a message can run.
-    pub(super) async fn verify(&mut self, plan: &Plan<S>) -> Result<Program, Fault> {
+    pub(super) async fn verify(
+        &mut self,
+        context: &LedgerContext<S>,
+    ) -> Result<StatementProgram, Fault> {
         self.connection.begin().await?;
-        let program = self.prepare(plan).await?;
+        let program = self.prepare(context).await?;
         self.connection.verify(&program.statements).await?;
         self.connection.roll_back().await?;
         Ok(program)
@@ -96,39 +99,45 @@ impl<S: Connect> Session<S> {
 
     /// Prepares the statements in the open transaction. Each transaction does so, since a pooler
     /// can change the server's session, and a migration can change the types.
-    pub(super) async fn prepare(&mut self, plan: &Plan<S>) -> Result<Program, Fault> {
-        let settings = plan.settings.table();
+    pub(super) async fn prepare(
+        &mut self,
+        context: &LedgerContext<S>,
+    ) -> Result<StatementProgram, Fault> {
+        let settings = context.settings.table();
         if !settings.has_sql() {
-            self.refresh_target(&settings.table, &plan.parameters)
+            self.refresh_target(&settings.table, &context.parameters)
                 .await?;
         }
         let target = self.target.as_ref().map(|(_, table)| table);
         let statements = match target {
             Some(table) => {
-                let generator = Generator {
-                    name: <S as Select>::table(&settings.table),
+                let generator = StatementGenerator {
+                    name: <S as ReadOnlyDatabase>::table(&settings.table),
                     table,
-                    layout: &plan.parameters,
+                    layout: &context.parameters,
                     grammar: S::GRAMMAR,
                     has_row_security: self.has_row_security,
                     has_short_lock_timeout: self.connection.has_short_lock_timeout(),
                 };
                 generator.statements()
             }
-            None => plan.user_statements()?,
+            None => context.user_statements()?,
         };
         let inferred = self.connection.prepare(&statements).await?;
-        let types = target.map_or(Types::Inferred(inferred.as_slice()), Types::Target);
-        Ok(Program::new(
+        let types = target.map_or(
+            ParameterTypes::Inferred(inferred.as_slice()),
+            ParameterTypes::Target,
+        );
+        Ok(StatementProgram::new(
             statements,
-            &plan.parameters,
+            &context.parameters,
             &types,
             &self.connection.dialect(),
-            &plan.warned,
+            &context.warned,
         ))
     }
 
-    async fn refresh_target(&mut self, name: &str, layout: &Layout) -> Result<(), Fault> {
+    async fn refresh_target(&mut self, name: &str, layout: &TableLayout) -> Result<(), Fault> {
         let version = self.connection.table_version(name).await?;
         if self
             .target

@@ -10,7 +10,7 @@ use super::statements::Statement;
 use super::tables::STATE_SUFFIX;
 use crate::base::value::{Checks, Sql};
 use crate::sinks::kit::table::parents::MAX_NAME_BYTES;
-use crate::sinks::kit::table::{Layout, TableSettings};
+use crate::sinks::kit::table::{TableLayout, TableSettings};
 
 /// The keys as they are written.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -186,7 +186,7 @@ impl TableSettings {
     }
 
     fn check_statements(&self, grammar: Grammar, checks: &mut Checks<'_>) {
-        let layout = Layout::new(self).into_parameters();
+        let layout = TableLayout::new(self).into_parameters();
         let mut used = Vec::new();
         for (index, setting) in self.mapping.ledger.sql.iter().enumerate() {
             match Statement::of_user(index, setting, &layout, grammar) {

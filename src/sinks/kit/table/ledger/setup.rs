@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use super::connection::{Access, Connect, LedgerConnection as _};
+use super::connection::{ConnectionPurpose, LedgerConnection as _, LedgerConnector};
 use super::database::Ledger;
 use super::parse::Grammar;
-use super::session::{Plan, Session};
-use super::tables::{Definition, LedgerTables};
+use super::session::{LedgerContext, LedgerSession};
+use super::tables::{LedgerTableDefinition, LedgerTables};
 use super::target;
 use crate::delivery::{BoxFuture, Sink};
 use crate::diagnostics::{Code, Finding};
@@ -36,20 +36,21 @@ pub(in crate::sinks) trait LedgerSetup: Sync {
     ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>>;
 }
 
-impl<S: Connect> LedgerSetup for S {
+impl<S: LedgerConnector> LedgerSetup for S {
     fn grammar(&self) -> Grammar {
         S::GRAMMAR
     }
 
     fn check<'a>(&'a self, source: &'a SourceNames) -> BoxFuture<'a, DestinationCheck> {
         Box::pin(async move {
-            let plan = Plan::new(self, source);
-            let mut session = match self.connect(Access::Check).await {
-                Ok(connection) => Session::new(connection),
+            let context = LedgerContext::new(self, source);
+            let mut session = match self.connect(ConnectionPurpose::Check).await {
+                Ok(connection) => LedgerSession::new(connection),
                 Err(fault) => return DestinationCheck::down(fault.detail()),
             };
             let mut check = DestinationCheck::default();
-            let inspected = in_time(self.shown_table(), session.inspect(&plan, &mut check)).await;
+            let inspected =
+                in_time(self.shown_table(), session.inspect(&context, &mut check)).await;
             for finding in session.findings {
                 if !check.findings.contains(&finding) {
                     check.findings.push(finding);
@@ -69,7 +70,8 @@ impl<S: Connect> LedgerSetup for S {
 
     fn cascades<'a>(&'a self, table: &'a str) -> BoxFuture<'a, Result<Vec<CascadingKey>, Fault>> {
         Box::pin(async move {
-            let mut session = Session::<S>::new(self.connect(Access::Check).await?);
+            let mut session =
+                LedgerSession::<S>::new(self.connect(ConnectionPurpose::Check).await?);
             let rows = session
                 .select(&S::Connection::select_cascade_removals(table))
                 .await?;
@@ -91,37 +93,45 @@ impl<S: Connect> LedgerSetup for S {
     ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
         Box::pin(async move {
             let down = |fault: Fault| OpenError::Down(fault.detail().to_owned());
-            let plan = Plan::new(self, source);
-            let mut session = Session::new(self.connect(Access::Write).await.map_err(down)?);
+            let context = LedgerContext::new(self, source);
+            let mut session =
+                LedgerSession::new(self.connect(ConnectionPurpose::Write).await.map_err(down)?);
             let prepared = in_time(self.shown_table(), async {
-                session.verify(&plan).await?;
-                let is_new = session.create(&plan.tables).await?;
-                session.verify_ledger(&plan.tables).await?;
-                Ok((is_new, session.select(&plan.tables.select_state()).await?))
+                session.verify(&context).await?;
+                let is_new = session.create(&context.tables).await?;
+                session.verify_ledger(&context.tables).await?;
+                Ok((
+                    is_new,
+                    session.select(&context.tables.select_state()).await?,
+                ))
             });
             let (is_new, state) = prepared.await.map_err(down)?;
-            if let Err(refusal) = plan.tables.read_state(&state) {
+            if let Err(refusal) = context.tables.read_state(&state) {
                 return Err(OpenError::Refused(refusal.text().into()));
             }
-            let ledger = Ledger::new(plan, session, is_new);
+            let ledger = Ledger::new(context, session, is_new);
             Ok(Arc::new(TableSink::new(vec![ledger], self.table(), source)) as _)
         })
     }
 }
 
-impl<S: Connect> Session<S> {
-    async fn inspect(&mut self, plan: &Plan<S>, check: &mut DestinationCheck) -> Result<(), Fault> {
-        let program = self.verify(plan).await?;
-        let settings = plan.settings.table().clone();
-        let layout = plan.layout.clone();
+impl<S: LedgerConnector> LedgerSession<S> {
+    async fn inspect(
+        &mut self,
+        context: &LedgerContext<S>,
+        check: &mut DestinationCheck,
+    ) -> Result<(), Fault> {
+        let program = self.verify(context).await?;
+        let settings = context.settings.table().clone();
+        let layout = context.layout.clone();
         let try_record = move |record: &Record| program.try_row(&settings.rows(&layout, record)?);
         check
             .rows
-            .add(plan.settings.table().shown_name(), Arc::new(try_record));
+            .add(context.settings.table().shown_name(), Arc::new(try_record));
 
-        self.explain_mirror(plan).await?;
+        self.add_target_findings(context).await?;
 
-        let tables = &plan.tables;
+        let tables = &context.tables;
         let [entries, state] = tables.definitions(&self.connection.dialect());
         let has_entries = self.exists(&entries, tables).await?;
         let has_state = self.exists(&state, tables).await?;
@@ -142,12 +152,12 @@ impl<S: Connect> Session<S> {
     }
 
     /// Notes what can change or hide the effects of a mirror without an error.
-    async fn explain_mirror(&mut self, plan: &Plan<S>) -> Result<(), Fault> {
-        let name = &plan.settings.table().table;
-        if self.has_row_security && plan.tables.has_key() {
+    async fn add_target_findings(&mut self, context: &LedgerContext<S>) -> Result<(), Fault> {
+        let name = &context.settings.table().table;
+        if self.has_row_security && context.tables.has_key() {
             self.findings.push(target::row_security_finding(name));
         }
-        if plan.layout.has_deletes {
+        if context.layout.has_deletes {
             let children = self.select(&S::Connection::select_cascades(name)).await?;
             for child in children.iter().flatten().flatten() {
                 self.findings.push(target::cascade_finding(name, child));
@@ -160,7 +170,7 @@ impl<S: Connect> Session<S> {
     /// could not create it.
     async fn exists(
         &mut self,
-        definition: &Definition,
+        definition: &LedgerTableDefinition,
         tables: &LedgerTables,
     ) -> Result<bool, Fault> {
         let name = &definition.name;
@@ -200,7 +210,7 @@ impl<S: Connect> Session<S> {
 
     async fn create_table(
         &mut self,
-        definition: &Definition,
+        definition: &LedgerTableDefinition,
         tables: &LedgerTables,
     ) -> Result<bool, Fault> {
         if self.exists(definition, tables).await? {

@@ -4,8 +4,8 @@ use super::parse::{Grammar, SqlError};
 use super::settings::SqlSetting;
 use crate::base::value::DataType;
 use crate::disposition::Fault;
-use crate::sinks::kit::table::layout::Column;
-use crate::sinks::kit::table::{Layout, Table, literal, quoted};
+use crate::sinks::kit::table::layout::LayoutColumn;
+use crate::sinks::kit::table::{TableLayout, TableSchema, literal, quoted};
 
 /// A statement with the database's own placeholders.
 #[derive(Clone, Debug, Default)]
@@ -14,7 +14,7 @@ pub(in crate::sinks) struct Statement {
     pub(in crate::sinks) name: String,
     pub(in crate::sinks) text: String,
     pub(in crate::sinks) is_call: bool,
-    pub(super) role: Role,
+    pub(super) role: StatementRole,
     /// For each placeholder, the position of its column in the layout.
     pub(super) columns: Vec<usize>,
     /// For each placeholder of the user's statements, the `type` of its column.
@@ -26,7 +26,7 @@ pub(in crate::sinks) struct Statement {
 
 /// When a statement runs, and what it means if it finds no row.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Role {
+pub(super) enum StatementRole {
     #[default]
     Plain,
     /// The message waits until the statement finds a row.
@@ -45,7 +45,7 @@ impl Statement {
     pub(super) fn of_user(
         index: usize,
         setting: &SqlSetting,
-        layout: &Layout,
+        layout: &TableLayout,
         grammar: Grammar,
     ) -> Result<Self, SqlError> {
         let names: Vec<_> = layout.names().collect();
@@ -61,9 +61,9 @@ impl Statement {
             text: parsed.text,
             is_call,
             role: if setting.must_match() {
-                Role::MustMatch
+                StatementRole::MustMatch
             } else {
-                Role::Plain
+                StatementRole::Plain
             },
             declared_types: parsed.columns.iter().map(declared_type).collect(),
             has_division: parsed.has_division,
@@ -73,7 +73,7 @@ impl Statement {
     }
 
     pub(in crate::sinks) fn must_match(&self) -> bool {
-        self.role == Role::MustMatch
+        self.role == StatementRole::MustMatch
     }
 
     /// The fault for a statement that the database refuses whatever its values are.
@@ -83,18 +83,18 @@ impl Statement {
 }
 
 /// Generates the statements for a target table.
-pub(super) struct Generator<'a> {
+pub(super) struct StatementGenerator<'a> {
     /// The name of the table in SQL.
     pub(super) name: String,
-    pub(super) table: &'a Table,
+    pub(super) table: &'a TableSchema,
     /// The configured columns.
-    pub(super) layout: &'a Layout,
+    pub(super) layout: &'a TableLayout,
     pub(super) grammar: Grammar,
     pub(super) has_row_security: bool,
     pub(super) has_short_lock_timeout: bool,
 }
 
-impl Generator<'_> {
+impl StatementGenerator<'_> {
     /// With `key`, an `UPDATE` and a conditional `INSERT` replace an upsert. They need no unique
     /// index, and an update uses up no serial number and runs no insert trigger.
     pub(super) fn statements(&self) -> Vec<Statement> {
@@ -107,7 +107,7 @@ impl Generator<'_> {
             statements.extend(self.lock_for(&update));
             statements.extend(self.has_row_security.then(|| self.test_before_update()));
             statements.push(update);
-            insert.role = Role::InsertAfterUpdate;
+            insert.role = StatementRole::InsertAfterUpdate;
         }
         statements.push(insert);
         if self.layout.has_deletes {
@@ -126,7 +126,7 @@ impl Generator<'_> {
         }
         let mut statement = Statement {
             name: change.name.clone(),
-            role: Role::LockWithoutWait,
+            role: StatementRole::LockWithoutWait,
             is_for_deletes: change.is_for_deletes,
             ..Statement::default()
         };
@@ -136,8 +136,8 @@ impl Generator<'_> {
 
     /// PostgreSQL applies the policies for updates to a locking query, but runs no trigger for it.
     fn test_before_update(&self) -> Statement {
-        let mut statement = self.begin("UPDATE");
-        statement.role = Role::SecurityTest;
+        let mut statement = self.empty_statement("UPDATE");
+        statement.role = StatementRole::SecurityTest;
         statement.text = format!(
             "SELECT 1 WHERE NOT EXISTS ({}) OR EXISTS ({} FOR NO KEY UPDATE)",
             self.select_row(&mut statement),
@@ -150,8 +150,8 @@ impl Generator<'_> {
     fn test_after_delete(&self) -> Statement {
         /// The bits of `tgtype` for `BEFORE DELETE … FOR EACH ROW`.
         const BEFORE_DELETE: u8 = 0b1011;
-        let mut statement = self.begin("DELETE");
-        statement.role = Role::SecurityTest;
+        let mut statement = self.empty_statement("DELETE");
+        statement.role = StatementRole::SecurityTest;
         statement.is_for_deletes = true;
         let table = format!("{}::regclass", literal(&self.name));
         statement.text = format!(
@@ -167,12 +167,12 @@ impl Generator<'_> {
         format!(
             "SELECT 1 FROM {} WHERE {}",
             self.name,
-            self.has_key(statement)
+            self.key_condition(statement)
         )
     }
 
     fn insert(&self) -> Statement {
-        let mut statement = self.begin("INSERT");
+        let mut statement = self.empty_statement("INSERT");
         let table = &self.name;
         let mut head = format!("INSERT INTO {table} ({})", self.layout.columns_in_sql());
         if self.grammar == Grammar::Postgres {
@@ -200,43 +200,43 @@ impl Generator<'_> {
 
     /// `None` if no column can change.
     fn update(&self) -> Option<Statement> {
-        let mut statement = self.begin("UPDATE");
-        let can_change = |column: &Column| {
+        let mut statement = self.empty_statement("UPDATE");
+        let can_change = |column: &LayoutColumn| {
             !self.layout.key.contains(&column.name) && !column.options.insert_only
         };
         let changes = self.equations(can_change, &mut statement).join(", ");
-        let has_key = self.has_key(&mut statement);
+        let has_key = self.key_condition(&mut statement);
         statement.text = format!("UPDATE {} SET {changes} WHERE {has_key}", self.name);
         (!changes.is_empty()).then_some(statement)
     }
 
     fn delete(&self) -> Statement {
-        let mut statement = self.begin("DELETE");
+        let mut statement = self.empty_statement("DELETE");
         statement.is_for_deletes = true;
         statement.text = format!(
             "DELETE FROM {} WHERE {}",
             self.name,
-            self.has_key(&mut statement)
+            self.key_condition(&mut statement)
         );
         statement
     }
 
-    fn begin(&self, command: &str) -> Statement {
+    fn empty_statement(&self, command: &str) -> Statement {
         Statement {
             name: format!("the {command} for table {}", self.name),
             ..Statement::default()
         }
     }
 
-    fn has_key(&self, statement: &mut Statement) -> String {
-        let is_key = |column: &Column| self.layout.key.contains(&column.name);
+    fn key_condition(&self, statement: &mut Statement) -> String {
+        let is_key = |column: &LayoutColumn| self.layout.key.contains(&column.name);
         self.equations(is_key, statement).join(" AND ")
     }
 
     /// `column = value` for each chosen column.
     fn equations(
         &self,
-        is_chosen: impl Fn(&Column) -> bool,
+        is_chosen: impl Fn(&LayoutColumn) -> bool,
         statement: &mut Statement,
     ) -> Vec<String> {
         let columns = self.layout.columns.iter().enumerate();
@@ -253,7 +253,7 @@ impl Generator<'_> {
     }
 
     /// Adds the statement's next placeholder, and returns the SQL for the value.
-    fn value(&self, position: usize, column: &Column, statement: &mut Statement) -> String {
+    fn value(&self, position: usize, column: &LayoutColumn, statement: &mut Statement) -> String {
         statement.columns.push(position);
         let placeholder = self.grammar.placeholder(statement.columns.len());
         self.table

@@ -2,8 +2,8 @@
 //! (docs/reference/formats.md#ledger). The first table has the entries. The second has a single
 //! row with the owner and the mark of pruning, and that row is also the ledger's lock.
 
-use super::connection::{Connect, TextRows};
-use super::entries::{EntryId, recorded};
+use super::connection::{LedgerConnector, TextRows};
+use super::entries::{EntryId, stored_identity};
 use super::parse::Grammar;
 use super::statements::Statement;
 use crate::base::clock::Timestamp;
@@ -11,7 +11,8 @@ use crate::diagnostics::{Code, Finding};
 use crate::message::envelope::{Identity, SourceNames};
 use crate::sinks::kit::table::layout::time_text;
 use crate::sinks::kit::table::{
-    Database, Dialect, Layout, Select, Table, Version, list, literal, quoted,
+    Database, Dialect, ReadOnlyDatabase, RowVersion, TableLayout, TableSchema, list, literal,
+    quoted,
 };
 
 pub(super) const STATE_SUFFIX: &str = "_state";
@@ -31,7 +32,7 @@ pub(super) struct LedgerTables {
     /// The names of the tables in SQL.
     pub(super) entries: String,
     state: String,
-    pub(super) layout: Layout,
+    pub(super) layout: TableLayout,
     stream: String,
     durable: String,
     grammar: Grammar,
@@ -40,7 +41,7 @@ pub(super) struct LedgerTables {
 }
 
 /// One of the two tables.
-pub(super) struct Definition {
+pub(super) struct LedgerTableDefinition {
     /// The name as a setting would have it.
     pub(super) name: String,
     pub(super) columns: &'static [&'static str],
@@ -54,24 +55,24 @@ pub(super) struct AppliedMessage {
     pub(super) applied_at: Timestamp,
 }
 
-impl Definition {
+impl LedgerTableDefinition {
     /// Pruning deletes rows, so no other table may pass for a ledger.
-    pub(super) fn matches(&self, table: &Table) -> bool {
+    pub(super) fn matches(&self, table: &TableSchema) -> bool {
         table.columns.len() == self.columns.len()
             && self.columns.iter().all(|name| table.column(name).is_some())
     }
 }
 
 impl LedgerTables {
-    pub(super) fn new<S: Connect>(settings: &S, source: &SourceNames) -> Self {
+    pub(super) fn new<S: LedgerConnector>(settings: &S, source: &SourceNames) -> Self {
         let settings = settings.table();
         let name = settings.ledger().cloned().unwrap_or_default();
         let durable = settings.mapping.ledger.durable.as_ref();
         Self {
-            entries: <S as Select>::table(&name),
-            state: <S as Select>::table(&format!("{name}{STATE_SUFFIX}")),
+            entries: <S as ReadOnlyDatabase>::table(&name),
+            state: <S as ReadOnlyDatabase>::table(&format!("{name}{STATE_SUFFIX}")),
             name,
-            layout: Layout::of_ledger(!settings.key.is_empty()),
+            layout: TableLayout::of_ledger(!settings.key.is_empty()),
             stream: source.stream.clone(),
             durable: durable.unwrap_or(&source.consumer).clone(),
             grammar: S::GRAMMAR,
@@ -93,7 +94,7 @@ impl LedgerTables {
     }
 
     /// The table of entries, and that of the state.
-    pub(super) fn definitions(&self, dialect: &Dialect<'_>) -> [Definition; 2] {
+    pub(super) fn definitions(&self, dialect: &Dialect<'_>) -> [LedgerTableDefinition; 2] {
         let text = (dialect.syntax.key_type)(dialect.syntax.text.to_owned(), 1);
         let column = |name: &&str| {
             let definition = match *name {
@@ -107,7 +108,7 @@ impl LedgerTables {
         let definition = |suffix: &str,
                           table: &str,
                           columns: &'static [&'static str],
-                          key: Vec<&str>| Definition {
+                          key: Vec<&str>| LedgerTableDefinition {
             name: format!("{}{suffix}", self.name),
             columns,
             create: format!(
@@ -257,7 +258,10 @@ impl LedgerTables {
     }
 
     /// Reads a row of [`select_entries`](Self::select_entries).
-    pub(super) fn read_entry(&self, row: &[Option<String>]) -> Option<(EntryId, Option<Version>)> {
+    pub(super) fn read_entry(
+        &self,
+        row: &[Option<String>],
+    ) -> Option<(EntryId, Option<RowVersion>)> {
         if !self.has_key() {
             return Some((EntryId::Message(identity(row)?), None));
         }
@@ -265,18 +269,18 @@ impl LedgerTables {
         let hash = u128::from_str_radix(hash.as_deref()?, 16).ok()?;
         Some((
             EntryId::KeyHash(hash),
-            Some(Version::read(&integers(version))?),
+            Some(RowVersion::read(&integers(version))?),
         ))
     }
 
     /// Without `key` this is a plain insert, so the primary key is a second guard against a repeat.
     pub(super) fn write_entries(
         &self,
-        entries: &[(EntryId, Option<Version>)],
+        entries: &[(EntryId, Option<RowVersion>)],
         now: Timestamp,
     ) -> String {
         let now = self.time_literal(now);
-        let row = |(id, version): &(EntryId, Option<Version>)| match id {
+        let row = |(id, version): &(EntryId, Option<RowVersion>)| match id {
             EntryId::Message(identity) => Some(format!(
                 "({},{},{now})",
                 identity.sequence,
@@ -388,7 +392,7 @@ pub(super) fn integers(row: &[Option<String>]) -> Vec<Option<i64>> {
 
 fn identity(row: &[Option<String>]) -> Option<Identity> {
     let [sequence, stored_at] = row.first_chunk()?;
-    Some(recorded(
+    Some(stored_identity(
         sequence.as_ref()?.parse().ok()?,
         time(stored_at.as_ref())?,
     ))

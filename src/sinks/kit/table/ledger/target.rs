@@ -4,13 +4,13 @@
 use crate::diagnostics::{Code, Finding};
 use crate::sinks::kit::table::deletes::bucket_key_finding;
 use crate::sinks::kit::table::requirements::{unfit_option, unwritten_required_column};
-use crate::sinks::kit::table::{Dialect, Layout, Table};
+use crate::sinks::kit::table::{Dialect, TableLayout, TableSchema};
 
 /// Why no message could be written into the table.
 pub(super) fn problem(
     name: &str,
-    table: &Table,
-    layout: &Layout,
+    table: &TableSchema,
+    layout: &TableLayout,
     dialect: &Dialect<'_>,
 ) -> Option<String> {
     if let Some(absent) = layout.names().find(|column| table.column(column).is_none()) {
@@ -39,8 +39,8 @@ pub(super) fn problem(
 /// What works, but perhaps not as the user expects.
 pub(super) fn findings(
     name: &str,
-    table: &Table,
-    layout: &Layout,
+    table: &TableSchema,
+    layout: &TableLayout,
     dialect: &Dialect<'_>,
 ) -> Vec<Finding> {
     let mut findings = dialect.type_findings(name, table, layout);

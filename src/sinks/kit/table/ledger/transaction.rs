@@ -12,29 +12,31 @@ use std::ops::Range;
 
 use tokio::time::Instant;
 
-use super::connection::{Connect, Execution, FailureCause, LedgerConnection as _};
-use super::entries::{Claim, Decision, EntryId, View, recorded};
-use super::parameters::{Program, RunMode};
-use super::session::{Plan, Session};
+use super::connection::{Execution, FailureCause, LedgerConnection as _, LedgerConnector};
+use super::entries::{
+    EntryId, LedgerDecision, LedgerIdentity, TransactionEntries, stored_identity,
+};
+use super::parameters::{RunMode, StatementProgram};
+use super::session::{LedgerContext, LedgerSession};
 use super::tables::ENTRIES_PER_STATEMENT;
 use crate::base::clock::{Clock as _, SystemClock, Timestamp};
 use crate::disposition::{Fault, Refusal};
 use crate::message::record::Record;
-use crate::sinks::kit::table::{Rows, Value, Version};
+use crate::sinks::kit::table::{BatchRows, ColumnValue, RowVersion};
 
 /// With more than 64 savepoints, a transaction slows down all sessions of PostgreSQL.
-const MAX_PARTS: usize = 50;
+const MAX_SAVEPOINTS: usize = 50;
 /// PostgreSQL logs an error for each statement behind a failed one, so parts stay small.
-const MAX_PART_SIZE: usize = 256;
+const MAX_MESSAGES_PER_SAVEPOINT: usize = 256;
 /// How often a mirror repeats a message that may have raced with an insert of the application.
 const MAX_REPEATS: u8 = 2;
 
 /// A message of the call, and its position there.
-pub(super) type Message<'a> = (usize, &'a Record);
+pub(super) type PositionedMessage<'a> = (usize, &'a Record);
 
 /// What a transaction has done, if its commit succeeds.
 #[derive(Debug, Default)]
-pub(super) struct Outcome {
+pub(super) struct TransactionOutcome {
     /// How many messages have a result.
     pub(super) handled: usize,
     /// The messages that are left out, by position. Only the last can have a fault that no later
@@ -43,61 +45,63 @@ pub(super) struct Outcome {
     /// The next message has met a lock, for which it may not wait in this transaction.
     pub(super) has_yielded: bool,
     /// One of the entries that the transaction has written.
-    pub(super) written_entry: Option<(EntryId, Option<Version>)>,
+    pub(super) written_entry: Option<(EntryId, Option<RowVersion>)>,
     /// The versions of the keys that are at least as new as one of their messages.
-    pub(super) superseding: Vec<Version>,
+    pub(super) superseding: Vec<RowVersion>,
 }
 
 /// A message whose values are converted.
-struct Candidate<'a> {
+struct ConvertedMessage<'a> {
     position: usize,
     /// `None` with `key` if the values are refused.
-    claim: Option<Claim>,
-    values: Result<Vec<Value<'a>>, Refusal>,
+    identity: Option<LedgerIdentity>,
+    values: Result<Vec<ColumnValue<'a>>, Refusal>,
     is_delete: bool,
     repeats_left: u8,
 }
 
 /// The statements of some messages.
 #[derive(Default)]
-struct Part<'a> {
+struct SavepointBatch<'a> {
     executions: Vec<Execution<'a>>,
     /// For each execution, the index of its message.
     messages: Vec<usize>,
     refused: Vec<(usize, (Fault, FailureCause))>,
-    superseding: Vec<Version>,
+    superseding: Vec<RowVersion>,
 }
 
-impl<S: Connect> Session<S> {
+impl<S: LedgerConnector> LedgerSession<S> {
     /// Applies at least the first message in the open transaction, and leaves the commit to the
     /// caller.
     pub(super) async fn apply(
         &mut self,
-        plan: &Plan<S>,
-        program: &Program,
-        rows: &Rows,
-        messages: &[Message<'_>],
+        context: &LedgerContext<S>,
+        program: &StatementProgram,
+        rows: &BatchRows,
+        messages: &[PositionedMessage<'_>],
         pruned_until: Option<Timestamp>,
-    ) -> Result<Outcome, Fault> {
-        let reachable = messages.iter().take(self.part_size * MAX_PARTS);
-        let mut candidates: Vec<_> = reachable
-            .map(|message| Candidate::new(plan, program, rows, *message))
+    ) -> Result<TransactionOutcome, Fault> {
+        let reachable = messages
+            .iter()
+            .take(self.savepoint_batch_size * MAX_SAVEPOINTS);
+        let mut converted: Vec<_> = reachable
+            .map(|message| ConvertedMessage::new(context, program, rows, *message))
             .collect();
-        let claims = candidates.iter().filter_map(|candidate| candidate.claim);
-        let ids = claims.flat_map(Claim::entry_ids).collect();
-        let mut view = self.read_entries(plan, ids, pruned_until).await?;
-        view.pruned_until =
-            pruned_until.filter(|_| !plan.settings.table().mapping.ledger.apply_pruned);
+        let identities = converted.iter().filter_map(|message| message.identity);
+        let ids = identities.flat_map(LedgerIdentity::entry_ids).collect();
+        let mut entries = self.read_entries(context, ids, pruned_until).await?;
+        entries.pruned_until =
+            pruned_until.filter(|_| !context.settings.table().mapping.ledger.apply_pruned);
         let mut outcome = self
-            .run_parts(program, rows, &mut candidates, &mut view)
+            .run_savepoint_batches(program, rows, &mut converted, &mut entries)
             .await?;
-        outcome.written_entry = view
+        outcome.written_entry = entries
             .added
             .last_key_value()
             .map(|(id, version)| (*id, *version));
-        for entries in Vec::from_iter(view.added).chunks(ENTRIES_PER_STATEMENT) {
+        for chunk in Vec::from_iter(entries.added).chunks(ENTRIES_PER_STATEMENT) {
             self.connection
-                .query(&plan.tables.write_entries(entries, SystemClock.now()))
+                .query(&context.tables.write_entries(chunk, SystemClock.now()))
                 .await?;
         }
         Ok(outcome)
@@ -106,48 +110,48 @@ impl<S: Connect> Session<S> {
     /// Reads these entries, and checks that the ledger still has the last commit.
     pub(super) async fn read_entries(
         &mut self,
-        plan: &Plan<S>,
+        context: &LedgerContext<S>,
         mut ids: Vec<EntryId>,
         pruned_until: Option<Timestamp>,
-    ) -> Result<View, Fault> {
-        ids.extend(plan.commits.entry_id());
+    ) -> Result<TransactionEntries, Fault> {
+        ids.extend(context.commits.entry_id());
         ids.sort_unstable();
         ids.dedup();
-        let mut view = View::default();
+        let mut entries = TransactionEntries::default();
         let unreadable = || {
             Fault::sink_down(format!(
                 "ledger {} has a row that jetsink has not written",
-                plan.tables.name
+                context.tables.name
             ))
         };
         for ids in ids.chunks(ENTRIES_PER_STATEMENT) {
             for row in self
                 .connection
-                .query(&plan.tables.select_entries(ids))
+                .query(&context.tables.select_entries(ids))
                 .await?
             {
-                let (id, version) = plan.tables.read_entry(&row).ok_or_else(unreadable)?;
-                view.stored.insert(id, version);
+                let (id, version) = context.tables.read_entry(&row).ok_or_else(unreadable)?;
+                entries.stored.insert(id, version);
             }
         }
-        self.compare_with_last_commit(plan, &view.stored, pruned_until)
+        self.compare_with_last_commit(context, &entries.stored, pruned_until)
             .await?;
-        Ok(view)
+        Ok(entries)
     }
 
-    async fn run_parts(
+    async fn run_savepoint_batches(
         &mut self,
-        program: &Program,
-        rows: &Rows,
-        candidates: &mut [Candidate<'_>],
-        view: &mut View,
-    ) -> Result<Outcome, Fault> {
+        program: &StatementProgram,
+        rows: &BatchRows,
+        converted: &mut [ConvertedMessage<'_>],
+        entries: &mut TransactionEntries,
+    ) -> Result<TransactionOutcome, Fault> {
         let deadline = Instant::now() + S::MAX_TRANSACTION_DURATION;
-        let mut outcome = Outcome::default();
-        for _ in 0..MAX_PARTS {
-            self.run_next_part(program, candidates, view, &mut outcome)
+        let mut outcome = TransactionOutcome::default();
+        for _ in 0..MAX_SAVEPOINTS {
+            self.run_next_batch(program, converted, entries, &mut outcome)
                 .await?;
-            if outcome.handled == candidates.len()
+            if outcome.handled == converted.len()
                 || outcome.has_yielded
                 || outcome.is_blocked(rows)
                 || Instant::now() >= deadline
@@ -159,30 +163,33 @@ impl<S: Connect> Session<S> {
     }
 
     /// Runs the next messages, up to and including the first that fails.
-    async fn run_next_part(
+    async fn run_next_batch(
         &mut self,
-        program: &Program,
-        candidates: &mut [Candidate<'_>],
-        view: &mut View,
-        outcome: &mut Outcome,
+        program: &StatementProgram,
+        converted: &mut [ConvertedMessage<'_>],
+        entries: &mut TransactionEntries,
+        outcome: &mut TransactionOutcome,
     ) -> Result<(), Fault> {
         let began = Instant::now();
-        let mut range = outcome.handled..candidates.len().min(outcome.handled + self.part_size);
+        let mut range = outcome.handled
+            ..converted
+                .len()
+                .min(outcome.handled + self.savepoint_batch_size);
         // The fault of the message that follows `range`.
         let mut next_fault = None;
         let mut has_failed = false;
         let (refused, superseding) = loop {
-            let part = Part::new(program, candidates, range.clone(), view);
-            if part.executions.is_empty() {
-                break (part.refused, part.superseding);
+            let batch = SavepointBatch::new(program, converted, range.clone(), entries);
+            if batch.executions.is_empty() {
+                break (batch.refused, batch.superseding);
             }
-            let Err(failure) = self.connection.run(&part.executions).await else {
-                break (part.refused, part.superseding);
+            let Err(failure) = self.connection.run(&batch.executions).await else {
+                break (batch.refused, batch.superseding);
             };
-            let Some((execution, &index)) = part
+            let Some((execution, &index)) = batch
                 .executions
                 .iter()
-                .zip(&part.messages)
+                .zip(&batch.messages)
                 .nth(failure.execution)
             else {
                 return Err(failure.fault);
@@ -192,9 +199,9 @@ impl<S: Connect> Session<S> {
                 return Err(fault);
             }
             has_failed = true;
-            if candidates
+            if converted
                 .get_mut(index)
-                .is_some_and(|candidate| candidate.take_repeat(failure.cause))
+                .is_some_and(|message| message.take_repeat(failure.cause))
             {
                 range.end = index + 1;
                 next_fault = None;
@@ -204,21 +211,23 @@ impl<S: Connect> Session<S> {
             }
         };
         let is_too_large = has_failed || began.elapsed() > S::MAX_TRANSACTION_DURATION;
-        self.part_size = if is_too_large {
-            self.part_size.div_ceil(2)
+        self.savepoint_batch_size = if is_too_large {
+            self.savepoint_batch_size.div_ceil(2)
         } else {
-            self.part_size.max(2 * range.len()).min(MAX_PART_SIZE)
+            self.savepoint_batch_size
+                .max(2 * range.len())
+                .min(MAX_MESSAGES_PER_SAVEPOINT)
         };
-        view.added.extend(std::mem::take(&mut view.tentative));
+        entries.added.extend(std::mem::take(&mut entries.tentative));
         outcome.faults.extend(refused);
         outcome.superseding.extend(superseding);
         outcome.handled = range.end;
-        match candidates.get(range.end).zip(next_fault) {
+        match converted.get(range.end).zip(next_fault) {
             Some((_, (fault, _))) if fault.is_throttling() && range.end > 0 => {
                 outcome.has_yielded = true
             }
-            Some((candidate, fault)) => {
-                outcome.faults.insert(candidate.position, fault);
+            Some((message, fault)) => {
+                outcome.faults.insert(message.position, fault);
                 outcome.handled += 1;
             }
             None => {}
@@ -227,9 +236,9 @@ impl<S: Connect> Session<S> {
     }
 }
 
-impl Outcome {
+impl TransactionOutcome {
     /// Whether the later messages must wait for the next write.
-    pub(super) fn is_blocked(&self, rows: &Rows) -> bool {
+    pub(super) fn is_blocked(&self, rows: &BatchRows) -> bool {
         self.last_fault()
             .is_some_and(|fault| !rows.can_leave_out(fault))
     }
@@ -239,32 +248,32 @@ impl Outcome {
     }
 }
 
-impl<'a> Candidate<'a> {
-    fn new<S: Connect>(
-        plan: &Plan<S>,
-        program: &Program,
-        rows: &'a Rows,
-        (position, record): Message<'_>,
+impl<'a> ConvertedMessage<'a> {
+    fn new<S: LedgerConnector>(
+        context: &LedgerContext<S>,
+        program: &StatementProgram,
+        rows: &'a BatchRows,
+        (position, record): PositionedMessage<'_>,
     ) -> Self {
         let row = rows.of_message(position).start;
         let values = program.convert(rows, row);
-        let claim = match plan.layout.rank_of(rows, row) {
-            None => Some(Claim::of_message(record)),
-            Some((created, sequence)) => values.as_ref().ok().map(|values| Claim::Key {
+        let identity = match context.layout.rank_of(rows, row) {
+            None => Some(LedgerIdentity::of_message(record)),
+            Some((created, sequence)) => values.as_ref().ok().map(|values| LedgerIdentity::Key {
                 hash: program.key_hash(values, S::TIME_PRECISION),
-                version: Version {
+                version: RowVersion {
                     created,
                     sequence,
-                    stored_at: Some(recorded(sequence, record.stored_at).stored_at),
+                    stored_at: Some(stored_identity(sequence, record.stored_at).stored_at),
                 },
             }),
         };
         Self {
             position,
-            claim,
+            identity,
             values,
-            is_delete: plan.layout.is_delete(rows, row),
-            repeats_left: if plan.tables.has_key() {
+            is_delete: context.layout.is_delete(rows, row),
+            repeats_left: if context.tables.has_key() {
                 MAX_REPEATS
             } else {
                 0
@@ -283,62 +292,62 @@ impl<'a> Candidate<'a> {
     }
 }
 
-impl<'a> Part<'a> {
+impl<'a> SavepointBatch<'a> {
     /// Decides about the messages in the range, and makes their entries the tentative ones.
     fn new(
-        program: &'a Program,
-        candidates: &'a [Candidate<'_>],
+        program: &'a StatementProgram,
+        converted: &'a [ConvertedMessage<'_>],
         range: Range<usize>,
-        view: &mut View,
+        entries: &mut TransactionEntries,
     ) -> Self {
-        view.tentative.clear();
-        let mut part = Self::default();
-        for (index, candidate) in candidates
+        entries.tentative.clear();
+        let mut batch = Self::default();
+        for (index, message) in converted
             .iter()
             .enumerate()
             .take(range.end)
             .skip(range.start)
         {
-            let decision = candidate
-                .claim
-                .map_or(Decision::Apply, |claim| view.decide(claim));
+            let decision = message
+                .identity
+                .map_or(LedgerDecision::Apply, |identity| entries.decide(identity));
             let mut refuse = |refusal| {
-                part.refused.push((
-                    candidate.position,
+                batch.refused.push((
+                    message.position,
                     (Fault::Refused(refusal), FailureCause::Other),
                 ))
             };
             let mut record = || {
-                candidate
-                    .claim
+                message
+                    .identity
                     .into_iter()
-                    .for_each(|claim| view.record(claim))
+                    .for_each(|identity| entries.record(identity))
             };
-            match (decision, &candidate.values) {
-                (Decision::Apply, Ok(values)) => {
+            match (decision, &message.values) {
+                (LedgerDecision::Apply, Ok(values)) => {
                     let mode = RunMode {
-                        is_delete: candidate.is_delete,
+                        is_delete: message.is_delete,
                         may_wait: index == 0,
-                        is_last_try: candidate.repeats_left == 0,
+                        is_last_try: message.repeats_left == 0,
                     };
-                    part.executions.extend(program.executions(values, mode));
-                    part.messages.resize(part.executions.len(), index);
+                    batch.executions.extend(program.executions(values, mode));
+                    batch.messages.resize(batch.executions.len(), index);
                     record();
                 }
-                (Decision::Apply, Err(refusal)) => refuse(refusal.clone()),
-                (Decision::Applied, _) => record(),
-                (Decision::Superseded(version), _) => part.superseding.push(version),
-                (Decision::Unknown(mark), _) => refuse(pruned(mark)),
+                (LedgerDecision::Apply, Err(refusal)) => refuse(refusal.clone()),
+                (LedgerDecision::Applied, _) => record(),
+                (LedgerDecision::Superseded(version), _) => batch.superseding.push(version),
+                (LedgerDecision::Unknown(pruned_until), _) => refuse(pruned_refusal(pruned_until)),
             }
         }
-        part
+        batch
     }
 }
 
-fn pruned(mark: Timestamp) -> Refusal {
+fn pruned_refusal(pruned_until: Timestamp) -> Refusal {
     Refusal::by_sink(format!(
         "the ledger has pruned messages up to {}, so jetsink cannot tell whether this one was applied; \
          to apply it anyway, set apply_pruned = true in the sink",
-        mark.rfc3339_seconds()
+        pruned_until.rfc3339_seconds()
     ))
 }

@@ -15,8 +15,8 @@ use crate::disposition::{Fault, Refusal};
 use crate::message::envelope::Identity;
 use crate::sinks::kit::driver::{self, Call};
 use crate::sinks::kit::table::lookup::StoredMessage;
-use crate::sinks::kit::table::rows::Rows;
-use crate::sinks::kit::table::version::Version;
+use crate::sinks::kit::table::rows::BatchRows;
+use crate::sinks::kit::table::version::RowVersion;
 
 /// What the earlier attempts at one table mean for the next attempt.
 #[derive(Default)]
@@ -33,7 +33,7 @@ pub(super) struct EarlierAttempts {
 
 /// One call of the driver at one table. The call can fail or be cancelled at any point, so `Drop`
 /// records what is still open.
-pub(super) struct Attempt<'a> {
+pub(super) struct StoreAttempt<'a> {
     pub(super) call: &'a Call<'a>,
     earlier: &'a Mutex<EarlierAttempts>,
     /// Whether a transaction has, or may have, committed rows of this call.
@@ -47,7 +47,7 @@ pub(super) struct Attempt<'a> {
     left_out: BTreeMap<usize, Fault>,
 }
 
-impl<'a> Attempt<'a> {
+impl<'a> StoreAttempt<'a> {
     pub(super) const fn new(call: &'a Call<'a>, earlier: &'a Mutex<EarlierAttempts>) -> Self {
         Self {
             call,
@@ -64,8 +64,8 @@ impl<'a> Attempt<'a> {
     pub(super) async fn store<D: Database>(
         &mut self,
         database: &D,
-        rows: &Arc<Rows>,
-    ) -> Result<Vec<Version>, Fault> {
+        rows: &Arc<BatchRows>,
+    ) -> Result<Vec<RowVersion>, Fault> {
         if !D::HAS_TRIGGERS {
             return database.store(rows, self.call).await;
         }
@@ -102,7 +102,7 @@ impl<'a> Attempt<'a> {
         self.is_finished = true;
     }
 
-    fn may_be_stored(&self, rows: &Rows) -> bool {
+    fn may_be_stored(&self, rows: &BatchRows) -> bool {
         let earlier = self.earlier.lock();
         let mut messages = self.call.messages().iter();
         let follows_unknown_outcome = earlier
@@ -118,9 +118,9 @@ impl<'a> Attempt<'a> {
     async fn remove_stored<D: Database>(
         &self,
         database: &D,
-        rows: &Arc<Rows>,
+        rows: &Arc<BatchRows>,
         pending: &mut Vec<usize>,
-    ) -> Result<Vec<Version>, Fault> {
+    ) -> Result<Vec<RowVersion>, Fault> {
         let stored = database.look_up(rows, pending, self.call).await?;
         self.earlier.lock().may_be_replay = stored.len() * 2 >= pending.len();
         let positions: BTreeSet<_> = stored.iter().map(|message| message.position).collect();
@@ -145,9 +145,9 @@ impl<'a> Attempt<'a> {
     async fn insert<D: Database>(
         &mut self,
         database: &D,
-        rows: &Arc<Rows>,
+        rows: &Arc<BatchRows>,
         positions: &[usize],
-    ) -> Result<Vec<Version>, Fault> {
+    ) -> Result<Vec<RowVersion>, Fault> {
         let row_counts = positions
             .iter()
             .map(|position| rows.of_message(*position).len());
@@ -185,7 +185,7 @@ impl<'a> Attempt<'a> {
     async fn stored_culprit<D: Database>(
         &self,
         database: &D,
-        rows: &Arc<Rows>,
+        rows: &Arc<BatchRows>,
         inserted: &[usize],
         fault: &Fault,
     ) -> Result<Option<StoredMessage>, Fault> {
@@ -208,9 +208,9 @@ impl<'a> Attempt<'a> {
     async fn report_left_out<D: Database>(
         &mut self,
         database: &D,
-        rows: &Arc<Rows>,
+        rows: &Arc<BatchRows>,
         mut committed: Vec<usize>,
-    ) -> Result<Vec<Version>, Fault> {
+    ) -> Result<Vec<RowVersion>, Fault> {
         if self.left_out.is_empty() && !self.is_cut_short {
             return Ok(Vec::new());
         }
@@ -223,7 +223,7 @@ impl<'a> Attempt<'a> {
         failed.retain(|position| !call.has_failed(*position));
         let mut stored = database.look_up(rows, &failed, call).await?;
         // With `key`, a later message of this call does not hide the refusal of an earlier message.
-        let is_from_this_call = |version: &Version| {
+        let is_from_this_call = |version: &RowVersion| {
             let mut identities = committed
                 .iter()
                 .filter_map(|position| self.identity(*position));
@@ -252,7 +252,7 @@ impl<'a> Attempt<'a> {
     }
 }
 
-impl Drop for Attempt<'_> {
+impl Drop for StoreAttempt<'_> {
     fn drop(&mut self) {
         self.withhold_faults();
         let mut earlier = self.earlier.lock();
@@ -283,7 +283,7 @@ const fn is_rolled_back(fault: &Fault) -> bool {
     !matches!(fault, Fault::Transient { .. } | Fault::SinkDown { .. })
 }
 
-fn versions_of(stored: Vec<StoredMessage>) -> Vec<Version> {
+fn versions_of(stored: Vec<StoredMessage>) -> Vec<RowVersion> {
     let versions = stored.into_iter().flat_map(|message| message.versions);
     versions.collect()
 }

@@ -7,17 +7,17 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
-use super::attempt::Attempt;
-use super::keyed::{KeyedTable, lost_original};
-use super::{Database, Stream, TableSink, Target};
+use super::attempt::StoreAttempt;
+use super::keyed::{KeyedTable, lost_original_refusal};
+use super::{BoundStream, Database, OpenTable, TableSink};
 use crate::delivery::{BoxFuture, WriteBatch};
 use crate::disposition::{Destination, Fault, Refusal};
 use crate::message::envelope::Identity;
 use crate::message::record::Record;
 use crate::sinks::kit::driver::{Call, Grouping, Writer};
 use crate::sinks::kit::table::encoder::RowEncoder;
-use crate::sinks::kit::table::history::History;
-use crate::sinks::kit::table::rows::Rows;
+use crate::sinks::kit::table::history::TableHistory;
+use crate::sinks::kit::table::rows::BatchRows;
 use crate::sinks::kit::table::version::Rank;
 
 /// The rows of a batch take about this much memory at most, where they can be larger than their
@@ -25,11 +25,11 @@ use crate::sinks::kit::table::version::Rank;
 const MAX_BATCH_BYTES: usize = 32 << 20;
 
 /// Writes one batch.
-pub(super) struct BatchWriter<'a, D> {
+pub(super) struct TableBatchWriter<'a, D> {
     sink: &'a TableSink<D>,
     /// For each table, what it knows about lost writes of the stream. This decides the rows'
     /// versions.
-    histories: &'a [History],
+    histories: &'a [TableHistory],
     /// The redriven messages to refuse, because the stream has lost their originals.
     lost_originals: HashSet<Identity>,
     /// The restored messages that rank as their originals.
@@ -41,22 +41,22 @@ pub(super) struct BatchWriter<'a, D> {
 }
 
 /// The rows of one batch for one table.
-pub(super) struct Insert<'a, D> {
-    table: &'a Target<D>,
-    history: &'a History,
+pub(super) struct TableRequest<'a, D> {
+    table: &'a OpenTable<D>,
+    history: &'a TableHistory,
     encoder: RowEncoder<'a>,
-    rows: Rows,
+    rows: BatchRows,
     /// How many messages are encoded. Those beyond `MAX_BATCH_BYTES` follow without rows, and are
     /// deferred to the next write.
     encoded: usize,
     /// The rows once they are complete, so that another thread can store them.
-    shared: Option<Arc<Rows>>,
+    shared: Option<Arc<BatchRows>>,
 }
 
-impl<'a, D: Database> BatchWriter<'a, D> {
+impl<'a, D: Database> TableBatchWriter<'a, D> {
     pub(super) async fn new(
         sink: &'a TableSink<D>,
-        stream: &'a Stream,
+        stream: &'a BoundStream,
         batch: &WriteBatch,
     ) -> Result<Self, Fault> {
         let histories = sink.histories(stream).await?;
@@ -71,9 +71,9 @@ impl<'a, D: Database> BatchWriter<'a, D> {
     }
 }
 
-impl<'sink, D: Database> Writer for BatchWriter<'sink, D> {
+impl<'sink, D: Database> Writer for TableBatchWriter<'sink, D> {
     /// `None` for messages without a table, which [`partition`](Self::partition) refuses.
-    type Request = Option<Insert<'sink, D>>;
+    type Request = Option<TableRequest<'sink, D>>;
 
     fn grouping(&self) -> Grouping {
         match self.sink.router {
@@ -106,12 +106,12 @@ impl<'sink, D: Database> Writer for BatchWriter<'sink, D> {
         let TableSink { tables, layout, .. } = self.sink;
         let table = self.sink.route(messages.first()?).ok()?;
         let history = self.histories.get(table)?;
-        let mut rows = Rows::new(layout);
+        let mut rows = BatchRows::new(layout);
         rows.is_strict = self.is_strict;
         if let Some(parents) = &mut rows.parents {
             parents.is_strict = self.is_strict;
         }
-        Some(Insert {
+        Some(TableRequest {
             table: tables.get(table)?,
             history,
             encoder: RowEncoder::new(layout, self.sink.payload_mode, history.epochs()),
@@ -121,50 +121,50 @@ impl<'sink, D: Database> Writer for BatchWriter<'sink, D> {
         })
     }
 
-    fn encode(&self, insert: &mut Self::Request, record: &Record) -> Result<Destination, Refusal> {
-        let insert = insert.as_mut().ok_or_else(no_table)?;
+    fn encode(&self, request: &mut Self::Request, record: &Record) -> Result<Destination, Refusal> {
+        let request = request.as_mut().ok_or_else(no_table)?;
         if self
             .expanded_bytes
             .as_ref()
             .is_some_and(|size| size.load(Relaxed) >= MAX_BATCH_BYTES)
         {
-            insert.rows.end_message();
-            return Ok(insert.table.destination);
+            request.rows.end_message();
+            return Ok(request.table.destination);
         }
         if self.lost_originals.contains(&record.identity()) {
-            return Err(lost_original());
+            return Err(lost_original_refusal());
         }
-        let before = insert.rows.size();
+        let before = request.rows.size();
         match self.restored.get(&record.identity()) {
-            Some(rank) => insert
+            Some(rank) => request
                 .encoder
-                .write_ranked(record, *rank, &mut insert.rows)?,
-            None => insert.encoder.write(record, &mut insert.rows)?,
+                .write_ranked(record, *rank, &mut request.rows)?,
+            None => request.encoder.write(record, &mut request.rows)?,
         }
-        insert.encoded += 1;
+        request.encoded += 1;
         if let Some(size) = &self.expanded_bytes {
-            size.fetch_add(insert.rows.size() - before, Relaxed);
+            size.fetch_add(request.rows.size() - before, Relaxed);
         }
-        Ok(insert.table.destination)
+        Ok(request.table.destination)
     }
 
     fn store<'a>(
         &'a self,
-        insert: &'a mut Self::Request,
+        request: &'a mut Self::Request,
         call: &'a Call<'a>,
     ) -> BoxFuture<'a, Result<(), Fault>> {
         Box::pin(async move {
-            let Insert {
+            let TableRequest {
                 table,
                 history,
                 encoder,
                 rows,
                 encoded,
                 shared,
-            } = insert.as_mut().ok_or_else(|| Fault::Refused(no_table()))?;
+            } = request.as_mut().ok_or_else(|| Fault::Refused(no_table()))?;
             let layout = &self.sink.layout;
             let rows = &*shared
-                .get_or_insert_with(|| Arc::new(std::mem::replace(rows, Rows::new(layout))));
+                .get_or_insert_with(|| Arc::new(std::mem::replace(rows, BatchRows::new(layout))));
             for deferred in *encoded..call.positions().end {
                 call.report(deferred, Err(Fault::Deferred));
             }
@@ -172,7 +172,7 @@ impl<'sink, D: Database> Writer for BatchWriter<'sink, D> {
             if needed.of_messages(call.positions()).is_empty() {
                 return Ok(());
             }
-            let mut attempt = Attempt::new(call, &table.earlier_attempts);
+            let mut attempt = StoreAttempt::new(call, &table.earlier_attempts);
             match self.sink.followed_stream() {
                 Some(stream) => {
                     let keyed = KeyedTable {

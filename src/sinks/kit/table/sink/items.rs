@@ -13,17 +13,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::Database;
-use super::attempt::Attempt;
+use super::attempt::StoreAttempt;
 use crate::base::clock::Timestamp;
 use crate::base::value::DataType;
 use crate::disposition::{Fault, Refusal};
 use crate::sinks::kit::driver::Call;
-use crate::sinks::kit::table::layout::{DELETED, Layout, time_text};
+use crate::sinks::kit::table::layout::{DELETED, TableLayout, time_text};
 use crate::sinks::kit::table::lookup::MAX_CONDITION_BYTES;
 use crate::sinks::kit::table::parents::ParentVersion;
-use crate::sinks::kit::table::rows::Rows;
+use crate::sinks::kit::table::rows::BatchRows;
 use crate::sinks::kit::table::sql::quoted;
-use crate::sinks::kit::table::version::Version;
+use crate::sinks::kit::table::version::RowVersion;
 
 /// How many parents one statement or transaction names.
 const PARENTS_PER_REQUEST: usize = 200;
@@ -31,13 +31,13 @@ const PARENTS_PER_REQUEST: usize = 200;
 /// A table of items, and that of their parents.
 pub(super) struct ItemTables<'a, D> {
     pub(super) items: &'a D,
-    pub(super) item_layout: &'a Layout,
+    pub(super) item_layout: &'a TableLayout,
     pub(super) parents: &'a D,
-    pub(super) parent_layout: &'a Layout,
+    pub(super) parent_layout: &'a TableLayout,
 }
 
 /// The parent of one message.
-struct Parent {
+struct MessageParent {
     position: usize,
     /// The version of the message.
     rank: (Timestamp, u64),
@@ -53,10 +53,10 @@ impl<D: Database> ItemTables<'_, D> {
     /// replace.
     pub(super) async fn store(
         &self,
-        item_rows: &Rows,
-        parent_rows: &Rows,
-        attempt: &mut Attempt<'_>,
-    ) -> Result<Vec<Version>, Fault> {
+        item_rows: &BatchRows,
+        parent_rows: &BatchRows,
+        attempt: &mut StoreAttempt<'_>,
+    ) -> Result<Vec<RowVersion>, Fault> {
         let call = attempt.call;
         let mut parents = self.parents_of(parent_rows, call).await?;
 
@@ -82,7 +82,11 @@ impl<D: Database> ItemTables<'_, D> {
     }
 
     /// The parent of each message. Refuses the messages whose parent key does not fit both tables.
-    async fn parents_of(&self, rows: &Rows, call: &Call<'_>) -> Result<Vec<Parent>, Fault> {
+    async fn parents_of(
+        &self,
+        rows: &BatchRows,
+        call: &Call<'_>,
+    ) -> Result<Vec<MessageParent>, Fault> {
         let positions = call.positions().filter(|position| {
             !rows.of_message(*position).is_empty() && !call.has_failed(*position)
         });
@@ -105,7 +109,7 @@ impl<D: Database> ItemTables<'_, D> {
                 }
                 let deleted =
                     deleted_column.and_then(|deleted_column| item_literals.get(deleted_column));
-                Ok(Parent {
+                Ok(MessageParent {
                     position,
                     rank: self.parent_layout.rank_of(&rows, row).unwrap_or_default(),
                     row: self.condition(self.parent_layout, &parent_literals),
@@ -122,7 +126,7 @@ impl<D: Database> ItemTables<'_, D> {
     }
 
     /// The condition for the parent key that these literals of a row have.
-    fn condition(&self, layout: &Layout, literals: &[String]) -> String {
+    fn condition(&self, layout: &TableLayout, literals: &[String]) -> String {
         let columns = layout.columns.iter().zip(literals);
         let key = columns.filter(|(column, _)| self.parent_layout.key.contains(&column.name));
         let parts = key.map(|(column, literal)| {
@@ -139,8 +143,8 @@ impl<D: Database> ItemTables<'_, D> {
     /// The version of each parent that has a row, by the condition for its items.
     async fn newest_versions<'p>(
         &self,
-        parents: &'p [Parent],
-    ) -> Result<BTreeMap<&'p str, Version>, Fault> {
+        parents: &'p [MessageParent],
+    ) -> Result<BTreeMap<&'p str, RowVersion>, Fault> {
         let mut distinct: Vec<_> = parents.iter().collect();
         // All daemons then lock the items in the same order.
         distinct.sort_by(|left, right| left.items.cmp(&right.items));
@@ -154,7 +158,7 @@ impl<D: Database> ItemTables<'_, D> {
             {
                 let found = row.split_first().and_then(|(index, version)| {
                     let parent = chunk.get(usize::try_from((*index)?).ok()?)?;
-                    Some((parent.items.as_str(), Version::read(version)?))
+                    Some((parent.items.as_str(), RowVersion::read(version)?))
                 });
                 versions.extend(found);
             }
@@ -163,7 +167,7 @@ impl<D: Database> ItemTables<'_, D> {
     }
 
     /// Each row of its result has the index of a parent, and then its version.
-    fn version_query(&self, parents: &[&Parent]) -> String {
+    fn version_query(&self, parents: &[&MessageParent]) -> String {
         let conditions: Vec<_> = parents.iter().map(|parent| parent.row.as_str()).collect();
         let cases = conditions.iter().enumerate();
         let cases = cases.map(|(index, condition)| format!("WHEN {condition} THEN {index} "));
@@ -177,7 +181,7 @@ impl<D: Database> ItemTables<'_, D> {
         )
     }
 
-    async fn delete_older_items(&self, parents: &[Parent]) -> Result<(), Fault> {
+    async fn delete_older_items(&self, parents: &[MessageParent]) -> Result<(), Fault> {
         let versions = self.newest_versions(parents).await?;
         let newest = versions.into_iter().map(|(items, version)| ParentVersion {
             items: items.to_owned(),

@@ -3,7 +3,7 @@
 //!
 //! A NATS server that has lost writes reuses their sequences: the stream "steps back". New messages
 //! then need a later `stream_created`, a new epoch, to replace the rows of the lost messages. A
-//! table's [`History`] decides that. This file scans the table for its epochs after a bind or a
+//! table's [`TableHistory`] decides that. This file scans the table for its epochs after a bind or a
 //! reconnect, and repeats a write whose epochs were outdated.
 
 use std::collections::{HashMap, HashSet};
@@ -13,15 +13,15 @@ use std::time::Duration;
 use tokio::time::timeout;
 use tracing::warn;
 
-use super::attempt::Attempt;
-use super::{Database, Stream, TableSink, Target};
+use super::attempt::StoreAttempt;
+use super::{BoundStream, Database, OpenTable, TableSink};
 use crate::delivery::{SinkNotice, StreamHistory, StreamUnavailable, WriteBatch};
 use crate::disposition::{Fault, Refusal};
 use crate::message::envelope::Identity;
 use crate::sinks::kit::table::epochs::{Epoch, EpochQuery, Epochs};
-use crate::sinks::kit::table::history::{History, Message, Outcome};
+use crate::sinks::kit::table::history::{RankedMessage, TableHistory, WriteVerdict};
 use crate::sinks::kit::table::layout::original_of;
-use crate::sinks::kit::table::rows::Rows;
+use crate::sinks::kit::table::rows::BatchRows;
 use crate::sinks::kit::table::version::Rank;
 
 /// How long jetsink scans a table for its epochs, if it can do without them.
@@ -32,8 +32,8 @@ const MAX_WRITE_ATTEMPTS: usize = 4;
 /// A table, and the stream whose history it follows.
 pub(super) struct KeyedTable<'a, D> {
     pub(super) sink: &'a TableSink<D>,
-    pub(super) target: &'a Target<D>,
-    pub(super) history: &'a History,
+    pub(super) target: &'a OpenTable<D>,
+    pub(super) history: &'a TableHistory,
     pub(super) stream: &'a dyn StreamHistory,
 }
 
@@ -43,10 +43,10 @@ impl<D: Database> KeyedTable<'_, D> {
     /// an earlier stream, so the history of this one does not concern them.
     pub(super) async fn store(
         &self,
-        rows: &Arc<Rows>,
+        rows: &Arc<BatchRows>,
         epochs: &Epochs,
         restored: &HashMap<Identity, Rank>,
-        attempt: &mut Attempt<'_>,
+        attempt: &mut StoreAttempt<'_>,
     ) -> Result<(), Fault> {
         let call = attempt.call;
         let mut rows = Arc::clone(rows);
@@ -54,7 +54,7 @@ impl<D: Database> KeyedTable<'_, D> {
             .positions()
             .zip(call.messages())
             .filter(|(_, record)| !restored.contains_key(&record.identity()))
-            .map(|(position, record)| (position, Message::new(record, epochs)))
+            .map(|(position, record)| (position, RankedMessage::new(record, epochs)))
             .unzip();
         for _ in 0..MAX_WRITE_ATTEMPTS {
             self.scan_if_needed().await?;
@@ -79,7 +79,7 @@ impl<D: Database> KeyedTable<'_, D> {
                 has_skipped_rows,
                 self.stream,
             );
-            if let Outcome::Done { undecided } = review.await.map_err(unavailable)? {
+            if let WriteVerdict::Done { undecided } = review.await.map_err(unavailable)? {
                 for position in undecided
                     .into_iter()
                     .filter_map(|index| positions.get(index))
@@ -95,7 +95,10 @@ impl<D: Database> KeyedTable<'_, D> {
     async fn scan_if_needed(&self) -> Result<(), Fault> {
         if self.history.needs_scan(self.stream) {
             let connects = self.stream.connects();
-            let in_table = self.sink.scan_if_possible(self.target.versions()).await?;
+            let in_table = self
+                .sink
+                .scan_if_possible(self.target.version_table())
+                .await?;
             self.history.note_scan(&in_table, Some(connects));
         }
         Ok(())
@@ -110,7 +113,10 @@ impl<D: Database> TableSink<D> {
     }
 
     /// The history of each table. With `key`, the first call reads the whole tables.
-    pub(super) async fn histories<'a>(&self, stream: &'a Stream) -> Result<&'a [History], Fault> {
+    pub(super) async fn histories<'a>(
+        &self,
+        stream: &'a BoundStream,
+    ) -> Result<&'a [TableHistory], Fault> {
         let read = async || {
             let mut histories = Vec::new();
             for table in &self.tables {
@@ -134,7 +140,7 @@ impl<D: Database> TableSink<D> {
             return;
         };
         for history in bound.histories.get().into_iter().flatten() {
-            history.expire_scan();
+            history.invalidate_scan();
         }
         let histories = self.histories(&bound).await.unwrap_or_default();
         for (target, history) in self.tables.iter().zip(histories) {
@@ -152,8 +158,12 @@ impl<D: Database> TableSink<D> {
         }
     }
 
-    async fn read_history(&self, target: &Target<D>, stream: &Stream) -> Result<History, Fault> {
-        let database = target.versions();
+    async fn read_history(
+        &self,
+        target: &OpenTable<D>,
+        stream: &BoundStream,
+    ) -> Result<TableHistory, Fault> {
+        let database = target.version_table();
         let mut connects = self.followed_stream().map(|stream| stream.connects());
         let correction = stream.correction.as_ref();
         let mut epochs = Epochs::since(stream.created);
@@ -177,7 +187,7 @@ impl<D: Database> TableSink<D> {
             }
             self.note_earlier_bucket(target, &in_table, &epochs).await;
         }
-        let history = History::new(epochs);
+        let history = TableHistory::new(epochs);
         history.note_scan(&in_table, connects);
         Ok(history)
     }
@@ -220,7 +230,12 @@ impl<D: Database> TableSink<D> {
 
     /// Tells the operator of rows from an earlier key-value bucket of this name. Deleting a bucket
     /// sends no delete for its keys.
-    async fn note_earlier_bucket(&self, target: &Target<D>, in_table: &[Epoch], epochs: &Epochs) {
+    async fn note_earlier_bucket(
+        &self,
+        target: &OpenTable<D>,
+        in_table: &[Epoch],
+        epochs: &Epochs,
+    ) {
         let created = epochs.created_before_steps(0);
         let is_earlier = |epoch: &Epoch| epoch.newest().created < created;
         if !self.layout.is_of_bucket || !in_table.iter().any(is_earlier) {
@@ -239,7 +254,9 @@ impl<D: Database> TableSink<D> {
             );
             return self.notices.add(SinkNotice::NeedsAttention { detail });
         }
-        let condition = self.layout.of_earlier_streams(stream, created, D::time);
+        let condition = self
+            .layout
+            .earlier_streams_condition(stream, created, D::time);
         let tables = std::iter::once(&target.database).chain(&target.parents);
         let statements =
             tables.map(|table| format!("DELETE FROM {} WHERE {condition};", table.table()));
@@ -266,7 +283,7 @@ impl<D: Database> TableSink<D> {
     pub(super) async fn lost_originals(
         &self,
         batch: &WriteBatch,
-        histories: &[History],
+        histories: &[TableHistory],
     ) -> Result<HashSet<Identity>, Fault> {
         let mut lost = HashSet::new();
         let Some(stream) = self.followed_stream() else {
@@ -315,7 +332,7 @@ impl<D: Database> TableSink<D> {
 }
 
 /// Why a message of [`TableSink::lost_originals`] gets no row.
-pub(super) fn lost_original() -> Refusal {
+pub(super) fn lost_original_refusal() -> Refusal {
     Refusal::by_sink(
         "the stream has lost the original of this message, or may have, so jetsink cannot tell \
          whether the row of its key is newer; publish it as a new message, or write the row yourself",

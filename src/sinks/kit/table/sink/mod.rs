@@ -1,7 +1,7 @@
 //! [`TableSink`], the one [`Sink`] of all SQL databases, and [`Database`], which each of them
 //! implements.
 //!
-//! With the setting `key`, a message replaces the row of its key only if its [`Version`] is higher:
+//! With the setting `key`, a message replaces the row of its key only if its [`RowVersion`] is higher:
 //! the creation time of its stream, and then its sequence. So the sink also tracks that time, and
 //! whether the server has lost messages and reused their sequences (a "step back"). A `Call` names
 //! the messages to store by their positions in the batch.
@@ -22,18 +22,18 @@ use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 use tokio::time::timeout;
 
-use self::attempt::{Attempt, EarlierAttempts};
-use self::batch::BatchWriter;
+use self::attempt::{EarlierAttempts, StoreAttempt};
+use self::batch::TableBatchWriter;
 use self::items::ItemTables;
-use super::history::History;
-use super::layout::{Layout, Scope};
+use super::history::TableHistory;
+use super::layout::{MessageRanges, TableLayout};
 use super::lookup::StoredMessage;
 use super::parents::{Literals, ParentVersion};
-use super::routing::Router;
-use super::rows::Rows;
+use super::routing::TableRouter;
+use super::rows::BatchRows;
 use super::settings::TableSettings;
 use super::sql::literal;
-use super::version::Version;
+use super::version::RowVersion;
 use crate::base::clock::Timestamp;
 use crate::delivery::{
     BoxFuture, Guarantee, Sink, SinkLimits, SinkNotice, SinkNotices, StreamAge, StreamEnd,
@@ -85,15 +85,15 @@ pub(in crate::sinks) trait Database: Send + Sync {
     /// It may add the versions of the call's other keys.
     fn store<'a>(
         &'a self,
-        rows: &'a Arc<Rows>,
+        rows: &'a Arc<BatchRows>,
         call: &'a Call<'a>,
-    ) -> BoxFuture<'a, Result<Vec<Version>, Fault>>;
+    ) -> BoxFuture<'a, Result<Vec<RowVersion>, Fault>>;
 
     /// Which of the messages at these ascending positions the table has. The call only learns of a
     /// lock conflict.
     fn look_up<'a>(
         &'a self,
-        _rows: &'a Arc<Rows>,
+        _rows: &'a Arc<BatchRows>,
         _positions: &'a [usize],
         _call: &'a Call<'a>,
     ) -> BoxFuture<'a, Result<Vec<StoredMessage>, Fault>> {
@@ -113,7 +113,7 @@ pub(in crate::sinks) trait Database: Send + Sync {
 
     /// Inserts this row with all triggers and constraints, and rolls back. `None`: the database
     /// cannot do that now, or a trigger has skipped the row.
-    fn test_row<'a>(&'a self, _row: &'a Arc<Rows>) -> BoxFuture<'a, Option<TestRow>> {
+    fn test_row<'a>(&'a self, _row: &'a Arc<BatchRows>) -> BoxFuture<'a, Option<TestRow>> {
         Box::pin(std::future::ready(None))
     }
 
@@ -138,7 +138,7 @@ pub(in crate::sinks) trait Database: Send + Sync {
 
     /// The values of these rows as [`store`](Self::store) would store them. Only texts, integers,
     /// UUIDs and booleans need to be exact.
-    fn literals<'a>(&'a self, rows: &'a Arc<Rows>) -> BoxFuture<'a, Result<Literals, Fault>>;
+    fn literals<'a>(&'a self, rows: &'a Arc<BatchRows>) -> BoxFuture<'a, Result<Literals, Fault>>;
 
     /// The SQL condition that a column has exactly this text.
     fn has_text(column: &str, literal: &str) -> String {
@@ -148,7 +148,7 @@ pub(in crate::sinks) trait Database: Send + Sync {
     /// The SQL that marks the older items of these parents as deleted. `deleted` is the literal for
     /// true in that column.
     fn delete_items(
-        layout: &Layout,
+        layout: &TableLayout,
         table: &str,
         parents: &[ParentVersion],
         deleted: &str,
@@ -178,42 +178,42 @@ pub(in crate::sinks) trait Database: Send + Sync {
 
 /// Writes each message into the rows of a table.
 pub(in crate::sinks) struct TableSink<D> {
-    tables: Vec<Target<D>>,
+    tables: Vec<OpenTable<D>>,
     /// Picks the table of a message. `None` if there is one table.
-    router: Option<Router>,
-    layout: Layout,
+    router: Option<TableRouter>,
+    layout: TableLayout,
     payload_mode: PayloadMode,
     source: Arc<SourceNames>,
-    stream: Mutex<Arc<Stream>>,
+    stream: Mutex<Arc<BoundStream>>,
     /// Asks the NATS server which messages the stream has. Each bind sets it.
     stream_history: Mutex<Option<Arc<dyn StreamHistory>>>,
     notices: SinkNotices,
 }
 
 /// One table.
-struct Target<D> {
+struct OpenTable<D> {
     database: D,
     /// With `parent_key`: the table of parents.
     parents: Option<D>,
     destination: Destination,
     /// A copy of a stored row, with which to test whether the table still accepts rows.
-    accepted_row: Mutex<Option<Arc<Rows>>>,
+    accepted_row: Mutex<Option<Arc<BatchRows>>>,
     earlier_attempts: Mutex<EarlierAttempts>,
 }
 
-impl<D: Database> Target<D> {
+impl<D: Database> OpenTable<D> {
     /// The table that has the version of each stored message, until a newer one replaces it.
-    fn versions(&self) -> &D {
+    fn version_table(&self) -> &D {
         self.parents.as_ref().unwrap_or(&self.database)
     }
 
     /// As [`Database::store`], and with `parent_key` into both tables.
     async fn store(
         &self,
-        layout: &Layout,
-        rows: &Arc<Rows>,
-        attempt: &mut Attempt<'_>,
-    ) -> Result<Vec<Version>, Fault> {
+        layout: &TableLayout,
+        rows: &Arc<BatchRows>,
+        attempt: &mut StoreAttempt<'_>,
+    ) -> Result<Vec<RowVersion>, Fault> {
         let (Some(parents), Some(parent_layout), Some(parent_rows)) =
             (&self.parents, &layout.parents, &rows.parents)
         else {
@@ -231,14 +231,14 @@ impl<D: Database> Target<D> {
 
 /// What the last bind has found out about the stream.
 #[derive(Default)]
-struct Stream {
+struct BoundStream {
     /// When the server says that it was created; 0 = not known yet.
     created: Timestamp,
     /// The stream's true age and a reader of its last sequence, if the stream is older than
     /// `created`.
     correction: Option<(StreamAge, Arc<dyn StreamEnd>)>,
     /// For each table, the creation times and steps back in its rows. They are read on first use.
-    histories: OnceCell<Vec<History>>,
+    histories: OnceCell<Vec<TableHistory>>,
 }
 
 impl<D: Database> TableSink<D> {
@@ -249,8 +249,8 @@ impl<D: Database> TableSink<D> {
         settings: &TableSettings,
         source: &Arc<SourceNames>,
     ) -> Self {
-        let layout = Layout::new(&settings.for_stream(&source.stream));
-        let router = Router::new(settings);
+        let layout = TableLayout::new(&settings.for_stream(&source.stream));
+        let router = TableRouter::new(settings);
         let first_parents = settings.table_names().len().min(databases.len());
         let mut parents = databases.split_off(first_parents).into_iter();
         let notices = SinkNotices::default();
@@ -263,7 +263,7 @@ impl<D: Database> TableSink<D> {
                 notices.add(SinkNotice::NewDestination { name });
             }
         }
-        let target = |(database, name): (D, &String)| Target {
+        let target = |(database, name): (D, &String)| OpenTable {
             database,
             parents: parents.next(),
             destination: router
@@ -289,7 +289,7 @@ impl<D: Database> TableSink<D> {
         }
     }
 
-    fn stream(&self) -> Arc<Stream> {
+    fn stream(&self) -> Arc<BoundStream> {
         Arc::clone(&self.stream.lock())
     }
 
@@ -351,7 +351,7 @@ impl<D: Database> Sink for TableSink<D> {
                 );
                 return WriteReport::all(batch, &Fault::sink_down(detail));
             }
-            match BatchWriter::new(self, &stream, batch).await {
+            match TableBatchWriter::new(self, &stream, batch).await {
                 Ok(writer) => driver::write(&writer, batch, turn).await,
                 Err(fault) => WriteReport::all(batch, &fault),
             }
@@ -426,7 +426,7 @@ impl<D: Database> Sink for TableSink<D> {
             let mut count = 0;
             for (table, history) in self.tables.iter().zip(histories) {
                 let epochs = history.epochs();
-                let scope = Scope {
+                let scope = MessageRanges {
                     stream: &self.source.stream,
                     created: epochs.created_for(*sequences.start())..=epochs.created_for(u64::MAX),
                     sequences: sequences.clone(),
@@ -434,7 +434,7 @@ impl<D: Database> Sink for TableSink<D> {
                 };
                 let layout = self.layout.of_versions();
                 let condition = layout.condition(&scope, D::time);
-                let database = table.versions();
+                let database = table.version_table();
                 let sql = layout.count_messages(&database.table(), &condition);
                 let rows = database.select_positions(sql).await.ok()?;
                 count += rows.into_iter().flatten().flatten().next()?.unsigned_abs();
@@ -449,9 +449,9 @@ impl<D: Database> Sink for TableSink<D> {
         // Keep the histories of an unchanged stream: messages stored before this bind can prove a
         // step back.
         if stream.created != Timestamp(created) || stream.correction.is_some() {
-            *stream = Arc::new(Stream {
+            *stream = Arc::new(BoundStream {
                 created: Timestamp(created),
-                ..Stream::default()
+                ..BoundStream::default()
             });
         }
         Box::pin(std::future::ready(()))
@@ -459,10 +459,10 @@ impl<D: Database> Sink for TableSink<D> {
 
     fn note_older_stream(&self, age: StreamAge, end: Arc<dyn StreamEnd>) -> BoxFuture<'_, ()> {
         self.note_bind(age.existed_at);
-        *self.stream.lock() = Arc::new(Stream {
+        *self.stream.lock() = Arc::new(BoundStream {
             created: age.created,
             correction: Some((age, end)),
-            ..Stream::default()
+            ..BoundStream::default()
         });
         Box::pin(std::future::ready(()))
     }

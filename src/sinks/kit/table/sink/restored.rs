@@ -12,7 +12,7 @@ use crate::delivery::WriteBatch;
 use crate::disposition::Fault;
 use crate::message::envelope::{Headers, Identity};
 use crate::sinks::kit::table::epochs::Epochs;
-use crate::sinks::kit::table::history::{CONCURRENCY, History, RestoredRanks};
+use crate::sinks::kit::table::history::{CONCURRENCY, RestoredRanks, TableHistory};
 use crate::sinks::kit::table::version::Rank;
 
 /// How many of the oldest rows, and of the newest, show whether a table ranks a restore as new.
@@ -22,7 +22,7 @@ const SAMPLED_ROWS: usize = 32;
 struct RestoredMessage {
     identity: Identity,
     /// The sequence that the restore has given it.
-    restored_at: u64,
+    restored_sequence: u64,
     original: Identity,
 }
 
@@ -31,7 +31,7 @@ impl<D: Database> TableSink<D> {
     pub(super) async fn restored_ranks(
         &self,
         batch: &WriteBatch,
-        histories: &[History],
+        histories: &[TableHistory],
     ) -> Result<HashMap<Identity, Rank>, Fault> {
         let mut found = HashMap::new();
         let Some(stream) = self.followed_stream() else {
@@ -48,10 +48,10 @@ impl<D: Database> TableSink<D> {
             let Some(first) = messages.first() else {
                 continue;
             };
-            let read = || table.read_ranks(first.restored_at);
+            let read = || table.read_ranks(first.restored_sequence);
             let mut ranks = history.restored.get_or_try_init(read).await?.lock();
             for message in &messages {
-                let rank = ranks.rank(message.restored_at, message.original);
+                let rank = ranks.rank(message.restored_sequence, message.original);
                 found.extend(rank.map(|rank| (message.identity, rank)));
             }
         }
@@ -88,7 +88,7 @@ impl<D: Database> KeyedTable<'_, D> {
             match original {
                 Some(original) => restored.push(RestoredMessage {
                     identity,
-                    restored_at: identity.sequence,
+                    restored_sequence: identity.sequence,
                     original,
                 }),
                 None => redriven.push((identity, rejected.sequence)),
@@ -97,11 +97,11 @@ impl<D: Database> KeyedTable<'_, D> {
         // A redrive replaces the headers of the restore, which only the stream still has.
         let sequences = redriven.iter().map(|(_, sequence)| *sequence).collect();
         let headers = self.read_headers(sequences).await?;
-        for ((identity, restored_at), headers) in redriven.into_iter().zip(headers) {
+        for ((identity, restored_sequence), headers) in redriven.into_iter().zip(headers) {
             if let Some(original) = headers.and_then(|headers| self.original(&headers, began)) {
                 restored.push(RestoredMessage {
                     identity,
-                    restored_at,
+                    restored_sequence,
                     original,
                 });
             }
@@ -112,7 +112,7 @@ impl<D: Database> KeyedTable<'_, D> {
     /// `first` is the sequence of the first restored message that this process writes.
     async fn read_ranks(&self, first: u64) -> Result<Mutex<RestoredRanks>, Fault> {
         let epochs = self.history.epochs();
-        let in_table = self.sink.scan(self.target.versions()).await?;
+        let in_table = self.sink.scan(self.target.version_table()).await?;
         let mut new_from = None;
         if in_table
             .iter()
@@ -134,7 +134,7 @@ impl<D: Database> KeyedTable<'_, D> {
     /// The sequence from which rows rank restored messages as new, as jetsink 0.5 has stored them.
     /// The later messages would lose against such rows if they ranked as their originals.
     async fn first_ranked_as_new(&self, epochs: &Epochs) -> Result<Option<u64>, Fault> {
-        let database = self.target.versions();
+        let database = self.target.version_table();
         let select = self.sink.layout.of_versions().select_sequences_since(
             &database.table(),
             &self.sink.source.stream,

@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::cast::Cast;
+use super::cast::CastContext;
 use super::time::TimeReader;
-use super::{ColumnConverter, Converter, TextRules, Value};
+use super::{ColumnConverter, ColumnValue, RowConverter, TextRules};
 use crate::diagnostics::{Code, Finding};
 use crate::sinks::kit::table::column_type::ColumnType;
-use crate::sinks::kit::table::rows::{Field, Rows};
+use crate::sinks::kit::table::rows::{BatchRows, MessageValue};
 
 /// Why a stored time may be wrong.
 #[derive(Clone, Copy, Debug)]
@@ -61,7 +61,7 @@ impl TimeRisk {
     }
 }
 
-impl Converter {
+impl RowConverter {
     /// Continues the warnings of earlier converters, so that the log does not repeat them.
     pub(in crate::sinks) fn with_warned(self, warned: WarnedColumns) -> Self {
         Self { warned, ..self }
@@ -70,9 +70,9 @@ impl Converter {
     /// The warnings about the times of a row, which has been converted to these values.
     pub(in crate::sinks) fn time_warnings(
         &self,
-        rows: &Rows,
+        rows: &BatchRows,
         row: usize,
-        values: &[Value<'_>],
+        values: &[ColumnValue<'_>],
     ) -> Vec<Finding> {
         let cells = self.columns.iter().zip(rows.row(row)).zip(values);
         let warnings = cells.filter_map(|((column, field), value)| {
@@ -88,8 +88,8 @@ impl ColumnConverter {
     /// an ordinary column would get.
     pub(super) fn time_risk(
         &self,
-        field: Field<'_>,
-        value: &Value<'_>,
+        field: MessageValue<'_>,
+        value: &ColumnValue<'_>,
         rules: TextRules,
     ) -> Option<TimeRisk> {
         let (ColumnType::Timestamp(limits) | ColumnType::Date(limits)) = self.target.innermost()
@@ -102,12 +102,13 @@ impl ColumnConverter {
         if !self.is_key || limits.reader == TimeReader::None {
             return None;
         }
-        let cast = Cast {
+        let cast = CastContext {
             options: &self.options,
             rules,
             is_key: false,
         };
-        let (Value::Text(key), Ok(Value::Text(exact))) = (value, cast.to(&self.target, field))
+        let (ColumnValue::Text(key), Ok(ColumnValue::Text(exact))) =
+            (value, cast.convert_to(&self.target, field))
         else {
             return None;
         };
@@ -121,9 +122,9 @@ impl ColumnConverter {
 }
 
 /// Whether the database must interpret digits. A word such as `infinity` leaves nothing to guess.
-fn is_guessed(value: &Value<'_>) -> bool {
-    if let Value::Array(items) = value {
+fn is_guessed(value: &ColumnValue<'_>) -> bool {
+    if let ColumnValue::Array(items) = value {
         return items.iter().any(is_guessed);
     }
-    matches!(value, Value::Unchecked(text) if text.bytes().any(|character| character.is_ascii_digit()))
+    matches!(value, ColumnValue::Unchecked(text) if text.bytes().any(|character| character.is_ascii_digit()))
 }
