@@ -206,17 +206,19 @@ impl<'a, W: Writer> RequestSender<'a, W> {
     fn route(&self, indexes: &[usize]) -> CallRoute {
         let isolation = &self.pacing.isolation;
         let grouping = self.writer.grouping();
-        let destination = indexes
-            .first()
-            .filter(|_| self.has_limits_per_destination())
-            .map(|index| self.state.lock().report.destination(*index));
+        let destination = match indexes.first() {
+            Some(index) if self.has_limits_per_destination() => {
+                self.state.lock().report.destination(*index)
+            }
+            Some(_) | None => Destination::default(),
+        };
         let retry_classes = indexes
             .iter()
             .map_while(|index| isolation.retry_classes.get(*index));
         let latest_start =
             || (self.started_at + RATE_LIMIT_TIMEOUT).max(Instant::now() + MIN_PERMIT_TIMEOUT);
         CallRoute {
-            destination: destination.unwrap_or_default(),
+            destination,
             retry_class: retry_classes.min().copied().unwrap_or(RetryClass::New),
             shares_slots: grouping == Grouping::Message,
             latest_start: isolation.may_hold_back.then(latest_start),
@@ -234,7 +236,7 @@ impl<'a, W: Writer> RequestSender<'a, W> {
             Some(end) => timeout_at(end, ready).await.ok(),
             None => Some(ready.await),
         };
-        ready.filter(|_| !is_halted())
+        if is_halted() { None } else { ready }
     }
 
     /// Makes one call and waits for its response. A slow request can be left in flight instead.
@@ -393,11 +395,12 @@ impl<'a, W: Writer> RequestSender<'a, W> {
     fn defer(&self, indexes: &[usize]) {
         let mut state = self.state.lock();
         // A caller that cannot continue the write needs to know why it ended.
-        let cause = state.halted_by.clone().filter(|_| self.slice_end.is_none());
+        let fault = match &state.halted_by {
+            Some(cause) if self.slice_end.is_none() => cause.clone(),
+            Some(_) | None => Fault::Deferred,
+        };
         for index in indexes {
-            state
-                .report
-                .fail(*index, cause.clone().unwrap_or(Fault::Deferred));
+            state.report.fail(*index, fault.clone());
         }
     }
 

@@ -24,7 +24,10 @@ impl Dialect<'_> {
         table: Option<&TableSchema>,
         settings: &TableSettings,
     ) -> Vec<ColumnAddition> {
-        let Some(table) = table.filter(|_| settings.add_columns) else {
+        if !settings.add_columns {
+            return Vec::new();
+        }
+        let Some(table) = table else {
             return Vec::new();
         };
         let layout = TableLayout::new(settings).for_table(Some(table));

@@ -106,10 +106,12 @@ impl Dialect<'_> {
         if layout.has_deletes {
             // With `parent_key`, a NOT NULL column prevents all writes, and is reported as an error
             // elsewhere.
-            let not_null_problem = table
-                .filter(|_| layout.parents.is_none())
-                .and_then(|table| self.not_null_problem(name, table, layout));
-            findings.extend(not_null_problem.map(|missing| missing.finding("run")));
+            if layout.parents.is_none()
+                && let Some(table) = table
+                && let Some(problem) = self.not_null_problem(name, table, layout)
+            {
+                findings.push(problem.finding("run"));
+            }
             findings.extend(if layout.marks_deleted() {
                 self.view_and_cleanup_advice(name, layout).into()
             } else {

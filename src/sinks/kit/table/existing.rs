@@ -62,9 +62,9 @@ impl TableSchema {
         value: &str,
     ) -> String {
         let default = self.column(name).and_then(|column| column.default.as_ref());
-        match default.filter(|_| layout.uses_default(name)) {
-            Some(default) => format!("coalesce({value}, ({default}))"),
-            None => value.to_owned(),
+        match default {
+            Some(default) if layout.uses_default(name) => format!("coalesce({value}, ({default}))"),
+            Some(_) | None => value.to_owned(),
         }
     }
 

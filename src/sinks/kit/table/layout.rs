@@ -265,7 +265,9 @@ impl TableLayout {
         let columns = values.map(|(name, value, options)| {
             let path = value.as_path().cloned();
             let mut column = LayoutColumn::configured(name, value, options);
-            if let Some(path) = path.filter(|_| column.source.identifies_message()) {
+            if let Some(path) = path
+                && column.source.identifies_message()
+            {
                 column.source = ColumnSource::Path(path);
             }
             column

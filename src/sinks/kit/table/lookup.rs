@@ -96,12 +96,12 @@ impl Lookup {
     ) -> LookupQueries<'a> {
         let positions = positions.iter().copied();
         let has_plain_index = self.index.len() == self.layout.unique().len();
-        let wanted = match self.layout.identity().filter(|_| has_plain_index) {
-            Some(columns) => {
+        let wanted = match self.layout.identity() {
+            Some(columns) if has_plain_index => {
                 let message = |position| WantedMessage::read(rows, position, columns);
                 LookupTargets::Messages(positions.filter_map(message).collect())
             }
-            None => {
+            Some(_) | None => {
                 let mut values = Vec::new();
                 let with_condition = |row| {
                     converter.convert(rows, row, &mut values).ok()?;

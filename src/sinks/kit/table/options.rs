@@ -66,7 +66,11 @@ impl ColumnOptions {
 
     /// The format of a time.
     pub(super) fn time_format(&self) -> Option<&str> {
-        self.format.as_deref().filter(|_| !self.is_base64())
+        if self.is_base64() {
+            None
+        } else {
+            self.format.as_deref()
+        }
     }
 
     /// Whether `unit` or `format` says that the value is a time.

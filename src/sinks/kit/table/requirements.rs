@@ -266,13 +266,16 @@ fn index_without_item(
     table: &TableSchema,
     layout: &TableLayout,
 ) -> Option<TableProblem> {
+    if !layout.has_items() {
+        return None;
+    }
     let is_shared = |column: &String| {
         layout
             .names()
             .any(|written| written.eq_ignore_ascii_case(column))
             && !layout.differs_by_item(column)
     };
-    let mut indexes = table.unique.iter().filter(|_| layout.has_items());
+    let mut indexes = table.unique.iter();
     let index = indexes.find(|index| !index.is_empty() && index.iter().all(is_shared))?;
     Some(TableProblem {
         description: format!(

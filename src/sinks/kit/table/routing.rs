@@ -58,10 +58,11 @@ impl TableSettings {
     }
 
     /// The table, or with `sql` the ledger, which is then the only table that jetsink knows.
-    pub(in crate::sinks) fn shown_name(&self) -> &String {
-        self.ledger()
-            .filter(|_| self.has_sql())
-            .unwrap_or(&self.table)
+    pub(in crate::sinks) const fn shown_name(&self) -> &String {
+        match self.ledger() {
+            Some(ledger) if self.has_sql() => ledger,
+            Some(_) | None => &self.table,
+        }
     }
 
     /// The name of each table, in the order of [`TableRouter::route`].

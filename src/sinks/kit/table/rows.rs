@@ -230,9 +230,10 @@ impl BatchRows {
     /// One value of a row, if it is a [`MessageValue::Text`].
     pub(super) fn text(&self, row: usize, column: usize) -> Option<&str> {
         let (kind, bytes) = self.cells(row).nth(column)?;
-        std::str::from_utf8(bytes)
-            .ok()
-            .filter(|_| kind == MessageValueKind::Text)
+        if kind != MessageValueKind::Text {
+            return None;
+        }
+        std::str::from_utf8(bytes).ok()
     }
 
     /// A copy of one row with an unused sequence, to test whether the table still accepts rows.

@@ -84,15 +84,13 @@ impl Dialect<'_> {
             .collect();
         let definition = |column: &LayoutColumn| {
             let is_needed = needed.contains(&column.name.as_str());
-            let known = old.filter(|_| {
-                matches!(
-                    column.source,
-                    ColumnSource::Path(_) | ColumnSource::Computed(_)
-                )
-            });
-            match known.and_then(|old| old.type_of(&column.name)) {
-                Some(type_name) => (type_name.to_owned(), is_needed),
-                None => {
+            let is_configured = matches!(
+                column.source,
+                ColumnSource::Path(_) | ColumnSource::Computed(_)
+            );
+            match old.and_then(|old| old.type_of(&column.name)) {
+                Some(type_name) if is_configured => (type_name.to_owned(), is_needed),
+                Some(_) | None => {
                     let is_required =
                         is_needed || (column.options.required && !layout.delete_clears(column));
                     (self.new_type(column, layout, !is_required), is_required)

@@ -228,9 +228,11 @@ pub(super) fn target_type(storage: &ColumnType, options: &ColumnOptions) -> Colu
 impl ColumnConverter {
     fn new(column: &LayoutColumn, layout: &TableLayout, table: &TableSchema) -> Self {
         // jetsink writes the values that identify a message in a spelling which their columns take.
-        let existing = table
-            .column(&column.name)
-            .filter(|_| !column.source.identifies_message());
+        let existing = if column.source.identifies_message() {
+            None
+        } else {
+            table.column(&column.name)
+        };
         let storage = existing.map_or(ColumnType::Other, |existing| existing.column_type.clone());
         let options = existing.map(|_| column.options.clone()).unwrap_or_default();
         let is_uuid = Respelling::of(column, false, table) == Some(Respelling::UuidAsBytes);

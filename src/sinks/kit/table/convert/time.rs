@@ -111,8 +111,10 @@ pub(super) fn timestamp<'a>(
 fn format_unambiguously(time: WrittenTime, limits: &TimeLimits) -> Result<String, ConversionError> {
     let Some(utc) = time.utc().filter(|utc| limits.check(*utc).is_ok()) else {
         // With an offset, .NET's smallest and largest time leave the years 1 to 9999.
-        let offset = time.offset.filter(|_| limits.reader == TimeReader::Strict);
-        let offset = offset.ok_or(ConversionError::TimeOutOfRange)?;
+        if limits.reader != TimeReader::Strict {
+            return Err(ConversionError::TimeOutOfRange);
+        }
+        let offset = time.offset.ok_or(ConversionError::TimeOutOfRange)?;
         return Ok(format!("{}{offset}", limits.check(time.local)?));
     };
     let zone = if time.offset.is_some() { "Z" } else { "" };
@@ -189,13 +191,11 @@ fn parse(
         }
         return Ok(time.or_else(|| WrittenTime::printed(text)));
     };
-    let guessed = || {
-        number
-            .plain_digits()
-            .and_then(unit_by_length)
-            .filter(|_| guesses_unit)
+    let unit = match options.unit {
+        None if guesses_unit => number.plain_digits().and_then(unit_by_length),
+        configured => configured,
     };
-    if let Some(unit) = options.unit.or_else(guessed) {
+    if let Some(unit) = unit {
         let time = nanoseconds(&number, unit).and_then(WrittenTime::since_1970);
         return time.map(Some).ok_or(ConversionError::TimeOutOfRange);
     }
@@ -221,7 +221,10 @@ fn names_utc(format: &str) -> bool {
 
 /// The unit in which ClickHouse reads a number with so many digits.
 fn unit_by_length(digits: usize) -> Option<Unit> {
-    Unit::by_digits(digits).filter(|_| !matches!(digits, 12 | 15 | 18))
+    match digits {
+        12 | 15 | 18 => None,
+        _ => Unit::by_digits(digits),
+    }
 }
 
 /// Rounds as PostgreSQL does. `None` if the result is too large.

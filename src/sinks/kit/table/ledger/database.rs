@@ -242,10 +242,11 @@ impl<S: LedgerConnector> Ledger<S> {
             .contended_until
             .lock()
             .is_some_and(|end| Instant::now() < end);
-        messages
-            .get(..CONTENDED_MESSAGES)
-            .filter(|_| is_contended)
-            .unwrap_or(messages)
+        if is_contended {
+            messages.get(..CONTENDED_MESSAGES).unwrap_or(messages)
+        } else {
+            messages
+        }
     }
 
     /// Runs transactions until each message has a result or is deferred. A deferred constraint or

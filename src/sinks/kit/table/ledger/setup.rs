@@ -145,8 +145,9 @@ impl<S: LedgerConnector> LedgerSession<S> {
         }
         if has_state {
             let state = self.select(&tables.select_state()).await?;
-            let refusal = tables.read_state(&state).err();
-            check.findings.extend(refusal.filter(|_| !state.is_empty()));
+            if !state.is_empty() {
+                check.findings.extend(tables.read_state(&state).err());
+            }
         }
         Ok(())
     }

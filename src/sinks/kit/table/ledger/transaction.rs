@@ -90,8 +90,9 @@ impl<S: LedgerConnector> LedgerSession<S> {
         let identities = converted.iter().filter_map(|message| message.identity);
         let ids = identities.flat_map(LedgerIdentity::entry_ids).collect();
         let mut entries = self.read_entries(context, ids, pruned_until).await?;
-        entries.pruned_until =
-            pruned_until.filter(|_| !context.settings.table().mapping.ledger.apply_pruned);
+        if !context.settings.table().mapping.ledger.apply_pruned {
+            entries.pruned_until = pruned_until;
+        }
         let mut outcome = self
             .run_savepoint_batches(program, rows, &mut converted, &mut entries)
             .await?;

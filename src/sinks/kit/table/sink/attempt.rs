@@ -192,7 +192,10 @@ impl<'a> StoreAttempt<'a> {
         if !needs_lookup(fault) {
             return Ok(None);
         }
-        let only_message = inserted.first().copied().filter(|_| inserted.len() == 1);
+        let only_message = match inserted {
+            [position] => Some(*position),
+            _ => None,
+        };
         let Some(culprit) = self.call.take_aborted_by().or(only_message) else {
             return Ok(None);
         };

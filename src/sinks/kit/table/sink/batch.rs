@@ -188,10 +188,10 @@ impl<'sink, D: Database> Writer for TableBatchWriter<'sink, D> {
                 None => drop(table.store(layout, rows, &mut attempt).await?),
             }
             attempt.finish();
-            let stored = call.positions().find_map(|position| {
-                let first = rows.of_message(position).next();
-                first.filter(|_| !call.has_failed(position))
-            });
+            let stored = call
+                .positions()
+                .filter(|position| !call.has_failed(*position))
+                .find_map(|position| rows.of_message(position).next());
             if let Some(row) = stored.and_then(|row| rows.as_test_row(row, layout)) {
                 *table.accepted_row.lock() = Some(Arc::new(row));
             }

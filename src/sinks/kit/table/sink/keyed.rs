@@ -108,8 +108,10 @@ impl<D: Database> KeyedTable<'_, D> {
 impl<D: Database> TableSink<D> {
     /// The stream, if the sink has a `key` and can read the stream.
     pub(super) fn followed_stream(&self) -> Option<Arc<dyn StreamHistory>> {
-        let stream = self.stream_history.lock().clone();
-        stream.filter(|_| !self.layout.key.is_empty())
+        if self.layout.key.is_empty() {
+            return None;
+        }
+        self.stream_history.lock().clone()
     }
 
     /// The history of each table. With `key`, the first call reads the whole tables.
@@ -133,10 +135,10 @@ impl<D: Database> TableSink<D> {
         let bound = self.stream();
         // If the server's creation time needs a correction, the scan has no time limit, so it must
         // not delay the bind.
-        let Some(stream) = self
-            .followed_stream()
-            .filter(|_| bound.correction.is_none())
-        else {
+        if bound.correction.is_some() {
+            return;
+        }
+        let Some(stream) = self.followed_stream() else {
             return;
         };
         for history in bound.histories.get().into_iter().flatten() {
@@ -168,7 +170,9 @@ impl<D: Database> TableSink<D> {
         let correction = stream.correction.as_ref();
         let mut epochs = Epochs::since(stream.created);
         let mut in_table = Vec::new();
-        if let Some((age, end)) = correction.filter(|_| !self.layout.key.is_empty()) {
+        if let Some((age, end)) = correction
+            && !self.layout.key.is_empty()
+        {
             let scanned = self.scan(database).await;
             in_table = scanned.map_err(|fault| Fault::sink_down(fault.detail()))?;
             let last_sequence = end.last_sequence().await.ok_or_else(|| {
@@ -316,9 +320,10 @@ impl<D: Database> TableSink<D> {
 
     /// Whether a row with the sequence of this message proves that the message is stored.
     pub(super) async fn can_recognize(&self, message: Identity) -> Option<bool> {
-        let followed = self.followed_stream();
-        let Some(history) = followed.filter(|_| self.layout.of_versions().timestamp().is_none())
-        else {
+        if self.layout.of_versions().timestamp().is_some() {
+            return Some(true);
+        }
+        let Some(history) = self.followed_stream() else {
             return Some(true);
         };
         let stream = self.stream();
