@@ -1,7 +1,7 @@
 //! Lets a slow request of a sink continue in the background after the write of its batch has ended.
 //!
-//! A slow request then holds its own slot, and not its batch: the other messages are settled, and
-//! the next batch begins.
+//! The request still counts against the sink's concurrency, but no longer delays its batch: the
+//! other messages are acknowledged, and the next batch begins.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -15,9 +15,10 @@ use crate::delivery::LateResult;
 use crate::disposition::Fault;
 use crate::disposition::backpressure::Permit;
 
-/// How long a write waits for the response to one of its concurrent requests.
+/// A request with one message moves to the background after this time, unless order must be kept.
 pub(super) const SINGLE_RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
-/// How long the batches of other destinations wait for the response to a batch.
+/// Any other request can move to the background after this time, so that other destinations
+/// continue.
 pub(super) const BATCH_RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Lets a request continue as a task, until its timeout. The task returns the `permit` to the rate
@@ -49,7 +50,7 @@ pub(super) fn continue_in_background(
     }))
 }
 
-/// The fault of a request without a response.
+/// Returns the fault of a request without a response.
 pub(super) fn timed_out(request_timeout: Duration) -> Fault {
     Fault::transient(format!(
         "the write did not end within {request_timeout:?}; its outcome is unknown"

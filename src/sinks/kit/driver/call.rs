@@ -13,19 +13,20 @@ use crate::delivery::{BoxFuture, FaultContext, Origin};
 use crate::disposition::{Fault, Quote};
 use crate::message::record::Record;
 
-/// The sink notes here what it learns about single messages. These results count even if the call
-/// runs into its deadline.
+/// The messages that a sink must store, and the results that it reports for single messages. Those
+/// results count even if the call later times out.
 pub(in crate::sinks) struct Call<'a> {
     positions: Range<usize>,
     messages: &'a [&'a Record],
     results: Mutex<CallResults>,
 }
 
-/// The remainder of a call, which borrows nothing from its batch and so can outlive the write. It
-/// yields a call with the results of single messages, and the result of all other messages.
+/// The rest of a call, as a future that borrows nothing from the batch and so can outlive the
+/// write. It yields the results of single messages (in a [`Call`]), and the result of all other
+/// messages.
 pub(super) type Continuation = BoxFuture<'static, (Call<'static>, Result<(), Fault>)>;
 
-/// What the sink has reported during a call.
+/// Everything that the sink has reported during a call.
 #[derive(Default)]
 pub(super) struct CallResults {
     /// The results of single messages, each with its position.
@@ -99,7 +100,7 @@ impl std::fmt::Debug for Call<'_> {
     allow(dead_code, reason = "sinks are optional")
 )]
 impl<'a> Call<'a> {
-    /// `messages`: all messages of the request.
+    /// Creates a call for these positions. `messages` has all messages of the request.
     pub(super) fn new(positions: Range<usize>, messages: &'a [&'a Record]) -> Self {
         let messages = messages.get(positions.clone()).unwrap_or_default();
         Self {
@@ -109,12 +110,12 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// The positions in the request of the messages to store. Never empty.
+    /// Returns the positions in the request of the messages to store. Never empty.
     pub(in crate::sinks) fn positions(&self) -> Range<usize> {
         self.positions.clone()
     }
 
-    /// The messages at these positions.
+    /// Returns the messages at these positions.
     pub(in crate::sinks) const fn messages(&self) -> &'a [&'a Record] {
         self.messages
     }
@@ -142,9 +143,9 @@ impl<'a> Call<'a> {
         self.results.lock().has_lock_conflict = true;
     }
 
-    /// Makes the future of `continuation` the rest of this call, which must then return `Ok`. The
-    /// future reports to the call that it is given, which has no messages. The write can end before
-    /// it.
+    /// Hands the rest of this call to a future, which the driver can move to the background if it
+    /// is slow. `store` must then return `Ok`. `continuation` gets a new call to report to, with
+    /// the same positions but without the messages.
     pub(in crate::sinks) fn continue_with<Remainder>(
         &self,
         continuation: impl FnOnce(Call<'static>) -> Remainder,
@@ -155,20 +156,20 @@ impl<'a> Call<'a> {
         self.results.lock().continuation = Some(Box::pin(remainder));
     }
 
-    /// Notes how the destination explains the failure of the call. Words about several messages are
-    /// dropped, since they could quote one of them in the dead letter of another.
+    /// Records the destination's own error text for the call. The text is dropped if the call has
+    /// several messages, since it could reveal one message in the dead letter of another.
     pub(in crate::sinks) fn quote(&self, quote: Quote) {
         if self.positions.len() == 1 {
             self.quote_for(self.positions.start, quote);
         }
     }
 
-    /// Notes how the destination explains the failure of one message.
+    /// Records the destination's own error text for one message.
     pub(in crate::sinks) fn quote_for(&self, position: usize, quote: Quote) {
         self.results.lock().quotes.insert(position, quote);
     }
 
-    /// Whether the sink has reported a failure of this message.
+    /// Returns whether the sink has reported a failure of this message.
     pub(in crate::sinks) fn has_failed(&self, position: usize) -> bool {
         self.results
             .lock()

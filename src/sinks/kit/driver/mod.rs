@@ -48,14 +48,14 @@ pub(in crate::sinks) enum Grouping {
     Partition,
 }
 
-/// What a sink does itself.
+/// The steps of a write that are specific to a sink.
 pub(in crate::sinks) trait Writer: Send + Sync {
     /// Encoded messages.
     type Request: Send;
 
     fn grouping(&self) -> Grouping;
 
-    /// The most calls of [`store`](Self::store) at once, over all batches.
+    /// Returns the limit for concurrent calls of [`store`](Self::store), over all batches.
     fn concurrency(&self) -> usize {
         1
     }
@@ -66,13 +66,13 @@ pub(in crate::sinks) trait Writer: Send + Sync {
         false
     }
 
-    /// The partition of a message, for [`Grouping::Partition`].
+    /// Returns the partition of a message, for [`Grouping::Partition`].
     fn partition(&self, _record: &Record) -> Result<Arc<str>, Refusal> {
         Ok(Arc::default())
     }
 
-    /// Whether two messages surely have the same partition. This saves computing it for most
-    /// messages of a batch.
+    /// Returns whether two messages surely have the same partition. This saves computing it for
+    /// most messages of a batch.
     fn have_same_partition(&self, _previous: &Record, _next: &Record) -> bool {
         false
     }
@@ -80,8 +80,8 @@ pub(in crate::sinks) trait Writer: Send + Sync {
     /// Begins an empty request for these messages.
     fn begin(&self, messages: &[&Record]) -> Self::Request;
 
-    /// Appends a message to the request, at the next position. A refused message gets no position,
-    /// and must leave the request as it was.
+    /// Appends a message to the request, at the next position, and returns its destination, such as
+    /// a table or a URL. A refused message gets no position, and must leave the request as it was.
     fn encode(&self, request: &mut Self::Request, record: &Record) -> Result<Destination, Refusal>;
 
     /// Stores the messages that `call` names by position, which is their index in the request. That

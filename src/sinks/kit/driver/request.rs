@@ -86,7 +86,7 @@ fn groups<'a>(
     }
 }
 
-/// One group for each partition, in the order of their first messages.
+/// Returns one group for each partition, in the order of their first messages.
 fn partitions<'a>(
     writer: &impl Writer,
     batch: &'a WriteBatch,

@@ -35,7 +35,8 @@ const RATE_LIMIT_TIMEOUT: Duration = Duration::from_millis(250);
 /// How long a request still waits for its permit after that time is used up.
 const MIN_PERMIT_TIMEOUT: Duration = Duration::from_millis(5);
 
-/// The write of one batch, once earlier batches allow it to begin.
+/// Sends the requests of one batch. It is created once the earlier batches allow this batch to
+/// begin.
 pub(super) struct RequestSender<'a, W> {
     writer: &'a W,
     batch: &'a WriteBatch,
@@ -46,6 +47,7 @@ pub(super) struct RequestSender<'a, W> {
     state: Mutex<SendingProgress>,
 }
 
+/// The state that the concurrent requests of a batch share.
 struct SendingProgress {
     report: WriteReport,
     consecutive_failures: usize,
@@ -53,13 +55,14 @@ struct SendingProgress {
     halted_by: Option<Fault>,
 }
 
-/// How a call has ended for the write.
+/// The ways in which the wait for a call can end.
 enum CallOutcome {
-    /// The results of single messages, and that of all others.
+    /// The results of single messages, the result of all other messages, and the permit to give
+    /// back.
     Response(CallResults, Result<(), Fault>, Permit),
     /// The results that came before the deadline.
     Timeout(CallResults),
-    /// The request is still in flight, and the report says so.
+    /// The request continues in the background, and the report already says so.
     InFlight,
 }
 
@@ -202,7 +205,8 @@ impl<'a, W: Writer> RequestSender<'a, W> {
         }
     }
 
-    /// Which limits apply to a call for the records with these indexes.
+    /// Describes the call for the messages at these batch indexes to the pacer, which chooses the
+    /// limits by it.
     fn route(&self, indexes: &[usize]) -> CallRoute {
         let isolation = &self.pacing.isolation;
         let grouping = self.writer.grouping();
@@ -225,8 +229,8 @@ impl<'a, W: Writer> RequestSender<'a, W> {
         }
     }
 
-    /// Waits for `ready`. `None`: the write has been halted or its time is over, so no call may
-    /// begin.
+    /// Waits for `ready`. Returns `None` if the write has been halted or its time is over, so no
+    /// call may begin.
     async fn before_slice_ends<T>(&self, ready: impl Future<Output = T>) -> Option<T> {
         let is_halted = || self.state.lock().halted_by.is_some();
         if is_halted() || self.slice_end.is_some_and(|end| end <= Instant::now()) {
@@ -283,7 +287,8 @@ impl<'a, W: Writer> RequestSender<'a, W> {
         }
     }
 
-    /// After this time the write goes on without the response to a request. `None`: it must wait.
+    /// Returns the time after which a request with this many messages continues in the background,
+    /// or `None` if the write must wait for its response.
     fn time_until_background(&self, messages: usize) -> Option<Duration> {
         let isolation = &self.pacing.isolation;
         if !isolation.may_leave_requests {
@@ -297,8 +302,8 @@ impl<'a, W: Writer> RequestSender<'a, W> {
         }
     }
 
-    /// Calls the sink. The deadline begins again whenever a message gets its result. `None`: the
-    /// deadline has passed.
+    /// Calls the sink. The deadline begins again whenever a message gets its result. Returns `None`
+    /// if the deadline has passed.
     async fn store(&self, request: &mut W::Request, call: &Call<'_>) -> Option<Result<(), Fault>> {
         let request_timeout = self.pacing.request_timeout;
         let mut stored = pin!(self.writer.store(request, call));
@@ -350,7 +355,7 @@ impl<'a, W: Writer> RequestSender<'a, W> {
         summary
     }
 
-    /// Whether each call goes to one destination (such as a table or a URL) that is paced
+    /// Returns whether each call goes to one destination (such as a table or a URL) that is paced
     /// separately.
     fn has_limits_per_destination(&self) -> bool {
         self.pacing.isolation.may_hold_back
@@ -361,7 +366,8 @@ impl<'a, W: Writer> RequestSender<'a, W> {
     }
 
     /// Ends the write if the sink seems to be down, and at the first failure with
-    /// `delivery.strict`. `destination` is that of the call, if it has one of its own.
+    /// `delivery.strict`. `destination` is the default value unless the call's destination is paced
+    /// separately.
     fn halt_if_needed(&self, summary: CallSummary, destination: Destination) {
         let mut state = self.state.lock();
         if summary.stored > 0 {
@@ -386,7 +392,8 @@ impl<'a, W: Writer> RequestSender<'a, W> {
         }
     }
 
-    /// Leaves the remaining messages to the next write, so that they overtake none that has failed.
+    /// Leaves the remaining messages to the next write, so that they do not overtake a failed
+    /// message.
     fn halt(&self) {
         self.state.lock().halted_by.get_or_insert(Fault::Deferred);
     }

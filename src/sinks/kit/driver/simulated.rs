@@ -22,7 +22,7 @@ pub type Endpoint = dyn Fn(Envelope) -> BoxFuture<'static, Result<(), Fault>> + 
 /// Accepts or fails the request for a batch as a whole, before the endpoint gets its messages.
 pub type Gateway = dyn Fn(&[&Record]) -> Result<(), Fault> + Send + Sync;
 
-/// The sink.
+/// A sink whose requests are calls of an [`Endpoint`] function.
 #[non_exhaustive]
 pub struct SimulatedHttp {
     endpoint: Arc<Endpoint>,

@@ -37,7 +37,7 @@ impl CallSummary {
         }
     }
 
-    /// For a call in which each message is a request.
+    /// Returns the feedback for a pipelined call, in which each message counts as a request.
     pub(super) const fn feedback_of_pipeline(&self) -> Feedback {
         Feedback {
             accepted: self.stored + self.refused,
@@ -47,7 +47,8 @@ impl CallSummary {
         }
     }
 
-    /// For a call that is one request. `is_batch`: the request has several messages.
+    /// Returns the feedback for a call that is one request. `is_batch` says that it has several
+    /// messages.
     pub(super) fn feedback_of_request(&self, is_batch: bool) -> Feedback {
         Feedback {
             accepted: (self.stored + self.refused).min(1),

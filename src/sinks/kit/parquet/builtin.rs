@@ -24,12 +24,13 @@ pub(in crate::sinks) const BUILTIN_COLUMNS: [&str; 8] = [
 pub(in crate::sinks) const IDENTITY_COLUMNS: [&str; 3] =
     ["stream", "stream_sequence", "timestamp_ns"];
 
-/// A part of the message.
+/// A column that holds a part of the message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum BuiltinColumn {
     Stream,
     StreamSequence,
-    /// Spark reads no timestamp in nanoseconds, but the identity of a message needs them.
+    /// The time as an integer of nanoseconds. A message's identity needs that precision, and Spark
+    /// cannot read it as a timestamp.
     TimestampNs,
     Timestamp,
     Subject,
@@ -43,13 +44,13 @@ pub(super) enum BuiltinColumn {
     PayloadBytes,
 }
 
-/// The fields of [`BUILTIN_COLUMNS`].
+/// Returns the fields of [`BUILTIN_COLUMNS`].
 pub(in crate::sinks) fn builtin_fields() -> Vec<ParquetField> {
     let field = |name: &str| BuiltinColumn::named(name).map(|builtin| builtin.field(name));
     BUILTIN_COLUMNS.into_iter().filter_map(field).collect()
 }
 
-/// The column with the name of the stream.
+/// Returns the column with the name of the stream.
 pub(in crate::sinks) fn stream_field() -> ParquetField {
     BuiltinColumn::Stream.field("stream")
 }
@@ -70,7 +71,7 @@ impl BuiltinColumn {
         })
     }
 
-    /// The part that a field of this name gets.
+    /// Returns the built-in column that has this field's name, if there is one.
     pub(super) fn of(field: &ParquetField) -> Option<Self> {
         let builtin = Self::named(&field.name)?;
         let holds_bytes = builtin == Self::Payload && field.kind == Type::Bytes;

@@ -46,8 +46,9 @@ impl Arena {
 }
 
 impl Cell {
-    /// The cell for a value that was already converted for [`Type::storage`]. `None` if the value
-    /// does not fit, which can still happen because that conversion does not parse a time of day.
+    /// Returns the cell for a value that was already converted for [`Type::storage`]. `None` if the
+    /// value does not fit, which can still happen because that conversion does not parse a time of
+    /// day.
     pub(super) fn of(value: &ColumnValue<'_>, kind: &Type, arena: &mut Arena) -> Option<Self> {
         match (value, kind) {
             (ColumnValue::Null, _) => Some(Self::Null),
@@ -108,7 +109,7 @@ impl Cell {
         duration.as_micros().try_into().ok().map(Self::Long)
     }
 
-    /// The value as `jetsink explain` shows it. `None` for NULL.
+    /// Returns the value as `jetsink explain` shows it. `None` for NULL.
     pub(super) fn shown(&self, kind: &Type) -> Option<String> {
         let after_epoch = |duration: SignedDuration| DateTime::from(EPOCH).saturating_add(duration);
         Some(match (self, kind) {
@@ -151,7 +152,7 @@ impl Cell {
         })
     }
 
-    /// The value as an element of a JSON array.
+    /// Returns the value as an element of a JSON array.
     fn as_json_element(&self, list: &Type) -> String {
         let kind = list.innermost();
         let is_string = !matches!(self, Self::List(_))
@@ -172,7 +173,7 @@ impl Cell {
     }
 }
 
-/// The digits of a decimal that is written with all places of its scale.
+/// Returns the digits of a decimal that is written with all places of its scale.
 fn unscaled(text: &str) -> Option<i128> {
     let mut digits = text.chars().filter_map(|character| character.to_digit(10));
     let magnitude = digits.try_fold(0_i128, |number, digit| {

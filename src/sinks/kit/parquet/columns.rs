@@ -6,8 +6,8 @@ use crate::base::value::{Checks, DataType};
 use crate::sinks::TableOutline;
 use crate::sinks::kit::table::{DeclaredColumn, DeclaredColumns};
 
-/// The fields for new columns. All are nullable, since a message without a required value is
-/// refused when its columns are read.
+/// Returns the fields for new columns. All are nullable, since a message without a required value
+/// is refused when its columns are read.
 pub(in crate::sinks) fn declared_fields(columns: &DeclaredColumns) -> Vec<ParquetField> {
     let field = |column: &DeclaredColumn| {
         ParquetField::optional(&column.name, Type::declared(&column.data_type()))
@@ -47,7 +47,7 @@ pub(in crate::sinks) fn check_columns(
     }
 }
 
-/// 0 unless the type is a decimal with a size, or an array of them.
+/// Returns the declared digits of a decimal or an array of decimals, and 0 for any other type.
 fn precision(data_type: &DataType) -> u8 {
     if let DataType::Array(element) = data_type {
         precision(element)
@@ -58,7 +58,8 @@ fn precision(data_type: &DataType) -> u8 {
     }
 }
 
-/// See [`SinkSettings::table_outline`](crate::sinks::SinkSettings::table_outline).
+/// Describes the columns for
+/// [`SinkSettings::table_outline`](crate::sinks::SinkSettings::table_outline).
 pub(in crate::sinks) fn outline(columns: &DeclaredColumns) -> TableOutline {
     let value = |column: &DeclaredColumn| (column.name.clone(), column.from.clone());
     let options = |column: &DeclaredColumn| (column.name.clone(), column.options.clone());

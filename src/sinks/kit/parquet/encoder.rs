@@ -19,7 +19,7 @@ use crate::message::record::{PayloadMode, Record};
 use crate::sinks::RowValue;
 use crate::sinks::kit::table::{DeclaredColumns, ValueBuffer, ValueReader};
 
-/// Knows the value of each field of a file.
+/// Turns messages into rows, and rows into files, for one list of fields.
 #[derive(Debug)]
 pub(in crate::sinks) struct ParquetEncoder {
     fields: Arc<[ParquetField]>,
@@ -69,7 +69,7 @@ pub(in crate::sinks) struct ParquetRow {
 }
 
 impl ParquetRow {
-    /// In the order of the fields.
+    /// Returns the cells in the order of the fields.
     pub(in crate::sinks) fn cells(&self) -> &[Cell] {
         &self.cells
     }
@@ -90,11 +90,11 @@ impl fmt::Debug for ParquetRow {
 }
 
 impl ParquetEncoder {
-    /// An encoder for the fields of a table. A field gets the declared column of its name, or else
-    /// that part of the message, or else NULL.
+    /// Creates an encoder for the fields of an existing table. A field gets the declared column of
+    /// its name, or else the built-in column of its name, or else NULL.
     ///
     /// # Errors
-    /// No message could have a row.
+    /// The fields do not fit the settings, so every message would be refused.
     pub(in crate::sinks) fn new(
         fields: Vec<ParquetField>,
         columns: &DeclaredColumns,
@@ -131,7 +131,8 @@ impl ParquetEncoder {
         Ok(encoder)
     }
 
-    /// As [`new`](Self::new), for fields that jetsink has made for these columns.
+    /// Like [`new`](Self::new), but without its checks, for fields that jetsink has derived from
+    /// `columns`.
     pub(in crate::sinks) fn for_own_schema(
         fields: Vec<ParquetField>,
         columns: &DeclaredColumns,
@@ -161,7 +162,8 @@ impl ParquetEncoder {
         }
     }
 
-    /// Leaves the fields at these positions to [`ParquetRow::set`], even if one has the name `stream`.
+    /// Leaves the fields at these positions NULL for [`ParquetRow::set`], even if a field has a
+    /// built-in name such as `stream`.
     pub(in crate::sinks) fn leave_null(&mut self, positions: std::ops::Range<usize>) {
         if let Some(sources) = self.sources.get_mut(positions) {
             sources.fill(ParquetFieldSource::Nothing);
@@ -223,7 +225,7 @@ impl ParquetEncoder {
         Ok(())
     }
 
-    /// The row of a message, for `jetsink explain`.
+    /// Returns the row of a message, for `jetsink explain`.
     ///
     /// # Errors
     /// As [`read`](Self::read).
@@ -244,7 +246,7 @@ impl ParquetEncoder {
         self.fields.iter().zip(row.cells()).map(shown).collect()
     }
 
-    /// An empty row group.
+    /// Returns an empty row group.
     pub(in crate::sinks) fn row_group(&self) -> RowGroup {
         RowGroup::new(&self.fields)
     }
@@ -273,7 +275,7 @@ impl ParquetEncoder {
         SerializedFileWriter::new(out, schema, Arc::new(properties))
     }
 
-    /// A file with these rows. Blocks.
+    /// Encodes these rows as a complete file. This blocks the thread.
     pub(in crate::sinks) fn file(&self, rows: RowGroup) -> Result<Vec<u8>, ParquetError> {
         // A buffer that grows is copied each time. Capacity that stays unused costs no memory.
         let out = Vec::with_capacity(rows.size());

@@ -1,4 +1,4 @@
-//! The columns of a file, and their types.
+//! The columns of a Parquet file, and their types.
 
 use std::fmt;
 
@@ -63,7 +63,7 @@ impl ParquetField {
 }
 
 impl Type {
-    /// The type of a new column.
+    /// Returns the type of a new column that has this type in the configuration.
     pub(super) fn declared(data_type: &DataType) -> Self {
         match data_type {
             DataType::Text | DataType::Json => Self::Text,
@@ -81,12 +81,12 @@ impl Type {
         }
     }
 
-    /// A list whose elements can be NULL.
+    /// Returns a list whose elements can be NULL.
     pub(super) fn list_of(element: Self) -> Self {
         Self::List(Box::new(ParquetField::optional("element", element)))
     }
 
-    /// The type of the single values within lists.
+    /// Returns the type of the single values within lists.
     pub(super) fn innermost(&self) -> &Self {
         if let Self::List(element) = self {
             element.kind.innermost()
@@ -95,7 +95,8 @@ impl Type {
         }
     }
 
-    /// What the type holds, for the conversion of values that are declared as `declared`.
+    /// Returns the type to which values are converted for this field. `declared` is the configured
+    /// type, which tells a list of JSON from a list of text.
     pub(super) fn storage(&self, declared: &DataType) -> ColumnType {
         match self {
             Self::Boolean => ColumnType::Boolean,
@@ -127,7 +128,7 @@ impl Type {
     }
 }
 
-/// In the words of the setting `type`, where it has the type.
+/// Uses the names of the setting `type` where possible.
 impl fmt::Display for Type {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(match self {

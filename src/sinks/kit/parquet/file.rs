@@ -17,7 +17,7 @@ use crate::sinks::kit::table::{DeclaredColumn, DeclaredColumns};
 /// A row group is written when its rows take this much memory.
 const ROW_GROUP_BYTES: usize = 16 << 20;
 
-/// Writes the columns of Parquet objects, then `stream`, then the declared columns.
+/// Writes a file with the built-in columns, then `stream`, then the declared columns.
 pub(crate) struct ParquetFile<W: Write + Send> {
     encoder: ParquetEncoder,
     row: ParquetRow,
@@ -25,7 +25,7 @@ pub(crate) struct ParquetFile<W: Write + Send> {
     writer: SerializedFileWriter<W>,
 }
 
-/// Why there is no file.
+/// The reason why the file cannot be written.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ParquetFileError {
     #[error("the sink has the setting rows, and a Parquet file has one row for each message")]
@@ -65,7 +65,8 @@ impl<W: Write + Send> ParquetFile<W> {
         })
     }
 
-    /// Adds a message, unless the inner result refuses it. Blocks when a row group is full.
+    /// Adds a message. The inner error refuses only this message, and the outer error ends the
+    /// file. Blocks the thread while it writes a full row group.
     pub(crate) fn write(
         &mut self,
         record: &Record,
@@ -90,7 +91,7 @@ impl<W: Write + Send> ParquetFile<W> {
     }
 }
 
-/// The columns of the table, without those that `builtin` has already.
+/// Returns the columns of the table, without those that `builtin` has already.
 fn additional_columns(
     table: &TableOutline,
     builtin: &[ParquetField],

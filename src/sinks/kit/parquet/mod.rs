@@ -1,7 +1,7 @@
 //! Writes messages as Parquet, for objects, Iceberg tables and `jetsink export`.
 //!
-//! An [`ParquetEncoder`] reads a message into a [`ParquetRow`], whose cells have the types of its [`ParquetField`]s.
-//! Rows collect in a [`RowGroup`], and row groups make a file.
+//! A [`ParquetEncoder`] reads a message into a [`ParquetRow`], whose cells have the types of its
+//! [`ParquetField`]s. Rows collect in a [`RowGroup`], and row groups make a file.
 
 #![cfg_attr(
     not(feature = "iceberg"),

@@ -25,7 +25,7 @@ pub(in crate::sinks) struct RowGroup {
     rows: usize,
 }
 
-/// What a table's metadata says about one column of a file.
+/// The statistics of one column, for the metadata of an Iceberg table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::sinks) struct ColumnMetrics {
     pub(in crate::sinks) nulls: u64,
@@ -98,12 +98,12 @@ impl RowGroup {
         self.rows == 0
     }
 
-    /// The memory that the rows take, in bytes.
+    /// Returns the memory that the rows take, in bytes.
     pub(in crate::sinks) fn size(&self) -> usize {
         self.chunks.iter().map(|chunk| chunk.size).sum()
     }
 
-    /// The length of the longest text or byte string.
+    /// Returns the length of the longest text or byte string.
     pub(super) fn longest_value(&self) -> usize {
         let longest = self.chunks.iter().filter_map(|chunk| {
             if let ChunkValues::Bytes(values) = &chunk.values {
@@ -115,7 +115,7 @@ impl RowGroup {
         longest.max().unwrap_or(0)
     }
 
-    /// In the order of the fields.
+    /// Returns the statistics of each column, in the order of the fields.
     pub(in crate::sinks) fn metrics(&self) -> Vec<ColumnMetrics> {
         let metrics = |(chunk, field): (&ColumnChunk, &ParquetField)| ColumnMetrics {
             nulls: chunk.null_rows,
@@ -197,6 +197,8 @@ impl ColumnChunk {
         }
     }
 
+    /// Appends a cell, and flattens a list into values and levels. `outer` has the levels of the
+    /// enclosing list.
     fn push(&mut self, cell: Cell, field: &ParquetField, outer: Levels) {
         let present = Levels {
             definition: outer.definition + i16::from(!field.is_required),
@@ -263,8 +265,8 @@ impl ColumnChunk {
 }
 
 impl ChunkValues {
-    /// Returns the memory that the value takes. A cell of another type is left out, which makes
-    /// the writing of the file fail.
+    /// Appends a value, and returns the memory that it takes. A cell of another type is left out,
+    /// which makes the writing of the file fail.
     fn push(&mut self, cell: Cell) -> usize {
         fn add<T>(values: &mut Vec<T>, value: T) -> usize {
             values.push(value);

@@ -18,7 +18,7 @@ use crate::base::value::Digits;
 /// The bytes of a UUID, and of the largest decimal.
 const MAX_FIXED_WIDTH: u8 = 16;
 
-/// How the single values of a type are stored.
+/// The physical type in which Parquet stores the single values of a field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum StorageType {
     Boolean,
@@ -51,20 +51,21 @@ impl StorageType {
     }
 }
 
-/// The fewest bytes that hold so many digits and a sign.
+/// Returns the fewest bytes that hold so many digits and a sign.
 fn decimal_width(precision: u8) -> u8 {
     let limit = 10_u128.saturating_pow(precision.into());
     let fits = |width: &u8| limit <= 1_u128 << (8 * u32::from(*width) - 1);
     (1..MAX_FIXED_WIDTH).find(fits).unwrap_or(MAX_FIXED_WIDTH)
 }
 
-/// The schema of a file with these columns.
+/// Returns the schema of a file with these columns.
 pub(super) fn file_schema(fields: &[ParquetField]) -> Result<TypePtr, ParquetError> {
     let nodes = fields.iter().map(|field| node(&field.name, field));
     let message = Node::group_type_builder("jetsink").with_fields(nodes.collect::<Result<_, _>>()?);
     message.build().map(Arc::new)
 }
 
+/// Returns the schema node of a field. A list gets Parquet's standard three levels.
 fn node(name: &str, field: &ParquetField) -> Result<TypePtr, ParquetError> {
     let repetition = if field.is_required {
         Repetition::REQUIRED
@@ -132,7 +133,8 @@ fn logical_type(kind: &Type) -> Option<LogicalType> {
     })
 }
 
-/// The type of a column in an existing file. `None` for a type that no configured column can have.
+/// Returns the type of a column in an existing file. `None` for a type that no configured column
+/// can have.
 pub(in crate::sinks) fn stored_type(column: &Node) -> Option<Type> {
     let logical = column.get_basic_info().logical_type_ref();
     if column.is_group() {
@@ -164,7 +166,8 @@ pub(in crate::sinks) fn stored_type(column: &Node) -> Option<Type> {
     })
 }
 
-/// `nan_columns` names the columns that can have a NaN.
+/// Chooses the compression, dictionaries and statistics of a file. `nan_columns` names the columns
+/// that can have a NaN, and `longest_value` is the size of the largest value in bytes.
 pub(super) fn writer_properties(nan_columns: &[&str], longest_value: usize) -> WriterProperties {
     // The writer ends a page only between two of its batches, and holds three copies of a page.
     let batch_size = (DEFAULT_PAGE_SIZE / longest_value.max(1)).clamp(1, DEFAULT_WRITE_BATCH_SIZE);

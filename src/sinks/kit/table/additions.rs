@@ -16,8 +16,8 @@ pub(in crate::sinks) struct ColumnAddition {
 }
 
 impl Dialect<'_> {
-    /// The columns to add to the table `name`, which is quoted already. There are none if the table
-    /// needs more than that: it is then probably not the table that the operator means.
+    /// Returns the columns to add to the table `name`, which is quoted already. Returns none if the
+    /// table would still be unusable afterwards, since it is then probably the wrong table.
     pub(in crate::sinks) fn additions(
         &self,
         name: &str,
@@ -60,8 +60,8 @@ impl Dialect<'_> {
         }
     }
 
-    /// Gives `table` the columns that the daemon will add, so that a check sees the table as it
-    /// will be. Returns a finding for each.
+    /// Adds to `table` the columns that the daemon will add, so that a check sees the table as it
+    /// will be. Returns a finding for each added column.
     pub(in crate::sinks) fn simulate_additions(
         &self,
         name: &str,
@@ -106,7 +106,7 @@ impl ColumnAddition {
     }
 }
 
-/// Whether existing rows stay correct with a NULL in this column.
+/// Returns whether existing rows stay correct with a NULL in this column.
 fn is_safe_to_add(column: &LayoutColumn, layout: &TableLayout) -> bool {
     let is_configured = matches!(
         column.source,

@@ -1,4 +1,5 @@
-//! The one implementation of [`TableCatalog`] for the SQL databases.
+//! Describes the existing tables of an SQL database to `jetsink columns` and `jetsink init`, by
+//! implementing [`TableCatalog`].
 
 use super::lifecycle::in_time;
 use super::{ColumnType, SqlSettings, TableColumn, TableSchema, TableSettings};
@@ -70,6 +71,7 @@ fn summarize(name: &str, table: TableSchema) -> ExistingTable {
     }
 }
 
+/// Returns the broad kind of value that a column holds.
 fn content(column_type: &ColumnType, type_name: &str) -> ColumnContent {
     // SQLite has no type for times, so only the declared name shows the purpose of such a column.
     let is_named_time = ["datetime", "timestamp"].contains(&type_name.to_lowercase().as_str());
@@ -92,6 +94,7 @@ fn content(column_type: &ColumnType, type_name: &str) -> ColumnContent {
     }
 }
 
+/// Returns what the database does if an insert gives the column no value.
 fn fallback(column: &TableColumn, table: &TableSchema) -> ColumnFallback {
     if table.generated_columns.contains(&column.name) {
         ColumnFallback::Computed

@@ -1,10 +1,9 @@
-//! What a column can hold, in terms that all databases share. Each database maps its types to
-//! these.
+//! The column types that jetsink converts values to. Each database maps its own types to these.
 
 use super::convert::time::TimeLimits;
 use crate::base::value::{DataType, Digits};
 
-/// The type of a column, or of the elements of one.
+/// The type of a column, or of the elements of an array or a map.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::sinks) enum ColumnType {
     Integer(IntegerRange),
@@ -67,7 +66,7 @@ impl IntegerRange {
         Self { negative, positive }
     }
 
-    /// Whether the type holds this integer, which has no leading zeros.
+    /// Returns whether the type holds this integer, which has no leading zeros.
     pub(super) fn contains(self, integer: &str) -> bool {
         let (digits, limit) = match integer.strip_prefix('-') {
             Some(digits) => (digits, self.negative),
@@ -78,7 +77,8 @@ impl IntegerRange {
 }
 
 impl ColumnType {
-    /// The type for a declared one, where the database has no type of its own for the column.
+    /// Returns the column type for a type from the configuration. It applies where the database's
+    /// type says too little, as for a timestamp in a text column.
     pub(super) fn declared(data_type: &DataType) -> Self {
         match data_type {
             DataType::Text => Self::Text,
@@ -99,7 +99,7 @@ impl ColumnType {
         }
     }
 
-    /// The type of the single values within arrays and maps.
+    /// Returns the type of the single values within arrays and maps.
     pub(super) fn innermost(&self) -> &Self {
         if let Self::Array(elements) | Self::Map(elements) = self {
             elements.column_type.innermost()

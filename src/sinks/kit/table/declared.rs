@@ -1,4 +1,5 @@
-//! The setting `columns` on its own, for sinks that write files instead of SQL.
+//! The setting `columns` for sinks that write files, such as Parquet. It reuses the SQL sinks' code
+//! to extract and convert the values, without the other table settings.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +19,8 @@ use crate::disposition::Refusal;
 use crate::message::expression::RowExpression;
 use crate::message::record::{FieldPath, PayloadMode, Record};
 
-/// No database stands behind a file, so only the spellings that jetsink knows are valid.
+/// No database validates the values of a file, so only the spellings that jetsink knows are
+/// accepted.
 const TEXT_RULES: TextRules = TextRules {
     repertoire: Repertoire::Utf8,
     validates: false,
@@ -42,7 +44,7 @@ pub(in crate::sinks) struct DeclaredColumn {
 }
 
 impl DeclaredColumn {
-    /// The type with which the column is created.
+    /// Returns the type with which the column is created.
     pub(in crate::sinks) fn data_type(&self) -> DataType {
         let of_path = || match self.from.as_path().map(ToString::to_string).as_deref() {
             Some("stream_sequence") => DataType::Integer,
@@ -70,7 +72,8 @@ impl DeclaredColumn {
         );
     }
 
-    /// Whether the value is the whole payload, which the column can store without reading it.
+    /// Returns whether the value is the whole payload, which the column can store without reading
+    /// it.
     fn is_whole_payload(&self) -> bool {
         let path = self.from.as_path();
         path.is_some_and(|path| !path.is_within_payload())
@@ -91,14 +94,14 @@ impl DeclaredColumns {
         self.0.iter().map(|column| column.name.as_str())
     }
 
-    /// Whether `type`, `unit` or `format` gives this column a type.
+    /// Returns whether `type`, `unit` or `format` gives this column a type.
     #[cfg(feature = "iceberg")]
     pub(in crate::sinks) fn has_type(&self, name: &str) -> bool {
         self.iter()
             .any(|column| column.name == name && column.options.declared_type().is_some())
     }
 
-    /// See [`SinkSettings::keys_reading_body`](crate::sinks::SinkSettings::keys_reading_body).
+    /// Returns the settings that read the content of the payload, as `columns.<name>`.
     pub(in crate::sinks) fn keys_reading_body(&self) -> Vec<String> {
         self.iter()
             .filter(|column| column.from.reads(FieldPath::reads_body) && !column.is_whole_payload())
@@ -179,7 +182,8 @@ pub(in crate::sinks) struct ValueReader {
 pub(in crate::sinks) struct ValueBuffer(Option<BatchRows>);
 
 impl ValueReader {
-    /// `storage_of` gives the name of a column's type, and what that type holds.
+    /// Creates a reader for these columns. `storage_of` returns a column's type in the file: its
+    /// name for error messages, and the type to convert to.
     pub(in crate::sinks) fn new(
         columns: &DeclaredColumns,
         payload_mode: PayloadMode,
@@ -211,7 +215,7 @@ impl ValueReader {
         }
     }
 
-    /// The values in the order of the columns.
+    /// Returns the values in the order of the columns.
     ///
     /// # Errors
     /// A value does not fit its column, or the message lacks what a column needs.

@@ -1,7 +1,8 @@
 //! Deletes in a table with the setting `key`, and the advice that `jetsink check` gives on them.
 //!
 //! A delete clears the values of its row and sets the column `deleted`. After a real `DELETE`, the
-//! redelivery of an old message would bring the row back.
+//! redelivery of an old message would bring the row back. A *marker* is the empty message that the
+//! NATS server leaves when it removes a subject's last message, such as an expired key of a bucket.
 
 use super::column_type::ColumnType;
 use super::existing::{TableColumn, TableSchema};
@@ -22,20 +23,21 @@ const KEPT_SEQUENCES: u64 = 1_000_000;
 pub(in crate::sinks) enum Replacement {
     /// A new row of a key replaces the old one at once.
     Immediate,
-    /// Old rows stay until parts are merged, and would show again when the deleted one is removed.
+    /// Old rows stay until the engine merges them away (ClickHouse). Removing a deleted row before
+    /// that would make them visible again.
     OnMerge,
 }
 
 impl TableSettings {
-    /// Whether the markers that the server leaves for removed messages delete rows.
+    /// Returns whether the markers that the server leaves for removed messages delete rows.
     pub(in crate::sinks) fn takes_markers(&self, stream: &str) -> bool {
         TableLayout::new(&self.for_stream(stream)).takes_markers()
     }
 }
 
 impl TableLayout {
-    /// Whether the subject alone gives the key, or the parent key. A deletion marker has no
-    /// payload.
+    /// Returns whether the subject alone determines the key, or with `parent_key` the parent's key.
+    /// Only then can a marker, which has no payload, find its row.
     pub(super) fn has_key_in_subject(&self) -> bool {
         if let Some(parents) = &self.parents {
             return parents.has_key_in_subject();
@@ -60,13 +62,14 @@ impl TableLayout {
         self.has_deletes && self.has_key_in_subject()
     }
 
-    /// Whether jetsink writes the column `deleted`.
+    /// Returns whether jetsink writes the column `deleted`.
     pub(super) fn marks_deleted(&self) -> bool {
         self.column_of(&ColumnSource::Deleted).is_some()
     }
 
-    /// The layout without `deleted`, if the table exists and lacks it. That column is the last, so
-    /// rows of the whole layout still fit. A table with `parent_key` must have it.
+    /// Removes the column `deleted` from the layout if the existing table lacks it, except with
+    /// `parent_key`, which requires the column. It is the last column, so the other values of
+    /// encoded rows keep their positions.
     pub(in crate::sinks) fn for_table(mut self, table: Option<&TableSchema>) -> Self {
         let lacks_flag = table.is_some_and(|table| !table.columns.iter().any(is_deleted_flag));
         if lacks_flag && self.parents.is_none() {
@@ -77,8 +80,8 @@ impl TableLayout {
     }
 }
 
-/// Whether jetsink can use the column as its flag `deleted`. Another column of this name, such as a
-/// time or a computed value, is left alone.
+/// Returns whether jetsink can use the column as its flag `deleted`. Another column of this name,
+/// such as a time or a computed value, is left alone.
 fn is_deleted_flag(column: &TableColumn) -> bool {
     let holds_flag = |column_type: &ColumnType| {
         matches!(column_type, ColumnType::Boolean | ColumnType::Integer(_))
@@ -87,15 +90,15 @@ fn is_deleted_flag(column: &TableColumn) -> bool {
         || matches!(&column.column_type, ColumnType::Flexible(preferred) if holds_flag(preferred));
     let default = column.default.as_deref().unwrap_or_default().to_lowercase();
     let default = default.trim_start_matches("cast(").split(" as ").next();
-    // Also `b'0'`, `'0'::smallint` and `(0)`.
+    // The default must be false, which databases also spell `b'0'`, `'0'::smallint` or `(0)`.
     let default = default.and_then(|default| default.split("::").next());
     let default = default.map(|default| default.trim_matches(['b', '\'', '(', ')']));
     column.name == DELETED && has_type && matches!(default, Some("" | "false" | "0" | "null"))
 }
 
 impl Dialect<'_> {
-    /// What the operator should know about deletes in the table `name`, which is quoted already.
-    /// `layout` is [for this table](TableLayout::for_table).
+    /// Returns the warnings and the advice about deletes in the table `name`, which is quoted
+    /// already. `layout` must come from [`TableLayout::for_table`].
     pub(in crate::sinks) fn delete_findings(
         &self,
         name: &str,
@@ -121,7 +124,8 @@ impl Dialect<'_> {
         findings
     }
 
-    /// The columns that would make the database refuse each delete.
+    /// Reports the NOT NULL columns that would make the database refuse every delete, with the SQL
+    /// to change them.
     pub(super) fn not_null_problem(
         &self,
         name: &str,
@@ -192,6 +196,8 @@ impl Dialect<'_> {
         )
     }
 
+    /// Returns two suggestions with their SQL: a view that hides deleted rows, and a statement that
+    /// removes old deleted rows.
     fn view_and_cleanup_advice(&self, name: &str, layout: &TableLayout) -> [Finding; 2] {
         let (modifier, merge) = match self.replacement {
             Replacement::Immediate => ("", String::new()),

@@ -1,16 +1,18 @@
 //! Chooses the value of the column `stream_created`.
 //!
-//! In a table with the setting `key`, the row with the higher (`stream_created`, sequence) wins. An
-//! epoch is a run of messages that share one `stream_created`. That value is the creation time that
-//! the server reports, except in two cases.
+//! In a table with the setting `key`, the message with the higher (`stream_created`, sequence)
+//! keeps the row of a key. An *epoch* is a run of messages that share one `stream_created`. That
+//! value is the stream's creation time as the server *reports* it, except in two cases.
 //!
-//! Some servers move that time forward. Every redelivered message would then look newer than all
-//! rows. So if the stream is provably older than the server says, jetsink keeps the time that its
-//! rows have.
+//! Some servers move the reported time forward. Every redelivered message would then look newer
+//! than all rows. So if the stream is provably older than the server says, jetsink keeps the time
+//! that the stream's rows already have.
 //!
-//! A server that has lost writes uses their sequences again: the stream "steps back". New messages
-//! would look older than the rows of the lost messages, so each step back starts an epoch that is
-//! one microsecond later. All daemons compute the same value, and read it from the table.
+//! A server that has lost messages uses their sequences again: the stream *steps back*. New
+//! messages would look older than the rows of the lost messages, so each step back starts an epoch
+//! that is one microsecond later. For example, if a stream created at T loses the sequences 90 to
+//! 100, its new messages from 90 on get T + 1 µs. All daemons compute the same value, and read it
+//! from the table.
 
 use super::layout::{ColumnSource, TableLayout};
 use super::sql::{literal, quoted};
@@ -25,7 +27,7 @@ const MICROSECOND: i64 = 1000;
 /// belongs to a re-created stream.
 pub(super) const MAX_STEPS: i64 = 999;
 
-/// The rows with one value of `stream_created`.
+/// A summary of the table's rows that have one value of `stream_created`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Epoch {
     created: Timestamp,
@@ -58,13 +60,13 @@ pub(super) struct Epochs {
     pub(super) began: Timestamp,
     /// The epochs that get no new messages, oldest first.
     closed: Vec<Epoch>,
-    /// The time for new messages, unless the stream has stepped back.
+    /// The `stream_created` of new messages, unless the stream has stepped back.
     current: Timestamp,
     steps: Vec<StepBack>,
 }
 
 impl EpochQuery {
-    /// `microseconds` gives the SQL for a time as microseconds since 1970.
+    /// Builds the query. `microseconds` wraps an SQL time so that it gives microseconds since 1970.
     pub(super) fn new(
         layout: &TableLayout,
         stream: &str,
@@ -99,7 +101,7 @@ impl EpochQuery {
 }
 
 impl Epoch {
-    /// Reads a row of the [`EpochQuery`]. `None`: jetsink has not written these rows.
+    /// Reads a row of the [`EpochQuery`]. Returns `None` if jetsink has not written these rows.
     pub(super) fn read(row: &[Option<i64>]) -> Option<Self> {
         let number = |column: usize| row.get(column).copied().flatten();
         let time = |column| Some(Timestamp(number(column)?.checked_mul(1000)?));
@@ -111,7 +113,7 @@ impl Epoch {
         })
     }
 
-    /// The version of its newest row.
+    /// Returns the version of the epoch's newest row.
     pub(super) const fn newest(&self) -> RowVersion {
         RowVersion {
             created: self.created,
@@ -164,13 +166,14 @@ fn truncate_to_microseconds(Timestamp(time): Timestamp) -> Timestamp {
     Timestamp(time - time.rem_euclid(MICROSECOND))
 }
 
-/// Whether a value of `stream_created` is the reported creation time, or that of one of its steps.
+/// Returns whether a value of `stream_created` is the reported creation time, or that of one of its
+/// steps.
 fn derives_from(created: Timestamp, reported: Timestamp) -> bool {
     (0..=MAX_STEPS * MICROSECOND).contains(&created.0.saturating_sub(reported.0))
 }
 
 impl Epochs {
-    /// The single epoch of a stream whose reported creation time is right.
+    /// Returns the single epoch of a stream whose reported creation time is right.
     pub(super) fn since(created: Timestamp) -> Self {
         Self {
             began: created,
@@ -179,9 +182,11 @@ impl Epochs {
         }
     }
 
-    /// Rebuilds the epochs from the table, for a stream that is older than the server says.
-    /// `in_table` is [without steps](Epoch::without_steps). `last_sequence` is that of the stream,
-    /// read after the table.
+    /// Rebuilds the epochs from the table, for a stream that is older than the server says. It goes
+    /// from the newest epoch back, for as long as the rows can be from this stream.
+    ///
+    /// `in_table` comes from [`Epoch::without_steps`]. `last_sequence` is the stream's last
+    /// sequence, read after the table.
     pub(super) fn recover(mut in_table: Vec<Epoch>, age: StreamAge, last_sequence: u64) -> Self {
         let StreamAge {
             created,
@@ -229,7 +234,8 @@ impl Epochs {
         }
     }
 
-    /// The time for the message with this sequence. It never falls as the sequence rises.
+    /// Returns the `stream_created` for the message with this sequence. It never falls as the
+    /// sequence rises.
     pub(super) fn created_for(&self, sequence: u64) -> Timestamp {
         self.steps
             .iter()
@@ -238,7 +244,7 @@ impl Epochs {
             .fold(self.created_before_steps(sequence), Ord::max)
     }
 
-    /// The time that the message with this sequence had before any step back.
+    /// Returns the time that the message with this sequence had before any step back.
     pub(super) fn created_before_steps(&self, sequence: u64) -> Timestamp {
         self.closed
             .iter()
@@ -246,7 +252,7 @@ impl Epochs {
             .map_or(self.current, |epoch| epoch.created)
     }
 
-    /// Whether a row with this value of `stream_created` is from this stream.
+    /// Returns whether a row with this value of `stream_created` is from this stream.
     pub(super) fn contains(&self, created: Timestamp) -> bool {
         self.reported_times()
             .any(|reported| derives_from(created, reported))
@@ -257,14 +263,14 @@ impl Epochs {
         closed.chain([self.current])
     }
 
-    /// Whether a step back has started a later epoch at or below the sequence of this row.
+    /// Returns whether a step back has started a later epoch at or below the sequence of this row.
     pub(super) fn supersedes(&self, row: RowVersion) -> bool {
         let is_later = |step: &StepBack| step.created > row.created;
         let mut steps = self.steps.iter();
         steps.any(|step| is_later(step) && step.first_sequence <= row.sequence)
     }
 
-    /// The epoch after the one of this row, from this sequence on.
+    /// Returns the epoch that follows the epoch of this row, beginning at `first_sequence`.
     pub(super) const fn step_after(row: RowVersion, first_sequence: u64) -> StepBack {
         StepBack {
             created: Timestamp(row.created.0.saturating_add(MICROSECOND)),
@@ -272,8 +278,8 @@ impl Epochs {
         }
     }
 
-    /// Starts the epoch, or lowers its first sequence. Returns false if that changes nothing, or if
-    /// it is no step of this stream.
+    /// Starts the step's epoch, or lowers its first sequence. Returns false if that changes
+    /// nothing, or if the step's time does not belong to a step back of this stream.
     pub(super) fn add(&mut self, step: StepBack) -> bool {
         let is_step =
             self.contains(step.created) && self.reported_times().all(|time| time != step.created);

@@ -12,8 +12,8 @@ use crate::base::text::nearest;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(in crate::sinks) struct TableSchema {
     pub(in crate::sinks) columns: Vec<TableColumn>,
-    /// For each NOT NULL column, the clause of `ALTER TABLE` that lets it take NULL, in a database
-    /// that needs its whole definition for that.
+    /// For each NOT NULL column, the `ALTER TABLE` clause that makes it nullable. It is set only
+    /// where that clause must repeat the column's whole definition.
     pub(in crate::sinks) allow_null: BTreeMap<String, String>,
     /// The columns of each unique index.
     pub(in crate::sinks) unique: Vec<Vec<String>>,
@@ -49,12 +49,13 @@ pub(in crate::sinks) struct TableColumn {
 }
 
 impl TableSchema {
-    /// The type of a column.
+    /// Returns the type of a column.
     pub(in crate::sinks) fn type_of(&self, column: &str) -> Option<&str> {
         self.column(column).map(|found| found.type_name.as_str())
     }
 
-    /// The SQL for the value of a column: `value`, or the column's default where that applies.
+    /// Returns the SQL for the value of a column: `value`, or the column's default where that
+    /// applies.
     pub(in crate::sinks) fn value_or_default(
         &self,
         layout: &TableLayout,
@@ -68,7 +69,7 @@ impl TableSchema {
         }
     }
 
-    /// The auto-increment columns whose numbers the updates of a key would use up.
+    /// Returns the auto-increment columns whose numbers the updates of a key would use up.
     pub(in crate::sinks) fn auto_increments_at_risk(&self, layout: &TableLayout) -> Vec<&str> {
         let is_written = |name: &str| {
             layout
@@ -81,7 +82,7 @@ impl TableSchema {
             .collect()
     }
 
-    /// The column of exactly this name, or else one whose name differs only in case.
+    /// Returns the column of exactly this name, or else one whose name differs only in case.
     pub(super) fn column(&self, name: &str) -> Option<&TableColumn> {
         let exact = self.columns.iter().find(|column| column.name == name);
         exact.or_else(|| {
@@ -91,8 +92,8 @@ impl TableSchema {
         })
     }
 
-    /// A column of the unique index that is NULL for a message without its value. The index then
-    /// does not recognize that message.
+    /// Returns a column of the unique index that can be NULL. NULLs never conflict, so the index
+    /// would not recognize the redelivery of a message without that value.
     pub(in crate::sinks) fn nullable_in_index(&self, layout: &TableLayout) -> Option<&str> {
         let always_set = layout.unique();
         let may_be_null = |name: &&String| {
@@ -105,15 +106,17 @@ impl TableSchema {
             .map(String::as_str)
     }
 
-    /// A column with a similar name, for a name that is perhaps misspelt.
+    /// Returns the column that a misspelt name probably means.
     pub(super) fn similar(&self, name: &str) -> Option<&str> {
         let names = self.columns.iter().map(|column| column.name.as_str());
         nearest(name, names, name.len() / 3)
     }
 
-    /// The unique index by which the database recognizes a message or its key. An index for
-    /// messages can have more columns that jetsink writes: a partitioned table needs the column of
-    /// its partitions in each unique index, and a message always has the same value there.
+    /// Returns the smallest unique index by which the database recognizes a redelivered message, or
+    /// with the setting `key` the row of a key.
+    ///
+    /// Without `key`, the index may have further columns that jetsink writes. A partitioned table
+    /// needs its partition column in each unique index, and a redelivery has the same value there.
     pub(in crate::sinks) fn index_for(&self, layout: &TableLayout) -> Option<&[String]> {
         let is_in = |names: &[String], name: &str| {
             names.iter().any(|other| other.eq_ignore_ascii_case(name))

@@ -1,6 +1,11 @@
 //! `jetsink audit --fill`: gives a new column its values in the rows that were stored before it
 //! existed (docs/guides/tables.md#when-the-messages-change). The messages are read again, and each
 //! row gets an `UPDATE` that matches only if that message has written the row.
+//!
+//! A sequence alone does not prove that, since a stream repeats sequences after it is recreated or
+//! has lost messages. The row's timestamp tells such messages apart. A table with the setting `key`
+//! may lack a timestamp, and then its column `stream_created` does; the rows that share a value
+//! there are an *epoch*.
 
 use super::convert::{ColumnValue, RowConverter};
 use super::encoder::RowEncoder;
@@ -38,7 +43,7 @@ pub(in crate::sinks) struct Update {
 }
 
 impl Update {
-    /// The statement. `literals` has the SQL for each of the values.
+    /// Returns the `UPDATE`. `literals` has the SQL literal for each member of `values`.
     pub(in crate::sinks) fn sql(&self, table: &str, literals: &[String]) -> String {
         let columns = self.values.iter().map(|(column, _)| quoted(column));
         let mut sql = String::new();
@@ -65,7 +70,8 @@ pub(super) struct TableFill<S> {
 /// One table to fill.
 struct TableToFill {
     settings: TableSettings,
-    /// The column to fill, and those that identify a row. Other columns cannot refuse a message.
+    /// The column to fill, and the columns that identify a row. Other columns are not evaluated, so
+    /// that they cannot refuse a message.
     with_column: ColumnSubset,
     /// Only the columns that identify a row.
     identity: ColumnSubset,
@@ -77,7 +83,7 @@ struct TableToFill {
     updater: Box<dyn Updater>,
 }
 
-/// Some columns of a table.
+/// Extracts and converts the values for some columns of a table.
 struct ColumnSubset {
     /// The columns, and where their values come from.
     layout: TableLayout,
@@ -98,7 +104,8 @@ struct EpochFilter {
 }
 
 impl<S: SqlSettings> TableFill<S> {
-    /// `tables` has the settings for each table of `database`.
+    /// Connects to each table, and checks that the column can be filled. `tables` has the settings
+    /// for each table of `database`.
     pub(super) async fn open(
         database: S,
         tables: Vec<S>,
@@ -217,7 +224,7 @@ impl TableToFill {
         })
     }
 
-    /// One update for each row of the message that has a value for the column.
+    /// Returns an update for each row of the message that has a value for the column.
     fn updates(
         &self,
         record: &Record,
@@ -263,8 +270,9 @@ impl TableToFill {
         Ok(updates)
     }
 
-    /// The same update for a row in which a restored message ranks as its original. The timestamp of
-    /// that row can be that of either message.
+    /// Returns a variant of the update for a message from `jetsink restore`, whose row can have the
+    /// sequence of its original in an earlier stream. The variant ignores the timestamp, which can
+    /// be that of either message.
     fn for_original(&self, update: &Update, original: Identity) -> Option<Update> {
         let earlier_streams_condition = self.earlier_streams_condition.as_ref()?;
         let layout = &self.identity.layout;
@@ -360,8 +368,8 @@ impl EpochFilter {
         }
     }
 
-    /// The SQL condition that excludes the rows of earlier streams, and of messages that the stream
-    /// has lost.
+    /// Returns the SQL condition that excludes the rows of earlier streams, and of messages that
+    /// the stream has lost.
     fn condition(&self, sequence: u64) -> String {
         let steps = self.steps.iter();
         let passed = steps.filter(|step| step.first_sequence <= sequence);
@@ -371,7 +379,7 @@ impl EpochFilter {
     }
 }
 
-/// The columns that together say which message, and which of its items, has written a row.
+/// Returns the columns that together say which message, and which of its items, has written a row.
 fn identity_columns(layout: &TableLayout) -> Vec<&str> {
     let sources = [
         ColumnSource::Stream,
@@ -383,6 +391,7 @@ fn identity_columns(layout: &TableLayout) -> Vec<&str> {
     of_message.chain(layout.unique()).collect()
 }
 
+/// Fails unless the column is configured and does not identify rows.
 fn check_column(settings: &TableSettings, column: &str) -> Result<(), ReadBackError> {
     let layout = TableLayout::new(settings);
     let identity = identity_columns(&layout);

@@ -1,5 +1,5 @@
-//! Which columns jetsink writes, and where their values come from. A [`TableLayout`] has the configured
-//! columns, and those that jetsink adds to recognize a redelivery.
+//! Decides which columns jetsink writes, and where their values come from. A [`TableLayout`] has
+//! the configured columns, and those that jetsink adds to recognize a redelivery.
 //!
 //! Without the setting `key`, each message has its own row. With `key`, the newest message of each
 //! key has the row. With `rows`, each item of an array in the message has a row.
@@ -39,7 +39,7 @@ pub(in crate::sinks) const ITEM_INDEX: &str = "item_index";
 /// In a table with deletes, this column is true for a deleted key.
 pub(super) const DELETED: &str = "deleted";
 
-/// The columns that jetsink writes.
+/// The columns that jetsink writes, and the settings that decide which rows a message gets.
 #[derive(Clone, Debug, Default)]
 pub(in crate::sinks) struct TableLayout {
     /// No columns are configured, so the table has the [`BUILTIN`] columns.
@@ -58,7 +58,8 @@ pub(in crate::sinks) struct TableLayout {
     /// With the setting `parent_key`: the layout of a second table, which has a row for each parent
     /// of items, such as the order of order lines.
     pub(super) parents: Option<Box<Self>>,
-    /// With the setting `ledger`: the layout of the ledger.
+    /// With the setting `ledger`: the layout of the separate table that records the applied
+    /// messages.
     pub(super) ledger: Option<Box<Self>>,
 }
 
@@ -97,7 +98,7 @@ pub(in crate::sinks) struct MessageRanges<'a> {
 }
 
 impl ColumnSource {
-    /// Whether jetsink compares this value to recognize a message, or the newer of two.
+    /// Returns whether jetsink compares this value to recognize a message, or the newer of two.
     pub(super) const fn identifies_message(&self) -> bool {
         matches!(
             self,
@@ -105,20 +106,20 @@ impl ColumnSource {
         )
     }
 
-    /// Whether the value is configured, and reads a field path for which `test` holds.
+    /// Returns whether the value is configured, and reads a field path for which `test` holds.
     pub(super) fn reads(&self, test: fn(&FieldPath) -> bool) -> bool {
         matches!(self, Self::Path(path) if test(path))
             || matches!(self, Self::Computed(value) if value.reads(test))
     }
 
-    /// Whether the value comes from the payload, or from an item.
+    /// Returns whether the value comes from the payload, or from an item.
     pub(super) fn reads_content(&self) -> bool {
         *self == Self::Payload
             || self.reads(FieldPath::reads_body)
             || matches!(self, Self::Computed(value) if value.reads_item())
     }
 
-    /// Whether the rows of one message can have different values.
+    /// Returns whether the rows of one message can have different values.
     pub(super) fn differs_by_item(&self) -> bool {
         matches!(self, Self::ItemIndex | Self::Deleted)
             || matches!(self, Self::Computed(value) if value.reads_item())
@@ -126,7 +127,7 @@ impl ColumnSource {
 }
 
 impl LayoutColumn {
-    /// A column that jetsink adds.
+    /// Creates a column that jetsink adds to the configured columns.
     pub(super) fn added(name: &str, source: ColumnSource, data_type: Option<DataType>) -> Self {
         Self {
             name: name.to_owned(),
@@ -138,6 +139,7 @@ impl LayoutColumn {
         }
     }
 
+    /// Creates a column for a line of the setting `columns`.
     fn configured(name: &str, value: RowExpression, options: ColumnOptions) -> Self {
         if let Some(path) = value.as_path() {
             return Self::new(name, path, options);
@@ -152,6 +154,7 @@ impl LayoutColumn {
         }
     }
 
+    /// Creates a column whose value is a field path.
     fn new(name: &str, path: &FieldPath, options: ColumnOptions) -> Self {
         // In another type, such as a date, the value no longer identifies the message.
         let has_type = |data_type| {
@@ -188,6 +191,8 @@ impl TableLayout {
         }
     }
 
+    /// Builds the layout of a single table: the configured columns, followed by the columns that
+    /// jetsink needs for redeliveries, items and deletes.
     pub(super) fn without_parents(settings: &TableSettings) -> Self {
         let configured = settings.values().into_iter().map(|(name, value)| {
             let options = settings.column_options.get(&name).cloned();
@@ -258,7 +263,8 @@ impl TableLayout {
         layout
     }
 
-    /// Only these columns, each with its name. None of them identifies the message.
+    /// Builds a layout with exactly these columns. Even a sequence or a timestamp is an ordinary
+    /// value there, and does not identify the message.
     pub(super) fn of_values<'a>(
         values: impl Iterator<Item = (&'a str, RowExpression, ColumnOptions)>,
     ) -> Self {
@@ -278,7 +284,7 @@ impl TableLayout {
         }
     }
 
-    /// Whether jetsink knows enough about the columns to create the table.
+    /// Returns whether jetsink knows enough about the columns to create the table.
     pub(in crate::sinks) fn is_creatable(&self) -> bool {
         self.is_builtin
             || self.columns.iter().any(|column| {
@@ -286,25 +292,26 @@ impl TableLayout {
             })
     }
 
-    /// Whether a missing value in this column gets the column's default.
+    /// Returns whether a missing value in this column gets the column's default.
     pub(in crate::sinks) fn uses_default(&self, name: &str) -> bool {
         self.columns
             .iter()
             .any(|column| column.name == name && column.options.use_default)
     }
 
-    /// Whether a message has a row for each item of an array.
+    /// Returns whether a message has a row for each item of an array.
     pub(in crate::sinks) const fn has_items(&self) -> bool {
         self.rows.is_some()
     }
 
-    /// Whether the rows of a message can be far larger than the message.
+    /// Returns whether the rows of a message can be far larger than the message.
     pub(super) fn can_expand(&self) -> bool {
         let mut columns = self.columns.iter();
         self.has_items() || columns.any(|column| matches!(column.source, ColumnSource::Computed(_)))
     }
 
-    /// Whether the rows of one message can differ in this column, and so are told apart by it.
+    /// Returns whether the rows of one message can differ in this column, and so are told apart by
+    /// it.
     pub(super) fn differs_by_item(&self, name: &str) -> bool {
         self.columns.iter().any(|column| {
             column.name.eq_ignore_ascii_case(name)
@@ -318,7 +325,8 @@ impl TableLayout {
         columns.filter(|column| self.key.contains(&column.name))
     }
 
-    /// Whether the key reads a field in `before` or `after`, as an event of Debezium has them.
+    /// Returns whether the key reads a field in `before` or `after`, as an event of Debezium has
+    /// them.
     pub(super) fn reads_change_event(&self) -> bool {
         let is_in_event = |path: &FieldPath| {
             let is_side = |step: &PathStep| matches!(step, PathStep::Field(name) if name == "before" || name == "after");
@@ -329,18 +337,19 @@ impl TableLayout {
         key.any(|column| column.source.reads(is_in_event))
     }
 
-    /// Whether the column is NULL in a deleted row.
+    /// Returns whether the column is NULL in a deleted row.
     pub(super) fn delete_clears(&self, column: &LayoutColumn) -> bool {
         self.has_deletes && column.source.reads_content() && !self.key.contains(&column.name)
     }
 
-    /// The names of the columns.
+    /// Returns the names of the columns.
     pub(in crate::sinks) fn names(&self) -> impl Iterator<Item = &str> {
         self.columns.iter().map(|column| column.name.as_str())
     }
 
-    /// The column with this value. Of several it is the first by name, so that reordering the
-    /// configuration does not change which columns identify a message.
+    /// Returns the name of the column with this source. If there are several, it is the first in
+    /// alphabetical order, so that reordering the configuration does not change which columns
+    /// identify a message.
     pub(super) fn column_of(&self, source: &ColumnSource) -> Option<&str> {
         let columns = self
             .columns
@@ -349,7 +358,7 @@ impl TableLayout {
         columns.map(|column| column.name.as_str()).min()
     }
 
-    /// The columns that no two rows may share.
+    /// Returns the columns that no two rows may share.
     pub(in crate::sinks) fn unique(&self) -> Vec<&str> {
         if self.key.is_empty() {
             let identity = [
@@ -367,12 +376,12 @@ impl TableLayout {
         }
     }
 
-    /// How many of the [unique](Self::unique) columns can hold long values.
+    /// Returns how many of the [unique](Self::unique) columns can hold long values.
     pub(in crate::sinks) fn long_key_columns(&self) -> usize {
         self.key.len().max(1)
     }
 
-    /// The columns that say which of two messages is newer, for tables with a `key`.
+    /// Returns the columns that say which of two messages is newer, for tables with a `key`.
     pub(in crate::sinks) fn version(&self) -> Vec<&str> {
         [ColumnSource::StreamCreated, ColumnSource::StreamSequence]
             .iter()
@@ -380,20 +389,21 @@ impl TableLayout {
             .collect()
     }
 
-    /// The columns that say which of two rows of a key wins: the newer message, then the later
-    /// item.
+    /// Returns the columns that say which of two rows of a key wins: the newer message, then the
+    /// later item.
     pub(in crate::sinks) fn precedence(&self) -> Vec<&str> {
         let mut columns = self.version();
         columns.extend(self.column_of(&ColumnSource::ItemIndex));
         columns
     }
 
-    /// The column with the time at which the stream stored a message.
+    /// Returns the column with the time at which the stream stored a message.
     pub(in crate::sinks) fn timestamp(&self) -> Option<&str> {
         self.column_of(&ColumnSource::Timestamp)
     }
 
-    /// The positions of stream, sequence and time among the columns, if these tell the rows apart.
+    /// Returns the positions of stream, sequence and time among the columns, if these tell the rows
+    /// apart.
     pub(in crate::sinks) fn identity(&self) -> Option<[usize; 3]> {
         let position = |source| {
             let wanted = self.column_of(&source)?;
@@ -407,7 +417,8 @@ impl TableLayout {
         self.key.is_empty().then_some(positions)
     }
 
-    /// The SQL condition for the rows of these messages. `time`: how the database reads a time.
+    /// Returns the SQL condition for the rows within these ranges. `time` turns an RFC 3339 time
+    /// into an SQL literal.
     pub(in crate::sinks) fn condition(
         &self,
         scope: &MessageRanges<'_>,
@@ -450,9 +461,10 @@ impl TableLayout {
         parts.collect::<Vec<_>>().join(" AND ")
     }
 
-    /// The version of a message: the creation time of its stream, and its sequence. With `key`, the
-    /// higher version wins. A redriven message has the version of its original, so that an old
-    /// value does not replace a newer value. Forged headers can only make their own message older.
+    /// Returns the version of a message: the creation time of its stream, and its sequence. With
+    /// `key`, the higher version wins. A redriven message has the version of its original, so that
+    /// an old value does not replace a newer value. Forged headers can only make their own message
+    /// older.
     ///
     /// # Errors
     /// The original came from an earlier stream of the same name, so jetsink cannot tell whether
@@ -476,7 +488,8 @@ impl TableLayout {
         }
     }
 
-    /// The SQL condition for the rows of the streams that had this name before the time `created`.
+    /// Returns the SQL condition for the rows of the streams that had this name before the time
+    /// `created`.
     pub(super) fn earlier_streams_condition(
         &self,
         stream: &str,
@@ -487,8 +500,8 @@ impl TableLayout {
         self.of_stream(stream, is_earlier)
     }
 
-    /// The query for the sequences in the rows of the stream that was created at this time. It ends
-    /// with `ORDER BY` and its column.
+    /// Returns the query for the sequences in the rows of the stream that was created at this time.
+    /// It ends with `ORDER BY` and its column.
     pub(super) fn select_sequences_since(
         &self,
         table: &str,
@@ -518,7 +531,7 @@ impl TableLayout {
     }
 }
 
-/// The original message, if this message is a redriven dead letter or a repair.
+/// Returns the original message, if this message is a redriven dead letter or a repair.
 pub(super) fn original_of(envelope: &Envelope) -> Option<Identity> {
     let origin = Origin::of_redriven(&envelope.headers, &envelope.source.stream);
     let redriven = origin.map(|origin| Identity {

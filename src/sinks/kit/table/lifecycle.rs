@@ -20,15 +20,15 @@ pub(in crate::sinks) trait TableInspector: Send {
 
     fn dialect(&self) -> Dialect<'static>;
 
-    /// The URL or the path of the database, without secrets.
+    /// Returns the URL or the path of the database, without secrets.
     fn location(&self) -> String;
 
-    /// The name of the table in SQL.
+    /// Returns the name of the table in SQL.
     fn name(&self) -> String {
         qualified(&self.settings().table)
     }
 
-    /// A statement as an operator's client needs it.
+    /// Rewrites a statement so that an operator can paste it into the database's own client.
     fn for_operator(sql: String) -> String {
         sql
     }
@@ -36,17 +36,17 @@ pub(in crate::sinks) trait TableInspector: Send {
     /// Reads the table from the catalog.
     fn read(&mut self) -> impl Future<Output = Result<(), Fault>> + Send;
 
-    /// `None` if the table does not exist.
+    /// Returns the table as it was last read, or `None` if it does not exist.
     fn table(&self) -> Option<&TableSchema>;
 
     fn table_mut(&mut self) -> Option<&mut TableSchema>;
 
-    /// The columns that jetsink writes into this table.
+    /// Returns the columns that jetsink writes into this table.
     fn layout(&self) -> TableLayout {
         TableLayout::new(self.settings()).for_table(self.table())
     }
 
-    /// Whether the table does not exist, and jetsink can create it.
+    /// Returns whether the table does not exist, and jetsink can create it.
     fn can_create(&self) -> bool {
         self.table().is_none() && self.layout().is_creatable()
     }
@@ -56,10 +56,10 @@ pub(in crate::sinks) trait TableInspector: Send {
     /// Runs a statement that changes the table.
     fn alter(&mut self, sql: &str) -> impl Future<Output = Result<(), Fault>> + Send;
 
-    /// Whether a query gives true, or a number other than 0.
+    /// Returns whether a query gives true, or a number other than 0.
     fn is_true(&mut self, sql: &str) -> impl Future<Output = Result<bool, Fault>> + Send;
 
-    /// What keeps jetsink from writing.
+    /// Returns the problem that keeps jetsink from writing, if there is one.
     fn missing(&self) -> Option<Finding>;
 
     /// Tries the privileges that the catalog does not show.
@@ -67,7 +67,8 @@ pub(in crate::sinks) trait TableInspector: Send {
         std::future::ready(Ok(()))
     }
 
-    /// What can lose, double or refuse rows in this kind of database, although jetsink can write.
+    /// Returns this database's own warnings about a writable table that can still lose, duplicate
+    /// or refuse rows.
     fn warnings(&mut self) -> impl Future<Output = Result<Vec<Finding>, Fault>> + Send;
 }
 
@@ -100,7 +101,7 @@ pub(in crate::sinks) async fn prepare(
     .await
 }
 
-/// Gives a step the deadline after which the database at this location counts as down.
+/// Runs a step with [`INSPECTION_TIMEOUT`], after which the database at `location` counts as down.
 pub(in crate::sinks) fn in_time<T>(
     location: String,
     step: impl Future<Output = Result<T, Fault>> + Send,
@@ -115,6 +116,7 @@ pub(in crate::sinks) fn in_time<T>(
     }
 }
 
+/// Collects the findings about the table, and whether it already has rows of this stream.
 async fn compare<D: TableInspector>(
     database: &mut D,
     stream: &str,
@@ -163,7 +165,8 @@ async fn compare<D: TableInspector>(
     Ok(check)
 }
 
-/// Returns whether this call has created the table.
+/// Creates the table if it is missing and jetsink can create it. Returns whether this call has
+/// created the table.
 async fn create(database: &mut impl TableInspector) -> Result<bool, Fault> {
     if !database.can_create() {
         return Ok(false);

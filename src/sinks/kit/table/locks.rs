@@ -1,8 +1,8 @@
-//! How long a transaction waits for the locks of other sessions.
+//! Decides how long a transaction waits for the locks of other sessions.
 //!
-//! All rows of a table share one connection, so they all wait with a locked row. After one full
-//! wait, transactions therefore hardly wait at all for a while. The locked rows are then found
-//! quickly, and wait alone.
+//! All writes to a table share one connection, so one locked row delays all other rows. Once a
+//! transaction has waited for the full timeout, the transactions of the next minute fail almost at
+//! once at a lock. jetsink then finds the locked rows quickly, and retries them separately.
 
 use std::time::Duration;
 
@@ -14,17 +14,17 @@ use crate::sinks::kit::driver::Call;
 
 /// The usual timeout. Short locks are normal, for example between two daemons.
 pub(in crate::sinks) const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
-/// For how long transactions do not wait after that timeout has passed once.
+/// The time after a lock timeout during which transactions do not wait for locks.
 const CONTENTION_LIFETIME: Duration = Duration::from_secs(60);
 
-/// Whether another session has lately held a lock on a table for long.
+/// Remembers when a write to the table last ran into the lock timeout.
 #[derive(Debug, Default)]
 pub(in crate::sinks) struct LockContention {
     timed_out_at: Mutex<Option<Instant>>,
 }
 
 impl LockContention {
-    /// Whether the next transaction must use the shortest timeout that the server has.
+    /// Returns whether the next transaction must use the shortest timeout that the server has.
     pub(in crate::sinks) fn are_contended(&self) -> bool {
         let timed_out_at = *self.timed_out_at.lock();
         timed_out_at.is_some_and(|time| time.elapsed() < CONTENTION_LIFETIME)

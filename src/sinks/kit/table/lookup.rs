@@ -1,5 +1,8 @@
-//! The queries that find out which messages a table has already. They use the same unique index as
-//! the insert, and run no trigger.
+//! Builds the queries that find out which messages of a batch a table has already. They use the
+//! same unique index as the insert, but run no trigger.
+//!
+//! A message's *position* is its index in the batch. With the setting `key`, a row's [`RowVersion`]
+//! says which message has written it, and a message also counts as stored if its row is newer.
 
 use std::ops::Range;
 
@@ -17,7 +20,8 @@ use crate::base::clock::Timestamp;
 const SEQUENCES_PER_QUERY: usize = 1000;
 /// Each condition is a `SELECT` of a union, and SQLite allows 500 of those.
 const CONDITIONS_PER_QUERY: usize = 100;
-/// No index holds a longer key, and this bounds the statements.
+/// The longest SQL condition for one row. No index holds a longer key, and the limit bounds the
+/// size of a query.
 pub(super) const MAX_CONDITION_BYTES: usize = 8 << 10;
 
 /// A message that would change nothing, since the table has all its rows. With `key`, those rows
@@ -48,6 +52,7 @@ pub(in crate::sinks) struct LookupQueries<'a> {
     found: IntegerRows,
 }
 
+/// The messages or rows to look for.
 enum LookupTargets<'a> {
     /// The index has only jetsink's columns, so a list of sequences finds the rows.
     Messages(Vec<WantedMessage<'a>>),
@@ -63,7 +68,7 @@ struct WantedMessage<'a> {
 }
 
 impl Lookup {
-    /// `table` is quoted already.
+    /// Prepares lookups in `table`, whose name is quoted already.
     pub(in crate::sinks) fn new<D: Database>(
         table: &str,
         layout: &TableLayout,
@@ -84,9 +89,10 @@ impl Lookup {
         }
     }
 
-    /// Begins the lookup of the messages at these ascending positions. `has_value` gives the SQL
-    /// condition that the column with a position and a quoted name has a value, or `None` if the
-    /// column cannot hold the value.
+    /// Begins the lookup of the messages at these ascending positions.
+    ///
+    /// `has_value(position, quoted_name, value)` returns the SQL condition that a column equals the
+    /// value, or `None` if the column cannot hold that value.
     pub(in crate::sinks) fn begin<'a>(
         &'a self,
         rows: &'a BatchRows,
@@ -120,6 +126,8 @@ impl Lookup {
         }
     }
 
+    /// Returns the SQL condition that finds a row with these values by the unique index, or `None`
+    /// if no stored row can have them.
     fn condition(
         &self,
         values: &[ColumnValue<'_>],
@@ -138,7 +146,7 @@ impl Lookup {
         Some(conditions.join(" AND ")).filter(|sql| sql.len() <= MAX_CONDITION_BYTES)
     }
 
-    /// Each row of the result has the sequence and the time of a stored row.
+    /// Returns a query that gives the sequence and the time of each stored row of these messages.
     fn query_for_messages(&self, messages: &[WantedMessage<'_>]) -> Option<String> {
         let column = |source| list(self.layout.column_of(&source));
         let stream = column(ColumnSource::Stream);
@@ -163,7 +171,8 @@ impl Lookup {
         ))
     }
 
-    /// Each row of the result has the number of a wanted row, and then the stored version.
+    /// Returns a query that gives the number and the stored version of each of these rows that
+    /// exists.
     fn query_for_rows(&self, rows: &[(usize, String)]) -> String {
         let version = self.layout.version_in_sql(self.microseconds);
         let selects = rows.iter().map(|(row, condition)| {
@@ -177,7 +186,7 @@ impl Lookup {
 }
 
 impl LookupQueries<'_> {
-    /// `None` at the end.
+    /// Returns the query to run next, or `None` when the lookup is complete.
     pub(in crate::sinks) fn next_query(&self) -> Option<String> {
         let part = self.parts.last()?.clone();
         match &self.wanted {
@@ -202,7 +211,7 @@ impl LookupQueries<'_> {
         }
     }
 
-    /// The stored messages, in the order of their positions.
+    /// Returns the stored messages, in the order of their positions.
     pub(in crate::sinks) fn finish(self) -> Vec<StoredMessage> {
         match &self.wanted {
             LookupTargets::Messages(messages) => self.stored_by_identity(messages),
@@ -210,6 +219,8 @@ impl LookupQueries<'_> {
         }
     }
 
+    /// Returns the messages for whose sequence and time the table has at least as many rows as they
+    /// would write.
     fn stored_by_identity(&self, messages: &[WantedMessage<'_>]) -> Vec<StoredMessage> {
         let mut counts = FxHashMap::<&[Option<i64>], usize>::default();
         for identity in &self.found {
@@ -226,6 +237,8 @@ impl LookupQueries<'_> {
         messages.iter().filter_map(stored).collect()
     }
 
+    /// Returns the messages whose rows were all found, with `key` in at least the message's
+    /// version.
     fn stored_by_condition(&self, wanted: &[(usize, String)]) -> Vec<StoredMessage> {
         let layout = &self.lookup.layout;
         let found = self.found.iter().filter_map(|row| {
@@ -253,7 +266,7 @@ impl LookupQueries<'_> {
 }
 
 impl LookupTargets<'_> {
-    /// The ranges that each get one query.
+    /// Returns the ranges that each get one query.
     fn parts(&self) -> Vec<Range<usize>> {
         let (count, size) = match self {
             Self::Messages(messages) => (messages.len(), SEQUENCES_PER_QUERY),
@@ -265,7 +278,8 @@ impl LookupTargets<'_> {
 }
 
 impl<'a> WantedMessage<'a> {
-    /// `columns` are those of [`TableLayout::identity`].
+    /// Reads a message's identity from its first row. `columns` has the positions of stream,
+    /// sequence and time.
     fn read(rows: &'a BatchRows, position: usize, columns: [usize; 3]) -> Option<Self> {
         let row = rows.of_message(position).next()?;
         let [stream, sequence, time] = columns.map(|column| rows.text(row, column));

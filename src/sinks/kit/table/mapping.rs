@@ -1,4 +1,5 @@
-//! The settings with which a message becomes more than one plain row, and their checks.
+//! The table settings that go beyond copying fields into one row, and their checks: computed
+//! columns, a row for each *item* of an array, several tables, and deletes.
 
 use std::collections::BTreeMap;
 
@@ -53,6 +54,7 @@ impl RowMapping {
         }
     }
 
+    /// Refuses each expression that reads `item`, for settings without `rows`.
     fn refuse_items(&self, checks: &mut Checks<'_>) {
         let columns = self.computed.iter();
         let columns = columns.map(|(name, value)| (format!("columns.{name}"), value));
@@ -68,6 +70,7 @@ impl RowMapping {
     }
 }
 
+/// Checks that the items of a message get distinct rows.
 fn check_rows(rows: &RowExpression, layout: &TableLayout, checks: &mut Checks<'_>) {
     checks.require(
         !rows.reads_item(),

@@ -1,11 +1,17 @@
-//! What the SQL sinks have in common (docs/guides/tables.md).
+//! The code that the SQL sinks share (docs/guides/tables.md).
 //!
-//! `settings` gives a `layout`, the columns to write. `lifecycle` compares it with the `existing`
-//! table. For each batch, `sink` lets the `encoder` fill `rows`, and passes them to a `Database`,
-//! which uses `convert` for its types. With `key`, `version`, `epochs` and `history` decide which
-//! message is newer. `lookup` finds the messages that a table has already. `read_back` and `fill`
-//! serve `jetsink audit`. `ledger` writes into tables that have no columns of jetsink. `catalog`
-//! describes tables to `jetsink columns` and `jetsink init`.
+//! | modules | job |
+//! |---|---|
+//! | `settings`, `layout` | derive the columns to write from the configuration |
+//! | `lifecycle`, `existing`, `requirements` | compare those columns with the table, or create it |
+//! | `sink` | writes each batch through the `Database` trait, which each SQL sink implements |
+//! | `encoder`, `rows` | extract the values of the columns from the messages |
+//! | `convert` | converts those values to the types of the database |
+//! | `version`, `epochs`, `history` | with the setting `key`, decide which message is newer |
+//! | `lookup` | finds the messages that a table has already |
+//! | `ledger` | writes into an application's tables, which have no columns of jetsink |
+//! | `read_back`, `fill` | serve `jetsink audit` |
+//! | `catalog` | describes tables to `jetsink columns` and `jetsink init` |
 
 #![cfg_attr(
     not(all(

@@ -1,10 +1,11 @@
-//! One spelling (a normal form) for UUIDs and numbers in a key that is stored as text, and the SQL
-//! that migrates an older table to it (docs/internals/guarantees.md#keys-in-text-columns).
+//! Gives UUIDs and numbers one spelling (a *normal form*) in a key that is stored as text, so that
+//! `1.0` and `1` share a row. Also builds the SQL that migrates an older table to that spelling
+//! (docs/internals/guarantees.md#keys-in-text-columns).
 //!
-//! In a table whose rows have other spellings, a normal form would give their keys a second row. So
-//! jetsink uses a form only in a table that has its mark: a constraint or index with a known name.
-//! The rows could not tell, since reading all of them can take too long, and one foreign row would
-//! switch the form off.
+//! In a table whose rows have other spellings, normalizing would give their keys a second row. So
+//! jetsink uses a form only in a table that has the form's *mark*: a constraint or index with a
+//! known name. Inspecting the rows instead could take too long, and a single row from another
+//! writer would switch the form off.
 
 use super::column_type::ColumnType;
 use super::deletes::Replacement;
@@ -34,7 +35,7 @@ pub(in crate::sinks) enum NormalForm {
 pub(in crate::sinks) struct KeySyntax {
     /// The condition that a column matches [`PADDED_NUMBER`].
     pub(in crate::sinks) is_padded: fn(&str) -> String,
-    /// The column without the zeros at its end, and then without a point there.
+    /// The SQL that strips trailing zeros from a column, and then a trailing decimal point.
     pub(in crate::sinks) without_padding: fn(&str) -> String,
     pub(in crate::sinks) concat: fn(&[String]) -> String,
     /// A constraint that always holds, and has the mark in its text.
@@ -63,7 +64,7 @@ impl KeySyntax {
         can_add_constraints: true,
     };
 
-    /// The value of a column in the normal form.
+    /// Returns the SQL expression for the column's value in the normal form.
     fn normalizing_sql(&self, form: NormalForm, column: &str) -> String {
         let column = quoted(column);
         let (condition, value) = match form {
@@ -88,7 +89,7 @@ impl KeySyntax {
 impl NormalForm {
     const ALL: [Self; 2] = [Self::Uuids, Self::Numbers];
 
-    /// The forms whose marks are in this SQL, which defines a table.
+    /// Returns the forms whose marks are in this SQL, which defines a table.
     pub(in crate::sinks) fn marked_in(definition: &str) -> Vec<Self> {
         let forms = Self::ALL.into_iter();
         forms
@@ -103,8 +104,8 @@ impl NormalForm {
         }
     }
 
-    /// The form that a column of the key needs, if it has the type `type_name`, which holds
-    /// `storage`.
+    /// Returns the form that a key column needs, if any. `type_name` and `storage` describe its
+    /// type in the database.
     pub(super) fn of(column: &LayoutColumn, type_name: &str, storage: &ColumnType) -> Option<Self> {
         if *storage != ColumnType::Text {
             return None;
@@ -120,7 +121,7 @@ impl NormalForm {
     }
 }
 
-/// Whether a text type is long enough for a UUID in its normal form.
+/// Returns whether a text type is long enough for a UUID in its normal form.
 pub(super) fn holds_hyphenated_uuid(type_name: &str) -> bool {
     let mut parts = type_name.split(['(', ')']);
     let length = parts.find_map(|part| part.parse::<usize>().ok());
@@ -128,8 +129,8 @@ pub(super) fn holds_hyphenated_uuid(type_name: &str) -> bool {
 }
 
 impl Dialect<'_> {
-    /// The marks of a new table, each with a comma before it. `type_name_of` gives the type of a
-    /// column.
+    /// Returns the constraints that mark a new table, each with a comma before it. `type_name_of`
+    /// gives the type of a column.
     pub(super) fn marks(
         &self,
         layout: &TableLayout,
@@ -156,8 +157,8 @@ impl Dialect<'_> {
         marks
     }
 
-    /// A check for each form that the key needs and the table `name` lacks. `name` is quoted
-    /// already.
+    /// Returns a check for each form that the key needs and the table `name` lacks. `name` is
+    /// quoted already.
     pub(in crate::sinks) fn spelling_checks(
         &self,
         name: &str,
@@ -199,6 +200,7 @@ struct KeyMigration<'a> {
 }
 
 impl KeyMigration<'_> {
+    /// Returns the query that counts the keys with other spellings, in a sample of the rows.
     fn query(&self) -> String {
         let key = list(self.layout.unique());
         let found = match self.form {
@@ -235,6 +237,8 @@ impl KeyMigration<'_> {
         )
     }
 
+    /// Returns the statements that keep the newest row of each key, normalize its spelling, and
+    /// mark the table.
     fn sql(&self) -> String {
         let name = self.name;
         let differs = self.other_spelling_condition();
@@ -266,7 +270,7 @@ impl KeyMigration<'_> {
         )
     }
 
-    /// The statement that marks the table.
+    /// Returns the statement that marks the table.
     fn mark(&self) -> String {
         let name = self.name;
         let syntax = &self.dialect.syntax.keys;
@@ -279,13 +283,13 @@ impl KeyMigration<'_> {
         format!("CREATE INDEX {index} ON {name} ({key}) WHERE 0")
     }
 
-    /// The condition that a row has another spelling.
+    /// Returns the condition that a row has another spelling.
     fn other_spelling_condition(&self) -> String {
         self.map_columns(|column, normal| format!("{column} <> {normal}"))
             .join(" OR ")
     }
 
-    /// The whole key in the normal form.
+    /// Returns the whole key in the normal form.
     fn normal_key(&self) -> String {
         let values = self.layout.unique().into_iter().map(|column| {
             if self.columns.contains(&column) {

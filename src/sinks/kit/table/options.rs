@@ -59,12 +59,12 @@ impl ColumnOptions {
         Self { data_type, ..self }
     }
 
-    /// Whether bytes come in base64.
+    /// Returns whether bytes come in base64.
     pub(super) fn is_base64(&self) -> bool {
         self.format.as_deref() == Some(BASE64)
     }
 
-    /// The format of a time.
+    /// Returns the format of a time.
     pub(super) fn time_format(&self) -> Option<&str> {
         if self.is_base64() {
             None
@@ -73,12 +73,12 @@ impl ColumnOptions {
         }
     }
 
-    /// Whether `unit` or `format` says that the value is a time.
+    /// Returns whether `unit` or `format` says that the value is a time.
     pub(super) fn describes_time(&self) -> bool {
         self.unit.is_some() || self.time_format().is_some()
     }
 
-    /// The type that `type` names, or else the one that `unit` or `format` implies.
+    /// Returns the type that `type` names, or else the one that `unit` or `format` implies.
     pub(super) fn declared_type(&self) -> Option<DataType> {
         self.data_type
             .clone()

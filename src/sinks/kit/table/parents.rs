@@ -1,9 +1,11 @@
-//! The setting `parent_key`: each message lists all items of one parent, such as the lines of an
-//! order. Stored items that the newest message no longer lists are marked as deleted.
+//! The setting `parent_key`: each message lists all *items* of one *parent*, such as the lines of
+//! an order. Stored items that the parent's newest message no longer lists are marked as deleted.
+//! This file has the settings, the checks and the SQL for that.
 //!
-//! The items cannot tell which message of a parent is the newest, since that message may have none.
-//! So a second table has a row for each parent. It is an ordinary table with `key`, and stands for
-//! both tables where jetsink compares versions or audits.
+//! A message's *version* is (`stream_created`, sequence). The item rows cannot show the newest
+//! version of a parent, since its newest message may have no items. So a second table,
+//! `<table>_parents`, has one row for each parent. It is an ordinary table with `key`, and jetsink
+//! reads it instead of the items to compare versions and to audit.
 
 use std::collections::BTreeMap;
 
@@ -17,24 +19,26 @@ use crate::base::value::{Checks, DataType};
 use crate::disposition::Refusal;
 
 const SUFFIX: &str = "_parents";
-/// PostgreSQL cuts longer names, which could make the two tables one.
+/// PostgreSQL truncates longer names, which could give both tables the same name.
 pub(super) const MAX_NAME_BYTES: usize = 63;
 
-/// For each row, its values as SQL literals, or why one does not fit its column.
+/// For each row, its values as SQL literals, or the refusal for a value that does not fit its
+/// column.
 pub(in crate::sinks) type Literals = Vec<Result<Vec<String>, Refusal>>;
 
-/// A parent whose items from older messages must be marked as deleted. All parts are SQL.
+/// A parent and the version of its newest message. Its items with older versions are to be deleted.
 #[derive(Debug)]
 pub(in crate::sinks) struct ParentVersion {
-    /// The condition for the items of the parent.
+    /// The SQL condition that selects the items of the parent.
     pub(super) items: String,
-    /// The `stream_created` of the parent's newest message. With `sequence`, it is the version.
+    /// The `stream_created` of the parent's newest message, as an SQL literal.
     pub(super) created: String,
     pub(super) sequence: u64,
 }
 
 impl TableSettings {
-    /// The settings of the table of parents, if there is one.
+    /// Derives the settings of the table of parents, which keeps only the parent key and the
+    /// columns that identify a message. Returns `None` without `parent_key`.
     pub(super) fn of_parents(&self) -> Option<Self> {
         let key = &self.mapping.parent_key;
         if key.is_empty() {
@@ -121,7 +125,8 @@ fn filter_columns<T: Clone>(
 }
 
 impl RowConverter {
-    /// The values of each row, as `spell` writes them for the column at a position.
+    /// Converts all rows to SQL literals. `spell` formats one value, given the position of its
+    /// column.
     pub(in crate::sinks) fn literals(
         &self,
         rows: &BatchRows,
@@ -138,8 +143,8 @@ impl RowConverter {
 }
 
 impl TableLayout {
-    /// The statements that mark the items from older messages as deleted. `deleted` is the literal
-    /// for true in that column.
+    /// Returns an `UPDATE` for each parent, which clears its outdated items, marks them as deleted
+    /// and gives them the parent's version. `deleted` is the SQL literal for true.
     pub(in crate::sinks) fn delete_items_by_update(
         &self,
         table: &str,
@@ -166,14 +171,15 @@ impl TableLayout {
         statements.collect::<Vec<_>>().join("; ")
     }
 
-    /// The statement that marks those items as deleted in ClickHouse, where an inserted row with a
-    /// higher version replaces the old row.
+    /// Returns the `INSERT` that marks the outdated items of these parents as deleted in
+    /// ClickHouse, where an inserted row with a higher version replaces the old row.
     pub(in crate::sinks) fn delete_items_by_insert(
         &self,
         table: &str,
         parents: &[ParentVersion],
         deleted: &str,
     ) -> String {
+        // Builds an expression that picks, for each item row, the value of that row's parent.
         let by_parent = |value: fn(&ParentVersion) -> String| {
             let cases = parents.iter();
             let cases = cases.map(|newest| format!("{}, {}, ", newest.items, value(newest)));
@@ -212,7 +218,8 @@ impl TableLayout {
         )
     }
 
-    /// The condition that a row is from the newest message of its parent, or from a later one.
+    /// Returns the condition that a row is from the newest message of its parent, or from a later
+    /// one.
     fn up_to_date_condition(&self, newest: &ParentVersion) -> String {
         let created = list(self.column_of(&ColumnSource::StreamCreated));
         let sequence = list(self.column_of(&ColumnSource::StreamSequence));

@@ -12,7 +12,8 @@ use crate::message::record::Record;
 use crate::sinks::{RowValue, TableRows};
 
 impl Dialect<'_> {
-    /// The table as far as the configuration declares its types.
+    /// Returns the schema that the configuration implies. A column without a known type has an
+    /// empty type name.
     pub(super) fn declared_table(&self, layout: &TableLayout) -> TableSchema {
         let columns = layout.columns.iter().map(|column| {
             let is_known = layout.is_builtin
@@ -46,7 +47,7 @@ impl Dialect<'_> {
         }
     }
 
-    /// The rows in a table that has the declared types.
+    /// Returns the rows that the message would get in a table with the declared types.
     ///
     /// # Errors
     /// The message would be refused.
@@ -85,6 +86,7 @@ impl Dialect<'_> {
     }
 }
 
+/// Formats a value for the user. Returns `None` for NULL.
 fn display_text(value: &ColumnValue<'_>) -> Option<String> {
     if let ColumnValue::Text(text) | ColumnValue::Unchecked(text) = value {
         return Some(text.to_string());

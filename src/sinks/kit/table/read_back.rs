@@ -23,7 +23,7 @@ use crate::sinks::{
     StoredRecord,
 };
 
-/// How long a query may send nothing. It can have to scan a large table first.
+/// The longest wait for the next row of a query, which may have to scan a large table first.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// A row of the query: sequence, timestamp in microseconds, number of items, number of rows.
@@ -43,13 +43,14 @@ pub(in crate::sinks) trait ReadOnlyDatabase: Send + Sync {
         rounds: false,
     };
 
-    /// The SQL that converts the expression `time` to microseconds since 1970.
+    /// Returns the SQL that converts the expression `time` to microseconds since 1970.
     fn microseconds(time: &str) -> String;
 
-    /// The name of a table in SQL.
+    /// Returns the name of a table in SQL.
     fn table(name: &str) -> String;
 
-    /// The one table of these settings as it is, and what the database does with text.
+    /// Reads the schema of the table that these settings name, which is `None` if the table does
+    /// not exist. Also returns the database's rules for text.
     fn describe<'a>(
         &'a self,
         settings: &'a TableSettings,
@@ -102,8 +103,8 @@ impl<D: ReadOnlyDatabase> TableReader<D> {
         self.layout.column_of(source).map(quoted)
     }
 
-    /// Reads the steps back from the table. A table with timestamps does not need them to tell the
-    /// rows of lost messages from others.
+    /// Reads the stream's steps back from the table. Returns none if the table has timestamps,
+    /// which already tell the rows of lost messages from others.
     async fn steps(&self, table: &str, scope: &ReadScope) -> Result<Vec<StepBack>, ReadBackError> {
         if self.layout.key.is_empty() || self.layout.timestamp().is_some() {
             return Ok(Vec::new());
@@ -119,7 +120,7 @@ impl<D: ReadOnlyDatabase> TableReader<D> {
         Ok(steps)
     }
 
-    /// The query that gives an [`IntegerRow`] for each stored message in the scope.
+    /// Returns the query that gives an [`IntegerRow`] for each stored message in the scope.
     fn query(&self, table: &str, scope: &ReadScope, steps: &[StepBack]) -> String {
         let sequence = self
             .column(&ColumnSource::StreamSequence)
@@ -223,11 +224,12 @@ impl<D: ReadOnlyDatabase> ReadBack for TableReader<D> {
     }
 }
 
-/// The SQL condition that a row with a key comes from the present stream. `created` is the SQL for
-/// its `stream_created`, `rows` the FROM clause for all rows of the stream's name.
+/// Returns the SQL condition that a row of a table with `key` comes from the present stream.
+/// `created` is the SQL for its `stream_created`, and `rows` is the FROM clause for the rows of all
+/// streams of this name.
 ///
-/// If the server has moved the creation time, the stream's rows begin with the last time before it
-/// is known to have existed (`epochs.rs`).
+/// Some servers report a creation time that is too late. The stream's rows then begin at the latest
+/// `stream_created` that is not after `scope.stream_existed_at`.
 fn present_stream_condition(created: &str, rows: &str, scope: &ReadScope) -> String {
     let stated = microseconds(scope.stream_created);
     let latest = stated + MAX_STEPS;
@@ -244,7 +246,7 @@ const fn microseconds(Timestamp(time): Timestamp) -> i64 {
     time.div_euclid(1000)
 }
 
-/// `None` for a row that jetsink has not written.
+/// Parses a row of the query. Returns `None` for a row that jetsink has not written.
 fn record_of([sequence, time, items, rows]: IntegerRow, has_key: bool) -> Option<StoredRecord> {
     let stored_at = if has_key {
         time.map_or(RecordTime::Unrecorded, RecordTime::NotEarlier)

@@ -1,6 +1,6 @@
-//! Finds what keeps jetsink from writing its columns (a [`TableLayout`]) into an existing table, and the
-//! SQL with which the operator can repair that. A `Dialect` has a database's types and syntax. With
-//! the setting `rows`, each item of an array in the message gets a row.
+//! Finds what keeps jetsink from writing its columns (a [`TableLayout`]) into an existing table,
+//! and the SQL with which the operator can repair that. A `Dialect` has a database's types and
+//! syntax. With the setting `rows`, each item of an array in the message gets a row.
 
 use super::column_type::ColumnType;
 use super::convert::target_type;
@@ -13,7 +13,8 @@ use crate::diagnostics::{Code, Finding};
 const LEDGER_OFFER: &str = ". To leave the table as it is, set ledger (docs/guides/own-tables.md). \
     Otherwise the table must change";
 
-/// What a table lacks, and the SQL for it. The SQL is empty if the settings must change instead.
+/// A reason why jetsink cannot use a table, and the SQL that repairs it. The SQL is empty if no
+/// statement can do that.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::sinks) struct TableProblem {
     pub(in crate::sinks) description: String,
@@ -21,7 +22,7 @@ pub(in crate::sinks) struct TableProblem {
 }
 
 impl TableProblem {
-    /// The finding that names what is missing. `run`: where to run the SQL.
+    /// Turns the problem into a warning. `run` is the text before the SQL, such as "run".
     pub(in crate::sinks) fn finding(self, run: &str) -> Finding {
         let remedy = if self.sql.is_empty() {
             String::new()
@@ -32,7 +33,7 @@ impl TableProblem {
     }
 }
 
-/// The warning about a nullable column in the unique index.
+/// Returns the warning about a nullable column in the unique index.
 pub(in crate::sinks) fn nullable_warning(table: &str, column: &str, remedy: String) -> Finding {
     let description = format!(
         "column {column} of table {table} is in the unique index and can be NULL: a message without this value gets a second row when it is \
@@ -42,8 +43,8 @@ pub(in crate::sinks) fn nullable_warning(table: &str, column: &str, remedy: Stri
 }
 
 impl Dialect<'_> {
-    /// What the table `name` lacks. `name` is quoted already; `table` is `None` if it does not
-    /// exist.
+    /// Returns the first problem that keeps jetsink from writing to the table `name`, which is
+    /// quoted already. `table` is `None` if the table does not exist.
     pub(in crate::sinks) fn missing(
         &self,
         name: &str,
@@ -123,7 +124,8 @@ impl Dialect<'_> {
         })
     }
 
-    /// Whether the table looks like an application's own, and a ledger would work for it.
+    /// Returns whether to suggest the setting `ledger`, with which the table needs no columns of
+    /// jetsink. That suits a table that looks like an application's own.
     fn suggests_ledger(&self, table: &TableSchema, layout: &TableLayout) -> bool {
         let sequence = layout.column_of(&ColumnSource::StreamSequence);
         matches!(self.replacement, Replacement::Immediate)
@@ -131,7 +133,7 @@ impl Dialect<'_> {
             && sequence.is_some_and(|name| table.column(name).is_none())
     }
 
-    /// A configured column whose name has another letter case in the table.
+    /// Finds a configured column whose name has another letter case in the table.
     pub(super) fn wrong_letter_case(
         &self,
         name: &str,
@@ -153,7 +155,8 @@ impl Dialect<'_> {
         })
     }
 
-    /// A column that identifies messages, and whose type would lose digits or compare wrongly.
+    /// Finds a column that identifies messages, and whose type would lose digits or compare
+    /// wrongly.
     fn unfit_identity_type(
         &self,
         name: &str,
@@ -204,13 +207,14 @@ impl Dialect<'_> {
     }
 }
 
-/// Whether the type compares the positions of items as numbers. The conversion checks its range.
+/// Returns whether the type compares the positions of items as numbers. The conversion checks its
+/// range.
 fn is_whole_number(type_name: &str) -> bool {
     let type_name = type_name.to_lowercase();
     type_name.contains("int") || type_name.contains("numeric")
 }
 
-/// A column that needs a value in each row, and that jetsink does not write.
+/// Finds a column that needs a value in each row, and that jetsink does not write.
 pub(super) fn unwritten_required_column(
     name: &str,
     table: &TableSchema,
@@ -242,8 +246,9 @@ pub(super) fn unwritten_required_column(
     })
 }
 
-/// How the table was made, if `unwritten` is one of jetsink's own columns and is left over because
-/// the setting `key` was added or removed.
+/// Returns "with key" or "without key" if the table was created that way and the setting has
+/// changed since. The sign is that `unwritten` is a column of jetsink that only the other mode
+/// writes.
 fn former_key_setting(
     table: &TableSchema,
     layout: &TableLayout,
@@ -260,7 +265,8 @@ fn former_key_setting(
     (has_row_for_each_message && BUILTIN.contains(&unwritten)).then_some("without key")
 }
 
-/// A unique index on values that all items of a message share, which admits only one of them.
+/// Finds a unique index on values that all items of a message share, which would admit only one
+/// item.
 fn index_without_item(
     name: &str,
     table: &TableSchema,
@@ -287,7 +293,7 @@ fn index_without_item(
     })
 }
 
-/// An option that would have no effect on its column, or would double rows.
+/// Finds a column option that would have no effect on its column, or would duplicate rows.
 pub(super) fn unfit_option(
     name: &str,
     table: &TableSchema,
@@ -341,7 +347,7 @@ pub(super) fn unfit_option(
     })
 }
 
-/// The SQL that creates the unique index, or why the table cannot have it.
+/// Returns the SQL that creates the unique index, or why the table cannot have it.
 fn create_index(
     name: &str,
     table: &TableSchema,

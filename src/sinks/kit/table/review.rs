@@ -1,5 +1,5 @@
-//! Compares an existing table with the configuration, for what works but stores less than it seems
-//! to.
+//! Warns where a writable table stores less than the configuration suggests: columns that round or
+//! refuse declared values, and built-in columns that are no longer written.
 
 use std::sync::Arc;
 
@@ -56,6 +56,8 @@ impl Dialect<'_> {
         narrow.chain(short_uuids).collect()
     }
 
+    /// Gives `check` a function that converts a sample message for this table and returns its
+    /// warnings.
     fn add_row_check(
         &self,
         table: &TableSchema,
@@ -137,7 +139,8 @@ fn short_uuid_key(name: &str, table: &TableSchema, column: &LayoutColumn) -> Opt
     })
 }
 
-/// What a column does to the values of a declared type that it cannot hold.
+/// Describes what happens to values of the `declared` type in a column of the type `storage`.
+/// Returns `None` if no loss is known.
 fn loss(declared: &DataType, storage: &ColumnType) -> Option<&'static str> {
     const ROUNDED: &str = "values are rounded";
     match (declared, storage) {
@@ -168,7 +171,8 @@ const fn whole_digits(digits: Digits) -> u8 {
     digits.precision.saturating_sub(digits.scale)
 }
 
-/// Whether the declared type holds every value of the column, so that changing it loses nothing.
+/// Returns whether the declared type holds every value of the column, so that changing it loses
+/// nothing.
 const fn is_widening(existing: &TableColumn, declared: &DataType) -> bool {
     match (&existing.column_type, declared) {
         (ColumnType::Decimal(Some(actual)), DataType::Decimal(Some(wanted))) => {

@@ -21,7 +21,8 @@ pub(super) struct TableRouter {
 }
 
 impl TableRouter {
-    /// `None` without `tables`: braces in the name of the one table are then text.
+    /// Returns `None` without the setting `tables`. `table` is then a plain name, even if it has
+    /// braces.
     pub(super) fn new(settings: &TableSettings) -> Option<Self> {
         let tables = &settings.mapping.tables;
         (!tables.is_empty()).then(|| Self {
@@ -31,7 +32,7 @@ impl TableRouter {
         })
     }
 
-    /// The position in `tables` of the table for this message.
+    /// Returns the position in `tables` of the table for this message.
     ///
     /// # Errors
     /// The message lacks a value of the template, or names another table.
@@ -52,12 +53,13 @@ impl TableRouter {
 }
 
 impl TableSettings {
-    /// How messages to the operator name the table.
+    /// Returns the table's name for messages to the operator.
     pub(in crate::sinks) fn describe(&self) -> String {
         format!("table {}", self.table)
     }
 
-    /// The table, or with `sql` the ledger, which is then the only table that jetsink knows.
+    /// Returns the name of the table. With the setting `sql`, the user's statements name the
+    /// tables, so this is the name of the ledger, which records the applied messages.
     pub(in crate::sinks) const fn shown_name(&self) -> &String {
         match self.ledger() {
             Some(ledger) if self.has_sql() => ledger,
@@ -65,7 +67,7 @@ impl TableSettings {
         }
     }
 
-    /// The name of each table, in the order of [`TableRouter::route`].
+    /// Returns the name of each table, in the order of [`TableRouter::route`].
     pub(in crate::sinks) fn table_names(&self) -> &[String] {
         match self.mapping.tables.as_slice() {
             [] => std::slice::from_ref(self.shown_name()),
@@ -73,14 +75,14 @@ impl TableSettings {
         }
     }
 
-    /// The settings with what follows from the name of the stream.
+    /// Returns a copy of the settings that knows whether the stream is a key-value bucket.
     pub(super) fn for_stream(&self, stream: &str) -> Self {
         let mut settings = self.clone();
         settings.mapping.is_bucket = bucket_of(stream).is_some();
         settings
     }
 
-    /// For each table, the settings of a sink that writes this stream only there.
+    /// Splits the settings into one copy for each table, without routing.
     pub(super) fn each_table(&self, stream: &str) -> Vec<Self> {
         let mut shared = self.for_stream(stream);
         shared.mapping.tables.clear();

@@ -1,5 +1,5 @@
-//! The key of a message as its table compares it, for `jetsink audit`. The types are those that the
-//! table has, and not those that the configuration declares.
+//! Computes the row key of a message as its table compares it, so that `jetsink audit` knows which
+//! messages share a row. It uses the table's actual column types, not the declared types.
 
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
@@ -15,10 +15,10 @@ use crate::sinks::RowKey;
 
 const NANOSECOND_DIGITS: u32 = 9;
 
-/// What a database does with the digits of a second that a column has no room for.
+/// A database's treatment of fractional seconds.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::sinks) struct TimePrecision {
-    /// The digits of a type that names none.
+    /// The fractional digits of a time type that is declared without a precision.
     pub(in crate::sinks) default_digits: u32,
     /// Whether the database rounds further digits, instead of cutting them off.
     pub(in crate::sinks) rounds: bool,
@@ -55,8 +55,8 @@ impl KeyMaker {
         &self.settings.table
     }
 
-    /// The key in two forms: exact, and folded as a lenient collation would compare it. `None` if
-    /// the message gives no row.
+    /// Returns the key in two forms: exact, and folded as a lenient collation would compare it.
+    /// `None` if the message gives no row.
     pub(super) fn key(&self, record: &Record) -> Option<RowKey> {
         let rows = self.settings.rows(&self.layout, record).ok()?;
         let mut values = Vec::new();
@@ -82,8 +82,9 @@ fn append(key: &mut Vec<u8>, part: &[u8]) {
     key.extend_from_slice(part);
 }
 
-/// One spelling for all values that the column holds as the same. `None`: only the database can
-/// read this value. Ledgers store hashes of these spellings, so they must not change.
+/// Returns a canonical spelling, which is equal for all values that the column stores as equal.
+/// Returns `None` if only the database can read the value. Ledger tables store hashes of these
+/// spellings, so the spellings must not change.
 pub(super) fn comparable(
     value: &ColumnValue<'_>,
     column: &TableColumn,
@@ -146,7 +147,8 @@ fn fold(value: &[u8], column_type: &ColumnType) -> Vec<u8> {
     }
 }
 
-/// A number of JSON as its significant digits and an exponent: `1.50` and `15e-1` give the same.
+/// Rewrites a JSON number as its significant digits and an exponent, so that `1.50` and `15e-1`
+/// become equal.
 fn exact_number(number: &str) -> Option<String> {
     let (mantissa, exponent) = number.split_once(['e', 'E']).unwrap_or((number, "0"));
     let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
@@ -162,7 +164,7 @@ fn exact_number(number: &str) -> Option<String> {
     Some(format!("{sign}{significant}e{exponent}"))
 }
 
-/// The time since 1970, in the smallest unit that a column of this type holds.
+/// Returns the time since 1970, in the smallest unit that a column of this type holds.
 fn stored_time(text: &str, type_name: &str, precision: TimePrecision) -> Option<i128> {
     let time = text.parse::<jiff::Timestamp>().ok().or_else(|| {
         let without_offset = text.parse::<DateTime>().ok()?;

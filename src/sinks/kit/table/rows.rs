@@ -2,7 +2,8 @@
 //! column types, so they stay valid if the table changes before they are stored.
 //!
 //! A "position" counts the messages of the batch. A message can have no row or several. The
-//! `TableLayout` lists the columns. A parent groups the items of an array, as an order groups its lines.
+//! `TableLayout` lists the columns. A parent groups the items of an array, as an order groups its
+//! lines.
 
 use std::fmt;
 use std::ops::Range;
@@ -11,9 +12,9 @@ use super::layout::{ColumnSource, TableLayout, time_text};
 use crate::base::clock::Timestamp;
 use crate::disposition::{Fault, Refusal};
 
-/// jetsink keeps no larger row for [`BatchRows::as_test_row`].
+/// The size limit for the result of [`BatchRows::as_test_row`].
 const MAX_TEST_ROW_BYTES: usize = 64 << 10;
-/// A stream sequence that no message has, and that is newer than all.
+/// A stream sequence that is higher than that of any message.
 const UNUSED_SEQUENCE: &[u8] = b"9223372036854775807";
 
 /// The rows of a batch.
@@ -38,23 +39,25 @@ pub(in crate::sinks) struct BatchRows {
     pub(super) parents: Option<Box<Self>>,
 }
 
-/// Whether the schema of a Debezium event has converted the values of a row.
+/// Says how far the values of a row from a Debezium change event are decoded.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum DebeziumRow {
+    /// The event's schema was used to decode the values.
     Converted,
+    /// The event had no schema, so values can still be in Debezium's encodings.
     Unconverted,
     /// The columns read an event without `decode`, and its schema has decimals in base64.
     EncodedDecimals,
 }
 
-/// A value ends here in the buffer, and begins where the one before ends.
+/// The end and the kind of one value in the buffer. The value begins where the previous value ends.
 #[derive(Clone, Copy)]
 struct ValueBoundary {
     end: usize,
     kind: MessageValueKind,
 }
 
-/// Which [`MessageValue`] some bytes are.
+/// The variant of [`MessageValue`] as which some bytes of the buffer are read.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum MessageValueKind {
     Missing,
@@ -107,7 +110,7 @@ impl BatchRows {
         }
     }
 
-    /// As [`new`](Self::new), but keeps the memory.
+    /// Removes all rows, but keeps the allocated memory.
     #[cfg(feature = "object_store")]
     pub(super) fn reset(&mut self, layout: &TableLayout) {
         self.bytes.clear();
@@ -119,23 +122,23 @@ impl BatchRows {
         };
     }
 
-    /// How many complete rows there are.
+    /// Returns the number of complete rows.
     pub(in crate::sinks) fn len(&self) -> usize {
         self.cells.len() / self.columns.max(1)
     }
 
-    /// The memory that the rows take.
+    /// Returns the memory that the rows take.
     pub(super) fn size(&self) -> usize {
         let parents = self.parents.as_deref().map_or(0, Self::size);
         self.bytes.len() + self.cells.len() * size_of::<ValueBoundary>() + parents
     }
 
-    /// The rows of the message at this position.
+    /// Returns the rows of the message at this position.
     pub(in crate::sinks) fn of_message(&self, position: usize) -> Range<usize> {
         self.of_messages(position..position + 1)
     }
 
-    /// The rows of the messages at these positions.
+    /// Returns the rows of the messages at these positions.
     pub(in crate::sinks) fn of_messages(&self, positions: Range<usize>) -> Range<usize> {
         let Some(ends) = &self.message_ends else {
             return positions;
@@ -147,18 +150,18 @@ impl BatchRows {
         start_of(positions.start)..start_of(positions.end)
     }
 
-    /// The position of the message that has this row.
+    /// Returns the position of the message that has this row.
     pub(in crate::sinks) fn message_of(&self, row: usize) -> usize {
         let ends = self.message_ends.as_ref();
         ends.map_or(row, |ends| ends.partition_point(|end| *end <= row))
     }
 
-    /// The index of the item that has this row.
+    /// Returns the index of the item that has this row.
     pub(in crate::sinks) fn item_of(&self, row: usize) -> usize {
         row.saturating_sub(self.of_message(self.message_of(row)).start)
     }
 
-    /// The refusal of a row as that of its message: with `rows` it names the item.
+    /// Prefixes the refusal of a row with the index of its item, if the rows are items of an array.
     pub(in crate::sinks) fn refusal_of(&self, row: usize, mut refusal: Refusal) -> Refusal {
         if self.has_items {
             refusal.detail = format!("item {}: {}", self.item_of(row), refusal.detail);
@@ -166,7 +169,7 @@ impl BatchRows {
         refusal
     }
 
-    /// As [`refusal_of`](Self::refusal_of), if the fault is a refusal.
+    /// Applies [`refusal_of`](Self::refusal_of) if the fault is a refusal.
     pub(in crate::sinks) fn fault_of(&self, row: usize, fault: Fault) -> Fault {
         if let Fault::Refused(refusal) = fault {
             Fault::Refused(self.refusal_of(row, refusal))
@@ -175,12 +178,12 @@ impl BatchRows {
         }
     }
 
-    /// Whether a message was delivered before, so that the table can have its row already.
+    /// Returns whether a message was delivered before, so that the table can have its row already.
     pub(in crate::sinks) const fn may_be_stored(&self) -> bool {
         self.may_be_stored
     }
 
-    /// Whether a transaction may go on without a message that has this fault.
+    /// Returns whether a transaction may go on without a message that has this fault.
     pub(in crate::sinks) const fn can_leave_out(&self, fault: &Fault) -> bool {
         let waits_alone = matches!(
             fault,
@@ -189,7 +192,7 @@ impl BatchRows {
         matches!(fault, Fault::Refused(_)) || (waits_alone && !self.is_strict)
     }
 
-    /// Whether one of these rows can lack the value of a column that then gets its default.
+    /// Returns whether one of these rows can lack the value of a column that then gets its default.
     pub(in crate::sinks) fn may_need_defaults(
         &self,
         mut numbers: Range<usize>,
@@ -213,7 +216,7 @@ impl BatchRows {
             && numbers.any(|row| self.cells(row).zip(uses_default()).any(may_be_missing))
     }
 
-    /// The values of a row, in the order of the columns.
+    /// Returns the values of a row, in the order of the columns.
     pub(in crate::sinks) fn row(&self, number: usize) -> impl Iterator<Item = MessageValue<'_>> {
         self.cells(number).map(|(kind, bytes)| {
             let text = || std::str::from_utf8(bytes).unwrap_or_default();
@@ -227,7 +230,7 @@ impl BatchRows {
         })
     }
 
-    /// One value of a row, if it is a [`MessageValue::Text`].
+    /// Returns one value of a row, if it is a [`MessageValue::Text`].
     pub(super) fn text(&self, row: usize, column: usize) -> Option<&str> {
         let (kind, bytes) = self.cells(row).nth(column)?;
         if kind != MessageValueKind::Text {
@@ -236,8 +239,8 @@ impl BatchRows {
         std::str::from_utf8(bytes).ok()
     }
 
-    /// A copy of one row with an unused sequence, to test whether the table still accepts rows.
-    /// `None` if the row is large.
+    /// Returns a copy of one row with an unused sequence, to test whether the table still accepts
+    /// rows. `None` if the row is large.
     pub(super) fn as_test_row(&self, number: usize, layout: &TableLayout) -> Option<Self> {
         let mut test_row = Self::new(layout);
         for ((kind, bytes), column) in self.cells(number).zip(&layout.columns) {
@@ -251,7 +254,7 @@ impl BatchRows {
         (test_row.bytes.len() <= MAX_TEST_ROW_BYTES).then_some(test_row)
     }
 
-    /// A copy in which the messages at these positions have another `stream_created`.
+    /// Returns a copy in which the messages at these positions have another `stream_created`.
     pub(super) fn with_stream_created(
         &self,
         layout: &TableLayout,
@@ -280,7 +283,7 @@ impl BatchRows {
         copy
     }
 
-    /// A copy in which only the messages at these ascending positions have rows.
+    /// Returns a copy in which only the messages at these ascending positions have rows.
     pub(super) fn only_messages(&self, positions: impl Iterator<Item = usize>) -> Self {
         let mut copy = self.without_messages();
         let mut positions = positions.peekable();
@@ -302,7 +305,8 @@ impl BatchRows {
         copy
     }
 
-    /// For each row of a parent, a deleted item that has only the values of that row.
+    /// Turns these parent rows into rows of the `items` layout, with `deleted` set and no values
+    /// but the parent's. Converting them shows how the item table spells a parent's key.
     pub(super) fn as_deleted_items(&self, parents: &TableLayout, items: &TableLayout) -> Self {
         let mut deleted = Self {
             columns: items.columns.len(),
@@ -349,7 +353,7 @@ impl BatchRows {
         self.debezium.extend(rows.map(|row| (row, origin)));
     }
 
-    /// `None` unless the row comes from an event of Debezium.
+    /// Returns how far the row is decoded, or `None` unless it comes from a Debezium event.
     pub(super) fn debezium_row(&self, row: usize) -> Option<DebeziumRow> {
         let found = self.debezium.binary_search_by_key(&row, |(row, _)| *row);
         self.debezium.get(found.ok()?).map(|(_, origin)| *origin)

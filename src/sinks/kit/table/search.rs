@@ -6,7 +6,8 @@
 
 use std::ops::Range;
 
-/// The parts in which some messages are written.
+/// Chooses the range of messages for each write. The caller writes [`part`](Self::part) and notes
+/// the result, until no part is left.
 #[derive(Debug)]
 pub(in crate::sinks) struct RefusalSearch {
     remaining: Range<usize>,
@@ -14,7 +15,7 @@ pub(in crate::sinks) struct RefusalSearch {
 }
 
 impl RefusalSearch {
-    /// The first part has `part_size` messages.
+    /// Begins a search whose first part has `part_size` messages.
     pub(in crate::sinks) fn new(messages: Range<usize>, part_size: usize) -> Self {
         Self {
             remaining: messages,
@@ -22,7 +23,7 @@ impl RefusalSearch {
         }
     }
 
-    /// The messages to write next; `None` at the end.
+    /// Returns the messages to write next; `None` at the end.
     pub(in crate::sinks) fn part(&self) -> Option<Range<usize>> {
         let Range { start, end } = self.remaining;
         let part = start..end.min(start.saturating_add(self.part_size));
@@ -39,7 +40,8 @@ impl RefusalSearch {
         self.part_size = self.part_size.saturating_add(self.part_size.div_ceil(4));
     }
 
-    /// Returns the bad message, if it was alone in the part.
+    /// Notes that the part has failed, and shrinks the next part. If the part had a single message,
+    /// skips and returns that message.
     pub(in crate::sinks) fn note_failed(&mut self) -> Option<usize> {
         let part = self.part()?;
         self.part_size = part.len().div_ceil(4);

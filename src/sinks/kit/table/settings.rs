@@ -175,7 +175,7 @@ impl From<TableSettings> for TableKeys {
 }
 
 impl TableSettings {
-    /// The value of each configured column.
+    /// Returns the field path or expression of each configured column.
     pub(in crate::sinks) fn values(&self) -> BTreeMap<String, RowExpression> {
         let paths = self.columns.iter();
         let mut values = self.mapping.computed.clone();
@@ -183,7 +183,7 @@ impl TableSettings {
         values
     }
 
-    /// The value of each configured column, in the order of the configuration file.
+    /// Returns the value of each configured column, in the order of the configuration file.
     pub(super) fn ordered_values(&self) -> Vec<(String, RowExpression)> {
         let mut values: Vec<_> = self.values().into_iter().collect();
         values.sort_by_cached_key(|(name, _)| {
@@ -251,7 +251,7 @@ impl TableSettings {
         }
     }
 
-    /// The settings that need to read the content of the payload.
+    /// Returns the settings that need to read the content of the payload.
     pub(in crate::sinks) fn keys_reading_body(&self) -> Vec<String> {
         let mapping = &self.mapping;
         let mut keys = Vec::new();
@@ -281,14 +281,15 @@ impl TableSettings {
         keys
     }
 
-    /// Why no table can have a row for this message, whatever the types of its columns.
+    /// Returns the refusal for a message that can have no row, whatever the types of the columns
+    /// are.
     pub(in crate::sinks) fn refuses(&self, record: &Record) -> Option<Refusal> {
         let layout = TableLayout::new(&self.for_stream(&record.source.stream));
         let table = self.table_of(record);
         table.and_then(|_| self.rows(&layout, record)).err()
     }
 
-    /// What the row key depends on; `None` without `key`.
+    /// Describes what the row key depends on. Returns `None` without `key`.
     pub(in crate::sinks) fn record_key(&self) -> Option<RecordKey> {
         let layout = TableLayout::new(self);
         let mut key = layout.key_columns();
@@ -303,13 +304,13 @@ impl TableSettings {
         self.mapping.expects_deletes = true;
     }
 
-    /// The name of the table for one message.
+    /// Returns the name of the table for one message.
     pub(super) fn table_of(&self, record: &Record) -> Result<&String, Refusal> {
         let position = TableRouter::new(self).map_or(Ok(0), |router| router.route(record))?;
         Ok(self.table_names().get(position).unwrap_or(&self.table))
     }
 
-    /// The values of one message.
+    /// Encodes one message into rows, whose values are not yet converted to column types.
     pub(super) fn rows(&self, layout: &TableLayout, record: &Record) -> Result<BatchRows, Refusal> {
         let mut rows = BatchRows::new(layout);
         RowEncoder::new(layout, self.payload_mode, Epochs::default()).write(record, &mut rows)?;

@@ -8,7 +8,7 @@ use super::layout::{ColumnSource, LayoutColumn, TableLayout};
 use super::normal_form::KeySyntax;
 use crate::base::value::DataType;
 
-/// How a database writes what jetsink needs.
+/// The type names, the syntax and the abilities of one database.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::sinks) struct Dialect<'a> {
     /// The type for sequences.
@@ -17,9 +17,10 @@ pub(in crate::sinks) struct Dialect<'a> {
     pub(in crate::sinks) time: &'static str,
     /// The type for headers and payloads.
     pub(in crate::sinks) json: &'static str,
-    /// The type for a declared one. The second argument says whether the column can be NULL.
+    /// Returns the SQL type for a configured type. The second argument says whether the column can
+    /// be NULL.
     pub(in crate::sinks) sql_type: fn(&DataType, bool) -> String,
-    /// What a type from `sql_type` holds.
+    /// Parses an SQL type name, such as a result of `sql_type`.
     pub(in crate::sinks) column_type: fn(&str) -> ColumnType,
     pub(in crate::sinks) text: TextRules,
     /// The SQL after the column definitions of a new table, with a comma before it.
@@ -40,7 +41,7 @@ pub(in crate::sinks) struct Dialect<'a> {
     pub(in crate::sinks) syntax: Syntax,
 }
 
-/// Where a database departs from the SQL that most share.
+/// The details in which a database departs from common SQL.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::sinks) struct Syntax {
     /// The type for a column without a declared one.
@@ -48,7 +49,7 @@ pub(in crate::sinks) struct Syntax {
     /// The type for a column of the unique index, from its usual type. The second argument says how
     /// many columns of the index can be long.
     pub(in crate::sinks) key_type: fn(String, usize) -> String,
-    /// The database finds a name for a new index, and can refuse a long one.
+    /// New indexes are left for the database to name, since it can refuse a long name.
     pub(in crate::sinks) names_indexes: bool,
     /// A `DELETE` can read its table only through a derived table.
     pub(in crate::sinks) deletes_need_derived_table: bool,
@@ -69,7 +70,7 @@ impl Syntax {
 }
 
 impl Dialect<'_> {
-    /// The SQL that creates the table. A configured column gets the type that it has in the
+    /// Returns the SQL that creates the table. A configured column gets the type that it has in the
     /// existing table `old`, or else the declared one, or else the text type.
     pub(in crate::sinks) fn create(
         &self,
@@ -115,7 +116,8 @@ impl Dialect<'_> {
         )
     }
 
-    /// The type of a new column, which suits the unique index if it belongs to it.
+    /// Returns the SQL type for a new column, adapted for indexing if the column is in the unique
+    /// index.
     pub(super) fn new_type(
         &self,
         column: &LayoutColumn,
@@ -130,7 +132,7 @@ impl Dialect<'_> {
         }
     }
 
-    /// The usual type of a column.
+    /// Returns the usual type of a column.
     pub(super) fn type_for(&self, column: &LayoutColumn, nullable: bool) -> String {
         match (&column.source, column.options.declared_type()) {
             (ColumnSource::StreamSequence | ColumnSource::ItemIndex, _) => self.number.to_owned(),
@@ -147,9 +149,9 @@ impl Dialect<'_> {
 }
 
 impl TableLayout {
-    /// The end of an INSERT into the table `name`: a message that is there already changes nothing,
-    /// and with `key` only a newer message replaces a row. `index`: the columns of the unique
-    /// index.
+    /// Returns the `ON CONFLICT` clause of an insert into the table `name`, whose unique index has
+    /// the columns `index`. A stored message changes nothing, and with `key` only a newer message
+    /// replaces a row.
     pub(in crate::sinks) fn on_conflict(&self, name: &str, index: &[String]) -> String {
         let target = list(index.iter().map(String::as_str));
         if self.key.is_empty() {
@@ -177,7 +179,7 @@ impl TableLayout {
         )
     }
 
-    /// The query whether jetsink has written into the table `name`.
+    /// Returns a query that tells whether jetsink has written into the table `name`.
     pub(in crate::sinks) fn has_rows(&self, name: &str, stream: &str) -> String {
         let condition = match self.column_of(&ColumnSource::Stream) {
             Some(column) => format!("{} = {}", quoted(column), literal(stream)),
@@ -189,7 +191,8 @@ impl TableLayout {
         format!("SELECT EXISTS (SELECT 1 FROM {name} WHERE {condition})")
     }
 
-    /// The query that counts the messages whose rows in the table `name` match the condition.
+    /// Returns the query that counts the messages whose rows in the table `name` match the
+    /// condition.
     pub(in crate::sinks) fn count_messages(&self, name: &str, condition: &str) -> String {
         let counted = if self.has_items() {
             format!(
@@ -202,28 +205,29 @@ impl TableLayout {
         format!("SELECT count({counted}) FROM {name} WHERE {condition}")
     }
 
-    /// The columns, as SQL lists them.
+    /// Returns the quoted column names, separated by commas.
     pub(in crate::sinks) fn columns_in_sql(&self) -> String {
         list(self.names())
     }
 }
 
-/// Names as SQL lists them.
+/// Quotes the names, and joins them with commas.
 pub(in crate::sinks) fn list<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
     names.into_iter().map(quoted).collect::<Vec<_>>().join(", ")
 }
 
-/// A name in SQL.
+/// Quotes an SQL identifier.
 pub(in crate::sinks) fn quoted(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }
 
-/// The name of a table in SQL. A dot stands between its schema or database and its own name.
+/// Quotes each part of a table name such as `schema.table`.
 pub(in crate::sinks) fn qualified(name: &str) -> String {
     name.split('.').map(quoted).collect::<Vec<_>>().join(".")
 }
 
-/// A text in SQL. NATS allows no backslash in names.
+/// Quotes a text as an SQL string. It does not escape backslashes, which NATS does not allow in
+/// names.
 pub(in crate::sinks) fn literal(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
 }

@@ -1,4 +1,8 @@
-//! The one implementation of [`SinkSettings`] for the SQL databases.
+//! Implements [`SinkSettings`] once for all SQL databases, on top of the smaller [`SqlSettings`].
+//!
+//! A sink with several tables checks and opens each table with its own copy of the settings. A sink
+//! with the setting `ledger`, which records applied messages in a separate table, is checked and
+//! opened by [`LedgerSetup`] instead.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,27 +25,27 @@ use crate::sinks::{
     ReadScope, RecordKey, RowValue, Shorthand, SinkSettings, TableOutline, TableRows,
 };
 
-/// What differs between the settings of the SQL sinks.
+/// The part of the settings' behaviour that differs between the SQL sinks.
 pub(in crate::sinks) trait SqlSettings:
     ReadOnlyDatabase + Clone + 'static
 {
     const SHORTHAND: Shorthand;
     const COLUMN_LIMITS: ColumnLimits = ColumnLimits::DEFAULT;
 
-    /// The dialect that converts the rows of a preview.
+    /// Returns the dialect that converts the rows of a preview.
     fn dialect() -> Dialect<'static>;
 
-    /// The batch size and linger time that apply unless they are configured.
+    /// Returns the batch size and linger time that apply unless they are configured.
     fn preferred_batches() -> BatchDefaults {
         BatchDefaults::default()
     }
 
-    /// `None` for a database that does not support the setting `ledger`.
+    /// Returns `None` if the database does not support the setting `ledger`.
     fn ledger_setup(&self) -> Option<&dyn LedgerSetup> {
         None
     }
 
-    /// Whether the database is a file that does not exist yet.
+    /// Returns whether the database is a file that does not exist yet.
     fn will_create_database(&self) -> bool {
         false
     }
@@ -53,7 +57,7 @@ pub(in crate::sinks) trait SqlSettings:
     /// Checks the settings that only this database has.
     fn check_database_values(&mut self, checks: &mut Checks<'_>);
 
-    /// The table and its database, without secrets: `orders of postgres://db/shop`.
+    /// Returns the table and its database, without secrets: `orders of postgres://db/shop`.
     fn shown_table(&self) -> String;
 
     /// Inspects the single table of these settings, and changes nothing.
@@ -72,7 +76,7 @@ pub(in crate::sinks) trait SqlSettings:
     ) -> impl Future<Output = Result<Box<dyn Updater>, ReadBackError>> + Send;
 }
 
-/// `None` unless `ledger` is set.
+/// Returns the ledger's setup if the setting `ledger` is set.
 fn ledger<S: SqlSettings>(settings: &S) -> Option<&dyn LedgerSetup> {
     settings
         .table()
@@ -80,7 +84,7 @@ fn ledger<S: SqlSettings>(settings: &S) -> Option<&dyn LedgerSetup> {
         .and_then(|_| settings.ledger_setup())
 }
 
-/// For each table, the settings of a sink that writes only there.
+/// Splits the settings into one copy for each table.
 fn each_table<S: SqlSettings>(settings: &S, source: &SourceNames) -> Vec<S> {
     let single_table = |table| {
         let mut single_table = settings.clone();
@@ -91,7 +95,7 @@ fn each_table<S: SqlSettings>(settings: &S, source: &SourceNames) -> Vec<S> {
     tables.into_iter().map(single_table).collect()
 }
 
-/// With `parent_key`, such settings for each second table that tracks the parents of items.
+/// Returns the settings for each table of parents. Only the setting `parent_key` adds such tables.
 fn each_parent_table<S: SqlSettings>(settings: &S, source: &SourceNames) -> Vec<S> {
     let of_parents = |mut single_table: S| {
         *single_table.table_mut() = single_table.table().of_parents()?;

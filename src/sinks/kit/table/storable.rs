@@ -1,18 +1,18 @@
-//! JSON that every database accepts. jetsink's own table must take each message: otherwise any
-//! publisher could write messages that the database refuses.
+//! Makes JSON acceptable to every database, by handling NUL characters and huge numbers. jetsink's
+//! default table must take every message; otherwise any publisher could cause refusals.
 
 use crate::base::json::StringTracker;
 use crate::disposition::Refusal;
 use crate::message::record::payload::PayloadWriter;
 use crate::message::record::{JsonBody, PayloadMode};
 
-/// No double has as many digits.
+/// The most digits of a JSON number. No double needs as many.
 const MAX_DIGITS: usize = 1000;
 /// A NUL character in JSON. No database can store it in JSON, and most cannot store it in a text.
 const ESCAPED_NUL: &[u8] = b"\\u0000";
 
-/// Appends a payload as JSON. One that a database would refuse or misread goes into an envelope of
-/// bytes.
+/// Appends a payload as JSON. A payload that a database would refuse or misread is encoded as bytes
+/// in a JSON envelope.
 ///
 /// # Errors
 /// The mode of the writer does not allow this payload.
@@ -46,8 +46,8 @@ pub(super) fn replace_escaped_nul(text: &mut Vec<u8>, start: usize) {
     text.extend_from_slice(parts.join("\\\\").as_bytes());
 }
 
-/// Whether a number has an exponent of four digits, or thousands of digits. Most readers of JSON
-/// take such a number for 0, and PostgreSQL refuses it.
+/// Returns whether a number has an exponent of four digits, or thousands of digits. Most readers of
+/// JSON take such a number for 0, and PostgreSQL refuses it.
 fn has_oversized_number(json: &[u8]) -> bool {
     let has_exponent = json
         .windows(2)
@@ -71,7 +71,8 @@ fn has_oversized_number(json: &[u8]) -> bool {
     false
 }
 
-/// Whether JSON has the escape of NUL. A backslash that is escaped itself does not begin one.
+/// Returns whether JSON has the escape of NUL. A backslash that is escaped itself does not begin
+/// one.
 pub(super) fn has_escaped_nul(json: &[u8]) -> bool {
     let mut remainder = json;
     while let Some(at) = remainder.iter().position(|byte| *byte == b'\\') {

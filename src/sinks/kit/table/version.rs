@@ -8,10 +8,10 @@ use super::rows::BatchRows;
 use super::sql::quoted;
 use crate::base::clock::Timestamp;
 
-/// The `stream_created` and the sequence of a row.
+/// The part of a version that is compared: `stream_created`, then the sequence.
 pub(super) type Rank = (Timestamp, u64);
 
-/// Of two rows of a key, the one with the higher `created` and then `sequence` wins.
+/// Identifies the message that has written a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::sinks) struct RowVersion {
     /// The column `stream_created`, which makes the messages of a re-created stream newer.
@@ -22,7 +22,8 @@ pub(in crate::sinks) struct RowVersion {
 }
 
 impl RowVersion {
-    /// Reads the [columns](TableLayout::version_in_sql) of a row. `None`: jetsink has not written it.
+    /// Parses the result of [`TableLayout::version_in_sql`]. Returns `None` for a row that jetsink
+    /// has not written.
     pub(in crate::sinks) fn read(row: &[Option<i64>]) -> Option<Self> {
         let number = |column: usize| row.get(column).copied().flatten();
         let time = |column| Some(Timestamp(number(column)?.checked_mul(1000)?));
@@ -39,7 +40,8 @@ impl RowVersion {
 }
 
 impl TableLayout {
-    /// The SQL for the integers of a [`RowVersion`]. `microseconds` gives that for a time.
+    /// Returns the SQL select list for a [`RowVersion`]. `microseconds` wraps an SQL time so that
+    /// it gives microseconds since 1970.
     pub(in crate::sinks) fn version_in_sql(&self, microseconds: fn(&str) -> String) -> String {
         let column = |source| self.column_of(&source).map(quoted);
         let columns = [
@@ -51,8 +53,8 @@ impl TableLayout {
         columns.join(", ")
     }
 
-    /// An SQL condition that holds for each row of the table that can win against one of these
-    /// rows. `time`: how the database reads a time.
+    /// Returns an SQL condition that matches at least every stored row whose version is as high as
+    /// that of one of the rows `numbers`. `time` turns an RFC 3339 time into an SQL literal.
     pub(in crate::sinks) fn can_outrank(
         &self,
         rows: &BatchRows,
@@ -76,7 +78,7 @@ impl TableLayout {
         ))
     }
 
-    /// The [rank](RowVersion::rank) that this row will have in the table.
+    /// Returns the [rank](RowVersion::rank) that this row will have in the table.
     pub(super) fn rank_of(&self, rows: &BatchRows, row: usize) -> Option<Rank> {
         let text = |source: ColumnSource| {
             let column = self
@@ -89,7 +91,7 @@ impl TableLayout {
         Some((created, text(ColumnSource::StreamSequence)?.parse().ok()?))
     }
 
-    /// The position of each column of the key among all columns, and its name.
+    /// Returns the position of each column of the key among all columns, and its name.
     pub(in crate::sinks) fn key_positions(&self) -> impl Iterator<Item = (usize, &str)> {
         let columns = self.names().enumerate();
         columns.filter(|(_, name)| self.key.iter().any(|key| key == name))

@@ -1,5 +1,5 @@
-//! Converts one value of a message (a [`MessageValue`]) to the type of its column, or says why it does not
-//! fit.
+//! Converts one value of a message (a [`MessageValue`]) to the type of its column, or says why it
+//! does not fit.
 
 use std::borrow::Cow;
 
@@ -24,7 +24,7 @@ const TRUE: [&str; 6] = ["true", "t", "yes", "y", "on", "1"];
 const FALSE: [&str; 6] = ["false", "f", "no", "n", "off", "0"];
 const NOT_FINITE: [&str; 3] = ["nan", "inf", "infinity"];
 
-/// The column's options and the database's rules, on which a conversion depends beside the type.
+/// The column's options and the database's rules, which a conversion needs besides the type.
 #[derive(Clone, Copy)]
 pub(super) struct CastContext<'a> {
     pub(super) options: &'a ColumnOptions,
@@ -34,6 +34,7 @@ pub(super) struct CastContext<'a> {
 }
 
 impl CastContext<'_> {
+    /// Converts a value to the `target` type. A missing value becomes NULL.
     pub(super) fn convert_to<'a>(
         &self,
         target: &ColumnType,
@@ -206,6 +207,8 @@ impl CastContext<'_> {
         items.collect::<Result<_, _>>().map(ColumnValue::Array)
     }
 
+    /// Converts one element of an array or a map. A nested array is a further dimension, if the
+    /// type allows that.
     fn element(
         &self,
         json: &str,
@@ -226,6 +229,7 @@ impl CastContext<'_> {
         Ok(value)
     }
 
+    /// Parses a number, and lets `fit` check and format it for the column.
     fn number<'a>(
         &self,
         text: &'a str,
@@ -293,7 +297,8 @@ impl CastContext<'_> {
     }
 }
 
-/// Plain text, such as a header, has no JSON type: it counts as JSON if it reads as JSON.
+/// Converts a value for a JSON column. Plain text, such as a header, stays as it is if it is valid
+/// JSON, and otherwise becomes a JSON string.
 fn json_value<'a>(field: MessageValue<'a>, text: &'a str) -> ColumnValue<'a> {
     match field {
         MessageValue::Json(_) => ColumnValue::Json(text.into()),
@@ -309,7 +314,8 @@ fn json_value<'a>(field: MessageValue<'a>, text: &'a str) -> ColumnValue<'a> {
     }
 }
 
-/// The payload as JSON that every database stores.
+/// Returns the payload as JSON that every database accepts, wrapped in a JSON envelope if
+/// necessary.
 fn enveloped(body: &JsonBody<'_>, mode: PayloadMode) -> String {
     let mut json = Vec::new();
     // Only the mode `json_only` refuses a payload.
@@ -339,7 +345,7 @@ fn is_not_finite(text: &str) -> bool {
         .any(|word| word.eq_ignore_ascii_case(unsigned))
 }
 
-/// The databases also read the 32 digits without their groups.
+/// Returns whether the text is a UUID, with or without hyphens.
 fn is_uuid_spelling(text: &str) -> bool {
     is_uuid(text)
         || (text.len() == 32 && text.bytes().all(|character| character.is_ascii_hexdigit()))

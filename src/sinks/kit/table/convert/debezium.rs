@@ -1,5 +1,8 @@
-//! Refuses the values of a Debezium row that a column would misread. Without the schema of the
-//! event, only the type of the column shows that a value is encoded.
+//! Refuses the values of a Debezium change event that a column would misread.
+//!
+//! Debezium encodes some values: decimals and bytes as base64, and times as numbers. jetsink
+//! decodes decimals and times if the event includes its schema. Otherwise only the type of the
+//! target column hints that a value is still encoded.
 
 use super::{ColumnConverter, Number, RowConverter};
 use crate::base::json::{self, Members};
@@ -53,6 +56,8 @@ impl RowConverter {
 }
 
 impl ColumnConverter {
+    /// Returns the encoding that the value may still have. `origin` says how far its event was
+    /// decoded.
     fn ambiguity(&self, field: MessageValue<'_>, origin: DebeziumRow) -> Option<Ambiguity> {
         let ambiguity = match field {
             MessageValue::String(text) => self.ambiguity_of_string(text),
@@ -119,7 +124,8 @@ impl ColumnConverter {
     }
 }
 
-/// Whether the text is padded base64, as Debezium writes it. `Infinity` has that form by chance.
+/// Returns whether the text is padded base64, as Debezium writes it. `Infinity` has that form by
+/// chance.
 fn is_base64(text: &str) -> bool {
     let is_digit = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'+' | b'/');
     !matches!(text, "" | "Infinity")

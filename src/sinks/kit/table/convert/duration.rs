@@ -17,7 +17,9 @@ const MAX_PLAIN_INTERVAL: i128 = 100_000_000 * NANOSECONDS;
 /// The length of `093000`, a time of day in the basic format of ISO 8601.
 const BASIC_FORMAT_DIGITS: usize = 6;
 
-/// The value for a column of this kind. `is_json`: the text is JSON other than a string.
+/// Converts a value for an interval or a time of day. Text passes unchanged, and a number needs a
+/// `unit` unless it has only one reading. `is_json` says that the value is JSON other than a
+/// string.
 pub(super) fn duration(
     text: &str,
     is_json: bool,
@@ -58,7 +60,8 @@ pub(super) fn duration(
     Ok(ColumnValue::Text(clock_text(length).into()))
 }
 
-/// `-100:30:00.250000`: all databases read this spelling, and none stores more digits.
+/// Formats a duration like `-100:30:00.250000`. All databases read this spelling, and none stores
+/// more digits.
 fn clock_text(nanoseconds: i128) -> String {
     let sign = if nanoseconds < 0 { "-" } else { "" };
     let microseconds = nanoseconds.unsigned_abs() / 1000;

@@ -1,6 +1,6 @@
 //! Converts the values of a message to the types of their columns, for all databases
-//! (docs/guides/tables.md#what-a-column-takes). A value arrives as it was meant, or its row is
-//! refused.
+//! (docs/guides/tables.md#what-a-column-takes). If a value does not fit its column, the row is
+//! refused rather than stored with another meaning.
 
 mod cast;
 mod debezium;
@@ -26,7 +26,7 @@ use super::rows::{BatchRows, MessageValue};
 use crate::base::value::DataType;
 use crate::disposition::Refusal;
 
-/// What a database does with text.
+/// A database's rules for text values.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::sinks) struct TextRules {
     pub(in crate::sinks) repertoire: Repertoire,
@@ -35,7 +35,7 @@ pub(in crate::sinks) struct TextRules {
     pub(in crate::sinks) validates: bool,
 }
 
-/// What a text column holds.
+/// The characters or bytes that a text column can hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::sinks) enum Repertoire {
     Utf8WithoutNul,
@@ -43,7 +43,7 @@ pub(in crate::sinks) enum Repertoire {
     AnyBytes,
 }
 
-/// Why a value does not fit its column. No text quotes the value.
+/// The reason why a value does not fit its column. No error text quotes the value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 enum ConversionError {
     #[error("the value is an empty string; to store NULL, set empty_is_null = true for the column")]
@@ -105,6 +105,7 @@ pub(in crate::sinks) struct RowConverter {
     warned: WarnedColumns,
 }
 
+/// Converts the values of one column.
 #[derive(Debug)]
 struct ColumnConverter {
     name: String,
@@ -143,7 +144,8 @@ impl RowConverter {
         }
     }
 
-    /// Replaces `values` by those of one row, in the order of the layout.
+    /// Converts one row into `values`, in the order of the layout's columns. Logs a warning, once
+    /// for each column, about times that the database may misread.
     ///
     /// # Errors
     /// A value does not fit its column.
@@ -179,14 +181,14 @@ impl RowConverter {
         Ok(())
     }
 
-    /// The type of the values in each column, in the order of the layout.
+    /// Returns the type of the values in each column, in the order of the layout.
     pub(in crate::sinks) fn value_types(&self) -> impl Iterator<Item = &ColumnType> {
         self.columns.iter().map(|column| &column.target)
     }
 }
 
 impl MessageValue<'_> {
-    /// Whether this is a number that a decimal with this scale holds only rounded.
+    /// Returns whether this is a number that must be rounded to fit `scale` digits after the point.
     pub(in crate::sinks) fn exceeds_scale(self, scale: u8) -> bool {
         let text = match self {
             Self::Missing => "",
@@ -199,8 +201,8 @@ impl MessageValue<'_> {
     }
 }
 
-/// The type of the values in a column: that of the database, unless the configuration declares a
-/// type which the database keeps as text, or as 1 and 0.
+/// Returns the type to convert a column's values to. That is the database's type (`storage`),
+/// unless the configuration declares a type that the database keeps as text, or as 1 and 0.
 pub(super) fn target_type(storage: &ColumnType, options: &ColumnOptions) -> ColumnType {
     let preferred = if let ColumnType::Flexible(preferred) = storage {
         preferred
@@ -304,7 +306,8 @@ impl ColumnConverter {
     }
 }
 
-/// SQLite turns numeric text into a number, and drops the digits that do not fit.
+/// Turns numeric text into a number, as SQLite would. Refuses a whole number of which SQLite would
+/// silently drop digits.
 fn with_numeric_affinity(value: ColumnValue<'_>) -> Result<ColumnValue<'_>, ConversionError> {
     if let ColumnValue::Text(text) | ColumnValue::Json(text) = &value
         && let Some(number) = Number::parse(text)

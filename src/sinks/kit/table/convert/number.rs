@@ -51,12 +51,12 @@ impl<'a> Number<'a> {
         })
     }
 
-    /// The number of digits before the point, if the number has neither sign nor exponent.
+    /// Returns the number of digits before the point, if the number has neither sign nor exponent.
     pub(super) fn plain_digits(&self) -> Option<usize> {
         (self.text.starts_with(self.whole) && self.exponent == 0).then_some(self.whole.len())
     }
 
-    /// The number in a spelling that is valid JSON.
+    /// Returns the number in a spelling that is valid JSON.
     pub(super) fn json(&self) -> Cow<'a, str> {
         let has_padding = self.whole.len() > 1 && self.whole.starts_with('0');
         let has_bare_point = self.fraction.is_empty() && self.text.contains('.');
@@ -76,8 +76,8 @@ impl<'a> Number<'a> {
         text.into()
     }
 
-    /// The number without an exponent, and without zeros at the end of its fraction. `None` if
-    /// that takes too many digits.
+    /// Returns the number without an exponent, and without zeros at the end of its fraction. `None`
+    /// if that takes too many digits.
     pub(super) fn shortest(&self) -> Option<String> {
         let places = (signed_length(self.fraction.len()) - self.exponent).max(0);
         let scale = usize::try_from(places).ok()?;
@@ -91,7 +91,7 @@ impl<'a> Number<'a> {
         Some(text.trim_end_matches('0').trim_end_matches('.').to_owned())
     }
 
-    /// The number as an integer of this range.
+    /// Returns the number as an integer of this range.
     pub(super) fn integer(&self, range: IntegerRange) -> Result<Cow<'a, str>, ConversionError> {
         let is_plain = self.text.strip_prefix('-').unwrap_or(self.text) == self.whole
             && !self.whole.starts_with('0');
@@ -111,7 +111,7 @@ impl<'a> Number<'a> {
         }
     }
 
-    /// The number with exactly `scale` digits after the point.
+    /// Returns the number with exactly `scale` digits after the point.
     pub(super) fn decimal(
         &self,
         Digits { precision, scale }: Digits,
@@ -124,18 +124,18 @@ impl<'a> Number<'a> {
         Ok(with_point(&integer, scale.into()))
     }
 
-    /// The number, if a float of 64 bits takes it without turning it into infinity or zero.
+    /// Returns the number, if a float of 64 bits takes it without turning it into infinity or zero.
     pub(super) fn float64(&self) -> Result<Cow<'a, str>, ConversionError> {
         self.unless_out_of_range(self.text.parse().unwrap_or(f64::INFINITY))
     }
 
-    /// The same for a float of 32 bits.
+    /// Returns the number, if a float of 32 bits takes it without turning it into infinity or zero.
     pub(super) fn float32(&self) -> Result<Cow<'a, str>, ConversionError> {
         self.unless_out_of_range(self.text.parse().unwrap_or(f32::INFINITY).into())
     }
 
-    /// The number as an integer of 64 bits, or else as a double. A whole number must keep all its
-    /// digits, since two identifiers could become one.
+    /// Returns the number as an integer of 64 bits, or else as a double. A whole number must keep
+    /// all its digits, since two different identifiers could otherwise become equal.
     pub(super) fn integer_or_float(&self) -> Result<Cow<'a, str>, ConversionError> {
         match self.integer(IntegerRange::I64) {
             Err(ConversionError::Fraction) => self.float64(),
@@ -153,7 +153,7 @@ impl<'a> Number<'a> {
         }
     }
 
-    /// The number times `10^places`, rounded half away from zero as PostgreSQL does.
+    /// Returns the number times `10^places`, rounded half away from zero as PostgreSQL does.
     pub(super) fn shifted(&self, places: i64) -> Result<Rounded, ConversionError> {
         let mut digits = Vec::with_capacity(USUAL_DIGITS);
         digits.extend_from_slice(self.whole.as_bytes());
@@ -187,6 +187,7 @@ impl<'a> Number<'a> {
         Ok(Rounded { integer, is_exact })
     }
 
+    /// Returns the number as JSON, unless `float`, its parsed value, has overflowed or underflowed.
     fn unless_out_of_range(&self, float: f64) -> Result<Cow<'a, str>, ConversionError> {
         let mut digits = self.whole.bytes().chain(self.fraction.bytes());
         let underflows = float == 0.0 && digits.any(|digit| digit != b'0');
@@ -198,7 +199,7 @@ impl<'a> Number<'a> {
     }
 }
 
-/// The integer divided by `10^scale`.
+/// Returns the integer divided by `10^scale`.
 fn with_point(integer: &str, scale: usize) -> String {
     let digits = integer.trim_start_matches('-');
     let sign = if integer.starts_with('-') { "-" } else { "" };
@@ -209,7 +210,7 @@ fn with_point(integer: &str, scale: usize) -> String {
     text
 }
 
-/// The digits at the start of the text, and what follows them.
+/// Returns the digits at the start of the text, and what follows them.
 fn split_digits(text: &str) -> (&str, &str) {
     text.split_at(text.bytes().take_while(u8::is_ascii_digit).count())
 }
@@ -218,7 +219,7 @@ fn is_digits(text: &str) -> bool {
     text.bytes().all(|digit| digit.is_ascii_digit())
 }
 
-/// An exponent beyond 32 bits saturates, since no type holds such a number anyway.
+/// Parses an exponent. It saturates at 32 bits, since no type holds such a number anyway.
 fn parse_exponent(text: &str) -> Option<i64> {
     let digits = text.strip_prefix(['-', '+']).unwrap_or(text);
     if digits.is_empty() || !is_digits(digits) {

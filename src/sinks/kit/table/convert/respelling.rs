@@ -22,8 +22,9 @@ pub(super) enum Respelling {
 }
 
 impl Respelling {
-    /// The respelling that the column needs, if any. A key is normalized only in a table that is
-    /// marked for it, since older rows can have other spellings.
+    /// Returns the respelling that the column needs, if any. Keys are normalized only in a table
+    /// that is marked as having normalized keys: in other tables, a new spelling would give a key a
+    /// second row.
     pub(super) fn of(column: &LayoutColumn, is_key: bool, table: &TableSchema) -> Option<Self> {
         let existing = table.column(&column.name)?;
         let declared = column.options.declared_type();
@@ -61,7 +62,7 @@ impl Respelling {
     }
 }
 
-/// Whether the column has room for the bytes of a UUID, but not for its text.
+/// Returns whether the column has room for the bytes of a UUID, but not for its text.
 fn holds_uuid_bytes(column: &TableColumn) -> bool {
     (column.column_type == ColumnType::Bytes && column.type_name.ends_with("binary(16)"))
         || (column.column_type == ColumnType::Text && column.type_name.contains("FixedString(16)"))

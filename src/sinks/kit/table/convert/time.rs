@@ -1,8 +1,9 @@
-//! Parses times and dates, and gives each database a text with only one meaning.
+//! Parses times and dates, and formats them so that the database cannot misread them. A spelling
+//! that jetsink does not know is passed on as `ColumnValue::Unchecked` if the database can be
+//! trusted to parse it, and is refused otherwise.
 //!
-//! Columns of a row key (`is_key`) have exceptions. Earlier releases let the database interpret
-//! some spellings, and a key must stay equal to those already stored, so that interpretation stays.
-//! A `CastContext` has the column's options, and `ColumnValue::Unchecked` is text that the database must parse.
+//! Key columns (`is_key`) have exceptions. Earlier releases let the database interpret some
+//! spellings, and a key must stay equal to the keys already stored, so that interpretation stays.
 
 use std::borrow::Cow;
 
@@ -23,14 +24,15 @@ pub(in crate::sinks) struct TimeLimits {
     pub(in crate::sinks) first: DateTime,
     pub(in crate::sinks) last: DateTime,
     pub(in crate::sinks) reader: TimeReader,
-    /// The digits of a second to which the database rounds. `None` if it cuts the others off.
+    /// The number of fractional digits to which the database rounds. `None` if it truncates.
     pub(in crate::sinks) rounds_to: Option<u32>,
 }
 
 /// How the database reads the text of a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::sinks) enum TimeReader {
-    /// The database gets one fixed spelling, which sorts correctly if it is stored as text.
+    /// The database does not interpret the time. It gets one fixed spelling, which sorts correctly
+    /// as text.
     None,
     /// The database reads many spellings, and refuses what it cannot store (PostgreSQL).
     Strict,
@@ -84,7 +86,8 @@ impl TimeLimits {
     }
 }
 
-/// The value for a column of timestamps. `is_json`: the text is JSON other than a string.
+/// Converts a value for a timestamp column. `is_json` says that the value is JSON other than a
+/// string.
 pub(super) fn timestamp<'a>(
     text: &'a str,
     is_json: bool,
@@ -129,8 +132,8 @@ fn format_unambiguously(time: WrittenTime, limits: &TimeLimits) -> Result<String
     }
 }
 
-/// Whether the text is a leap second that PostgreSQL must parse itself. Stored keys have the
-/// following second, whereas jetsink would read the preceding second.
+/// Returns whether the text is a leap second that PostgreSQL must parse itself. Stored keys have
+/// the following second, whereas jetsink would read the preceding second.
 fn is_leap_second_for_database(text: &str, reader: TimeReader, options: &ColumnOptions) -> bool {
     let keeps_offset = |time: WrittenTime| {
         let is_utc = time.offset.is_none_or(|offset| offset == Offset::UTC);
@@ -143,7 +146,8 @@ fn is_leap_second_for_database(text: &str, reader: TimeReader, options: &ColumnO
         && WrittenTime::standard(text).is_some_and(keeps_offset)
 }
 
-/// The value for a column of dates. A time gives the date that it is written with.
+/// Converts a value for a date column. A timestamp gives the date as written, without a shift to
+/// UTC.
 pub(super) fn date<'a>(
     text: &'a str,
     is_json: bool,
@@ -159,8 +163,8 @@ pub(super) fn date<'a>(
     }
 }
 
-/// Parses by the column's format, as a well-known text, or as a number since 1970. `None`: jetsink
-/// does not know this spelling.
+/// Parses a time by the column's format, as a well-known text, or as a number since 1970. With
+/// `guesses_unit`, the length of a number implies its unit. Returns `None` for an unknown spelling.
 fn parse(
     text: &str,
     is_json: bool,
@@ -207,7 +211,7 @@ fn parse(
     compact.map(Some).ok_or(ConversionError::NoUnit)
 }
 
-/// Whether the format has UTC as plain text, as `%H:%M:%SZ` does.
+/// Returns whether the format has UTC as plain text, as `%H:%M:%SZ` does.
 fn names_utc(format: &str) -> bool {
     let directives = format.split('%').skip(1);
     let literals = directives.filter_map(|part| Some(part.split_once(char::is_alphabetic)?.1));
@@ -219,7 +223,7 @@ fn names_utc(format: &str) -> bool {
         .any(|word| matches!(word, "Z" | "UTC" | "GMT" | "+00" | "+0000" | "+00:00"))
 }
 
-/// The unit in which ClickHouse reads a number with so many digits.
+/// Returns the unit in which ClickHouse reads a number with so many digits.
 fn unit_by_length(digits: usize) -> Option<Unit> {
     match digits {
         12 | 15 | 18 => None,
@@ -227,7 +231,8 @@ fn unit_by_length(digits: usize) -> Option<Unit> {
     }
 }
 
-/// Rounds as PostgreSQL does. `None` if the result is too large.
+/// Converts a number of this unit to nanoseconds, and rounds as PostgreSQL does. Returns `None` if
+/// the result is too large.
 pub(super) fn nanoseconds(number: &Number<'_>, unit: Unit) -> Option<i128> {
     let (places, factor) = match unit {
         Unit::Days => (9, SECONDS_PER_DAY),
@@ -324,8 +329,9 @@ impl<'a> NumericDate<'a> {
     }
 }
 
-/// Whether PostgreSQL would take another point in time from a spelling that jetsink does not know.
-/// It reads `GMT+2` as two hours behind UTC, and a column without a zone ignores every zone.
+/// Returns whether PostgreSQL would take another point in time from a spelling that jetsink does
+/// not know. It reads `GMT+2` as two hours behind UTC, and a column without a zone ignores every
+/// zone.
 fn has_misread_zone(text: &str, reader: TimeReader) -> bool {
     let Some((_, time)) = text.split_once(':') else {
         return false;
@@ -364,7 +370,7 @@ fn digit_groups(text: &str) -> impl Iterator<Item = &str> {
         .filter(|digits| !digits.is_empty())
 }
 
-/// Whether the text has a day and a year, and the column holds all of that year.
+/// Returns whether the text has a day and a year, and the column holds all of that year.
 fn has_year_within(text: &str, limits: &TimeLimits) -> bool {
     let has_day = digit_groups(text).any(|digits| digits.len() <= 2);
     let year = digit_groups(text)
@@ -373,7 +379,7 @@ fn has_year_within(text: &str, limits: &TimeLimits) -> bool {
     has_day && year.is_some_and(|year| (limits.first.year()..limits.last.year()).contains(&year))
 }
 
-/// Whether the text begins like RFC 3339 with a day or an hour that does not exist.
+/// Returns whether the text begins like RFC 3339 with a day or an hour that does not exist.
 fn is_impossible_date(text: &str) -> bool {
     let has_shape = |start: &str, shape: &str| {
         let mut pairs = start.bytes().zip(shape.bytes());

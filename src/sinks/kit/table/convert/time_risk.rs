@@ -1,5 +1,7 @@
-//! Warns of times that a database may store differently than jetsink reads them. Columns of a key
-//! are affected most, since their conversion must stay as it was in earlier releases.
+//! Warns of times that a database may store differently than jetsink reads them.
+//!
+//! Key columns are affected most. They keep the less exact conversion of earlier releases, because
+//! a key that converts differently would no longer match its stored row.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,13 +20,13 @@ use crate::sinks::kit::table::rows::{BatchRows, MessageValue};
 pub(super) enum TimeRisk {
     /// jetsink cannot parse the text, so the database guesses its meaning.
     Guessed,
-    /// The format says UTC, but a key stays in the time zone of the database.
+    /// The format says UTC, but the database reads the key in its own time zone.
     LocalKey,
-    /// A key is still rounded up to the next second.
+    /// The database rounds the key up to the next second.
     RoundedKey,
 }
 
-/// The columns of which the log has warned. Clones share them.
+/// The columns that already have a warning in the log. Clones share the set.
 #[derive(Clone, Debug, Default)]
 pub(in crate::sinks) struct WarnedColumns(Arc<Mutex<BTreeSet<String>>>);
 
@@ -62,12 +64,13 @@ impl TimeRisk {
 }
 
 impl RowConverter {
-    /// Continues the warnings of earlier converters, so that the log does not repeat them.
+    /// Shares the set of warned columns with earlier converters, so that the log repeats no
+    /// warning.
     pub(in crate::sinks) fn with_warned(self, warned: WarnedColumns) -> Self {
         Self { warned, ..self }
     }
 
-    /// The warnings about the times of a row, which has been converted to these values.
+    /// Returns the warnings about the times of a row, which has been converted to these values.
     pub(in crate::sinks) fn time_warnings(
         &self,
         rows: &BatchRows,
@@ -84,8 +87,8 @@ impl RowConverter {
 }
 
 impl ColumnConverter {
-    /// Why `value`, the conversion of `field`, may be stored wrongly. A key is compared with what
-    /// an ordinary column would get.
+    /// Returns the reason why `value`, the conversion of `field`, may be stored wrongly. For a key,
+    /// it compares the value with the conversion for an ordinary column.
     pub(super) fn time_risk(
         &self,
         field: MessageValue<'_>,
@@ -121,7 +124,8 @@ impl ColumnConverter {
     }
 }
 
-/// Whether the database must interpret digits. A word such as `infinity` leaves nothing to guess.
+/// Returns whether the database must interpret digits. A word such as `infinity` leaves nothing to
+/// guess.
 fn is_guessed(value: &ColumnValue<'_>) -> bool {
     if let ColumnValue::Array(items) = value {
         return items.iter().any(is_guessed);

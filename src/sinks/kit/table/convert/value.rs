@@ -58,7 +58,7 @@ impl ColumnValue<'_> {
         }
     }
 
-    /// The result of [`write_json`](Self::write_json).
+    /// Returns the result of [`write_json`](Self::write_json).
     pub(in crate::sinks) fn to_json(&self) -> Vec<u8> {
         let mut json = Vec::new();
         self.write_json(&mut json);

@@ -15,7 +15,7 @@ const MAX_ITEMS: usize = 10_000;
 /// the message is no bound.
 const MAX_ROWS_MIB: usize = 16;
 
-/// The JSON that `rows` gives for a message.
+/// Evaluates the expression `rows` for a message, and returns its JSON text.
 fn array_of<'a>(
     rows: &RowExpression,
     record: &'a Record,
@@ -45,6 +45,7 @@ impl RowEncoder<'_> {
     ) -> Result<(), Refusal> {
         let layout = self.layout;
         let record = message.record;
+        // A bare delete has no payload, and so no array.
         let is_bare_delete = self.is_bare_delete(record);
         if let (Some(parents), Some(parent_rows)) = (&layout.parents, &mut rows.parents) {
             let condition = layout.delete_when.as_ref();
@@ -74,6 +75,8 @@ impl RowEncoder<'_> {
         self.write_items(array, message, rows)
     }
 
+    /// Appends a row for each item. Refuses the whole message if an item fails or a limit is
+    /// exceeded.
     fn write_items(
         &mut self,
         array: &RowExpression,

@@ -1,6 +1,6 @@
-//! Extracts the value of each column from a message, and appends it to the [`BatchRows`] of a batch. The
-//! values are converted to the types of the database later. The `TableLayout` lists the columns. An item
-//! is an element of the array that the setting `rows` names.
+//! Extracts the value of each column from a message, and appends it to the [`BatchRows`] of a
+//! batch. The values are converted to the types of the database later. The `TableLayout` lists the
+//! columns. An item is an element of the array that the setting `rows` names.
 
 mod items;
 
@@ -44,7 +44,7 @@ pub(super) struct RowEncoder<'a> {
     reads_change_event: bool,
 }
 
-/// A message, with what all its columns share.
+/// A message, with its parsed payload and the version that all its rows get.
 struct MessageContext<'a> {
     record: &'a Record,
     body: JsonBody<'a>,
@@ -52,7 +52,7 @@ struct MessageContext<'a> {
     sequence: u64,
 }
 
-/// One of the rows of a message.
+/// The facts that differ between the rows of one message.
 #[derive(Clone, Copy)]
 struct RowContext<'a> {
     item: Option<Item<'a>>,
@@ -84,7 +84,7 @@ impl<'a> RowEncoder<'a> {
         self.write_ranked(record, rank, rows)
     }
 
-    /// As [`write`](Self::write), for a message whose rank the epochs do not give.
+    /// Like [`write`](Self::write), but the caller chooses the rows' `stream_created` and sequence.
     pub(super) fn write_ranked(
         &mut self,
         record: &Record,
@@ -98,6 +98,7 @@ impl<'a> RowEncoder<'a> {
         Ok(())
     }
 
+    /// Appends the rows of a message, and records whether they come from a Debezium event.
     fn write_rows(
         &mut self,
         record: &Record,
@@ -124,8 +125,8 @@ impl<'a> RowEncoder<'a> {
         Ok(())
     }
 
-    /// How far the values of a Debezium event are decoded. `None` if no value of the message can be
-    /// in an encoding of Debezium.
+    /// Returns how far the values of a Debezium event are decoded, or `None` if no value of the
+    /// message can be in an encoding of Debezium.
     fn debezium_origin(&self, record: &Record) -> Option<DebeziumRow> {
         match record.change().map(|change| &change.spelling) {
             Some(Spelling::Converted(_)) => Some(DebeziumRow::Converted),
@@ -158,14 +159,15 @@ impl<'a> RowEncoder<'a> {
         Ok(())
     }
 
-    /// Whether the message is a delete without a payload, in which there is no array to look for.
+    /// Returns whether the message is a delete without a payload, in which there is no array to
+    /// look for.
     fn is_bare_delete(&self, record: &Record) -> bool {
         let is_empty = record.body == Body::Present && record.payload.is_empty();
         record.is_delete() || (is_empty && self.layout.delete_when.is_some())
     }
 
-    /// Whether the row is a delete. `evaluation` caches the prepared `delete_when` for the next
-    /// item.
+    /// Returns whether the row is a delete. `evaluation` caches the prepared `delete_when` for the
+    /// next item.
     fn is_delete(
         &self,
         message: &MessageContext<'_>,
@@ -218,6 +220,7 @@ impl<'a> RowEncoder<'a> {
         Ok(())
     }
 
+    /// Appends the bytes of a column's value to `out`, and returns the kind of the value.
     fn write_value(
         &mut self,
         column: &'a LayoutColumn,
@@ -361,7 +364,7 @@ impl MessageContext<'_> {
         self.body.bytes().trim_ascii_start().starts_with(b"[")
     }
 
-    /// The refusal for an expression without a result. `setting` names the expression.
+    /// Returns the refusal for an expression without a result. `setting` names the expression.
     fn failed(&self, setting: &str, failure: &Failure) -> Refusal {
         Refusal::by_sink(if *failure == Failure::NotJson {
             format!("{setting}: {failure}: {}", self.body.why_not_json())
@@ -402,6 +405,8 @@ fn refuse_placeholder(
     Ok(())
 }
 
+/// Appends a JSON value, and returns its kind. A string loses its quotes, and `null` counts as
+/// missing.
 fn write_json(json: &str, out: &mut Vec<u8>) -> MessageValueKind {
     if json == "null" {
         return MessageValueKind::Missing;
@@ -422,7 +427,8 @@ fn reads_json(column: &LayoutColumn) -> bool {
     column.source.reads(FieldPath::is_within_payload)
 }
 
-/// Whether no column would keep anything of a payload that is an array.
+/// Returns whether the columns read only fields of an object, so that a payload which is an array
+/// would leave nothing in the row.
 fn needs_object(layout: &TableLayout) -> bool {
     let takes_array = |column: &LayoutColumn| {
         column.source == ColumnSource::Payload
@@ -433,7 +439,7 @@ fn needs_object(layout: &TableLayout) -> bool {
     !layout.has_items() && !layout.columns.iter().any(takes_array)
 }
 
-/// Whether the message should have values.
+/// Returns whether the message has a payload and is not a delete.
 fn has_values(envelope: &Envelope) -> bool {
     envelope.body == Body::Present && !envelope.is_delete()
 }

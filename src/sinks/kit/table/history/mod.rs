@@ -1,14 +1,15 @@
-//! Keeps a table with `key` correct when its stream "steps back": the NATS server has lost writes,
-//! and uses their sequences again.
+//! Keeps a table with the setting `key` correct when its stream *steps back*: the NATS server has
+//! lost its last messages, as in a crash, and gives their sequences to new messages.
 //!
 //! A message replaces the row of its key only if its version (`stream_created`, sequence) is
-//! higher. After a step back, new messages would lose against the rows of the lost messages. So
-//! they get a later `stream_created`, which is called a new epoch.
+//! higher. Suppose that the table has a row with sequence 100, and the stream restarts at 90. The
+//! new messages 90 to 100 would look older than that row. So from 90 on, messages get a later
+//! `stream_created`, which is called a new *epoch*. A *lost row* is the row of a lost message.
 //!
-//! A writer calls [`TableHistory::prepare`], writes, and calls [`TableHistory::review`]. jetsink asks the
-//! stream for proof of a loss after a scan of the table, when a sequence arrives out of order, and
-//! when a message has failed to replace a row. Messages that arrive in order and replace their rows
-//! cost no request.
+//! A writer calls [`TableHistory::prepare`], writes, and calls [`TableHistory::review`]. jetsink
+//! asks the stream for proof of a loss after a *scan* (a query for the table's epochs), when a
+//! sequence arrives out of order, and when a message has failed to replace a row. Messages that
+//! arrive in order and replace their rows cost no request.
 
 mod proof;
 mod recent;
@@ -35,22 +36,23 @@ pub(super) const CONCURRENCY: usize = 16;
 /// The most rows whose times are compared with the stream after one write.
 const MAX_COMPARED_ROWS: usize = 16;
 
-/// The history of the stream, as one table knows it.
+/// Tracks the epochs and the lost messages of the stream for one table.
 #[derive(Debug)]
 pub(super) struct TableHistory {
     state: Mutex<HistoryState>,
-    /// Read from the table when the first restored message arrives.
+    /// The versions for messages that `jetsink restore` has published. They are read from the table
+    /// when the first such message arrives.
     pub(super) restored: OnceCell<Mutex<RestoredRanks>>,
 }
 
-/// What follows from a write.
+/// Says whether a write is final.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum WriteVerdict {
     /// The messages must be written again, since some have a later epoch now or a scan is due.
     Repeat,
-    /// Each message is stored or older than its row, except the redriven dead letters at these
-    /// indexes. They may have lost against the row of a lost message, but their sequence comes from
-    /// a header, which is not trusted to start an epoch.
+    /// Each message is stored or older than its row, except the redriven dead letters at the
+    /// indexes `undecided`. A lost row may have kept those out. Their sequence comes from a header,
+    /// which is not trusted to start an epoch, so the caller refuses them.
     Done { undecided: Vec<usize> },
 }
 
@@ -70,8 +72,8 @@ impl TableHistory {
         state.scanned_at_connect = connects;
     }
 
-    /// Whether the server may have restarted since the last scan. Other daemons may have stored
-    /// messages that it has lost.
+    /// Returns whether the table must be scanned again, as after a reconnect. The server may then
+    /// have restarted, and lost messages that other daemons have stored.
     pub(super) fn needs_scan(&self, stream: &dyn StreamHistory) -> bool {
         self.state.lock().scanned_at_connect != Some(stream.connects())
     }
@@ -84,8 +86,9 @@ impl TableHistory {
         self.state.lock().epochs.clone()
     }
 
-    /// Checks once whether the stream still has the message of the table's newest row. This is
-    /// urgent, since the stream may soon grow beyond that sequence again.
+    /// Checks, once per scan, whether the stream still has the message of the table's newest row.
+    /// This is urgent, since the evidence can vanish once the stream grows beyond that sequence
+    /// again.
     pub(super) async fn verify_newest_row(
         &self,
         stream: &dyn StreamHistory,
@@ -102,7 +105,7 @@ impl TableHistory {
         Ok(())
     }
 
-    /// For each original of a dead letter, whether the stream has lost it, or may have.
+    /// Returns, for each of these messages, whether the stream has lost it or may have.
     pub(super) async fn are_lost(
         &self,
         originals: Vec<Identity>,
@@ -118,7 +121,7 @@ impl TableHistory {
         Ok(presences.into_iter().zip(originals).map(is_lost).collect())
     }
 
-    /// Whether a row with the sequence of this message can be that of another message.
+    /// Returns whether a row with the sequence of this message can be that of another message.
     pub(super) async fn is_ambiguous(
         &self,
         message: Identity,
@@ -161,8 +164,12 @@ impl TableHistory {
         self.assign_epochs(messages, &queries).await
     }
 
-    /// Decides whether a write is final. `rows` includes the version of each row that a message has
-    /// failed to replace. Without `has_skipped_rows`, the messages may have written all these rows.
+    /// Decides whether a write is final, and starts a new epoch if a lost row has kept a message
+    /// out.
+    ///
+    /// `rows` includes the version of each stored row that a message has failed to replace.
+    /// `has_skipped_rows` says that the database has certainly skipped a message; otherwise `rows`
+    /// may only be the rows that these messages have just written.
     pub(super) async fn review(
         &self,
         messages: &[RankedMessage],
@@ -184,6 +191,8 @@ impl TableHistory {
         if messages.iter().any(is_outdated) {
             return Ok(WriteVerdict::Repeat);
         }
+        // A message was skipped because a row has its very version. Without a timestamp column,
+        // only a new scan can show whether that row is lost.
         if has_skipped_rows
             && lacks_times
             && conflicting_versions.is_empty()
@@ -203,8 +212,8 @@ impl TableHistory {
         Ok(WriteVerdict::Done { undecided })
     }
 
-    /// Learns the epochs that other daemons have started. Returns the rows that may have won
-    /// against one of the messages, the newest first.
+    /// Learns from `rows` the epochs that other daemons have started. Returns the rows that may
+    /// have kept one of the messages out, the newest first.
     fn adopt_epochs(&self, rows: Vec<RowVersion>, messages: &[RankedMessage]) -> Vec<RowVersion> {
         if rows.is_empty() {
             return rows;
@@ -220,7 +229,7 @@ impl TableHistory {
         state.conflicting_versions(rows, messages)
     }
 
-    /// The newest of these rows whose message the stream has provably lost.
+    /// Returns the newest of these rows whose message the stream has provably lost.
     async fn find_lost(
         &self,
         conflicting_versions: &[RowVersion],
@@ -248,7 +257,8 @@ impl TableHistory {
         Ok(None)
     }
 
-    /// Starts the epoch after a lost row, at the first of the messages that is new.
+    /// Starts the epoch that follows a lost row. It begins at the lowest sequence among the
+    /// messages that were published after the loss.
     async fn start_epoch_after(
         &self,
         lost: RowVersion,
@@ -305,6 +315,7 @@ impl TableHistory {
     }
 }
 
+/// Asks the stream about each message, concurrently. Returns the answers in the same order.
 async fn presences(
     queries: &StreamQueries<'_>,
     messages: Vec<Identity>,

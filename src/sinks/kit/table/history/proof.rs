@@ -54,8 +54,10 @@ impl<'a> StreamQueries<'a> {
         })
     }
 
-    /// Whether the message of this row is lost. A time that is later than the stream's proves
-    /// nothing: a redriven copy has its own time, and the sequence that its headers name.
+    /// Returns whether the stream has provably lost the message that wrote this row.
+    ///
+    /// A row whose time is later than the stream's proves nothing: a redriven dead letter writes
+    /// its own, later time together with the sequence of its original.
     pub(super) async fn is_row_lost(&self, row: RowVersion) -> Result<bool, StreamUnavailable> {
         if self.ends_below(row.sequence).await? {
             return Ok(true);
@@ -68,6 +70,7 @@ impl<'a> StreamQueries<'a> {
     }
 }
 
+/// Returns whether `time` is earlier than `other` by more than the tolerance.
 pub(super) const fn is_before(time: Timestamp, other: Timestamp) -> bool {
     time.0.saturating_add(TOLERANCE_NANOSECONDS) < other.0
 }

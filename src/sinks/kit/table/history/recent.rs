@@ -26,7 +26,7 @@ impl RecentMessages {
         self.0.split_off(&sequence);
     }
 
-    /// The message with the highest sequence.
+    /// Returns the message with the highest sequence.
     pub(super) fn last(&self) -> Option<Identity> {
         let (&sequence, &stored_at) = self.0.last_key_value()?;
         Some(Identity {
@@ -39,7 +39,7 @@ impl RecentMessages {
         self.0.get(&message.sequence) == Some(&message.stored_at)
     }
 
-    /// A different message that was stored with the same sequence.
+    /// Returns a different message that was stored with the same sequence.
     pub(super) fn with_same_sequence(&self, message: Identity) -> Option<Identity> {
         let stored_at = *self.0.get(&message.sequence)?;
         (stored_at != message.stored_at).then_some(Identity {
@@ -48,7 +48,7 @@ impl RecentMessages {
         })
     }
 
-    /// Whether the nearest stored message at or below this sequence has a later time.
+    /// Returns whether the nearest stored message at or below this sequence has a later time.
     pub(super) fn has_later_predecessor(&self, message: Identity) -> bool {
         let predecessor = self.0.range(..=message.sequence).next_back();
         predecessor.is_some_and(|(_, time)| *time > message.stored_at)

@@ -1,8 +1,15 @@
-//! Ranks the messages that `jetsink restore` has put into a recreated stream. Pure.
+//! Ranks the messages that `jetsink restore` has published into a recreated stream, without any
+//! I/O.
 //!
-//! A restored message has the rank of its original: the `stream_created` that the table has for the
-//! time of the original, and its sequence. So it replaces only rows that the original would have
-//! replaced. If that rank could lose against an older message, the rest of the restore ranks as new.
+//! In a table with the setting `key`, a message replaces the row of its key only if its *rank*
+//! (`stream_created`, sequence) is higher. A restored message would outrank every older row, so it
+//! gets the rank of its *original* instead: the original's sequence, and the `stream_created` that
+//! the table's rows have for the original's time. It then replaces only the rows that the original
+//! would have replaced.
+//!
+//! If the originals' sequences start over, that rank would put a newer message below an older one.
+//! From there on, restored messages *rank as new*: they keep their ordinary rank in the present
+//! stream.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +19,7 @@ use crate::message::envelope::Identity;
 use crate::sinks::kit::table::epochs::{Epoch, Epochs, StepBack};
 use crate::sinks::kit::table::version::{Rank, RowVersion};
 
-/// The `stream_created` of an original that is older than all epochs of the table: the year 2000,
+/// The `stream_created` of an original that is older than all streams in the table: the year 2000,
 /// which precedes every stream. This is a stored format, on which all daemons must agree.
 const BEFORE_ALL_STREAMS: Timestamp = Timestamp(946_684_800_000_000_000);
 
@@ -21,6 +28,8 @@ const BEFORE_ALL_STREAMS: Timestamp = Timestamp(946_684_800_000_000_000);
 pub(in crate::sinks::kit::table) struct RestoredRanks {
     /// The newest row of each earlier stream, oldest first.
     earlier: Vec<RowVersion>,
+    /// The points at which a stream lost messages and reused their sequences. Each raises
+    /// `stream_created` slightly.
     steps: Vec<StepBack>,
     /// For each earlier stream, the original with the highest sequence so far.
     highest: BTreeMap<Timestamp, Identity>,
@@ -29,6 +38,9 @@ pub(in crate::sinks::kit::table) struct RestoredRanks {
 }
 
 impl RestoredRanks {
+    /// `in_table` summarizes the table's rows for each value of `stream_created`, and `present`
+    /// describes the present stream. `new_from` is set if stored rows already rank restored
+    /// messages as new.
     pub(in crate::sinks::kit::table) fn new(
         in_table: &[Epoch],
         present: &Epochs,
@@ -48,7 +60,8 @@ impl RestoredRanks {
         }
     }
 
-    /// The rank of the restored message with this sequence. `None`: it ranks as a new message.
+    /// Returns the rank of the restored message that has this sequence in the present stream, or
+    /// `None` if the message ranks as new.
     pub(in crate::sinks::kit::table) fn rank(
         &mut self,
         sequence: u64,
@@ -63,7 +76,7 @@ impl RestoredRanks {
         let newest_row = self.earlier.iter().rfind(had_begun);
         let created = newest_row.map_or(BEFORE_ALL_STREAMS, |row| row.created);
         let highest = self.highest.entry(created).or_insert(original);
-        // Sequences that begin again belong to a stream of which the table has no epoch.
+        // A later original without a higher sequence is from a stream that has no rows here.
         let begins_again =
             |after, time| original.sequence <= after && is_before(time, original.stored_at);
         if begins_again(highest.sequence, highest.stored_at)

@@ -1,8 +1,10 @@
-//! What one table knows about lost writes of its stream, and the decisions that need no request.
+//! Tracks which messages a stream has lost, for one table with the setting `key`. This file has the
+//! decisions that need no request to the server.
 //!
-//! Of two rows of a key, the higher rank (`stream_created`, sequence) wins. A stream "steps back"
-//! when its server loses messages and reuses their sequences. The new messages then get a later
-//! `stream_created`, a new epoch, so that they win against the rows of the lost messages. A scan
+//! Of two messages for a key, the higher *rank* (`stream_created`, sequence) keeps the row. A
+//! stream *steps back* when its server loses messages, as in a crash, and reuses their sequences.
+//! If the table has a row with sequence 100 and the stream restarts at 90, the new messages would
+//! look older than that *lost row*. So they get a later `stream_created`, a new *epoch*. A *scan*
 //! reads the existing epochs from the table.
 
 use std::time::Duration;
@@ -19,7 +21,7 @@ use crate::sinks::kit::table::version::RowVersion;
 /// Messages ask for a scan of the table at most this often.
 const SCAN_INTERVAL: Duration = Duration::from_secs(60);
 
-/// A message that is being written.
+/// A message that is being written, with the rank that its rows have.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::sinks::kit::table) struct RankedMessage {
     pub(super) identity: Identity,
@@ -28,7 +30,7 @@ pub(in crate::sinks::kit::table) struct RankedMessage {
     pub(super) arrival: Arrival,
     /// The value of `stream_created` in its rows.
     pub(in crate::sinks::kit::table) created: Timestamp,
-    /// The stream has lost it since it was delivered.
+    /// The stream has lost this message since delivering it.
     pub(super) is_lost: bool,
 }
 
@@ -50,6 +52,7 @@ pub(super) enum LossEvidence {
     Overtaken(Identity),
 }
 
+/// The known epochs of a table, and the evidence of lost messages.
 #[derive(Debug, Default)]
 pub(super) struct HistoryState {
     pub(super) epochs: Epochs,
@@ -61,7 +64,7 @@ pub(super) struct HistoryState {
     pub(super) lost_row: Option<RowVersion>,
     /// The highest sequence that a lost message is known to have had.
     lost_through: u64,
-    /// How often the client had connected when the table was scanned; `None` after a bind.
+    /// The NATS client's count of connects at the last scan. `None` forces a new scan.
     pub(super) scanned_at_connect: Option<u64>,
     /// The sequence of the newest row at the last scan.
     scanned_through: u64,
@@ -69,7 +72,7 @@ pub(super) struct HistoryState {
 }
 
 impl RankedMessage {
-    /// `epochs` are those with which its rows were encoded.
+    /// Ranks a message by the `epochs` with which its rows were encoded.
     pub(in crate::sinks::kit::table) fn new(envelope: &Envelope, epochs: &Epochs) -> Self {
         let sequence = envelope.stream_sequence;
         let origin = Origin::of_redriven(&envelope.headers, &envelope.source.stream);
@@ -88,7 +91,7 @@ impl RankedMessage {
         }
     }
 
-    /// Whether the message is a redriven dead letter, which ranks with the sequence of its
+    /// Returns whether the message is a redriven dead letter, which ranks with the sequence of its
     /// original.
     pub(super) const fn is_redriven(&self) -> bool {
         self.row_sequence != self.identity.sequence
@@ -98,12 +101,13 @@ impl RankedMessage {
         (self.created, self.row_sequence)
     }
 
-    /// Whether the row can be one that this message has written.
+    /// Returns whether the row can be one that this message has written.
     pub(super) fn matches(&self, row: RowVersion) -> bool {
         self.rank() == row.rank() && !self.is_later_than(row)
     }
 
-    /// Whether the row says that its message was stored before this one.
+    /// Returns whether the stream stored this message after the row's message. False if the table
+    /// has no timestamp column.
     pub(super) fn is_later_than(&self, row: RowVersion) -> bool {
         let is_earlier = |time| is_before(time, self.identity.stored_at);
         row.stored_at.is_some_and(is_earlier)
@@ -133,10 +137,12 @@ impl HistoryState {
         self.unverified_row = newest;
     }
 
-    /// Whether to scan the table, after a new message has met a row that has its version already.
-    /// Without a timestamp column, only the table's newest row can show whether that row is from a
-    /// lost message. Redelivered, redriven and unordered messages meet rows anyway, and prove
-    /// nothing.
+    /// Returns whether to scan the table, after a message has met a row with its own rank. A true
+    /// result starts the [`SCAN_INTERVAL`].
+    ///
+    /// Without a timestamp column, only the table's newest row can show whether such a row is lost.
+    /// Redelivered, redriven and unordered messages meet existing rows anyway, so they cause no
+    /// scan.
     pub(super) fn requests_scan(&mut self, messages: &[RankedMessage]) -> bool {
         let is_new = |message: &RankedMessage| {
             message.arrival == Arrival::FirstDelivery
@@ -154,13 +160,13 @@ impl HistoryState {
         is_requested
     }
 
-    /// Whether the message is neither lost nor stored already.
+    /// Returns whether the message is neither lost nor stored already.
     pub(super) fn may_need_new_epoch(&self, message: &RankedMessage) -> bool {
         !message.is_lost && !self.recent.contains(message.identity)
     }
 
-    /// The stored message that may be lost, if one of these messages is not above all stored
-    /// sequences.
+    /// Looks for a new message whose sequence is not above all recently stored sequences. Returns
+    /// the stored message that this puts in doubt, or `None` if all new messages are in order.
     pub(super) fn loss_evidence(&self, messages: &[RankedMessage]) -> Option<LossEvidence> {
         let last = self.recent.last()?;
         let mut behind = messages
@@ -178,7 +184,7 @@ impl HistoryState {
         })
     }
 
-    /// The version of the row that this message has written.
+    /// Returns the version of the row that this message has written.
     pub(super) fn version_of(&self, message: Identity) -> RowVersion {
         RowVersion {
             created: self.epochs.created_for(message.sequence),
@@ -187,7 +193,7 @@ impl HistoryState {
         }
     }
 
-    /// The messages that would start the epoch after a lost row, lowest sequence first.
+    /// Returns the messages that would start the epoch after a lost row, lowest sequence first.
     pub(super) fn successors(&self, lost: RowVersion, messages: &[RankedMessage]) -> Vec<Identity> {
         let mut successors: Vec<_> = messages
             .iter()
@@ -204,9 +210,11 @@ impl HistoryState {
         successors
     }
 
-    /// Whether the message is from before the step back that lost this row. Clocks can go back, so
-    /// times count only for a redelivery, or for a message from below an epoch that has begun
-    /// already. Otherwise a message counts as new, since dropping it would lose it.
+    /// Returns whether the message was published before the step back that lost this row.
+    ///
+    /// Clocks can go back, so times are compared only for a redelivery, or if the new epoch has
+    /// already begun at a higher sequence. Any other message counts as new, since skipping a new
+    /// message would lose data.
     fn precedes(&self, message: &RankedMessage, lost: RowVersion) -> bool {
         let is_repeated = match message.arrival {
             Arrival::FirstDelivery => self.epochs.supersedes(lost),
@@ -216,7 +224,8 @@ impl HistoryState {
         is_repeated && lost.stored_at.is_some() && !message.is_later_than(lost)
     }
 
-    /// Records the start of an epoch. Returns whether that has changed anything.
+    /// Records the start of an epoch, and that messages up to `lost_through` were lost. Returns
+    /// whether the epochs have changed.
     pub(super) fn add_step(&mut self, step: StepBack, lost_through: u64) -> bool {
         let is_new = self.epochs.add(step);
         if is_new {
@@ -227,13 +236,14 @@ impl HistoryState {
         is_new
     }
 
-    /// Whether both a lost message and a later one can have had this sequence.
+    /// Returns whether both a lost message and a later one can have had this sequence.
     pub(super) fn is_reused(&self, sequence: u64) -> bool {
         sequence <= self.lost_through && self.has_stepped_back_by(sequence)
     }
 
-    /// Whether the message would get a later epoch although it may be a lost one: it was delivered
-    /// before the step back and has waited, or the epoch has begun since it was encoded.
+    /// Returns whether to ask the stream for the message before giving it a later epoch. The
+    /// message may itself be lost if the epoch began after it was encoded, or if it is older than a
+    /// stored message with a lower sequence.
     pub(super) fn needs_presence_check(&self, message: &RankedMessage) -> bool {
         self.has_stepped_back_by(message.row_sequence)
             && self.may_need_new_epoch(message)
@@ -246,7 +256,7 @@ impl HistoryState {
         steps.any(|step| step.first_sequence <= sequence)
     }
 
-    /// The value of `stream_created` that the message must have now.
+    /// Returns the value of `stream_created` that the message must have now.
     pub(super) fn created_for(&self, message: &RankedMessage) -> Timestamp {
         if message.is_lost {
             self.epochs.created_before_steps(message.row_sequence)
@@ -255,7 +265,8 @@ impl HistoryState {
         }
     }
 
-    /// The rows that may have won against one of the messages, the newest first.
+    /// Returns the stored rows that may have kept one of the new messages out, the newest first.
+    /// Rows of other streams, and rows that these messages have written, do not count.
     pub(super) fn conflicting_versions(
         &self,
         mut rows: Vec<RowVersion>,

@@ -1,4 +1,8 @@
-//! What a database implements to support a ledger.
+//! The traits that a database implements to support a ledger.
+//!
+//! The *ledger* is a table in which jetsink records the applied messages, in the same transaction
+//! as their statements. Those statements come from the setting `sql`, or are generated for the
+//! application's table.
 
 use std::time::Duration;
 
@@ -11,7 +15,7 @@ use crate::sinks::kit::table::{
     ColumnValue, Database, Dialect, SqlSettings, TableLayout, TableSchema,
 };
 
-/// How long a transaction waits for the ledger, at which all daemons and partitions take turns.
+/// The timeout for the ledger's lock, which all daemons and partitions of a pipeline take in turn.
 pub(in crate::sinks) const LEDGER_LOCK_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The result of a query. `None` is NULL.
@@ -21,10 +25,12 @@ pub(in crate::sinks) type TextRows = Vec<Vec<Option<String>>>;
 pub(in crate::sinks) trait LedgerConnector: SqlSettings {
     const GRAMMAR: Grammar;
 
-    /// No part of a transaction begins after this time, since the application waits for its locks.
+    /// A transaction begins no further statements after this time, since the application may be
+    /// waiting for its locks.
     const MAX_TRANSACTION_DURATION: Duration = Duration::from_millis(500);
 
-    /// The same database without a ledger, which knows its name and its SQL for times.
+    /// The implementation of the same database without a ledger. It supplies the sink's name and
+    /// the SQL for times.
     type Plain: Database;
     type Connection: LedgerConnection;
 
@@ -34,7 +40,7 @@ pub(in crate::sinks) trait LedgerConnector: SqlSettings {
     ) -> impl Future<Output = Result<Self::Connection, Fault>> + Send;
 }
 
-/// What a connection is opened for.
+/// Says whether a connection only inspects the database, or also writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::sinks) enum ConnectionPurpose {
     Check,
@@ -49,7 +55,8 @@ pub(in crate::sinks) struct TableDescription {
     pub(in crate::sinks) warnings: Vec<Finding>,
     /// Row-level security applies to jetsink's user.
     pub(in crate::sinks) has_row_security: bool,
-    /// The statement that the user needs before it may create the table, if that is known.
+    /// The `GRANT` that the database user needs in order to create the table, if it is known to be
+    /// missing.
     pub(in crate::sinks) grant_to_create: Option<String>,
 }
 
@@ -60,13 +67,14 @@ pub(in crate::sinks) struct Execution<'a> {
     pub(in crate::sinks) statement: &'a Statement,
     /// The value of each placeholder.
     pub(in crate::sinks) arguments: Vec<(&'a Parameter, &'a ColumnValue<'a>)>,
-    /// The execution may wait for a lock. No execution that may wait follows one that may not.
+    /// The statement may wait for a lock. In a transaction, all such statements come first.
     pub(in crate::sinks) may_wait: bool,
-    /// The message is not repeated, so a mirror accepts that it has changed nothing.
+    /// The message has no retry left, so an update and an insert that both change nothing count as
+    /// success.
     pub(super) is_last_try: bool,
 }
 
-/// What the ledger must know about a failure besides its fault.
+/// The kind of constraint or race behind a failure. It decides whether the message is retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::sinks) enum FailureCause {
     /// Another row has the same value in a unique index.
@@ -75,19 +83,19 @@ pub(in crate::sinks) enum FailureCause {
     Check,
     /// `ON DELETE RESTRICT` or `ON UPDATE RESTRICT`, if the database has a separate error for it.
     Restrict,
-    /// The statements of a mirror have not changed the row.
+    /// The generated statements for a table with `key` have not changed the row.
     Unchanged,
     Other,
 }
 
-/// The first failure in a part of a transaction.
+/// The first failure among the statements that run under one savepoint.
 #[derive(Debug)]
 pub(in crate::sinks) struct SavepointFailure {
     /// The index of the execution that has failed.
     pub(in crate::sinks) execution: usize,
     pub(in crate::sinks) fault: Fault,
     pub(in crate::sinks) cause: FailureCause,
-    /// The part is undone, and the rest of the transaction is intact.
+    /// The connection has rolled back to the savepoint, and the rest of the transaction is intact.
     pub(in crate::sinks) is_undone: bool,
 }
 
@@ -101,7 +109,7 @@ impl SavepointFailure {
         }
     }
 
-    /// The failure of a statement with `must_match`.
+    /// Returns the failure of a statement that has `must_match` and has found no row.
     pub(in crate::sinks) fn no_match(execution: usize) -> Self {
         let detail = "no row matches, and must_match is set".to_owned();
         Self::new(execution, Fault::MissingReference { detail })
@@ -109,7 +117,9 @@ impl SavepointFailure {
 }
 
 impl Execution<'_> {
-    /// Checks how many rows the execution with this index has found, and the one before it.
+    /// Fails if the statement has found no row although its role requires one. `rows` is the row
+    /// count of this execution, which has this `index`, and `previous_rows` is the count of the
+    /// preceding execution.
     pub(in crate::sinks) fn check_rows(
         &self,
         index: usize,
@@ -148,12 +158,12 @@ impl Execution<'_> {
 pub(in crate::sinks) trait LedgerConnection: Send + Sync + 'static {
     fn dialect(&self) -> Dialect<'static>;
 
-    /// Whether a statement that may not wait fails at once at a lock.
+    /// Returns whether a statement that may not wait fails at once at a lock.
     fn has_short_lock_timeout(&self) -> bool {
         true
     }
 
-    /// Runs one statement of jetsink, which has no value of a message.
+    /// Runs one of jetsink's own statements, which contains no value from a message.
     fn query(&mut self, sql: &str) -> impl Future<Output = Result<TextRows, Fault>> + Send;
 
     /// Begins a transaction that changes no rows.
@@ -174,16 +184,19 @@ pub(in crate::sinks) trait LedgerConnection: Send + Sync + 'static {
         layout: &TableLayout,
     ) -> impl Future<Output = Result<TableDescription, Fault>> + Send;
 
-    /// The query for the names of the tables whose rows a delete in this table deletes or changes.
+    /// Returns the query for the names of the tables whose rows a delete in this table deletes or
+    /// changes.
     fn select_cascades(name: &str) -> String;
 
-    /// The query for each such foreign key: the bare name of its table, and the statement that
-    /// removes its action, if the database has one.
+    /// Returns a query with a row for each cascading foreign key that refers to this table. A row
+    /// has the unqualified name of the referring table, and the statement that removes the cascade
+    /// if the database has such a statement.
     fn select_cascade_removals(name: &str) -> String {
         Self::select_cascades(name)
     }
 
-    /// A text that changes whenever a column of the table, or its row-level security, changes.
+    /// Returns a text that changes whenever a column of the table, or its row-level security,
+    /// changes.
     fn table_version(&mut self, name: &str) -> impl Future<Output = Result<String, Fault>> + Send;
 
     /// Prepares statements for this transaction. Returns the type names of each statement's
@@ -202,7 +215,7 @@ pub(in crate::sinks) trait LedgerConnection: Send + Sync + 'static {
         std::future::ready(Ok(()))
     }
 
-    /// Runs a part of the transaction in order, under a savepoint.
+    /// Runs the statements in order, under one savepoint, and stops at the first failure.
     fn run(
         &mut self,
         batch: &[Execution<'_>],
@@ -210,7 +223,7 @@ pub(in crate::sinks) trait LedgerConnection: Send + Sync + 'static {
 
     fn commit(&mut self) -> impl Future<Output = Result<(), Fault>> + Send;
 
-    /// Also succeeds if the transaction has ended already.
+    /// Rolls the transaction back. Also succeeds if the transaction has ended already.
     fn roll_back(&mut self) -> impl Future<Output = Result<(), Fault>> + Send;
 
     fn close(self) -> impl Future<Output = ()> + Send;

@@ -1,5 +1,9 @@
-//! [`Ledger`], which the table sink uses like a database with a single table. Messages go through
-//! the statements, and queries about stored messages go to the ledger.
+//! Implements [`Database`] for a sink with a ledger, and divides each write into transactions.
+//!
+//! The *ledger* is a table in which jetsink records the applied messages, in the same transaction
+//! as their statements in the application's tables. Storing a message runs those statements,
+//! whereas queries about stored messages read the ledger. A [`Call`] names the messages of one
+//! write by position, and collects their results.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,10 +32,10 @@ use crate::sinks::kit::table::{
 /// After this time a call leaves its other messages to the next call, so that slow statements never
 /// reach the write timeout.
 const MAX_CALL_DURATION: Duration = Duration::from_secs(1);
-/// Where each statement can wait for a lock, transactions have at most this many messages after a
-/// deadlock or a lock timeout.
+/// The most messages in a transaction after a deadlock or a lock timeout. This limit applies only
+/// if the database cannot make the user's statements fail at once at a lock.
 const CONTENDED_MESSAGES: usize = 10;
-/// For how long they stay so small.
+/// The time for which [`CONTENDED_MESSAGES`] applies after such a conflict.
 const CONTENTION_LIFETIME: Duration = Duration::from_secs(60);
 
 /// Why a whole transaction has failed.
@@ -41,6 +45,7 @@ enum TransactionFailure {
     Database(Fault),
 }
 
+/// The application's tables and their ledger, presented to the table sink as a single table.
 pub(super) struct Ledger<S: LedgerConnector> {
     pub(super) context: LedgerContext<S>,
     /// The open session. Each use takes it out, so a cancelled or failed use drops the session and
@@ -83,8 +88,9 @@ impl<S: LedgerConnector> Ledger<S> {
         })
     }
 
-    /// Locks the ledger in the open session, or else in a new one, since an idle connection can be
-    /// dead. Also returns the mark of pruning.
+    /// Takes the session out of `slot`, begins a transaction and locks the ledger. Reconnects once
+    /// if that fails, since an idle connection can be dead. Returns the session, and the time up to
+    /// which old entries have been pruned.
     pub(super) async fn lock(
         &self,
         slot: &mut Option<LedgerSession<S>>,
@@ -117,7 +123,8 @@ impl<S: LedgerConnector> Ledger<S> {
         Ok(rows)
     }
 
-    /// Applies the first of these messages, and perhaps more.
+    /// Applies at least the first of these messages in one transaction. Also records lock
+    /// conflicts, and keeps the session if it is still usable.
     async fn run_transaction(
         &self,
         rows: &BatchRows,
@@ -159,6 +166,8 @@ impl<S: LedgerConnector> Ledger<S> {
         result
     }
 
+    /// Runs the messages' statements in the open transaction and commits. A failure says whether a
+    /// message or the database is the cause.
     async fn apply_and_commit(
         &self,
         session: &mut LedgerSession<S>,
@@ -233,7 +242,7 @@ impl<S: LedgerConnector> Ledger<S> {
         call.report(position, Err(fault));
     }
 
-    /// The first of these messages that one transaction may have.
+    /// Returns the first few messages after a recent lock conflict, and otherwise all messages.
     fn limit_during_contention<'a>(
         &self,
         messages: &'a [PositionedMessage<'a>],
@@ -249,8 +258,11 @@ impl<S: LedgerConnector> Ledger<S> {
         }
     }
 
-    /// Runs transactions until each message has a result or is deferred. A deferred constraint or
-    /// a deadlock fails a whole transaction, so smaller transactions search for its message.
+    /// Runs transactions until each message has a result or is deferred to the next write. Returns
+    /// the stored versions because of which messages were skipped as old.
+    ///
+    /// A deferred constraint or a deadlock fails a whole transaction without naming a message, so
+    /// ever smaller transactions search for that message.
     async fn apply(&self, rows: &BatchRows, call: &Call<'_>) -> Result<Vec<RowVersion>, Fault> {
         let mut messages: Vec<_> = call
             .positions()
@@ -323,7 +335,8 @@ impl<S: LedgerConnector> Ledger<S> {
         Ok(superseding)
     }
 
-    /// Runs the statements of a message that was applied before, and rolls back.
+    /// Tests whether the tables still accept messages: runs the statements of a message that was
+    /// applied before, and rolls back. Returns `None` if the failure proves nothing.
     async fn rehearse(&self, row: &BatchRows) -> Result<Option<TestRow>, Fault> {
         let mut slot = self.session.lock().await;
         let (mut session, _) = self.lock(&mut slot).await?;
@@ -466,7 +479,8 @@ const fn blames_message(fault: &Fault) -> bool {
     fault.is_refusal() || fault.is_missing_reference() || fault.is_throttling()
 }
 
-/// Only `parent_key` needs the methods that return this, and the settings refuse it.
+/// Returns the fault for methods that only `parent_key` uses. The checks of the settings refuse
+/// `parent_key` with a ledger, so these methods are never called.
 fn no_parent_key() -> Fault {
     Fault::sink_down("parent_key does not work with ledger")
 }

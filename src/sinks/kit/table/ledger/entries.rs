@@ -1,4 +1,9 @@
-//! Decides from the ledger's entries whether the statements of a message run. Pure.
+//! Decides whether the statements of a message must run, without any I/O.
+//!
+//! The *ledger* is a table with an *entry* for each applied message. With the setting `key`, it
+//! instead has an entry for each key, with the version of the key's newest message. A *copy* is a
+//! message that a redrive or a restore has published again; its headers name its *original*. Old
+//! entries of messages are eventually deleted (*pruned*).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,7 +12,7 @@ use crate::base::clock::Timestamp;
 use crate::message::envelope::{Envelope, Identity, Origin};
 use crate::sinks::kit::table::RowVersion;
 
-/// An original can seem this much newer than its copy.
+/// Clock errors can make an original seem this much newer than its copy.
 const MAX_CLOCK_ERROR: Duration = Duration::from_secs(24 * 3600);
 
 /// The primary key of an entry.
@@ -18,10 +23,10 @@ pub(super) enum EntryId {
     KeyHash(u128),
 }
 
-/// Entries of the ledger. Only those of keys have a version.
+/// Entries of the ledger. Only the entries of keys have a version.
 pub(super) type Entries = BTreeMap<EntryId, Option<RowVersion>>;
 
-/// How the ledger knows a message.
+/// The values by which a message is looked up in the ledger.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum LedgerIdentity {
     /// The two identities differ for a redriven or restored copy.
@@ -40,9 +45,10 @@ pub(super) enum LedgerDecision {
     Apply,
     /// The message, its original or another copy is applied.
     Applied,
-    /// The key has this version, which is at least as new.
+    /// The key already has this version, which is at least as new as the message.
     Superseded(RowVersion),
-    /// The ledger has pruned up to this time, and so cannot tell.
+    /// Entries up to this time are pruned, so the ledger cannot tell whether the message is
+    /// applied.
     Unknown(Timestamp),
 }
 
@@ -50,14 +56,14 @@ pub(super) enum LedgerDecision {
 #[derive(Debug, Default)]
 pub(super) struct TransactionEntries {
     pub(super) stored: Entries,
-    /// The entries of the parts that have succeeded.
+    /// The new entries of the messages whose statements have succeeded.
     pub(super) added: Entries,
-    /// The entries of the current part, which can still be undone.
+    /// The new entries since the last savepoint, which can still be rolled back.
     pub(super) tentative: Entries,
     pub(super) pruned_until: Option<Timestamp>,
 }
 
-/// An identity as the ledger stores it.
+/// Returns an identity as the ledger stores it, with the time cut to microseconds.
 pub(super) const fn stored_identity(sequence: u64, stored_at: Timestamp) -> Identity {
     Identity {
         sequence,
@@ -70,7 +76,7 @@ impl LedgerIdentity {
         let own = stored_identity(envelope.stream_sequence, envelope.stored_at);
         let origin = Origin::of_repeated(&envelope.headers, &envelope.source.stream);
         // Any publisher can write these headers. The ledger's columns must hold their values, and a
-        // late time would eventually move the mark of pruning past new messages.
+        // late time would eventually move `pruned_until` past new messages.
         let plausible_times = Timestamp(0)..=own.stored_at.plus(MAX_CLOCK_ERROR);
         let origin = origin.filter(|origin| {
             i64::try_from(origin.sequence).is_ok() && plausible_times.contains(&origin.stored_at)
@@ -81,7 +87,7 @@ impl LedgerIdentity {
         Self::Message { own, original }
     }
 
-    /// The entries on which the decision depends. They can be equal.
+    /// Returns the IDs of the entries on which the decision depends. Both IDs can be equal.
     pub(super) const fn entry_ids(self) -> [EntryId; 2] {
         match self {
             Self::Message { own, original } => [EntryId::Message(own), EntryId::Message(original)],
@@ -108,8 +114,8 @@ impl TransactionEntries {
         }
     }
 
-    /// Adds the entries of an applied message to the current part. A copy whose original is applied
-    /// needs an entry too, or an audit would miss it.
+    /// Adds tentative entries for an applied message. A copy whose original is already applied
+    /// needs an entry too, or an audit would report the copy as missing.
     pub(super) fn record(&mut self, identity: LedgerIdentity) {
         for id in identity.entry_ids() {
             if let LedgerIdentity::Key { version, .. } = identity {

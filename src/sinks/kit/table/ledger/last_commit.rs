@@ -1,8 +1,9 @@
-//! Notices that the database has lost the last commit of this process, as in a failover to a
+//! Detects that the database has lost the last commit of this process, as in a failover to a
 //! replica that was behind.
 //!
-//! One entry stands for that commit. Each transaction reads it along with its own entries, since a
-//! pooler can change the server without a reconnect.
+//! Each commit adds *entries* to the ledger, the table that records the applied messages. jetsink
+//! remembers one entry of the last commit, and each transaction checks that this entry still
+//! exists. A check after reconnects would not do, since a pooler can change the server silently.
 
 use std::ops::RangeInclusive;
 
@@ -17,7 +18,7 @@ use crate::diagnostics::describe_lost_commits;
 use crate::disposition::Fault;
 use crate::sinks::kit::table::RowVersion;
 
-/// What this process has committed to the ledger.
+/// Remembers the last commit of this process, and collects the warnings about lost commits.
 #[derive(Debug, Default)]
 pub(super) struct CommitWatch {
     last: Mutex<Option<LastCommit>>,
@@ -34,6 +35,7 @@ struct LastCommit {
 }
 
 impl CommitWatch {
+    /// Records when the stream began. Forgets the last commit if it belongs to another stream.
     pub(super) fn note_stream(&self, began: Timestamp) {
         if std::mem::replace(&mut *self.stream_began.lock(), began) != began {
             *self.last.lock() = None;
@@ -58,13 +60,15 @@ impl CommitWatch {
         });
     }
 
-    /// The entry that [`LedgerSession::compare_with_last_commit`] needs.
+    /// Returns the entry that [`LedgerSession::compare_with_last_commit`] needs.
     pub(super) fn entry_id(&self) -> Option<EntryId> {
         self.last.lock().as_ref().map(|last| last.entry.0)
     }
 }
 
 impl LastCommit {
+    /// Returns whether the commit's entry has an older version in `stored`, or is missing although
+    /// it is too new to have been deleted by pruning.
     fn is_lost(&self, stored: &Entries, pruned_until: Option<Timestamp>) -> bool {
         let (id, version) = self.entry;
         match (stored.get(&id), id) {
@@ -76,7 +80,8 @@ impl LastCommit {
 }
 
 impl<S: LedgerConnector> LedgerSession<S> {
-    /// Adds a notice, once, if the entries show that the last commit is lost.
+    /// Warns the operator, once, if the `stored` entries show that the last commit is lost. The
+    /// warning names the range of sequences that may be affected.
     pub(super) async fn compare_with_last_commit(
         &mut self,
         context: &LedgerContext<S>,

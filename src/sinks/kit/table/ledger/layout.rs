@@ -1,13 +1,19 @@
-//! The layouts of a sink with a ledger: that of its encoded rows, and that of the ledger itself.
+//! The column lists ([`TableLayout`]s) of a sink with a ledger, the table that records which
+//! messages are applied.
+//!
+//! There are two lists. An encoded row has the configured columns, which are the parameters of the
+//! statements, followed by internal values such as the sequence. The ledger table has fixed columns
+//! of its own.
 
 use crate::sinks::kit::table::layout::{ColumnSource, LayoutColumn, STREAM_CREATED};
 use crate::sinks::kit::table::{BatchRows, MessageValue, TableLayout, TableSettings};
 
-/// The name of the values that follow the configured columns in a row. They reach no statement, so
-/// the application's table can have columns such as `deleted` or `timestamp`.
+/// The name of the internal values. They reach no statement, and an empty name cannot clash with an
+/// application's column such as `deleted` or `timestamp`.
 const UNNAMED: &str = "";
 
 impl TableLayout {
+    /// Returns the layout of the encoded rows: the configured columns, then the internal values.
     pub(in crate::sinks::kit::table) fn with_ledger(settings: &TableSettings) -> Self {
         let values = settings.ordered_values();
         let configured = values.iter().map(|(name, value)| {
@@ -31,7 +37,7 @@ impl TableLayout {
         }
     }
 
-    /// The columns by which the ledger knows a message.
+    /// Returns the layout of the columns that identify a message in the ledger table.
     pub(super) fn of_ledger(has_key: bool) -> Self {
         let mut ledger = Self {
             columns: vec![
@@ -51,7 +57,8 @@ impl TableLayout {
         ledger
     }
 
-    /// The layout of the table that shows which messages are stored.
+    /// Returns the layout of the table that shows which messages are stored: the ledger, else the
+    /// table of parents (with `parent_key`), else this table.
     pub(in crate::sinks::kit::table) fn of_versions(&self) -> &Self {
         self.ledger
             .as_deref()
@@ -59,14 +66,14 @@ impl TableLayout {
             .unwrap_or(self)
     }
 
-    /// The layout without the values that only a ledger needs. Those are the last, so whole rows
-    /// still fit.
+    /// Removes the internal values. They come last, so the other columns keep their positions in
+    /// rows that were encoded with the full layout.
     pub(in crate::sinks::kit::table) fn into_parameters(mut self) -> Self {
         self.columns.retain(|column| column.name != UNNAMED);
         self
     }
 
-    /// Whether the row deletes its key.
+    /// Returns whether the row deletes its key.
     pub(super) fn is_delete(&self, rows: &BatchRows, row: usize) -> bool {
         self.has_deletes && matches!(rows.row(row).last(), Some(MessageValue::Json("true")))
     }

@@ -2,12 +2,20 @@
 //! and the same transaction records the message in a table of jetsink, the ledger
 //! (docs/guides/own-tables.md, adr/0036-a-ledger-beside-the-tables.md).
 //!
-//! The `statements` are generated for a `target` table, or are the user's, whose parameters `parse`
-//! finds. `parameters` converts their values. A `transaction` reads the ledger's `tables`, asks
-//! `entries` which messages are new, and runs those through the `connection` of a `session`.
-//! `database` presents all that to the table sink. `setup` checks and creates, and `prune` deletes
-//! old entries. `waits` remembers which messages wait for the application, and `last_commit`
-//! notices a database that has gone back in time.
+//! | module | job |
+//! |---|---|
+//! | `settings`, `setup` | check the configuration and the database, and create the ledger |
+//! | `statements`, `parse` | generate the statements for a table, or parse the user's |
+//! | `target` | compares the application's table with the configured columns |
+//! | `layout`, `parameters` | list and convert the values for the statements |
+//! | `database` | presents the ledger to the table sink, and divides writes into transactions |
+//! | `transaction` | runs the statements of new messages, and records those messages |
+//! | `entries` | decides from the ledger's rows which messages are new |
+//! | `tables` | has the SQL for the ledger itself |
+//! | `connection`, `session` | the traits that a database implements, and an open connection |
+//! | `waits` | decides whether a failed message waits or is refused |
+//! | `prune` | deletes old rows of the ledger |
+//! | `last_commit` | notices that the database has lost commits |
 
 mod connection;
 mod database;

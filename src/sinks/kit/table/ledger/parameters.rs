@@ -1,8 +1,11 @@
-//! Converts the values of a message for the placeholders of its statements.
+//! Converts the values of a message for the placeholders of its SQL statements.
 //!
-//! The types are those of the target table, those that PostgreSQL infers for the user's statements,
-//! or else the declared ones. PostgreSQL can infer several types for one column. Each further type
-//! gets a further converter, and the values of all converters form one list.
+//! Each configured column is a parameter. Its type comes from the target table, from what
+//! PostgreSQL infers for the user's statements, or else from the configuration.
+//!
+//! PostgreSQL can infer different types for two placeholders of the same column. A [`RowConverter`]
+//! has one type for each column, so the row is then converted by several converters. Their results
+//! are concatenated into one list, and each placeholder has an index into that list.
 
 use sha2::{Digest as _, Sha256};
 
@@ -18,7 +21,7 @@ use crate::sinks::kit::table::{
     TableLayout, TableSchema, TimePrecision, WarnedColumns,
 };
 
-/// One member of the list of values.
+/// Describes one value in the list of converted values.
 #[derive(Debug)]
 pub(in crate::sinks) struct Parameter {
     /// The name and the type. The type has no name if it is unknown.
@@ -54,7 +57,8 @@ pub(super) enum ParameterTypes<'a> {
 }
 
 impl StatementProgram {
-    /// `layout` has only the configured columns.
+    /// Chooses the type and the conversion of each placeholder. `layout` must have only the
+    /// configured columns.
     pub(super) fn new(
         statements: Vec<Statement>,
         layout: &TableLayout,
@@ -95,7 +99,7 @@ impl StatementProgram {
         }
     }
 
-    /// The value of each parameter for a row.
+    /// Returns the value of each parameter for a row.
     pub(super) fn convert<'a>(
         &self,
         rows: &'a BatchRows,
@@ -128,7 +132,7 @@ impl StatementProgram {
             .collect())
     }
 
-    /// The statements of a message with these values.
+    /// Returns the statements that apply to a message in this mode, each bound to its values.
     pub(super) fn executions<'a>(
         &'a self,
         values: &'a [ColumnValue<'a>],
@@ -150,7 +154,7 @@ impl StatementProgram {
             })
     }
 
-    /// The ledger's `key_hash` for these values. This is a stored format
+    /// Returns the ledger's `key_hash` for these values. This is a stored format
     /// (docs/reference/formats.md#ledger).
     pub(super) fn key_hash(&self, values: &[ColumnValue<'_>], precision: TimePrecision) -> u128 {
         let mut key: Vec<_> = self
@@ -176,7 +180,11 @@ impl StatementProgram {
     }
 }
 
-/// As many tables as a column has types. Points each binding to the table with its type.
+/// Describes the inferred types as imaginary tables, one for each converter. Table n has the nth
+/// distinct type of each column, or the column's first type if it has fewer.
+///
+/// `bindings` arrives with the column position of each placeholder, and leaves with the
+/// placeholder's index in the concatenated columns of all these tables.
 fn inferred_tables(
     inferred: &[Vec<String>],
     layout: &TableLayout,
@@ -215,7 +223,8 @@ fn inferred_tables(
     (0..count).map(table).collect()
 }
 
-/// A parameter of the user's statements, described as the column of a table.
+/// Describes a parameter of the user's statements as the column of a table. An inferred type takes
+/// precedence over the declared type.
 fn parameter_as_column(
     column: &LayoutColumn,
     inferred: Option<&String>,
@@ -244,7 +253,8 @@ fn parameter_as_column(
     }
 }
 
-/// A JSON value other than a string, for a parameter whose type nobody knows.
+/// Converts a JSON value other than a string by its own JSON type, for a parameter whose type is
+/// neither declared nor inferred.
 fn with_json_type(json: &str) -> ColumnValue<'_> {
     match json.parse() {
         Ok(boolean) => ColumnValue::Boolean(boolean),

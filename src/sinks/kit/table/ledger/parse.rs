@@ -23,12 +23,12 @@ pub(super) struct ParsedStatement {
     pub(super) text: String,
     /// The first keyword, in upper case.
     pub(super) command: &'static str,
-    /// For each placeholder, the position of its name.
+    /// For each placeholder, the index of its parameter in the list of known names.
     pub(super) columns: Vec<usize>,
     pub(super) has_division: bool,
 }
 
-/// What is wrong with a statement. Each text continues "statement 2".
+/// A mistake in a statement. Each text follows a prefix such as "statement 2".
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum SqlError {
     #[error("does not begin with one of {}", COMMANDS.join(", "))]
@@ -83,7 +83,7 @@ impl SqlError {
 }
 
 impl Grammar {
-    /// The placeholder with this number, from 1.
+    /// Returns the placeholder with this number, from 1.
     pub(super) fn placeholder(self, number: usize) -> String {
         match self {
             Self::Postgres => format!("${number}"),
@@ -91,7 +91,8 @@ impl Grammar {
         }
     }
 
-    /// Gives each occurrence of a name its own placeholder, since PostgreSQL can infer different
+    /// Replaces each `:name` in `sql` by a placeholder of the database. `names` lists the known
+    /// parameters. Each occurrence gets its own placeholder, since PostgreSQL can infer different
     /// types for them.
     pub(super) fn parse(self, sql: &str, names: &[&str]) -> Result<ParsedStatement, SqlError> {
         let mut parsed = ParsedStatement::default();
@@ -134,7 +135,7 @@ impl Grammar {
         Ok(parsed)
     }
 
-    /// The kind and the length of the token at the start of `sql`.
+    /// Returns the kind and the length of the token at the start of `sql`.
     fn next_token(self, sql: &[u8]) -> Result<(SqlToken, usize), SqlError> {
         let line = || memchr::memchr(b'\n', sql).unwrap_or(sql.len());
         Ok(match (self, sql) {
@@ -188,18 +189,18 @@ const fn ends_operand(byte: u8) -> bool {
     is_in_word(byte) || matches!(byte, b')' | b']')
 }
 
-/// The length of the word at the start of `sql`.
+/// Returns the length of the word at the start of `sql`.
 fn word_length(sql: &[u8]) -> usize {
     sql.iter().take_while(|byte| is_in_word(**byte)).count()
 }
 
-/// The length up to and including the first `end`.
+/// Returns the length up to and including the first `end`.
 fn length_through(sql: &[u8], end: &[u8]) -> Result<usize, SqlError> {
     let start = memchr::memmem::find(sql, end).ok_or(SqlError::Unterminated)?;
     Ok(start + end.len())
 }
 
-/// The length of a string with backslash escapes, after its opening quote.
+/// Returns the length of a string with backslash escapes, after its opening quote.
 fn escaped_string_length(sql: &[u8]) -> Result<usize, SqlError> {
     let mut remainder = sql;
     loop {
@@ -212,7 +213,7 @@ fn escaped_string_length(sql: &[u8]) -> Result<usize, SqlError> {
     }
 }
 
-/// The length of a string like `$tag$text$tag$`.
+/// Returns the length of a string like `$tag$text$tag$`.
 fn dollar_string_length(sql: &[u8]) -> Result<usize, SqlError> {
     let mut first_word = sql.iter().take(word_length(sql)).skip(1);
     let tag_length = first_word.position(|byte| *byte == b'$');
@@ -221,7 +222,7 @@ fn dollar_string_length(sql: &[u8]) -> Result<usize, SqlError> {
     Ok(delimiter.len() + length_through(rest, delimiter)?)
 }
 
-/// The length of a comment that can contain other comments.
+/// Returns the length of a comment that can contain other comments.
 fn nested_comment_length(sql: &[u8]) -> Result<usize, SqlError> {
     let mut depth = 0;
     let mut remainder = sql;

@@ -1,8 +1,9 @@
-//! Deletes the entries of messages that were applied 30 days ago and have left the stream.
+//! Keeps the ledger small. The ledger is a table with an *entry* for each applied message; this
+//! file deletes the entries of messages that were applied 30 days ago and have left the stream.
 //!
-//! Most streams remove their oldest messages, so a pass begins at the ledger's first entry and ends
-//! at a message that the stream still has. A stream can also have gaps behind an old message. A
-//! second pass finds those, and continues where it has ended the last time.
+//! Most streams remove their oldest messages first, so a first pass begins at the ledger's first
+//! entry and ends at a message that the stream still has. A stream can also have gaps behind an old
+//! message. A second pass finds those gaps, and resumes where it ended the last time.
 
 use std::time::Duration;
 
@@ -25,6 +26,7 @@ const PAGE_TIMEOUT: Duration = Duration::from_secs(20);
 /// The second pass ends after this many messages that the stream still has. Each costs a request.
 const MAX_KEPT: usize = 100;
 
+/// The schedule and the progress of pruning.
 #[derive(Debug, Default)]
 pub(super) struct Pruning {
     last_run: Option<Instant>,
@@ -38,11 +40,13 @@ struct PruningPass<'a> {
     now: Timestamp,
     /// The sequence of the next entry to read.
     next: u64,
-    /// How many more messages the pass may find in the stream.
+    /// The pass ends after finding this many more messages that the stream still has.
     budget: usize,
 }
 
 impl Pruning {
+    /// Prunes at most once per [`INTERVAL`], and logs a failure. A ledger with an entry for each
+    /// key is never pruned.
     pub(super) async fn run_if_due<S: LedgerConnector>(
         &mut self,
         ledger: &Ledger<S>,
@@ -84,7 +88,8 @@ impl Pruning {
 }
 
 impl PruningPass<'_> {
-    /// Returns where the pass has ended, or `None` if no old entries follow.
+    /// Prunes page after page until the budget is used up. Returns the sequence at which to resume,
+    /// or `None` if no old entries follow.
     async fn run<S: LedgerConnector>(mut self, ledger: &Ledger<S>) -> Result<Option<u64>, Fault> {
         while self.budget > 0 {
             let pruned = timeout(PAGE_TIMEOUT, Box::pin(self.prune_page(ledger))).await;
@@ -97,7 +102,8 @@ impl PruningPass<'_> {
         Ok(Some(self.next))
     }
 
-    /// Returns whether the page had old entries.
+    /// Reads the next page of entries, and deletes the old entries whose messages have left the
+    /// stream. Returns whether the page had any old entries.
     async fn prune_page<S: LedgerConnector>(&mut self, ledger: &Ledger<S>) -> Result<bool, Fault> {
         let tables = &ledger.context.tables;
         let page = ledger
@@ -124,13 +130,16 @@ impl PruningPass<'_> {
         Ok(!old.is_empty())
     }
 
-    /// The messages that the stream no longer has, as far as the budget reaches.
+    /// Returns the `messages` that the stream no longer has. Advances `next`, and stops when the
+    /// budget is used up.
     async fn find_removed(
         &mut self,
         messages: &[Identity],
     ) -> Result<Vec<Identity>, StreamUnavailable> {
         const END: Identity = stored_identity(u64::MAX, Timestamp(0));
         let mut removed = Vec::new();
+        // The stream's first message at or after the sequence last asked for. One request thus
+        // covers a whole gap.
         let mut following: Option<Identity> = None;
         for message in messages {
             if following.is_none_or(|following| following.sequence < message.sequence) {
@@ -154,7 +163,8 @@ impl PruningPass<'_> {
     }
 }
 
-/// A time from a wrong clock must not move the mark into the future.
+/// Returns whether the entry is old enough to prune. A message time in the future, from a wrong
+/// clock, is excluded: the ledger would then refuse all messages up to that time as pruned.
 fn is_old(entry: &AppliedMessage, now: Timestamp) -> bool {
     entry.applied_at.plus(RETENTION) <= now && entry.identity.stored_at < now
 }

@@ -1,4 +1,8 @@
-//! A pipeline's settings for the ledger, and one connection with what it has read.
+//! One connection of a sink with a ledger, and the state that all its connections share.
+//!
+//! The *ledger* is a table that records the applied messages. A message runs either the user's
+//! statements (the setting `sql`), or statements that jetsink generates for the application's
+//! table, the *target*.
 
 use super::connection::{LedgerConnection as _, LedgerConnector, TextRows};
 use super::last_commit::CommitWatch;
@@ -12,7 +16,7 @@ use crate::disposition::Fault;
 use crate::message::envelope::SourceNames;
 use crate::sinks::kit::table::{ReadOnlyDatabase, TableLayout, TableSchema, WarnedColumns};
 
-/// What stays the same for all connections of a sink.
+/// The settings and the state that outlive a connection.
 pub(super) struct LedgerContext<S> {
     pub(super) settings: S,
     /// The columns of the encoded rows.
@@ -24,15 +28,17 @@ pub(super) struct LedgerContext<S> {
     pub(super) commits: CommitWatch,
 }
 
+/// A connection, and what it has read about the target table.
 pub(super) struct LedgerSession<S: LedgerConnector> {
     pub(super) connection: S::Connection,
-    /// The version of the target table, and the table.
+    /// A fingerprint of the target's definition, and its schema. `None` with `sql`, and before the
+    /// first read.
     target: Option<(String, TableSchema)>,
     /// Row-level security applies to jetsink's user in the target table.
     pub(super) has_row_security: bool,
     /// The warnings about the target table.
     pub(super) findings: Vec<Finding>,
-    /// How many messages the next part of a transaction has.
+    /// The number of messages that run under the next savepoint. It adapts to failures and speed.
     pub(super) savepoint_batch_size: usize,
 }
 
@@ -70,7 +76,7 @@ impl<S: LedgerConnector> LedgerSession<S> {
         }
     }
 
-    /// Checks that the statements for a message can run.
+    /// Checks that the statements for a message can run, without running them, and returns them.
     pub(super) async fn verify(
         &mut self,
         context: &LedgerContext<S>,
@@ -82,7 +88,8 @@ impl<S: LedgerConnector> LedgerSession<S> {
         Ok(program)
     }
 
-    /// Begins a transaction that has the ledger to itself. Returns the mark of pruning.
+    /// Begins a transaction and locks the ledger. Returns the time up to which old entries have
+    /// been pruned.
     pub(super) async fn lock(
         &mut self,
         tables: &LedgerTables,
@@ -137,6 +144,8 @@ impl<S: LedgerConnector> LedgerSession<S> {
         ))
     }
 
+    /// Reads the target's schema again if its definition has changed. Fails if jetsink cannot write
+    /// the configured columns into that table.
     async fn refresh_target(&mut self, name: &str, layout: &TableLayout) -> Result<(), Fault> {
         let version = self.connection.table_version(name).await?;
         if self

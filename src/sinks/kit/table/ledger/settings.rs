@@ -1,4 +1,6 @@
-//! The keys `ledger`, `sql` and `apply_pruned`, and their checks.
+//! The settings `ledger`, `sql` and `apply_pruned`, and their checks. The ledger is a table in
+//! which jetsink records the applied messages, so that the application's tables need no columns of
+//! jetsink.
 
 use std::time::Duration;
 
@@ -12,7 +14,7 @@ use crate::base::value::{Checks, Sql};
 use crate::sinks::kit::table::parents::MAX_NAME_BYTES;
 use crate::sinks::kit::table::{TableLayout, TableSettings};
 
-/// The keys as they are written.
+/// The values of these settings, and of two pipeline settings that the ledger needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(in crate::sinks::kit::table) struct LedgerKeys {
     pub(in crate::sinks::kit::table) name: Option<String>,
@@ -57,7 +59,7 @@ impl SqlSetting {
 }
 
 impl TableSettings {
-    /// The name of the ledger, if there is one.
+    /// Returns the name of the ledger, if there is one.
     pub(in crate::sinks::kit::table) const fn ledger(&self) -> Option<&String> {
         self.mapping.ledger.name.as_ref()
     }
@@ -70,7 +72,7 @@ impl TableSettings {
         self.mapping.ledger.sql.iter().any(SqlSetting::must_match)
     }
 
-    /// Whether the ledger must know how many rows a statement has found.
+    /// Returns whether the ledger must know how many rows a statement has found.
     pub(in crate::sinks) fn needs_found_rows(&self) -> bool {
         self.requires_matches() || (self.ledger().is_some() && !self.key.is_empty())
     }
@@ -85,6 +87,7 @@ impl TableSettings {
         self.mapping.ledger.durable = self.ledger().map(|_| durable.to_owned());
     }
 
+    /// Checks the ledger's settings against each other and against the other table settings.
     /// `grammar` is `None` for a database that cannot have a ledger.
     pub(in crate::sinks::kit::table) fn check_ledger(
         &self,
@@ -185,6 +188,8 @@ impl TableSettings {
         }
     }
 
+    /// Refuses the first statement that cannot be parsed, and warns of columns that no statement
+    /// uses.
     fn check_statements(&self, grammar: Grammar, checks: &mut Checks<'_>) {
         let layout = TableLayout::new(self).into_parameters();
         let mut used = Vec::new();

@@ -1,4 +1,7 @@
-//! Checks a database for a pipeline with a ledger, and opens its sink.
+//! Checks the database of a pipeline with a ledger, and opens its sink.
+//!
+//! The *ledger* consists of two tables that jetsink creates: the *entries* record the applied
+//! messages, and the single *state* row names the pipeline that owns the ledger.
 
 use std::sync::Arc;
 
@@ -19,14 +22,14 @@ use crate::sinks::kit::table::lifecycle::in_time;
 use crate::sinks::kit::table::{Database as _, TableSink};
 use crate::sinks::{DestinationCheck, OpenError};
 
-/// What replaces the usual steps of a table sink if `ledger` is set.
+/// Checks and opens a table sink that has the setting `ledger`, in place of the usual steps.
 pub(in crate::sinks) trait LedgerSetup: Sync {
     fn grammar(&self) -> Grammar;
 
     /// Inspects the statements and the ledger, and changes nothing.
     fn check<'a>(&'a self, source: &'a SourceNames) -> BoxFuture<'a, DestinationCheck>;
 
-    /// The foreign keys by which a delete in this table deletes or changes other rows.
+    /// Returns the foreign keys by which a delete in this table deletes or changes other rows.
     fn cascades<'a>(&'a self, table: &'a str) -> BoxFuture<'a, Result<Vec<CascadingKey>, Fault>>;
 
     /// Creates the ledger if necessary, and opens the sink.
@@ -116,6 +119,7 @@ impl<S: LedgerConnector> LedgerSetup for S {
 }
 
 impl<S: LedgerConnector> LedgerSession<S> {
+    /// Verifies the statements and the ledger's tables, and adds the results to `check`.
     async fn inspect(
         &mut self,
         context: &LedgerContext<S>,
@@ -152,7 +156,8 @@ impl<S: LedgerConnector> LedgerSession<S> {
         Ok(())
     }
 
-    /// Notes what can change or hide the effects of a mirror without an error.
+    /// Notes the row-level security and the cascading deletes of the application's table. Both can
+    /// change the effect of a message without an error.
     async fn add_target_findings(&mut self, context: &LedgerContext<S>) -> Result<(), Fault> {
         let name = &context.settings.table().table;
         if self.has_row_security && context.tables.has_key() {
@@ -167,8 +172,8 @@ impl<S: LedgerConnector> LedgerSession<S> {
         Ok(())
     }
 
-    /// Whether a table of the ledger exists. Fails if another table has its name, or if jetsink
-    /// could not create it.
+    /// Returns whether a table of the ledger exists. Fails if another table has its name, or if
+    /// jetsink could not create it.
     async fn exists(
         &mut self,
         definition: &LedgerTableDefinition,
@@ -209,6 +214,8 @@ impl<S: LedgerConnector> LedgerSession<S> {
         Ok(is_new)
     }
 
+    /// Creates the table unless it exists. Returns whether this call, and not another daemon, has
+    /// created it.
     async fn create_table(
         &mut self,
         definition: &LedgerTableDefinition,

@@ -1,4 +1,5 @@
-//! The statements that run for a message: the user's, or those for a target table.
+//! The SQL statements that a sink with the setting `ledger` runs for each message. They are either
+//! the user's (the setting `sql`), or generated for the application's table, the *target*.
 
 use super::parse::{Grammar, SqlError};
 use super::settings::SqlSetting;
@@ -41,7 +42,7 @@ pub(super) enum StatementRole {
 }
 
 impl Statement {
-    /// The member of `sql` with this index.
+    /// Parses the statement that has this index in the setting `sql`.
     pub(super) fn of_user(
         index: usize,
         setting: &SqlSetting,
@@ -76,7 +77,7 @@ impl Statement {
         self.role == StatementRole::MustMatch
     }
 
-    /// The fault for a statement that the database refuses whatever its values are.
+    /// Returns the fault for a statement that the database refuses whatever its values are.
     pub(in crate::sinks) fn unusable(&self, cause: &str) -> Fault {
         Fault::sink_down(format!("{} cannot run: {cause}", self.name))
     }
@@ -91,12 +92,15 @@ pub(super) struct StatementGenerator<'a> {
     pub(super) layout: &'a TableLayout,
     pub(super) grammar: Grammar,
     pub(super) has_row_security: bool,
+    /// The database can make any statement fail at once when it meets a lock.
     pub(super) has_short_lock_timeout: bool,
 }
 
 impl StatementGenerator<'_> {
-    /// With `key`, an `UPDATE` and a conditional `INSERT` replace an upsert. They need no unique
-    /// index, and an update uses up no serial number and runs no insert trigger.
+    /// Returns the statements in the order in which they run.
+    ///
+    /// With `key`, an `UPDATE` and a conditional `INSERT` take the place of an upsert. They need no
+    /// unique index, and an update uses up no serial number and runs no insert trigger.
     pub(super) fn statements(&self) -> Vec<Statement> {
         if self.layout.key.is_empty() {
             return vec![self.insert()];
@@ -119,7 +123,8 @@ impl StatementGenerator<'_> {
         statements
     }
 
-    /// Takes the lock that `change` needs, if `change` itself would wait for it.
+    /// Returns a `SELECT … NOWAIT` that locks the row for `change`, or `None` if `change` itself
+    /// can fail at once at a lock.
     fn lock_for(&self, change: &Statement) -> Option<Statement> {
         if self.has_short_lock_timeout {
             return None;
@@ -134,7 +139,8 @@ impl StatementGenerator<'_> {
         Some(statement)
     }
 
-    /// PostgreSQL applies the policies for updates to a locking query, but runs no trigger for it.
+    /// Returns a query that finds nothing if row-level security would silently skip the update.
+    /// PostgreSQL applies its update policies to a locking query too, but runs no trigger for it.
     fn test_before_update(&self) -> Statement {
         let mut statement = self.empty_statement("UPDATE");
         statement.role = StatementRole::SecurityTest;
@@ -146,7 +152,9 @@ impl StatementGenerator<'_> {
         statement
     }
 
-    /// Only a policy, a trigger or a rule lets a row survive its delete.
+    /// Returns a query that finds nothing if row-level security has silently skipped the delete. If
+    /// the row still exists, and the table has no trigger or rule that could keep it, a policy must
+    /// be the cause.
     fn test_after_delete(&self) -> Statement {
         /// The bits of `tgtype` for `BEFORE DELETE … FOR EACH ROW`.
         const BEFORE_DELETE: u8 = 0b1011;
@@ -198,7 +206,7 @@ impl StatementGenerator<'_> {
         statement
     }
 
-    /// `None` if no column can change.
+    /// Returns the `UPDATE`, or `None` if every column is in the key or `insert_only`.
     fn update(&self) -> Option<Statement> {
         let mut statement = self.empty_statement("UPDATE");
         let can_change = |column: &LayoutColumn| {
@@ -233,7 +241,7 @@ impl StatementGenerator<'_> {
         self.equations(is_key, statement).join(" AND ")
     }
 
-    /// `column = value` for each chosen column.
+    /// Returns `column = value` for each chosen column, and adds the placeholders to `statement`.
     fn equations(
         &self,
         is_chosen: impl Fn(&LayoutColumn) -> bool,

@@ -1,6 +1,9 @@
-//! The SQL for the ledger's two tables, which are a stored format
-//! (docs/reference/formats.md#ledger). The first table has the entries. The second has a single
-//! row with the owner and the mark of pruning, and that row is also the ledger's lock.
+//! The SQL for the two tables of a ledger, which are a stored format
+//! (docs/reference/formats.md#ledger).
+//!
+//! The first table has an *entry* for each applied message, or with the setting `key` for each key.
+//! The second has a single *state* row, which also serves as the ledger's lock. That row names the
+//! owning pipeline, and has `pruned_until`: the time up to which old entries may have been deleted.
 
 use super::connection::{LedgerConnector, TextRows};
 use super::entries::{EntryId, stored_identity};
@@ -36,7 +39,9 @@ pub(super) struct LedgerTables {
     stream: String,
     durable: String,
     grammar: Grammar,
+    /// Turns an RFC 3339 time into an SQL literal.
     time: fn(&str) -> String,
+    /// Wraps an SQL time expression so that it gives microseconds since 1970.
     microseconds: fn(&str) -> String,
 }
 
@@ -56,7 +61,8 @@ pub(super) struct AppliedMessage {
 }
 
 impl LedgerTableDefinition {
-    /// Pruning deletes rows, so no other table may pass for a ledger.
+    /// Returns whether the table has exactly these columns. Pruning deletes rows, so no other table
+    /// may be mistaken for a ledger.
     pub(super) fn matches(&self, table: &TableSchema) -> bool {
         table.columns.len() == self.columns.len()
             && self.columns.iter().all(|name| table.column(name).is_some())
@@ -93,7 +99,7 @@ impl LedgerTables {
         }
     }
 
-    /// The table of entries, and that of the state.
+    /// Returns the definitions of the entries table and the state table.
     pub(super) fn definitions(&self, dialect: &Dialect<'_>) -> [LedgerTableDefinition; 2] {
         let text = (dialect.syntax.key_type)(dialect.syntax.text.to_owned(), 1);
         let column = |name: &&str| {
@@ -129,7 +135,8 @@ impl LedgerTables {
         ]
     }
 
-    /// Statements that need each privilege which jetsink uses on the tables. They never run.
+    /// Returns statements that together need every privilege which jetsink uses on the ledger. They
+    /// are only prepared, never run.
     pub(super) fn privilege_tests(&self) -> Vec<Statement> {
         let Self { entries, state, .. } = self;
         let change = if self.has_key() {
@@ -154,7 +161,8 @@ impl LedgerTables {
         texts.map(statement).into()
     }
 
-    /// Makes this pipeline the owner. The primary key refuses a second owner.
+    /// Returns the `INSERT` that makes this pipeline the owner. The primary key refuses a second
+    /// owner.
     pub(super) fn insert_state(&self) -> String {
         format!(
             "INSERT INTO {} (format, stream, durable) VALUES ({FORMAT}, {}, {})",
@@ -169,7 +177,7 @@ impl LedgerTables {
         format!("SELECT format, stream, durable, {mark} FROM {}", self.state)
     }
 
-    /// Reads the result of [`select_state`](Self::select_state), and returns the mark of pruning.
+    /// Reads the result of [`select_state`](Self::select_state), and returns `pruned_until`.
     ///
     /// # Errors
     /// This pipeline may not use the ledger.
@@ -227,7 +235,7 @@ impl LedgerTables {
         Ok(time(mark.as_ref()))
     }
 
-    /// The query for these entries, which are in ascending order. It can return others too.
+    /// Returns the query for these entries, which are in ascending order. It can return others too.
     pub(super) fn select_entries(&self, ids: &[EntryId]) -> String {
         let first_column = |id: &EntryId| match id {
             EntryId::Message(identity) => identity.sequence.to_string(),
@@ -273,7 +281,8 @@ impl LedgerTables {
         ))
     }
 
-    /// Without `key` this is a plain insert, so the primary key is a second guard against a repeat.
+    /// Returns the statement that stores these entries. Without `key` it is a plain `INSERT`, so
+    /// the primary key is a second guard against applying a message twice.
     pub(super) fn write_entries(
         &self,
         entries: &[(EntryId, Option<RowVersion>)],
@@ -321,7 +330,8 @@ impl LedgerTables {
         }
     }
 
-    /// The query for the highest sequence, up to `last`, of the stream that began at this time.
+    /// Returns the query for the highest sequence, up to `last`, of the stream that began at this
+    /// time.
     pub(super) fn select_newest(&self, last: u64, stream_began: Timestamp) -> String {
         let time = if self.has_key() {
             "stream_created"
@@ -337,7 +347,7 @@ impl LedgerTables {
         )
     }
 
-    /// The query for the entries from this sequence on, for [`read_applied`].
+    /// Returns the query for the entries from this sequence on, for [`read_applied`].
     pub(super) fn select_applied(&self, from: u64, limit: usize) -> String {
         format!(
             "SELECT {}, {} FROM {} WHERE stream_sequence >= {from} ORDER BY stream_sequence LIMIT {limit}",
@@ -347,7 +357,7 @@ impl LedgerTables {
         )
     }
 
-    /// The statements that delete the entries of these messages and move the mark past them.
+    /// Returns the statements that delete the entries of these messages and advance `pruned_until`.
     pub(super) fn prune(&self, messages: &[Identity]) -> [String; 2] {
         let sequences: Vec<_> = messages
             .iter()
@@ -385,7 +395,7 @@ pub(super) fn read_applied(row: &[Option<String>]) -> Option<AppliedMessage> {
     })
 }
 
-/// The values of a row. Any value other than an integer counts as NULL.
+/// Returns the values of a row. Any value other than an integer counts as NULL.
 pub(super) fn integers(row: &[Option<String>]) -> Vec<Option<i64>> {
     row.iter().map(|value| integer(value.as_ref())).collect()
 }

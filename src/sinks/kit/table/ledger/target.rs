@@ -1,12 +1,13 @@
-//! Compares the application's table with the configured columns. The application owns the table, so
-//! each remedy changes the settings where that is possible.
+//! Compares the application's table with the configured columns, for a sink with the setting
+//! `ledger`. The application owns that table, so each remedy changes jetsink's settings where
+//! possible.
 
 use crate::diagnostics::{Code, Finding};
 use crate::sinks::kit::table::deletes::bucket_key_finding;
 use crate::sinks::kit::table::requirements::{unfit_option, unwritten_required_column};
 use crate::sinks::kit::table::{Dialect, TableLayout, TableSchema};
 
-/// Why no message could be written into the table.
+/// Returns the reason why no message could be written into the table, if there is one.
 pub(super) fn problem(
     name: &str,
     table: &TableSchema,
@@ -36,7 +37,7 @@ pub(super) fn problem(
     unfit.map(|unfit| unfit.description)
 }
 
-/// What works, but perhaps not as the user expects.
+/// Returns notes and warnings about things that work, but perhaps not as the user expects.
 pub(super) fn findings(
     name: &str,
     table: &TableSchema,

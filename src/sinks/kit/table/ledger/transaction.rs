@@ -1,11 +1,16 @@
-//! One transaction under the ledger's lock: read the entries of some messages, run the statements
-//! of the new messages in order, and add their entries.
+//! Applies messages in one database transaction, exactly once each.
 //!
-//! The statements go to the database in parts, each with one round trip and one savepoint. If a
-//! message fails, its part is undone, and the messages before it run again as a part of their own.
+//! The *ledger* is a table with an *entry* for each applied message, or with the setting `key` for
+//! each key. A transaction holds the ledger's lock, reads the entries of its messages, runs the
+//! statements of the new messages in order, and adds their entries.
 //!
-//! Only the first message waits for a lock. A later message that meets one ends the transaction, and
-//! is the first of the next. So jetsink does not wait while it holds the locks of other messages.
+//! The statements go to the database in [`SavepointBatch`]es, each with one round trip and one
+//! savepoint. If a message fails, its batch is rolled back, and the messages before it run again as
+//! a smaller batch.
+//!
+//! Only the first message waits for a row lock. A later message that meets a lock ends the
+//! transaction, and is the first message of the next. So jetsink does not wait while it holds the
+//! locks of other messages.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -26,53 +31,56 @@ use crate::sinks::kit::table::{BatchRows, ColumnValue, RowVersion};
 
 /// With more than 64 savepoints, a transaction slows down all sessions of PostgreSQL.
 const MAX_SAVEPOINTS: usize = 50;
-/// PostgreSQL logs an error for each statement behind a failed one, so parts stay small.
+/// PostgreSQL logs an error for each statement behind a failed statement, so batches stay small.
 const MAX_MESSAGES_PER_SAVEPOINT: usize = 256;
-/// How often a mirror repeats a message that may have raced with an insert of the application.
+/// With `key`: the number of immediate retries for a message whose insert may have raced with an
+/// insert of the application.
 const MAX_REPEATS: u8 = 2;
 
-/// A message of the call, and its position there.
+/// A message, and its position among the messages in [`BatchRows`].
 pub(super) type PositionedMessage<'a> = (usize, &'a Record);
 
-/// What a transaction has done, if its commit succeeds.
+/// The results of a transaction. They become final when the caller commits.
 #[derive(Debug, Default)]
 pub(super) struct TransactionOutcome {
-    /// How many messages have a result.
+    /// The number of messages, from the first, that have a result.
     pub(super) handled: usize,
-    /// The messages that are left out, by position. Only the last can have a fault that no later
-    /// message may overtake.
+    /// The faults of the messages that were not applied, by position. A fault that blocks later
+    /// messages ends the transaction, so it can only be the last.
     pub(super) faults: BTreeMap<usize, (Fault, FailureCause)>,
     /// The next message has met a lock, for which it may not wait in this transaction.
     pub(super) has_yielded: bool,
-    /// One of the entries that the transaction has written.
+    /// One of the entries that the transaction has written. If that entry is missing later, the
+    /// database has lost the commit.
     pub(super) written_entry: Option<(EntryId, Option<RowVersion>)>,
-    /// The versions of the keys that are at least as new as one of their messages.
+    /// With `key`: the stored versions because of which messages were skipped as old.
     pub(super) superseding: Vec<RowVersion>,
 }
 
-/// A message whose values are converted.
+/// A message whose values are converted to the types of the statements' parameters.
 struct ConvertedMessage<'a> {
     position: usize,
-    /// `None` with `key` if the values are refused.
+    /// `None` if the ledger has an entry for each key, and the failed conversion has given no key.
     identity: Option<LedgerIdentity>,
     values: Result<Vec<ColumnValue<'a>>, Refusal>,
     is_delete: bool,
     repeats_left: u8,
 }
 
-/// The statements of some messages.
+/// The statements of consecutive messages, which run under one savepoint.
 #[derive(Default)]
 struct SavepointBatch<'a> {
     executions: Vec<Execution<'a>>,
     /// For each execution, the index of its message.
     messages: Vec<usize>,
+    /// The messages that are refused without running a statement, each with its position.
     refused: Vec<(usize, (Fault, FailureCause))>,
     superseding: Vec<RowVersion>,
 }
 
 impl<S: LedgerConnector> LedgerSession<S> {
-    /// Applies at least the first message in the open transaction, and leaves the commit to the
-    /// caller.
+    /// Applies as many messages as the limits allow, at least the first, in the open transaction.
+    /// The caller commits. Entries up to the time `pruned_until` may have been deleted as old.
     pub(super) async fn apply(
         &mut self,
         context: &LedgerContext<S>,
@@ -108,7 +116,8 @@ impl<S: LedgerConnector> LedgerSession<S> {
         Ok(outcome)
     }
 
-    /// Reads these entries, and checks that the ledger still has the last commit.
+    /// Reads the entries with these IDs. Also notifies the operator if the database has lost this
+    /// process's previous commit.
     pub(super) async fn read_entries(
         &mut self,
         context: &LedgerContext<S>,
@@ -140,6 +149,8 @@ impl<S: LedgerConnector> LedgerSession<S> {
         Ok(entries)
     }
 
+    /// Runs batches until all messages have a result, a message must wait, or the transaction has
+    /// reached its limit of time or savepoints.
     async fn run_savepoint_batches(
         &mut self,
         program: &StatementProgram,
@@ -163,7 +174,8 @@ impl<S: LedgerConnector> LedgerSession<S> {
         Ok(outcome)
     }
 
-    /// Runs the next messages, up to and including the first that fails.
+    /// Runs the next messages, up to and including the first that fails, and adds their results to
+    /// `outcome`. Halves the batch size after a failed or slow batch, and otherwise lets it grow.
     async fn run_next_batch(
         &mut self,
         program: &StatementProgram,
@@ -179,6 +191,8 @@ impl<S: LedgerConnector> LedgerSession<S> {
         // The fault of the message that follows `range`.
         let mut next_fault = None;
         let mut has_failed = false;
+        // Each failure rolls the batch back and cuts `range` at the failed message, until the
+        // remaining messages succeed.
         let (refused, superseding) = loop {
             let batch = SavepointBatch::new(program, converted, range.clone(), entries);
             if batch.executions.is_empty() {
@@ -238,7 +252,7 @@ impl<S: LedgerConnector> LedgerSession<S> {
 }
 
 impl TransactionOutcome {
-    /// Whether the later messages must wait for the next write.
+    /// Returns whether the later messages must wait for the next write.
     pub(super) fn is_blocked(&self, rows: &BatchRows) -> bool {
         self.last_fault()
             .is_some_and(|fault| !rows.can_leave_out(fault))
@@ -258,6 +272,7 @@ impl<'a> ConvertedMessage<'a> {
     ) -> Self {
         let row = rows.of_message(position).start;
         let values = program.convert(rows, row);
+        // Only rows with the setting `key` have a rank.
         let identity = match context.layout.rank_of(rows, row) {
             None => Some(LedgerIdentity::of_message(record)),
             Some((created, sequence)) => values.as_ref().ok().map(|values| LedgerIdentity::Key {
@@ -282,7 +297,7 @@ impl<'a> ConvertedMessage<'a> {
         }
     }
 
-    /// Whether the message runs again after a failure with this cause.
+    /// Uses up one retry and returns true, if a race can explain the failure and a retry is left.
     const fn take_repeat(&mut self, cause: FailureCause) -> bool {
         let is_repeated = self.repeats_left > 0
             && matches!(cause, FailureCause::Conflict | FailureCause::Unchanged);
@@ -294,7 +309,8 @@ impl<'a> ConvertedMessage<'a> {
 }
 
 impl<'a> SavepointBatch<'a> {
-    /// Decides about the messages in the range, and makes their entries the tentative ones.
+    /// Collects the statements of the messages in `range` that are not applied yet. Their ledger
+    /// entries replace `entries.tentative`.
     fn new(
         program: &'a StatementProgram,
         converted: &'a [ConvertedMessage<'_>],

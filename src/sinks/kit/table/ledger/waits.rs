@@ -1,5 +1,10 @@
-//! Remembers which messages wait for the application, since that changes what later failures mean.
-//! Pure: the caller passes the time.
+//! Reclassifies two database failures, based on which messages are already waiting for a retry.
+//!
+//! A unique conflict normally refuses a message. But while an earlier message waits for a lock,
+//! that message may still free the value, so the later message is retried.
+//!
+//! A foreign key with `RESTRICT` normally makes a message wait. But with `delivery.strict` the
+//! message blocks all later messages, so it is refused after `delivery.retry.max`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -77,12 +82,16 @@ impl WaitingMessages {
         fault
     }
 
+    /// Returns whether a message with a lower sequence still waits for a lock. Forgets overdue
+    /// messages first.
     fn is_behind_lock(&mut self, sequence: u64, now: Instant) -> bool {
         let lifetime = self.max_retry_delay + OVERDUE;
         self.locked.retain(|_, tried_at| now < *tried_at + lifetime);
         self.locked.range(..sequence).next().is_some()
     }
 
+    /// Returns whether `RESTRICT` has stopped this message for `max_retry_delay`. The first call
+    /// for a message starts its clock.
     fn has_waited(&mut self, sequence: u64, now: Instant) -> bool {
         self.restricted.take_if(|(other, _)| *other != sequence);
         let (_, since) = self.restricted.get_or_insert((sequence, now));

@@ -1,8 +1,12 @@
-//! Gives each message one outcome in a table with triggers: its rows, or a refusal.
+//! Stores messages in a table that can have triggers, so that each message ends up either stored or
+//! refused, never both.
 //!
 //! A `BEFORE` trigger runs before the database notices that it has a row already. The trigger can
-//! then count a message twice, or refuse it because of its own row. So messages that may be stored
-//! are looked up before the insert, and refused messages are looked up after it.
+//! then count a redelivered message twice, or refuse it because of its own earlier row. So messages
+//! that may be stored are looked up before the insert, and refused messages are looked up after it.
+//!
+//! A [`Call`] names the messages of one write by *position*, and collects their results. With the
+//! setting `key`, a [`RowVersion`] says which message has written a stored row.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,11 +22,11 @@ use crate::sinks::kit::table::lookup::StoredMessage;
 use crate::sinks::kit::table::rows::BatchRows;
 use crate::sinks::kit::table::version::RowVersion;
 
-/// What the earlier attempts at one table mean for the next attempt.
+/// The state that attempts at one table leave for later attempts.
 #[derive(Default)]
 pub(super) struct EarlierAttempts {
-    /// Even first deliveries may be stored, as after a reset of the durable. Each bind sets this,
-    /// and a batch of mostly new messages clears it.
+    /// Even first deliveries may be stored already, as after a reset of the durable. Attaching to
+    /// the durable sets this flag, and a batch of mostly new messages clears it.
     pub(super) may_be_replay: bool,
     /// The time of the newest message of any attempt that may have stored more than it reported.
     unknown_until: Option<Timestamp>,
@@ -31,8 +35,8 @@ pub(super) struct EarlierAttempts {
     refusals: BTreeMap<Identity, Refusal>,
 }
 
-/// One call of the driver at one table. The call can fail or be cancelled at any point, so `Drop`
-/// records what is still open.
+/// One attempt to store the messages of a call in one table. It can fail or be cancelled at any
+/// point, so `Drop` saves what is unresolved in [`EarlierAttempts`].
 pub(super) struct StoreAttempt<'a> {
     pub(super) call: &'a Call<'a>,
     earlier: &'a Mutex<EarlierAttempts>,
@@ -43,7 +47,8 @@ pub(super) struct StoreAttempt<'a> {
     is_finished: bool,
     /// During an insert: how many results the call had before it.
     results_before_insert: Option<usize>,
-    /// The messages that the database has left out, by position, until they are looked up.
+    /// The faults of the messages that the insert has left out, by position. They are reported only
+    /// after a lookup has shown that the table lacks the message.
     left_out: BTreeMap<usize, Fault>,
 }
 
@@ -60,7 +65,8 @@ impl<'a> StoreAttempt<'a> {
         }
     }
 
-    /// As [`Database::store`], but a message that the table has already counts as stored.
+    /// Stores the call's messages. A message that the table has already counts as stored. Returns
+    /// the versions of the stored rows that a message has not replaced.
     pub(super) async fn store<D: Database>(
         &mut self,
         database: &D,
@@ -78,6 +84,7 @@ impl<'a> StoreAttempt<'a> {
             versions = self.remove_stored(database, rows, &mut pending).await?;
         }
         self.remove_refused(&mut pending);
+        // If an already stored message makes the whole insert fail, insert again without it.
         loop {
             let fault = match self.insert(database, rows, &pending).await {
                 Ok(conflicting) => break versions.extend(conflicting),
@@ -102,6 +109,8 @@ impl<'a> StoreAttempt<'a> {
         self.is_finished = true;
     }
 
+    /// Returns whether the table may have some of the messages already, so that a lookup must
+    /// precede the insert.
     fn may_be_stored(&self, rows: &BatchRows) -> bool {
         let earlier = self.earlier.lock();
         let mut messages = self.call.messages().iter();
@@ -142,6 +151,7 @@ impl<'a> StoreAttempt<'a> {
         pending.retain(|position| !self.left_out.contains_key(position));
     }
 
+    /// Inserts the messages at these positions, and holds their faults back in `left_out`.
     async fn insert<D: Database>(
         &mut self,
         database: &D,
@@ -181,7 +191,8 @@ impl<'a> StoreAttempt<'a> {
         }
     }
 
-    /// The message that has made an insert fail, if that message is known and the table has it.
+    /// Returns the message that has made an insert fail, if that message is known and the table has
+    /// it.
     async fn stored_culprit<D: Database>(
         &self,
         database: &D,
@@ -206,8 +217,9 @@ impl<'a> StoreAttempt<'a> {
         Ok(stored)
     }
 
-    /// Reports the faults of the messages that the table lacks. Returns the versions of the rows
-    /// that it finds.
+    /// Looks up the messages in `left_out`, and reports the faults only of those that the table
+    /// lacks. `committed` has the positions that were sent to the insert. Returns the versions of
+    /// the rows found.
     async fn report_left_out<D: Database>(
         &mut self,
         database: &D,
@@ -276,12 +288,13 @@ impl Drop for StoreAttempt<'_> {
     }
 }
 
-/// Whether this fault can lead to a dead letter without a further question to the sink.
+/// Returns whether this fault can lead directly to a dead letter, which a stored message must not
+/// get.
 const fn needs_lookup(fault: &Fault) -> bool {
     matches!(fault, Fault::Refused(_) | Fault::MissingReference { .. })
 }
 
-/// Whether a transaction that has failed with this fault has certainly stored nothing.
+/// Returns whether a transaction that has failed with this fault has certainly stored nothing.
 const fn is_rolled_back(fault: &Fault) -> bool {
     !matches!(fault, Fault::Transient { .. } | Fault::SinkDown { .. })
 }

@@ -1,6 +1,12 @@
-//! Encodes one batch, and gives each table its rows. The shared driver groups the messages by
-//! `partition`, and calls `begin`, `encode` for each message, and `store`. After a failure, it can
-//! call `store` again with a part of the messages.
+//! Encodes the messages of one batch into rows, and stores the rows in their tables.
+//!
+//! The write loop that all sinks share drives this code through [`Writer`]. It groups the messages
+//! by `partition`, which here means by table. For each group it calls `begin`, then `encode` for
+//! each message, and then `store`. After a failure, it can call `store` again for some of the
+//! messages.
+//!
+//! With the setting `key`, a message replaces the row of its key only if its *rank*
+//! (`stream_created`, sequence) is higher. Without `key`, ranks and histories have no effect.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -20,23 +26,24 @@ use crate::sinks::kit::table::history::TableHistory;
 use crate::sinks::kit::table::rows::BatchRows;
 use crate::sinks::kit::table::version::Rank;
 
-/// The rows of a batch take about this much memory at most, where they can be larger than their
-/// messages. The messages that do not fit are written next.
+/// The approximate memory limit for the rows of a batch. It applies if expressions or the setting
+/// `rows` can make rows larger than their messages. Further messages wait for the next write.
 const MAX_BATCH_BYTES: usize = 32 << 20;
 
 /// Writes one batch.
 pub(super) struct TableBatchWriter<'a, D> {
     sink: &'a TableSink<D>,
-    /// For each table, what it knows about lost writes of the stream. This decides the rows'
-    /// versions.
+    /// For each table, the record of lost and reused stream sequences, from which each message gets
+    /// its rank.
     histories: &'a [TableHistory],
-    /// The redriven messages to refuse, because the stream has lost their originals.
+    /// The redriven dead letters to refuse. They would rank with the sequence of their original,
+    /// which the stream has lost and may have reused.
     lost_originals: HashSet<Identity>,
-    /// The restored messages that rank as their originals.
+    /// The ranks of the messages from `jetsink restore`, which are the ranks of their originals.
     restored: HashMap<Identity, Rank>,
     /// The messages must be stored in order.
     is_strict: bool,
-    /// The size of the rows so far, if it needs a limit.
+    /// The size of the rows so far. `None` if [`MAX_BATCH_BYTES`] does not apply.
     expanded_bytes: Option<AtomicUsize>,
 }
 
@@ -49,11 +56,14 @@ pub(super) struct TableRequest<'a, D> {
     /// How many messages are encoded. Those beyond `MAX_BATCH_BYTES` follow without rows, and are
     /// deferred to the next write.
     encoded: usize,
-    /// The rows once they are complete, so that another thread can store them.
+    /// The finished rows. The first call of `store` moves `rows` here, so that another thread can
+    /// read them.
     shared: Option<Arc<BatchRows>>,
 }
 
 impl<'a, D: Database> TableBatchWriter<'a, D> {
+    /// Prepares the write. With `key`, this can query the tables and the stream to rank the
+    /// messages.
     pub(super) async fn new(
         sink: &'a TableSink<D>,
         stream: &'a BoundStream,
@@ -88,8 +98,8 @@ impl<'sink, D: Database> Writer for TableBatchWriter<'sink, D> {
 
     fn partition(&self, record: &Record) -> Result<Arc<str>, Refusal> {
         let table = self.sink.route(record)?;
-        // With `strict` no message may overtake one for another table, so only neighbours share a
-        // request.
+        // With `strict`, no message may overtake a message for another table. The sequence makes
+        // each partition unique, and `have_same_partition` joins only consecutive messages.
         let run = if self.is_strict {
             record.stream_sequence
         } else {
@@ -168,11 +178,13 @@ impl<'sink, D: Database> Writer for TableBatchWriter<'sink, D> {
             for deferred in *encoded..call.positions().end {
                 call.report(deferred, Err(Fault::Deferred));
             }
+            // With `parent_key`, a message with an empty array still has a parent row to store.
             let needed = rows.parents.as_deref().unwrap_or(rows);
             if needed.of_messages(call.positions()).is_empty() {
                 return Ok(());
             }
             let mut attempt = StoreAttempt::new(call, &table.earlier_attempts);
+            // With `key`, the write must also watch for sequences that the stream has reused.
             match self.sink.followed_stream() {
                 Some(stream) => {
                     let keyed = KeyedTable {
@@ -188,6 +200,8 @@ impl<'sink, D: Database> Writer for TableBatchWriter<'sink, D> {
                 None => drop(table.store(layout, rows, &mut attempt).await?),
             }
             attempt.finish();
+            // Keep a stored row as a sample. After later failures, inserting the sample shows
+            // whether the table or the messages are at fault.
             let stored = call
                 .positions()
                 .filter(|position| !call.has_failed(*position))

@@ -38,11 +38,13 @@ pub(super) struct ItemTables<'a, D> {
 
 /// The parent of one message.
 struct MessageParent {
+    /// The position of the message in the call.
     position: usize,
     /// The version of the message.
     rank: (Timestamp, u64),
-    /// The SQL conditions for its row, and for its items. The tables can spell a key differently.
+    /// The SQL condition for the parent's row in the table of parents.
     row: String,
+    /// The SQL condition for the parent's items. The two tables can spell a key differently.
     items: String,
     /// The literal for true in the column `deleted`.
     deleted: String,
@@ -81,7 +83,8 @@ impl<D: Database> ItemTables<'_, D> {
         Ok(conflicting_versions)
     }
 
-    /// The parent of each message. Refuses the messages whose parent key does not fit both tables.
+    /// Returns the parent of each message. Refuses the messages whose parent key does not fit both
+    /// tables.
     async fn parents_of(
         &self,
         rows: &BatchRows,
@@ -125,7 +128,8 @@ impl<D: Database> ItemTables<'_, D> {
         Ok(parents)
     }
 
-    /// The condition for the parent key that these literals of a row have.
+    /// Returns the SQL condition that selects a parent key. `literals` has the values of one row of
+    /// `layout`.
     fn condition(&self, layout: &TableLayout, literals: &[String]) -> String {
         let columns = layout.columns.iter().zip(literals);
         let key = columns.filter(|(column, _)| self.parent_layout.key.contains(&column.name));
@@ -140,7 +144,8 @@ impl<D: Database> ItemTables<'_, D> {
         format!("({})", parts.collect::<Vec<_>>().join(" AND "))
     }
 
-    /// The version of each parent that has a row, by the condition for its items.
+    /// Reads the stored version of each parent that has a row. The keys of the map are the parents'
+    /// `items` conditions.
     async fn newest_versions<'p>(
         &self,
         parents: &'p [MessageParent],
@@ -166,7 +171,7 @@ impl<D: Database> ItemTables<'_, D> {
         Ok(versions)
     }
 
-    /// Each row of its result has the index of a parent, and then its version.
+    /// Returns a query whose rows have an index into `parents`, followed by that parent's version.
     fn version_query(&self, parents: &[&MessageParent]) -> String {
         let conditions: Vec<_> = parents.iter().map(|parent| parent.row.as_str()).collect();
         let cases = conditions.iter().enumerate();
@@ -181,6 +186,7 @@ impl<D: Database> ItemTables<'_, D> {
         )
     }
 
+    /// Marks as deleted the items that are older than the stored version of their parent (step 4).
     async fn delete_older_items(&self, parents: &[MessageParent]) -> Result<(), Fault> {
         let versions = self.newest_versions(parents).await?;
         let newest = versions.into_iter().map(|(items, version)| ParentVersion {

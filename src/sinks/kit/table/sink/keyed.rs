@@ -1,10 +1,11 @@
-//! Writes to a table with `key`, where the higher version (`stream_created`, sequence) of a key
-//! wins.
+//! Writes to a table with the setting `key`, where the message with the higher version
+//! (`stream_created`, sequence) keeps the row of a key.
 //!
-//! A NATS server that has lost writes reuses their sequences: the stream "steps back". New messages
-//! then need a later `stream_created`, a new epoch, to replace the rows of the lost messages. A
-//! table's [`TableHistory`] decides that. This file scans the table for its epochs after a bind or a
-//! reconnect, and repeats a write whose epochs were outdated.
+//! A NATS server that has lost messages reuses their sequences: the stream *steps back*. New
+//! messages then need a later `stream_created`, a new *epoch*, to replace the rows of the lost
+//! messages. A [`TableHistory`] decides when an epoch begins. This file *scans* the table for its
+//! epochs after a reconnect or a *bind* (attaching to the durable), and repeats a write whose
+//! epochs were outdated.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -24,12 +25,12 @@ use crate::sinks::kit::table::layout::original_of;
 use crate::sinks::kit::table::rows::BatchRows;
 use crate::sinks::kit::table::version::Rank;
 
-/// How long jetsink scans a table for its epochs, if it can do without them.
+/// The timeout for a scan that jetsink can do without.
 const SCAN_TIMEOUT: Duration = Duration::from_secs(10);
-/// How often one call writes its rows. Each repetition needs a new epoch or a scan.
+/// The most writes of the same rows in one call. Each repetition follows a new epoch or a scan.
 const MAX_WRITE_ATTEMPTS: usize = 4;
 
-/// A table, and the stream whose history it follows.
+/// A table with `key`, its known epochs, and a reader of the stream.
 pub(super) struct KeyedTable<'a, D> {
     pub(super) sink: &'a TableSink<D>,
     pub(super) target: &'a OpenTable<D>,
@@ -38,9 +39,11 @@ pub(super) struct KeyedTable<'a, D> {
 }
 
 impl<D: Database> KeyedTable<'_, D> {
-    /// Stores the messages of the call, whose rows were encoded with these epochs. If the history
-    /// assigns other epochs, the rows are changed and written again. The `restored` messages rank in
-    /// an earlier stream, so the history of this one does not concern them.
+    /// Stores the messages of the attempt, whose rows were encoded with `epochs`. If the history
+    /// assigns other epochs, the rows are changed and written again.
+    ///
+    /// The `restored` messages come from `jetsink restore`. They have versions of an earlier
+    /// stream, so the epochs of the present stream do not apply to them.
     pub(super) async fn store(
         &self,
         rows: &Arc<BatchRows>,
@@ -106,7 +109,8 @@ impl<D: Database> KeyedTable<'_, D> {
 }
 
 impl<D: Database> TableSink<D> {
-    /// The stream, if the sink has a `key` and can read the stream.
+    /// Returns the reader with which to check the stream for lost messages. `None` if the sink has
+    /// no `key`, or has no reader yet.
     pub(super) fn followed_stream(&self) -> Option<Arc<dyn StreamHistory>> {
         if self.layout.key.is_empty() {
             return None;
@@ -114,7 +118,7 @@ impl<D: Database> TableSink<D> {
         self.stream_history.lock().clone()
     }
 
-    /// The history of each table. With `key`, the first call reads the whole tables.
+    /// Returns the history of each table. With `key`, the first call reads the whole tables.
     pub(super) async fn histories<'a>(
         &self,
         stream: &'a BoundStream,
@@ -129,8 +133,9 @@ impl<D: Database> TableSink<D> {
         Ok(stream.histories.get_or_try_init(read).await?)
     }
 
-    /// Reads the tables and compares them with the stream now, since a stream that has stepped back
-    /// may soon be as long as it was. What fails here is repeated by the first write, and reported.
+    /// Scans the tables and checks their newest rows against the stream. This cannot wait for a
+    /// write, since new messages soon hide that a stream has stepped back. Failures are ignored
+    /// here: the first write repeats the work and reports them.
     pub(super) async fn compare_with_stream(&self) {
         let bound = self.stream();
         // If the server's creation time needs a correction, the scan has no time limit, so it must
@@ -160,6 +165,8 @@ impl<D: Database> TableSink<D> {
         }
     }
 
+    /// Builds the history of a table from a scan. If the server reports a creation time that is too
+    /// late, only the rows have the right time, so the scan must succeed.
     async fn read_history(
         &self,
         target: &OpenTable<D>,
@@ -196,6 +203,7 @@ impl<D: Database> TableSink<D> {
         Ok(history)
     }
 
+    /// Reads the range of sequences for each value of `stream_created` in the table.
     pub(super) async fn scan(&self, database: &D) -> Result<Vec<Epoch>, Fault> {
         let query = EpochQuery::new(
             self.layout.of_versions(),
@@ -282,8 +290,9 @@ impl<D: Database> TableSink<D> {
         self.notices.add(SinkNotice::NeedsAttention { detail });
     }
 
-    /// The redriven messages of the batch whose originals the stream has lost. Their sequences may
-    /// belong to other messages now, so they would replace newer rows.
+    /// Returns the redriven dead letters of the batch whose originals the stream has lost. Such a
+    /// message takes its original's sequence, which may be reused now, so it could replace a newer
+    /// row.
     pub(super) async fn lost_originals(
         &self,
         batch: &WriteBatch,
@@ -318,7 +327,8 @@ impl<D: Database> TableSink<D> {
         Ok(lost)
     }
 
-    /// Whether a row with the sequence of this message proves that the message is stored.
+    /// Returns whether a row with the sequence of this message proves that the message is stored,
+    /// or `None` if the table or the stream cannot be read.
     pub(super) async fn can_recognize(&self, message: Identity) -> Option<bool> {
         if self.layout.of_versions().timestamp().is_some() {
             return Some(true);
@@ -336,7 +346,7 @@ impl<D: Database> TableSink<D> {
     }
 }
 
-/// Why a message of [`TableSink::lost_originals`] gets no row.
+/// Returns the refusal for a message that [`TableSink::lost_originals`] has found.
 pub(super) fn lost_original_refusal() -> Refusal {
     Refusal::by_sink(
         "the stream has lost the original of this message, or may have, so jetsink cannot tell \
@@ -351,8 +361,8 @@ fn undecided_copy_refusal() -> Refusal {
     )
 }
 
-/// The fault for an unreadable stream. It is throttling, so that it does not count against the
-/// messages.
+/// Returns the fault for an unreadable stream. It is throttling, so that it does not count against
+/// the messages.
 #[expect(clippy::needless_pass_by_value, reason = "for map_err")]
 pub(super) fn unavailable(error: StreamUnavailable) -> Fault {
     Fault::throttled(format!(

@@ -1,10 +1,13 @@
-//! [`TableSink`], the one [`Sink`] of all SQL databases, and [`Database`], which each of them
-//! implements.
+//! [`TableSink`] implements [`Sink`] for all SQL databases. Each database supplies a [`Database`].
 //!
-//! With the setting `key`, a message replaces the row of its key only if its [`RowVersion`] is higher:
-//! the creation time of its stream, and then its sequence. So the sink also tracks that time, and
-//! whether the server has lost messages and reused their sequences (a "step back"). A `Call` names
-//! the messages to store by their positions in the batch.
+//! With the setting `key`, a message replaces the row of its key only if its [`RowVersion`] is
+//! higher: the creation time of its stream, and then its sequence. So the sink also tracks that
+//! time, and whether the server has lost messages and reused their sequences (a *step back*). It
+//! learns about the stream at each *bind*, when the pipeline attaches to its durable.
+//!
+//! A [`Call`] names the messages to store by their positions, and collects their results. With
+//! `parent_key`, a message lists *items* such as order lines, and a second table has their
+//! *parents*.
 
 mod attempt;
 mod batch;
@@ -47,18 +50,19 @@ use crate::sinks::kit::driver::{self, Call};
 /// The result of a query. `None` is NULL, or a value that is no integer.
 pub(in crate::sinks) type IntegerRows = Vec<Vec<Option<i64>>>;
 
-/// What became of a test row, which is a copy of a stored row.
+/// The result of inserting a copy of a stored row and rolling back. This test tells a table that
+/// refuses everything from bad messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::sinks) enum TestRow {
     Accepted,
-    /// A unique index has its value already, as the table's own primary key must. The row has
-    /// passed the column types, `NOT NULL`, `CHECK` and the triggers before the insert, but it has
-    /// not reached the foreign keys and the later triggers.
+    /// A unique index already has the row's value, as is expected if the table has a primary key of
+    /// its own. The row has passed the column types, `NOT NULL`, `CHECK` and the triggers before
+    /// the insert, but it has not reached the foreign keys and the later triggers.
     Duplicate,
     Refused,
 }
 
-/// A database with one table of the settings.
+/// A connection to one table of a database.
 pub(in crate::sinks) trait Database: Send + Sync {
     /// The name of the sink.
     const NAME: &'static str;
@@ -74,7 +78,8 @@ pub(in crate::sinks) trait Database: Send + Sync {
     /// [`look_up`](Self::look_up).
     const HAS_TRIGGERS: bool = false;
 
-    /// What follows the name of the table in a query that must see only the newest row of a key.
+    /// The SQL after the table name in a query that must see only the newest row of each key, such
+    /// as ClickHouse's `FINAL`.
     const ONLY_NEWEST: &'static str = "";
 
     /// Stores the messages at the positions of the call: all rows of a message or none. A row that
@@ -89,8 +94,8 @@ pub(in crate::sinks) trait Database: Send + Sync {
         call: &'a Call<'a>,
     ) -> BoxFuture<'a, Result<Vec<RowVersion>, Fault>>;
 
-    /// Which of the messages at these ascending positions the table has. The call only learns of a
-    /// lock conflict.
+    /// Returns the messages, among these ascending positions, that the table already has. It
+    /// reports nothing to the call but a lock conflict.
     fn look_up<'a>(
         &'a self,
         _rows: &'a Arc<BatchRows>,
@@ -100,53 +105,54 @@ pub(in crate::sinks) trait Database: Send + Sync {
         Box::pin(std::future::ready(Ok(Vec::new())))
     }
 
-    /// The name of the table in SQL.
+    /// Returns the name of the table in SQL.
     fn table(&self) -> String;
 
-    /// Whether jetsink has just created the table.
+    /// Returns whether jetsink has just created the table.
     fn is_new(&self) -> bool;
 
-    /// A statement as an operator's client needs it.
+    /// Rewrites a statement so that an operator can paste it into the database's own client.
     fn for_operator(sql: String) -> String {
         sql
     }
 
-    /// Inserts this row with all triggers and constraints, and rolls back. `None`: the database
-    /// cannot do that now, or a trigger has skipped the row.
+    /// Inserts this row with all triggers and constraints, and rolls back. Returns `None` if the
+    /// database cannot do that now, or a trigger has skipped the row.
     fn test_row<'a>(&'a self, _row: &'a Arc<BatchRows>) -> BoxFuture<'a, Option<TestRow>> {
         Box::pin(std::future::ready(None))
     }
 
-    /// A time in an SQL condition.
+    /// Returns the SQL literal for an RFC 3339 time.
     fn time(text: &str) -> String {
         literal(text)
     }
 
-    /// The SQL for the time that this SQL gives, as an integer of microseconds since 1970.
+    /// Wraps the SQL expression `time` so that it gives an integer of microseconds since 1970.
     fn microseconds(time: &str) -> String;
 
-    /// The rows of a query that contains no value of a message, so the server may log it.
+    /// Runs a query that has only stream positions and no content of messages, so the server may
+    /// log it.
     fn select_positions(&self, sql: String) -> BoxFuture<'_, Result<IntegerRows, Fault>> {
         self.select_integers(sql)
     }
 
-    /// The rows of a query that contains values of messages.
+    /// Runs a query that can contain values from messages.
     fn select_integers(&self, sql: String) -> BoxFuture<'_, Result<IntegerRows, Fault>>;
 
     /// Runs statements that change the table. They are as durable as rows when this returns.
     fn change(&self, sql: String) -> BoxFuture<'_, Result<(), Fault>>;
 
-    /// The values of these rows as [`store`](Self::store) would store them. Only texts, integers,
-    /// UUIDs and booleans need to be exact.
+    /// Returns the values of these rows as SQL literals, spelled as [`store`](Self::store) would
+    /// store them. Only texts, integers, UUIDs and booleans need to be exact.
     fn literals<'a>(&'a self, rows: &'a Arc<BatchRows>) -> BoxFuture<'a, Result<Literals, Fault>>;
 
-    /// The SQL condition that a column has exactly this text.
+    /// Returns the SQL condition that a column has exactly this text.
     fn has_text(column: &str, literal: &str) -> String {
         format!("{column} = {literal}")
     }
 
-    /// The SQL that marks the older items of these parents as deleted. `deleted` is the literal for
-    /// true in that column.
+    /// Returns the SQL that marks the older items of these parents as deleted. `deleted` is the
+    /// literal for true in that column.
     fn delete_items(
         layout: &TableLayout,
         table: &str,
@@ -159,7 +165,7 @@ pub(in crate::sinks) trait Database: Send + Sync {
     /// Learns the earliest time at which the stream is known to have existed.
     fn note_stream(&self, _began: Timestamp) {}
 
-    /// As [`Sink::take_notices`].
+    /// Removes and returns the pending notices for the operator.
     fn take_notices(&self) -> Vec<SinkNotice> {
         Vec::new()
     }
@@ -190,7 +196,7 @@ pub(in crate::sinks) struct TableSink<D> {
     notices: SinkNotices,
 }
 
-/// One table.
+/// One table of the sink, with its connection and the state of its writes.
 struct OpenTable<D> {
     database: D,
     /// With `parent_key`: the table of parents.
@@ -202,12 +208,13 @@ struct OpenTable<D> {
 }
 
 impl<D: Database> OpenTable<D> {
-    /// The table that has the version of each stored message, until a newer one replaces it.
+    /// Returns the table that has the version of each stored message, until a newer one replaces
+    /// it.
     fn version_table(&self) -> &D {
         self.parents.as_ref().unwrap_or(&self.database)
     }
 
-    /// As [`Database::store`], and with `parent_key` into both tables.
+    /// Stores the rows, with `parent_key` in both tables. Returns the same as [`Database::store`].
     async fn store(
         &self,
         layout: &TableLayout,
@@ -229,7 +236,7 @@ impl<D: Database> OpenTable<D> {
     }
 }
 
-/// What the last bind has found out about the stream.
+/// The facts about the stream that the last bind has found.
 #[derive(Default)]
 struct BoundStream {
     /// When the server says that it was created; 0 = not known yet.
@@ -242,8 +249,8 @@ struct BoundStream {
 }
 
 impl<D: Database> TableSink<D> {
-    /// `databases` has one for each of [`TableSettings::each_table`], and then with `parent_key`
-    /// one for the parents of each.
+    /// Creates the sink. `databases` has a connection for each of [`TableSettings::each_table`],
+    /// followed with `parent_key` by a connection for each table of parents.
     pub(in crate::sinks) fn new(
         mut databases: Vec<D>,
         settings: &TableSettings,
@@ -301,8 +308,8 @@ impl<D: Database> TableSink<D> {
         }
     }
 
-    /// The worst result of the tables' test rows, since the caller does not know which table has
-    /// failed.
+    /// Tests each table with its sample row, and returns the worst result, since the caller does
+    /// not know which table has failed. `None` if a table cannot be tested.
     async fn test_tables(&self) -> Option<TestRow> {
         let mut worst = TestRow::Accepted;
         for table in &self.tables {
@@ -316,7 +323,7 @@ impl<D: Database> TableSink<D> {
         Some(worst)
     }
 
-    /// The position of the table for this message.
+    /// Returns the position of the table for this message.
     fn route(&self, record: &Record) -> Result<usize, Refusal> {
         let router = self.router.as_ref();
         router.map_or(Ok(0), |router| router.route(record))

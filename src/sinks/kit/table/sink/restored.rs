@@ -1,4 +1,10 @@
-//! Finds the restored messages of a batch, and reads what their [`RestoredRanks`] depend on.
+//! Finds the messages of a batch that `jetsink restore` has published, and ranks them.
+//!
+//! In a table with the setting `key`, a message replaces the row of its key only if its *rank*
+//! (`stream_created`, sequence) is higher. A restored message normally takes the rank of its
+//! *original* in the earlier stream, so that it replaces no newer row. Otherwise it *ranks as new*,
+//! like any message of the present stream. [`RestoredRanks`] decides; this file reads the table and
+//! the stream for it.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -15,19 +21,20 @@ use crate::sinks::kit::table::epochs::Epochs;
 use crate::sinks::kit::table::history::{CONCURRENCY, RestoredRanks, TableHistory};
 use crate::sinks::kit::table::version::Rank;
 
-/// How many of the oldest rows, and of the newest, show whether a table ranks a restore as new.
+/// This many of the oldest rows, and as many of the newest, are checked for restored messages that
+/// rank as new.
 const SAMPLED_ROWS: usize = 32;
 
 /// A restored message, or a redriven copy of one.
 struct RestoredMessage {
     identity: Identity,
-    /// The sequence that the restore has given it.
+    /// The sequence that the restore has given the message in the present stream.
     restored_sequence: u64,
     original: Identity,
 }
 
 impl<D: Database> TableSink<D> {
-    /// The rank of each message of the batch that ranks as a message of an earlier stream.
+    /// Returns the rank of each message of the batch that ranks as a message of an earlier stream.
     pub(super) async fn restored_ranks(
         &self,
         batch: &WriteBatch,
@@ -58,7 +65,8 @@ impl<D: Database> TableSink<D> {
         Ok(found)
     }
 
-    /// Whether the first message of the stream is a restored one; `None` if it cannot be read.
+    /// Returns whether the first message of the stream is a restored one; `None` if it cannot be
+    /// read.
     pub(super) async fn begins_with_restore(&self, epochs: &Epochs) -> Option<bool> {
         let stream = self.followed_stream()?;
         let first = stream.first_from(1).await.ok()??;
@@ -68,7 +76,8 @@ impl<D: Database> TableSink<D> {
 }
 
 impl<D: Database> KeyedTable<'_, D> {
-    /// The restored messages for this table, which has this index.
+    /// Returns the restored messages of the batch that go to this table. `index` is the table's
+    /// position among the sink's tables.
     async fn restored_among(
         &self,
         batch: &WriteBatch,
@@ -109,7 +118,8 @@ impl<D: Database> KeyedTable<'_, D> {
         Ok(restored)
     }
 
-    /// `first` is the sequence of the first restored message that this process writes.
+    /// Builds the table's [`RestoredRanks`] from its rows. `first` is the sequence of the first
+    /// restored message that this process writes.
     async fn read_ranks(&self, first: u64) -> Result<Mutex<RestoredRanks>, Fault> {
         let epochs = self.history.epochs();
         let in_table = self.sink.scan(self.target.version_table()).await?;
@@ -121,7 +131,8 @@ impl<D: Database> KeyedTable<'_, D> {
             new_from = self.first_ranked_as_new(&epochs).await?;
         }
         let mut ranks = RestoredRanks::new(&in_table, &epochs, new_from);
-        // The sequences of the originals can begin again exactly where an earlier process stopped.
+        // `ranks` notices when the originals' sequences start over. That can happen exactly where
+        // an earlier process stopped, so it must also see the preceding message.
         if first > 1
             && let Some(headers) = self.stream.headers(first - 1).await.map_err(unavailable)?
             && let Some(original) = self.original(&headers, epochs.began)
@@ -131,8 +142,9 @@ impl<D: Database> KeyedTable<'_, D> {
         Ok(Mutex::new(ranks))
     }
 
-    /// The sequence from which rows rank restored messages as new, as jetsink 0.5 has stored them.
-    /// The later messages would lose against such rows if they ranked as their originals.
+    /// Returns the sequence from which stored rows rank restored messages as new, as jetsink 0.5
+    /// did for all of them. Later messages must then rank as new too, or they could not replace
+    /// those rows.
     async fn first_ranked_as_new(&self, epochs: &Epochs) -> Result<Option<u64>, Fault> {
         let database = self.target.version_table();
         let select = self.sink.layout.of_versions().select_sequences_since(
@@ -173,6 +185,8 @@ impl<D: Database> KeyedTable<'_, D> {
         responses.try_collect().await.map_err(unavailable)
     }
 
+    /// Returns the original that the headers of a restored message name. `began` is when the
+    /// present stream began.
     fn original(&self, headers: &Headers, began: Timestamp) -> Option<Identity> {
         Identity::before_restores(headers, &self.sink.source.stream, began)
     }
