@@ -106,7 +106,7 @@ impl Classifier {
                 return Some(name.clone());
             }
             has_inexact_key
-                .then(|| format!("{name}, whose collation takes different keys for equal"))
+                .then(|| format!("{name}, whose collation treats some distinct keys as equal"))
         });
         Self {
             table: table.to_owned(),

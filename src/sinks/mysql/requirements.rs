@@ -201,7 +201,7 @@ impl<'a> Inspection<'a> {
             "binary" => (padded(), format!("varbinary{size}")),
             _ if column.has_exact_collation() => return None,
             _ => (
-                format!("has the collation {collation}, which takes different keys for equal"),
+                format!("has the collation {collation}, which treats some distinct keys as equal"),
                 format!("{type_name} {}", flavor.exact_text()),
             ),
         })

@@ -73,7 +73,7 @@ impl Dialect<'_> {
         };
         let mut findings = Vec::new();
         for ColumnAddition { sql, column } in self.additions(name, Some(table), settings) {
-            let description = format!("jetsink will add a column at its start: {sql}");
+            let description = format!("jetsink will add a column at startup: {sql}");
             findings.push(Finding::info(Code::SinkTable, description));
             table.columns.push(column);
         }

@@ -40,7 +40,7 @@ impl RowMapping {
             checks.require(
                 !layout.key.is_empty(),
                 &["delete_when"],
-                "a delete needs a key that says which row it ends",
+                "a delete needs a key to find its row",
                 "set key",
             );
         }

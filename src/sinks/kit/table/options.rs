@@ -107,7 +107,7 @@ impl ColumnOptions {
         checks.require(
             is_time || !self.describes_time(),
             &[&key("unit"), &key("format")],
-            "describes a time, and the type is not one",
+            "describes a time, but the column has another type",
             "write type = \"timestamp\" or \"date\"",
         );
         checks.require(

@@ -320,7 +320,7 @@ pub(super) fn unfit_option(
             )
         } else if options.describes_time() && !is_time && !is_duration {
             format!(
-                "has the type {}, which is no time: remove unit and format",
+                "has the type {}, which is not a time type: remove unit and format",
                 existing.type_name
             )
         } else if options.is_base64() && *target.innermost() != ColumnType::Bytes {

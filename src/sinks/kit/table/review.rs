@@ -104,12 +104,12 @@ impl Dialect<'_> {
             || table.partitioned_by.contains(&existing.name);
         let remedy = if self.can_change_types && !is_fixed && is_widening(existing, &declared) {
             format!(
-                "correct type, or run: ALTER TABLE {name} ALTER COLUMN {} TYPE {wanted};",
+                "correct the type in columns, or run: ALTER TABLE {name} ALTER COLUMN {} TYPE {wanted};",
                 quoted(&existing.name)
             )
         } else {
             format!(
-                "correct type, or change the column to {wanted} if that holds its present values"
+                "correct the type in columns, or change the column to {wanted} if that holds its present values"
             )
         };
         Some(Finding::warning(Code::SinkTable, description, remedy))

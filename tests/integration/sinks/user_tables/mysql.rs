@@ -81,7 +81,7 @@ async fn keys_that_would_clash_are_named_with_the_alter(server: &Mysql) {
         (
             "varchar(20) COLLATE utf8mb4_general_ci",
             "PRIMARY KEY (id)",
-            "takes different keys for equal",
+            "treats some distinct keys as equal",
         ),
         (
             "varchar(20) COLLATE utf8mb4_bin",

@@ -286,7 +286,10 @@ async fn the_long_form_reads_formats_and_handles_missing_values() {
         ["1|new|1|2026-02-01 08:00:00|\\x00ff|t", "9|paid|1|NULL|NULL|t"]
     );
     for (column, words) in [
-        ("n = { from = 'payload.n', unit = 's' }", "which is no time"),
+        (
+            "n = { from = 'payload.n', unit = 's' }",
+            "which is not a time type",
+        ),
         (
             "n = { from = 'payload.n', use_default = true }",
             "has no default",

@@ -56,7 +56,7 @@ enum ConversionError {
     OutOfRange,
     #[error("the value is not true or false")]
     NotBoolean,
-    #[error("the value is not a time that has only one meaning; set format for the column")]
+    #[error("the value is not a time, or is ambiguous; set format for the column")]
     NotTime,
     #[error("the value does not have the column's format")]
     NotInFormat,
