@@ -28,10 +28,10 @@ pub(crate) struct SigningKeySource {
 pub(crate) enum SignError {
     #[error("no key is given; add --key-file, --key-env or --key-credential")]
     NoKey,
-    #[error("no rule for signatures applies to the subject, so there is nothing to sign for")]
+    #[error("no rule for signatures applies to the subject, so the message needs no signature")]
     NoRule,
     #[error(
-        "the rule for the subject is an exemption (enabled = false), so there is nothing to sign for"
+        "the rule for the subject is an exemption (enabled = false), so the message needs no signature"
     )]
     Exempt,
     #[error("the rule for the subject has no key with this id; it has {0}")]

@@ -131,7 +131,7 @@ fn add_from_file(
     // The file can be a log, so other lines beside the audit lines are normal.
     if has_text && !has_record {
         return Err(io::Error::other(
-            "no line of it is an audit line of jetsink dlq discard",
+            "the file has no audit line of jetsink dlq discard",
         ));
     }
     Ok(())

@@ -167,7 +167,7 @@ impl MessageSample {
         if not_json > 0 {
             let messages = counted(not_json, "message");
             text.push_str(&format!(
-                "# Not JSON, and so a dead letter with these columns: {messages}.\n"
+                "# {messages} without valid JSON would be dead-lettered with these columns.\n"
             ));
         }
         text

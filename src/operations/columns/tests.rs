@@ -57,7 +57,7 @@ items = { from = "payload.items", type = "json" }  # in 1 of 2
 note = { from = "payload.note", type = "text" }  # always null
 code = { from = "payload.code", type = "text" }
 ratio = { from = "payload.ratio", type = "float" }  # in 1 of 2
-# Not JSON, and so a dead letter with these columns: 1 message.
+# 1 message without valid JSON would be dead-lettered with these columns.
 "#;
     assert_eq!(proposal(&[first, b"", b"broken", second]), expected);
 }

@@ -154,8 +154,8 @@ pub(super) fn revival_warnings(
     let mut warnings = Vec::new();
     if bucket_of(&config.name).is_some() {
         warnings.push(
-            "keys that had expired return, and so does the history of purged keys; \
-             only deletes that the archive has apply again"
+            "expired keys and the history of purged keys are restored too; a key stays deleted \
+             only if the archive has its delete"
                 .to_owned(),
         );
     } else if config.name == summary.stream {
@@ -171,8 +171,8 @@ pub(super) fn revival_warnings(
     let oldest_kept = Timestamp(now.0.saturating_sub_unsigned(config.max_age));
     if config.max_age > 0 && summary.first.stored_at < oldest_kept {
         warnings.push(format!(
-            "messages older than the max_age of stream {} return, and stay for that time again; \
-             --since {} leaves them out",
+            "messages older than the max_age of stream {} are restored too, and their age starts \
+             again at zero; --since {} leaves them out",
             config.name,
             oldest_kept.rfc3339()
         ));
