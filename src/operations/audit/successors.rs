@@ -76,33 +76,11 @@ pub(super) async fn tally_replaced(
         let group: RoaringTreemap = sequences.iter().take(GROUP_SIZE).collect();
         sequences -= &group;
         let mut candidates = read_candidates(auditor, &group, tally).await?;
-        let mut undecidable = RoaringTreemap::new();
-        if has_keys {
-            mark_copies_of_restored(auditor, &mut candidates).await?;
-            if restored.is_none() && candidates.iter().any(|candidate| candidate.is_restored) {
-                restored = Some(RestoredMessages::read(auditor).await?);
-            }
-            // A row only moves from an earlier stream to the present one, so that is read last.
-            let earlier = match &restored {
-                Some(restored) => restored.evidence_by_candidate(auditor, &candidates).await?,
-                None => Vec::new(),
-            };
-            let mut earlier = earlier.into_iter();
-            let rows = superseded::read_rows(auditor, &candidates).await?;
-            candidates.retain(|candidate| {
-                let earlier = earlier.next().unwrap_or(RowEvidence::None);
-                let evidence = rows.evidence_for(candidate).min(earlier);
-                match evidence {
-                    RowEvidence::Stored => tally.add(candidate.sequence, AuditOutcome::Stored),
-                    RowEvidence::Superseded => {
-                        tally.add(candidate.sequence, AuditOutcome::Superseded)
-                    }
-                    RowEvidence::Unknown => drop(undecidable.insert(candidate.sequence)),
-                    RowEvidence::None => {}
-                }
-                matches!(evidence, RowEvidence::Unknown | RowEvidence::None)
-            });
-        }
+        let undecidable = if has_keys {
+            remove_superseded(auditor, &mut candidates, &mut restored, tally).await?
+        } else {
+            RoaringTreemap::new()
+        };
         remove_redriven(auditor, &mut candidates, tally).await?;
         if has_keys {
             // A key-value bucket can have dropped a message together with its successor.
@@ -117,6 +95,38 @@ pub(super) async fn tally_replaced(
         absent.optimize();
     }
     Ok(absent)
+}
+
+async fn remove_superseded(
+    auditor: &mut Auditor<'_>,
+    candidates: &mut Vec<UnaccountedMessage>,
+    restored: &mut Option<RestoredMessages>,
+    tally: &mut AuditTally,
+) -> Result<RoaringTreemap, AuditError> {
+    mark_copies_of_restored(auditor, candidates).await?;
+    if restored.is_none() && candidates.iter().any(|candidate| candidate.is_restored) {
+        *restored = Some(RestoredMessages::read(auditor).await?);
+    }
+    // A row only moves from an earlier stream to the present one, so that is read last.
+    let earlier = match restored {
+        Some(restored) => restored.evidence_by_candidate(auditor, candidates).await?,
+        None => Vec::new(),
+    };
+    let mut earlier = earlier.into_iter();
+    let rows = superseded::read_rows(auditor, candidates).await?;
+    let mut undecidable = RoaringTreemap::new();
+    candidates.retain(|candidate| {
+        let earlier = earlier.next().unwrap_or(RowEvidence::None);
+        let evidence = rows.evidence_for(candidate).min(earlier);
+        match evidence {
+            RowEvidence::Stored => tally.add(candidate.sequence, AuditOutcome::Stored),
+            RowEvidence::Superseded => tally.add(candidate.sequence, AuditOutcome::Superseded),
+            RowEvidence::Unknown => drop(undecidable.insert(candidate.sequence)),
+            RowEvidence::None => {}
+        }
+        matches!(evidence, RowEvidence::Unknown | RowEvidence::None)
+    });
+    Ok(undecidable)
 }
 
 /// Finds the redriven copies whose message has another record too.
