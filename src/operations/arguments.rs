@@ -48,7 +48,7 @@ pub(crate) enum ArgumentError {
     ServiceSubject,
 }
 
-/// `7`, `7..`, `..9` or `7..9`, with both ends included.
+/// Parses a range of sequences: `7`, `7..`, `..9` or `7..9`. Both ends are included.
 pub(crate) fn parse_range(text: &str) -> Result<RangeInclusive<u64>, ArgumentError> {
     let number = |text: &str| text.parse::<u64>().map_err(|_| ArgumentError::NotARange);
     let number_or = |text: &str, default| {
@@ -71,8 +71,9 @@ pub(crate) fn parse_range(text: &str) -> Result<RangeInclusive<u64>, ArgumentErr
     Ok(range)
 }
 
-/// A reason code, or the name of an error type. Error types have capital letters, and every name
-/// is allowed.
+/// Validates the reason by which dead letters are filtered: a reason code such as
+/// `payload_too_large`, or an error type such as `PolicyViolationError`. Any text with a capital
+/// letter is accepted as an error type.
 pub(crate) fn parse_reason(text: &str) -> Result<String, ArgumentError> {
     let codes: Vec<String> = ReasonCode::ALL.iter().map(ToString::to_string).collect();
     if text.contains(char::is_uppercase) || codes.iter().any(|code| code == text) {
@@ -85,13 +86,13 @@ pub(crate) fn parse_reason(text: &str) -> Result<String, ArgumentError> {
     )
 }
 
-/// `NAME=VALUE`
+/// Splits `NAME=VALUE` into the header's name and value.
 pub(crate) fn parse_header(text: &str) -> Result<(String, String), ArgumentError> {
     let (name, value) = text.split_once('=').ok_or(ArgumentError::NotAHeader)?;
     Ok((name.to_owned(), value.to_owned()))
 }
 
-/// One or more tokens of a subject, without a wildcard.
+/// Accepts one or more tokens of a subject, provided that none is a wildcard.
 pub(crate) fn parse_literal_tokens(text: &str) -> Result<String, ArgumentError> {
     if !SubjectPattern::parse(text)?.is_literal() {
         return Err(ArgumentError::Wildcard);
@@ -99,7 +100,7 @@ pub(crate) fn parse_literal_tokens(text: &str) -> Result<String, ArgumentError> 
     Ok(text.to_owned())
 }
 
-/// A subject that messages may be published to.
+/// Accepts a subject that messages may be published to.
 pub(crate) fn parse_publish_subject(text: &str) -> Result<String, ArgumentError> {
     // The body would be a request to the server, which could delete a stream.
     if is_service(text) {

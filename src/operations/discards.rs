@@ -1,5 +1,5 @@
-//! The record of deliberate discards, by which an audit tells them from losses
-//! (docs/reference/formats.md#discards).
+//! Writes and parses the log of discarded dead letters (docs/reference/formats.md#discards). It
+//! lets `jetsink audit` tell a message that an operator discarded from a lost message.
 //!
 //! The records have a stream of their own. In the dead-letter stream they would count as dead
 //! letters for alerts, limits and earlier releases.
@@ -24,12 +24,14 @@ const SCHEMA: &str = "jetsink.discard.v1";
 const SCHEMA_FAMILY: &str = "jetsink.discard.";
 /// Room for about 500,000 messages. Then the oldest records go.
 const STREAM_BYTES: u64 = 64 << 20;
-/// These two keep a record far below any usual `max_payload`.
+/// The most messages per record, which keeps a record far below any usual `max_payload`.
 const RECORD_MESSAGES: usize = 64;
+/// The operator's reason is cut to this length, for the same purpose.
 const REASON_CHARACTERS: usize = 500;
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The original of a discarded dead letter. An audit line has the same fields.
+/// Identifies the message whose dead letter was discarded. A line of `--audit-file` has the same
+/// fields.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct DiscardedMessage {
     pub(crate) stream: String,
@@ -39,7 +41,8 @@ pub(crate) struct DiscardedMessage {
 }
 
 impl DiscardedMessage {
-    /// `None` if the dead letter does not say where its original was.
+    /// Returns the message that a dead letter is about. Returns `None` if the letter does not name
+    /// it, or is a later part of a split dead letter.
     fn of(letter: &Summary) -> Option<Self> {
         if letter.form == Form::LaterPart {
             return None;
@@ -58,7 +61,7 @@ impl DiscardedMessage {
     }
 }
 
-/// Why a message of the stream gives no discards.
+/// Why a message in the stream of discards cannot be parsed.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum DiscardRecordError {
     #[error("a newer jetsink has written it")]
@@ -67,7 +70,7 @@ pub(crate) enum DiscardRecordError {
     Foreign,
 }
 
-/// The messages of one record.
+/// Returns the discarded messages that one record lists.
 pub(crate) fn parse_record(body: &[u8]) -> Result<Vec<DiscardedMessage>, DiscardRecordError> {
     let record: Value = serde_json::from_slice(body).map_err(|_| DiscardRecordError::Foreign)?;
     match record.get("schema").and_then(Value::as_str) {
@@ -101,6 +104,7 @@ enum DiscardPublishError {
 
 /// The discard goes on without its record.
 #[derive(Debug, thiserror::Error)]
+/// A warning that a discard could not be recorded. The dead letters are discarded anyway.
 #[error(
     "this discard is not recorded in stream {STREAM}, so jetsink audit will call its messages \
      missing unless it gets the audit lines by --discards FILE: {0}"
@@ -113,11 +117,12 @@ impl NotRecorded {
     }
 }
 
-/// Records one discard. It creates the stream when it needs it.
+/// Records the discards of one command, and creates the stream on first use.
 #[derive(Debug)]
 pub(crate) struct DiscardRecorder {
     connection: Connection,
     dead_letter_stream: String,
+    /// The reason that the operator gave.
     because: String,
     state: RecorderState,
 }
@@ -158,6 +163,7 @@ impl DiscardRecorder {
         &mut self,
         messages: &[DiscardedMessage],
     ) -> Result<(), DiscardPublishError> {
+        // The state stays `Failed` if an error returns early.
         let mut requests = match std::mem::replace(&mut self.state, RecorderState::Failed) {
             RecorderState::Unopened => Box::new(self.open().await?),
             RecorderState::Open(requests) => requests,
@@ -186,7 +192,7 @@ impl DiscardRecorder {
         Requests::open(&self.connection).await
     }
 
-    /// The stream gets as many replicas as the dead letters have.
+    /// Creates the stream of discards, with as many replicas as the dead-letter stream has.
     async fn create_stream(&self) -> Result<(), NatsError> {
         let dead_letters = self.connection.stream(&self.dead_letter_stream).await?;
         let config = json!({

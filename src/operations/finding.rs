@@ -1,4 +1,5 @@
-//! What a check says about a message, for `explain`, `verify` and `test`.
+//! The result of checking one message, in the form that `jetsink explain`, `verify` and `test`
+//! print.
 
 use serde::Serialize;
 
@@ -8,7 +9,7 @@ use crate::base::text::on_one_line;
 use crate::delivery::{Rejection, Verdict};
 use crate::stages::explain::Finding;
 
-/// What a check says.
+/// The outcome of a check, with the details of the rejection or warning if there is one.
 #[derive(Clone, Serialize)]
 pub(crate) struct FindingReport {
     pub(crate) result: FindingOutcome,
@@ -30,6 +31,7 @@ pub(crate) enum FindingOutcome {
     Warns,
     Fails,
     Skipped,
+    /// An earlier step rejected the message, so this check did not run.
     NotReached,
     CannotJudge,
 }
@@ -58,7 +60,7 @@ impl FindingReport {
         }
     }
 
-    /// The message cannot be judged here, since a key or a schema is missing for instance.
+    /// Reports that the check could not run, for example because a key or a schema is missing.
     pub(crate) fn cannot_judge(error: &dyn std::error::Error) -> Self {
         Self {
             detail: Some(chain(error)),
@@ -66,17 +68,17 @@ impl FindingReport {
         }
     }
 
-    /// The `keep` of a transform is false.
+    /// Reports that the transform's filter skips the message.
     pub(crate) fn skipped() -> Self {
         Self::new(FindingOutcome::Skipped, None)
     }
 
-    /// The outcome, and where it has one the reason.
+    /// Formats the outcome, followed by its reason if there is one.
     pub(crate) fn on_one_line(&self) -> String {
         format!("{}{}", self.result.as_str(), self.because())
     }
 
-    /// The reason with a colon before it; nothing where there is none.
+    /// Formats the reason with a leading colon. Returns an empty string if there is no reason.
     pub(crate) fn because(&self) -> String {
         let detail = self.detail.as_deref().map(on_one_line).unwrap_or_default();
         match (self.stage, self.reason, self.error_type) {

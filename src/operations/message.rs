@@ -17,14 +17,14 @@ pub(crate) struct OperationMessage {
     pub(crate) subject: String,
     pub(crate) headers: Headers,
     pub(crate) payload: Bytes,
-    /// When the stream stored it. Some keys are valid for some time only.
+    /// When the stream stored the message. This decides which signature keys are valid for it.
     pub(crate) stored_at: Timestamp,
     /// Its sequence, if it comes from a stream.
     pub(crate) stream_sequence: u64,
 }
 
 impl OperationMessage {
-    /// A stored message.
+    /// Converts a message that was read from a stream. Fails if its headers are malformed.
     pub(crate) fn stored(stored: StreamMessage) -> Result<Self, HeaderBlockError> {
         Ok(Self {
             headers: stored.readable_headers()?,

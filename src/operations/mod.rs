@@ -1,4 +1,4 @@
-//! What an operator can do, without a terminal.
+//! The logic behind the operator's commands, shared by the command line and the web console.
 //!
 //! An operation takes a plain request, and returns a report or an error enum. It knows no flag,
 //! exit code or standard stream: those belong to its callers.

@@ -38,6 +38,7 @@ impl Pacer {
         }
     }
 
+    /// Moves the due time forward by the time that these messages take at the rate.
     pub(crate) fn note_sent(&mut self, messages: u32) {
         if let Some(interval) = self.interval {
             let now = Instant::now();

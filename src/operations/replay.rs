@@ -1,5 +1,6 @@
-//! Opens the sink of a pipeline for messages that belong to no durable: the originals of dead
-//! letters, and the messages that a repair or a restore writes.
+//! Opens a pipeline's sink for a *replay*, in which a command writes messages directly instead of a
+//! durable delivering them. A redrive replays dead letters, a repair replays missing messages, and
+//! a restore replays an archive.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -31,10 +32,12 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) enum ReplayPurpose {
     /// The sink opens as it does for a daemon. A failing destination does not stop the others.
     Redrive,
-    /// The sink writes messages that it believes it has stored. The first failure ends the replay.
+    /// The sink also writes messages that its index lists as stored. The first failure ends the
+    /// replay.
     Repair,
     /// The sink opens as it does for a daemon, and the first failure ends the replay. If the
-    /// messages are from a stream that the server no longer has, the sink learns this age instead.
+    /// archived stream no longer exists, the field has the creation time that the sink should
+    /// assume for it.
     Restore(Option<StreamAge>),
 }
 
@@ -74,7 +77,8 @@ impl OpenReplay {
         &*self.sink
     }
 
-    /// Opens the sink of `settings`, and tells it about the stream as a daemon would.
+    /// Opens the sink of `settings`, and tells it about the stream as a daemon would. `gate` has
+    /// the checks and the transform that each message must pass.
     pub(crate) async fn open(
         connection: &Connection,
         settings: &Settings,
@@ -105,7 +109,8 @@ impl OpenReplay {
             spans: None,
         };
         let delivery = &settings.delivery;
-        // Only a redrive keeps two messages of one target out of the same batch.
+        // Concurrent requests could reorder two messages for the same URL. Only a redrive keeps
+        // such messages in separate batches, so only a redrive may write in any order.
         let order = if purpose == ReplayPurpose::Redrive && delivery.allows_concurrent_requests() {
             Order::Any
         } else {
@@ -126,7 +131,8 @@ impl OpenReplay {
     }
 }
 
-/// The end of a stream that is gone. Any row of a table can be from it.
+/// Stands in for a stream that no longer exists. It reports the highest possible last sequence, so
+/// that the sink takes no row to be beyond the stream's end.
 struct UnknownEnd;
 
 impl StreamEnd for UnknownEnd {
@@ -135,6 +141,7 @@ impl StreamEnd for UnknownEnd {
     }
 }
 
+/// Opens the sink with the daemon's retries, but starts no attempt after [`REDRIVE_OPEN_TIMEOUT`].
 async fn open_as_daemon(settings: &Settings) -> Result<Arc<dyn Sink>, ReplayError> {
     let health = Health::new();
     let stop = CancellationToken::new();
@@ -153,7 +160,7 @@ async fn open_as_daemon(settings: &Settings) -> Result<Arc<dyn Sink>, ReplayErro
     })
 }
 
-/// Why the sink did not open, from what the attempts have reported.
+/// Builds the error from the failures that the attempts to open the sink have recorded in `health`.
 fn last_failure(health: &Health) -> ReplayError {
     let mut reasons = health.reasons();
     reasons.retain(|(_, detail)| !detail.is_empty());

@@ -9,13 +9,18 @@ const WIDENING_FACTOR: u64 = 8;
 /// The messages to read.
 pub(crate) struct SampleRequest<'a> {
     pub(crate) stream: &'a str,
-    /// Without the token of a partition. Each filter gets the same share; none means all subjects.
+    /// The subject filters, without a partition token. Each gets an equal share of the sample. An
+    /// empty list means all subjects.
     pub(crate) filters: Vec<String>,
+    /// Whether stored subjects begin with the number of a partition.
     pub(crate) is_partitioned: bool,
     pub(crate) messages: u64,
 }
 
-/// Calls `on_message` for each sampled message, with the subject that the stages would see.
+/// Calls `on_message` for each sampled message, with the partition token removed from its subject.
+///
+/// A stream can only be searched forwards, so this steps back from its end in growing ranges. The
+/// messages therefore do not arrive in stream order.
 pub(crate) async fn read(
     connection: &Connection,
     selection: SampleRequest<'_>,

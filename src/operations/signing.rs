@@ -49,7 +49,7 @@ pub(crate) enum SignError {
 }
 
 impl SigningKeySource {
-    /// Takes the path of the key file as relative to the folder of `file`.
+    /// Takes the path of the key file as relative to the directory of `file`.
     pub(crate) fn beside(mut self, file: &Path) -> Self {
         if let SecretSource::File(path) = &mut self.source {
             *path = file.with_file_name("").join(expand_home(path));
@@ -95,8 +95,9 @@ pub(crate) fn sign_message(
     Ok(())
 }
 
-/// The bytes that a signature of this message covers, for the key that the message names or the first one. `None` where no rule
-/// asks for a signature.
+/// Returns the bytes that a signature of this message covers. They include the key id from the
+/// message's header, or else the rule's first key id. Returns `None` if no rule asks for a
+/// signature.
 pub(crate) fn signed_bytes(gate: &GateSettings, envelope: &Envelope) -> Option<Vec<u8>> {
     let (settings, rule) = rule_for(gate, &envelope.subject).ok()?;
     let named = envelope

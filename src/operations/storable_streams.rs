@@ -64,7 +64,7 @@ pub(crate) async fn list(connection: &Connection) -> Result<Vec<ListedStream>, N
 }
 
 impl ListedStream {
-    /// What a new pipeline means for this stream, if that may surprise.
+    /// Returns notes for the user about surprising effects of a pipeline on this stream.
     pub(crate) fn notes(&self) -> Vec<String> {
         let StreamConfig {
             name,
@@ -89,7 +89,8 @@ impl ListedStream {
         notes
     }
 
-    /// Whether it has a description that `jetsink dlq init` writes, or the records of discards.
+    /// Whether jetsink created the stream, for dead letters, advisories or the log of discards.
+    /// `jetsink dlq init` marks its streams by their description.
     fn belongs_to_jetsink(&self) -> bool {
         let mut purposes = ["Dead letters", "Advisories"].into_iter();
         let has_purpose = purposes.any(|purpose| self.description.starts_with(purpose));
@@ -97,6 +98,7 @@ impl ListedStream {
             || self.config.name == discards::STREAM
     }
 
+    /// Whether the stream can hold messages that match the subject filter.
     fn can_have(&self, filter: &str) -> bool {
         let config = &self.config;
         let has_other_subjects = config.mirror.is_some()
@@ -120,7 +122,8 @@ impl StreamChoice<'_> {
             .filter(|stream| matches(self.pattern, &stream.config.name))
     }
 
-    /// `None` if the stream gets a pipeline. A mirror gets one unless its origin does.
+    /// Returns why the stream gets no pipeline, or `None` if it gets one. A mirror is excluded if
+    /// its origin gets a pipeline, which stores the same messages.
     pub(crate) fn exclusion(&self, stream: &ListedStream) -> Option<StreamExclusion> {
         self.own_exclusion(stream).or_else(|| {
             let mirror = stream
@@ -137,6 +140,7 @@ impl StreamChoice<'_> {
         })
     }
 
+    /// Like [`exclusion`](Self::exclusion), without the rule for mirrors.
     fn own_exclusion(&self, stream: &ListedStream) -> Option<StreamExclusion> {
         let name = &stream.config.name;
         if stream.belongs_to_jetsink() {
@@ -158,7 +162,8 @@ impl StreamChoice<'_> {
         }
     }
 
-    /// Whether the messages that the pipelines write reach this stream, so that they would circle.
+    /// Whether the stream is the destination, or copies from it through any chain of mirrors and
+    /// sources. A pipeline on such a stream would read its own output in a loop.
     fn receives_copies(&self, name: &str) -> bool {
         let mut receivers = Vec::from_iter(self.destination);
         loop {

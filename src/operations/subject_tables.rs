@@ -1,4 +1,8 @@
 //! Finds the table of each subject of a stream, for `jetsink init --table '*'`.
+//!
+//! A table is named after the last token of its subject, and is created if necessary. A subject
+//! with Debezium's change events mirrors a source table, so it needs an existing table with a
+//! primary key.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +16,8 @@ use crate::stages::transform::DebeziumKind;
 
 /// More subjects suggest that they have ids in them.
 const MAX_SUBJECTS: usize = 500;
-/// So many messages show whether a subject is Debezium's, even among tombstones.
+/// The number of messages that are sampled to recognize Debezium's events. Some may be empty
+/// tombstones, so one is not enough.
 const RECOGNITION_MESSAGES: u64 = 10;
 /// PostgreSQL cuts a longer name, which could then be that of another table.
 const MAX_TABLE_BYTES: usize = 63;
@@ -79,7 +84,8 @@ pub(crate) struct TableSearch<'a> {
 }
 
 impl TableSearch<'_> {
-    /// The subjects that have messages. No filter means all.
+    /// Returns the subjects that have messages and match a filter. Without filters, all subjects
+    /// match.
     pub(crate) async fn subjects(
         &self,
         filters: &[String],
@@ -103,7 +109,8 @@ impl TableSearch<'_> {
         Ok(subjects)
     }
 
-    /// Gives each subject a table of its own, or a reason.
+    /// Assigns each subject its own table, or a reason why it is left out. If several subjects want
+    /// the same name, tables for plain events are named after the whole subject instead.
     pub(crate) async fn tables(
         &self,
         subjects: BTreeSet<String>,
@@ -144,8 +151,9 @@ impl TableSearch<'_> {
         Ok(tables)
     }
 
-    /// Fails if a delete in one of the `mirrors` cascades to a table of the directory, and one of
-    /// the two is among the `new` tables.
+    /// Fails if a foreign key passes deletes from one of the `mirrors`, the tables that get change
+    /// events, on to another table with a pipeline. Only pairs with one of the `new` tables are
+    /// checked.
     pub(crate) async fn refuse_cascades(
         &self,
         mirrors: &[String],
@@ -189,7 +197,8 @@ impl TableSearch<'_> {
         Ok(kind)
     }
 
-    /// The table that is named like the last token, as it is, in lower case or in snake case.
+    /// Looks for a table that is named like the subject's last token: exactly, in lower case or in
+    /// snake case. If none exists, it returns a new table with the name in snake case.
     async fn table_for_last_token(
         &self,
         subject: String,
@@ -225,7 +234,7 @@ impl TableSearch<'_> {
         })
     }
 
-    /// A name in snake case, with a number if it is `claimed`.
+    /// Puts `words` into the pattern in snake case, and appends a number if that name is `claimed`.
     fn new_name(&self, words: &str, claimed: &[String]) -> String {
         let words = snake_case(words);
         let name = self
@@ -247,7 +256,8 @@ impl TableSearch<'_> {
 }
 
 impl SubjectTable {
-    /// The changes of a source table need exactly their own table, and its key.
+    /// Returns why Debezium's events cannot use this table: it has no primary key, or another
+    /// subject wants it too. Plain events are never excluded.
     fn exclusion(&self, is_shared: bool) -> Option<SubjectExclusion> {
         self.debezium?;
         if self

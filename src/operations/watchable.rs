@@ -1,4 +1,7 @@
 //! Finds the durables of applications, for `jetsink init --watch '*'`.
+//!
+//! Each suitable durable gets a *watcher*: a pipeline without a sink, which reads the server's
+//! advisories and makes dead letters of the messages that the application gave up on.
 
 use std::time::Duration;
 
@@ -11,7 +14,8 @@ use crate::nats::{
     stream_names,
 };
 
-/// How the names of streams begin whose consumers belong to the server or to client libraries.
+/// The name prefixes of streams whose consumers belong to the server or to client libraries, each
+/// with the reason that the user is shown.
 const SYSTEM_STREAMS: [(&str, &str); 3] = [
     ("KV_", "it reads a key-value bucket"),
     ("OBJ_", "it reads an object store"),
@@ -32,7 +36,7 @@ pub(crate) enum Suitability {
     LeftOut(String),
 }
 
-/// The consumers of one stream, or of the account.
+/// Lists the consumers of one stream, or of all streams, and whether each can be watched.
 pub(crate) async fn list(
     connection: &Connection,
     request_timeout: Duration,
@@ -82,7 +86,8 @@ pub(crate) async fn list(
     Ok(candidates)
 }
 
-/// Why a consumer gets no watcher. `advisories` is the durable that reads its advisories.
+/// Returns why a consumer gets no watcher, or `None` if it gets one. `advisories` is jetsink's
+/// durable for this consumer's advisories, if that exists.
 fn exclusion(
     stream: &str,
     info: &ConsumerInfo,

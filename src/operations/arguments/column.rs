@@ -25,9 +25,10 @@ pub(crate) enum ColumnFlagError {
 }
 
 impl ColumnFlag {
-    /// A value without a name is its own name: `payload.total` and `payload.total:decimal` are the
-    /// column `total`.
+    /// Parses the flag's value. A column without a name is named after its expression, so
+    /// `payload.total` and `payload.total:decimal` both give the column `total`.
     pub(crate) fn parse(text: &str) -> Result<Self, ColumnFlagError> {
+        // The first `=` ends the name, unless it is part of an operator such as `==` or `>=`.
         let named = text.split_once('=').and_then(|(head, value)| {
             let (name, data_type) = split_type(head);
             (is_name(name) && !value.starts_with('=')).then_some((name, data_type, value))
@@ -51,7 +52,8 @@ impl ColumnFlag {
         })
     }
 
-    /// As [`parse`](Self::parse), for an output that has one row for each message.
+    /// Like [`parse`](Self::parse), but refuses an expression that reads `item`, the current
+    /// element of an array. An output with one row per message has no such element.
     pub(crate) fn parse_without_items(text: &str) -> Result<Self, ColumnFlagError> {
         let column = Self::parse(text)?;
         if column.value.reads_item() {

@@ -1,4 +1,4 @@
-//! Times as people write them (docs/guides/one-line.md#times).
+//! Parses the times that users write in flags such as `--since` (docs/guides/one-line.md#times).
 
 use std::time::Duration;
 
@@ -32,12 +32,13 @@ impl WrittenTime {
         }
     }
 
+    /// Parses a time. Ages and words such as `yesterday` are relative to `now`.
     fn parse_at(text: &str, now: Timestamp) -> Result<Self, ArgumentError> {
         let text = text.trim();
         if let Ok(time) = text.parse::<jiff::Timestamp>() {
             return from_nanoseconds(time.as_nanosecond()).map(Self::Absolute);
         }
-        // Before the case is folded: `1M` must not become a minute.
+        // Parse ages before lowercasing the text, so that `1M` (a month?) is not read as a minute.
         if let Ok(age) = parse_duration(text.strip_suffix(" ago").unwrap_or(text)) {
             return Ok(Self::Relative(before(now, age)));
         }
@@ -62,13 +63,14 @@ impl WrittenTime {
     }
 }
 
-/// A date, a time or an age. A time without an offset is in UTC, as all times that jetsink shows.
+/// Parses a date, a time or an age. A time without an offset is in UTC, like every time that
+/// jetsink prints.
 pub(crate) fn parse_time(text: &str) -> Result<Timestamp, ArgumentError> {
     WrittenTime::parse(text).map(WrittenTime::timestamp)
 }
 
-/// Reads a date and what follows it: nothing, or a time of day with or without an offset. `day` can
-/// include the time after a `t`, in which case only an offset follows.
+/// Combines a lowercase date with `time_of_day`, which can be empty or end with an offset. If `day`
+/// already includes a time, as in `2026-11-30t14:00`, `time_of_day` is only the offset.
 fn on_day(day: &str, time_of_day: &str) -> Result<Timestamp, ArgumentError> {
     let time_of_day = time_of_day.replace(' ', "");
     let has_one_digit_hour = time_of_day.find(':') == Some(1);

@@ -1,10 +1,15 @@
-//! Runs the steps of an audit. Beside a daemon or a redrive, a message only moves forward in this
-//! list, and is at the next place before it leaves the previous one. So each is read in this order:
+//! Runs an audit, which checks that each message of a stream has left a *trace*: a record in the
+//! sink, a dead letter, or a log entry that its dead letter was discarded.
 //!
-//! 1. unsettled: the position of the durable is read first, in the snapshot;
-//! 2. a dead letter;
-//! 3. the record of its discard, or a record in the sink;
-//! 4. a redriven copy at the end of the stream, or a newer row of its key.
+//! A daemon or a redrive may run meanwhile. A message only moves forward through the following
+//! states, and enters the next state before it leaves the previous one. The audit reads them in the
+//! same order, so it cannot miss a message that is moving:
+//!
+//! 1. The message is unsettled, according to the snapshot of its durable. Every message up to the
+//!    durable's *ack floor* is settled.
+//! 2. It has a dead letter.
+//! 3. Its dead letter was discarded, or it has a record in the sink.
+//! 4. A redrive has published a copy of it, or a newer message has overwritten its row.
 
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
@@ -36,7 +41,8 @@ use crate::sinks::{ReadScope, RecordVisitor, SequenceCollector};
 /// queue has no settled messages, but its sink can still show doubled ones and gaps.
 const LOOKBACK_SEQUENCES: u64 = 1_000_000;
 
-/// Audits one pipeline, with all its partitions.
+/// Audits one pipeline with all its partitions. The fields are the data sources that the steps of
+/// the audit share.
 pub(crate) struct Auditor<'a> {
     pub(super) connection: &'a Connection,
     pub(super) settings: &'a Settings,
@@ -51,7 +57,8 @@ pub(crate) struct Auditor<'a> {
 }
 
 impl<'a> Auditor<'a> {
-    /// Reads the positions of the durables. `discard_files` have the audit lines of discards.
+    /// Opens the streams and takes a snapshot of the durables' positions. `discard_files` are files
+    /// that `jetsink dlq discard --audit-file` wrote.
     pub(crate) async fn new(
         connection: &'a Connection,
         settings: &'a Settings,
@@ -80,13 +87,14 @@ impl<'a> Auditor<'a> {
         })
     }
 
-    /// Accounts for the requested messages.
+    /// Audits the requested messages and returns the report.
     pub(crate) async fn run(&mut self, request: &AuditRequest) -> Result<AuditReport, AuditError> {
         let sequences = self.range(request).await?;
         let tally = self.audit(&sequences).await?;
         Ok(AuditReport::new(self, sequences, tally))
     }
 
+    /// Returns the sequences that the request selects, up to the end of the stream.
     async fn range(&mut self, request: &AuditRequest) -> Result<RoaringTreemap, AuditError> {
         let named = request.sequences.clone().unwrap_or(0..=u64::MAX);
         let mut first = *named.start();
@@ -115,6 +123,8 @@ impl<'a> Auditor<'a> {
         })
     }
 
+    /// Returns the first sequence to audit if the request names none: the earliest start of a
+    /// durable, but at most [`LOOKBACK_SEQUENCES`] before the stream's oldest message.
     async fn default_first(&self) -> Result<u64, AuditError> {
         let first_in_stream = self.snapshot.stream.state.first_seq;
         let mut earliest = u64::MAX;
@@ -131,8 +141,10 @@ impl<'a> Auditor<'a> {
         Ok(earliest.max(first_in_stream.saturating_sub(LOOKBACK_SEQUENCES)))
     }
 
-    /// Where the period from `time` on begins, at `earliest` or later. If the stream has removed
-    /// messages of the period, it begins after the last record of the sink that is older.
+    /// Returns the first sequence to audit for `--since time`, which is at least `earliest`.
+    ///
+    /// If the stream has already removed the messages of that time, their timestamps are only in
+    /// the sink. The audit then begins after the sink's last record that is older than `time`.
     async fn first_of_period(&mut self, time: Timestamp, earliest: u64) -> Result<u64, AuditError> {
         let state = &self.snapshot.stream.state;
         let is_in_stream = state.messages > 0 && nanoseconds(&state.first_ts) <= time.0;
@@ -147,7 +159,7 @@ impl<'a> Auditor<'a> {
         Ok(older.found.max().map_or(earliest, |last| last + 1))
     }
 
-    /// A sequence shortly before the first message of this time or later.
+    /// Returns a sequence shortly before the first message that was stored at or after `time`.
     async fn first_since(&self, time: Timestamp) -> Result<u64, AuditError> {
         let stream = self.snapshot.stream_name();
         let (mut pages, state) = StreamPages::open(self.connection, stream).await?;
@@ -169,6 +181,7 @@ impl<'a> Auditor<'a> {
                 .await?;
             absent |= &messages.without_trace;
         }
+        // A message needs no record if a redriven copy or a newer message of its key replaced it.
         let mut absent = Box::pin(successors::tally_replaced(self, absent, &mut tally)).await?;
         let unchecked_cause = self.unchecked_cause(&tally);
         for messages in in_flight.values() {
@@ -188,7 +201,8 @@ impl<'a> Auditor<'a> {
         Ok(tally)
     }
 
-    /// Why a message without a record need not be missing.
+    /// Returns a cause if the audit may not have seen all records. A message without a record then
+    /// counts as unchecked instead of missing.
     fn unchecked_cause(&self, tally: &AuditTally) -> Option<UncheckedCause> {
         if tally.has_unread_data {
             return Some(UncheckedCause::Unreadable);
@@ -197,7 +211,9 @@ impl<'a> Auditor<'a> {
         may_be_elsewhere.then_some(UncheckedCause::OtherDaemon)
     }
 
-    /// Counts the messages that records, dead letters and discards account for.
+    /// Tallies the messages that have a record, a dead letter or a discard, and returns the
+    /// remaining sequences. It works through one window of sequences at a time, to bound the
+    /// memory.
     async fn match_records(
         &mut self,
         sequences: &RoaringTreemap,
@@ -222,10 +238,12 @@ impl<'a> Auditor<'a> {
         Ok(unaccounted)
     }
 
-    /// Compares the messages above the ack floor with the server's count of unsettled messages.
+    /// Tallies the unsettled messages of the durable with this `index`. The server reports how many
+    /// messages above the ack floor are unsettled, but not which.
     ///
-    /// If it counts one, that is the message which pins the floor, and all others are acknowledged.
-    /// The floor can also lag behind, so this holds only if that message has left no trace.
+    /// If it reports exactly one, that is the oldest message above the floor, and all later
+    /// messages are acknowledged. The floor can lag behind, so the audit concludes this only if the
+    /// oldest message has left no trace.
     async fn count_unsettled(
         &mut self,
         index: u16,
@@ -264,8 +282,9 @@ impl<'a> Auditor<'a> {
         Ok(in_flight.any(|messages| messages.without_trace.contains(sequence)))
     }
 
-    /// Finds the lost messages among those without a trace. Each dead letter that has left its
-    /// stream can explain one such message.
+    /// Marks messages as lost that have left the stream without a trace. This is only sound if
+    /// every sequence must leave a trace, so it is skipped for pipelines with filters, skip rules
+    /// or a ledger, whose old entries are pruned.
     async fn find_lost_messages(&self, tally: &mut AuditTally) -> Result<(), AuditError> {
         if tally.missing.is_empty() && tally.untraced.is_empty() {
             return Ok(());
@@ -297,7 +316,8 @@ impl<'a> Auditor<'a> {
         Ok(())
     }
 
-    /// The sequences that are known to be unsettled without reading them.
+    /// Returns the sequences that the durable has not delivered yet, which are unsettled and need
+    /// not be read. The set is empty if filters or deleted messages could leave gaps in that range.
     fn known_backlog(&self) -> RoaringTreemap {
         let state = &self.snapshot.stream.state;
         if state.num_deleted != 0 {
@@ -310,6 +330,8 @@ impl<'a> Auditor<'a> {
         sequences_between(first.max(state.first_seq), state.last_seq)
     }
 
+    /// Reads the messages, dead letters, discards and records of `sequences`, in that order, into a
+    /// window that begins at `first`.
     async fn read_window(
         &mut self,
         first: u64,
@@ -337,6 +359,7 @@ impl<'a> Auditor<'a> {
         self.copies.note_searched(sequences);
         if let Some(letters) = &self.letters {
             letters.add_to_window(&self.snapshot, &mut window).await?;
+            // There can only be discards if dead letters have been removed.
             if !letters.is_complete_since(self.snapshot.existed_at).await? {
                 let opened = self.discards.open_stream(self.connection, self.progress);
                 opened.await?;

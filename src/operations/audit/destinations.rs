@@ -1,4 +1,5 @@
-//! The readers of the sink: one for each partition, unless the partitions share the sink.
+//! Reads the records of a sink back for an audit. Each partition of the pipeline has its own
+//! reader, unless the partitions share one sink.
 
 use super::AuditError;
 use crate::config::{Partitioned, Settings};
@@ -15,6 +16,7 @@ const PROGRESS_STEP: u64 = 4096;
 /// Whether daemons on other machines may have stored messages of the pipeline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum OtherDaemons {
+    /// The configuration decides: it may allow several daemons, each with a local sink.
     AsConfigured,
     /// The operator knows that there are none, whatever the configuration allows.
     None,
@@ -22,17 +24,19 @@ pub(crate) enum OtherDaemons {
 
 /// Reads the records of one configuration.
 pub(crate) struct SinkReaders {
-    /// `None` for the directory of a partition that only other machines have.
+    /// An entry is `None` if the partition's directory exists only on other machines.
     readers: Vec<Option<Box<dyn ReadBack>>>,
+    /// Whether the sink stores a record per message, per array item or per key.
     pub(super) shape: RecordShape,
     /// Another daemon may have records that these readers do not see.
     pub(super) may_be_elsewhere: bool,
-    /// Why readers are absent.
+    /// The error of each reader that could not be opened.
     pub(super) warnings: Vec<String>,
 }
 
 impl SinkReaders {
-    /// This needs no server, so a caller can find out before it connects.
+    /// Opens the readers. This needs no NATS connection, so a caller can refuse an unsupported sink
+    /// before it connects.
     pub(crate) fn open(settings: &Settings, others: OtherDaemons) -> Result<Self, AuditError> {
         let mut pipelines = settings.pipelines();
         let partitioned = settings.partitioned.as_ref();
@@ -68,7 +72,8 @@ impl SinkReaders {
         })
     }
 
-    /// See [`ReadBack::is_ledger`].
+    /// Whether the records are read from a ledger, the table in which a database sink lists the
+    /// messages that it has applied.
     pub(super) fn has_ledger(&self) -> bool {
         self.readers
             .iter()
@@ -94,7 +99,7 @@ impl SinkReaders {
         Ok(())
     }
 
-    /// Must run before [`key`](Self::key).
+    /// Asks each destination how it compares keys. Call this before [`key`](Self::key).
     pub(super) async fn prepare_keys(&mut self) -> Result<(), ReadBackError> {
         for reader in self.readers.iter_mut().flatten() {
             reader.prepare_keys().await?;
@@ -102,7 +107,9 @@ impl SinkReaders {
         Ok(())
     }
 
-    /// The key of a message of this durable, after a number that tells the destinations apart.
+    /// Returns the index of the reader for the `durable`, and the key of the record's row there.
+    /// Equal keys share a row only within one destination. Returns `None` if the record gives no
+    /// row or the reader is absent.
     pub(super) fn key(&self, durable: u16, record: &Record) -> Option<(usize, RowKey)> {
         let destination = usize::from(durable).min(self.readers.len().checked_sub(1)?);
         let reader = self.readers.get(destination)?.as_ref()?;
@@ -115,7 +122,7 @@ fn open_reader(pipeline: &Settings) -> Result<Box<dyn ReadBack>, ReadBackError> 
     pipeline.sink.chosen().read_back(&source)
 }
 
-/// Shows how many records have passed.
+/// Passes records on to another visitor, and reports their number as progress.
 struct ProgressVisitor<'a> {
     visitor: &'a mut dyn RecordVisitor,
     records: u64,

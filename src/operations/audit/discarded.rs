@@ -1,4 +1,8 @@
 //! Reads which dead letters of the pipeline an operator has discarded.
+//!
+//! Such a message has neither a record nor a dead letter, so the audit would call it missing.
+//! `jetsink dlq discard` therefore logs each discard in a dedicated stream, and optionally as a
+//! JSON line (an "audit line") in a file. The audit reads both.
 
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Read as _};
@@ -18,7 +22,7 @@ use crate::operations::discards::{self, DiscardRecordError, DiscardedMessage};
 use crate::operations::progress::ProgressReporter;
 use crate::sinks::RecordVisitor as _;
 
-/// A longer line of an audit file is read in pieces, which are no audit lines.
+/// Bounds the memory for one line. A longer line is split into pieces, which fail to parse.
 const MAX_LINE_BYTES: u64 = 4 << 20;
 
 /// The stream with the records of discards, and the audit files that the operator has named.
@@ -38,8 +42,10 @@ impl<'a> DiscardSources<'a> {
         }
     }
 
-    /// Adds the stream, which exists since the first discard. Permissions that were granted before
-    /// that stream existed must not end the audit.
+    /// Opens the stream of discards, unless that was done before.
+    ///
+    /// The first discard creates the stream, so it may be missing, and the user's permissions may
+    /// not cover it. Neither case ends the audit.
     pub(super) async fn open_stream(
         &mut self,
         connection: &'a Connection,
@@ -63,7 +69,7 @@ impl<'a> DiscardSources<'a> {
         Ok(())
     }
 
-    /// Notes the discards of this pipeline in the window.
+    /// Marks the discarded messages in `window`, the range of sequences that is being audited.
     pub(super) async fn add_to_window(
         &self,
         snapshot: &AuditSnapshot,
@@ -97,7 +103,7 @@ impl<'a> DiscardSources<'a> {
         Ok(())
     }
 
-    /// Says so if messages may look missing because the stream was not read.
+    /// Adds a warning if the stream of discards could not be read.
     pub(super) fn warn_if_unread(&self, warnings: &mut AuditWarnings) {
         if let Some(cause) = &self.unreadable {
             warnings.add(format!(
@@ -108,6 +114,8 @@ impl<'a> DiscardSources<'a> {
     }
 }
 
+/// Marks the discards of one file in the window. Fails if the file has text but no audit line,
+/// which suggests that the operator named the wrong file.
 fn add_from_file(
     path: &Path,
     snapshot: &AuditSnapshot,
@@ -137,6 +145,7 @@ fn add_from_file(
     Ok(())
 }
 
+/// Marks one message as discarded, if it belongs to the audited pipeline.
 fn add_discard(
     message: &DiscardedMessage,
     discarded_at: Timestamp,

@@ -1,4 +1,7 @@
-//! What today's configuration makes of a stored message.
+//! Predicts what the sink should hold for a message: how many records, and under which key.
+//!
+//! The audit compares this prediction with the real records. It comes from a dry run (a preview) of
+//! the current configuration, which can differ from the configuration that stored the message.
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
@@ -20,27 +23,29 @@ use crate::stages::GateError;
 /// Predicts the records of messages.
 pub(super) struct RecordPredictor {
     snapshot: Arc<AuditSnapshot>,
-    /// For a message that no audited durable delivers.
+    /// The stream and durable names to use for a message that no audited durable delivers.
     source: Arc<SourceNames>,
     shape: RecordShape,
     /// `None` if the records do not depend on the content. Then the audit needs no key files.
     previewer: Option<Previewer>,
+    /// Whether the transform can skip messages.
     can_skip: bool,
+    /// Whether the sink ignores deletion markers, which the server writes when it removes the last
+    /// message of a subject.
     skips_markers: bool,
     hasher: RandomState,
 }
 
-/// The hashes of a [`RowKey`] and its destination.
+/// The key of a message's row, hashed together with its destination to save memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum HashedRowKey {
     /// The message gives no row.
     None,
     /// Only the database knows which keys are equal to this key.
     Unknown,
-    Known {
-        exact: u64,
-        folded: u64,
-    },
+    /// Messages with the same `exact` hash share a row. `folded` ignores what a collation may
+    /// ignore, such as letter case, so messages with the same `folded` hash may share a row.
+    Known { exact: u64, folded: u64 },
 }
 
 impl RecordPredictor {
@@ -66,6 +71,7 @@ impl RecordPredictor {
         })
     }
 
+    /// Whether the sink keeps one row per key, which newer messages replace.
     pub(super) const fn has_keys(&self) -> bool {
         matches!(self.shape, RecordShape::OnePerKey(_))
     }
@@ -75,7 +81,8 @@ impl RecordPredictor {
         self.shape == RecordShape::OnePerMessage && !self.can_skip && !self.skips_markers
     }
 
-    /// The message as its durable would deliver it.
+    /// Converts a stored message to the form in which its durable would deliver it: without the
+    /// partition token in its subject, and without a body if the durable is headers-only.
     pub(super) fn envelope(&self, message: StreamMessage) -> Envelope {
         let durable = self.snapshot.durable_of(&message.subject);
         let source = durable.map_or(&self.source, |durable| &durable.source);
@@ -95,7 +102,8 @@ impl RecordPredictor {
         envelope
     }
 
-    /// How many records the message must have unless it has a dead letter; 0 if it is skipped.
+    /// Returns how many records the message must have unless it has a dead letter. A skipped
+    /// message has 0.
     pub(super) fn records(&self, message: StreamMessage) -> usize {
         let has_items = self.shape == RecordShape::OnePerItem;
         if !(has_items || self.can_skip || self.skips_markers) {

@@ -1,4 +1,6 @@
-//! Reads the stream again, and gives columns their values in rows that are stored already.
+//! `jetsink audit --fill`: backfills columns that were added to a table after its rows were stored.
+//! It reads the messages from the stream again, runs the pipeline's stages on them, and writes the
+//! values into the existing rows.
 
 use std::sync::Arc;
 
@@ -19,9 +21,9 @@ use crate::operations::preview::{
 use crate::operations::progress::ProgressReporter;
 use crate::sinks::{ColumnFill, ReadBackError, ReadScope, RecordShape};
 
-/// A batch ends with this many messages,
+/// A batch is written once it has this many messages.
 const BATCH_MESSAGES: usize = 1000;
-/// or with this many bytes of bodies.
+/// A batch is also written once its bodies have this many bytes.
 const BATCH_BYTES: usize = 8 << 20;
 
 /// A fill whose columns are checked. Nothing is written before [`run`](Self::run).
@@ -42,7 +44,7 @@ pub(crate) struct FillReport {
     pub(crate) last_sequence: u64,
     /// The messages of that range which the stream has for this pipeline.
     pub(crate) messages: u64,
-    /// How many of them the pipeline rejects today.
+    /// The number of those messages that the current configuration rejects.
     pub(crate) rejected: u64,
     pub(crate) columns: Vec<ColumnReport>,
 }
@@ -59,13 +61,14 @@ pub(crate) struct ColumnReport {
 }
 
 impl FillReport {
-    /// Whether every message that has a value could offer it to its row.
+    /// Whether no message was rejected and no value was refused.
     pub(crate) fn is_complete(&self) -> bool {
         self.rejected == 0 && self.columns.iter().all(|column| column.refused == 0)
     }
 }
 
 impl<'a> FillPlan<'a> {
+    /// Resolves the range of sequences, and checks that the sink can fill the columns `names`.
     pub(crate) async fn new(
         connection: &'a Connection,
         settings: &Settings,
@@ -125,6 +128,7 @@ impl<'a> FillPlan<'a> {
         (self.report.first_sequence, self.report.last_sequence)
     }
 
+    /// Fills the columns, and then counts the NULLs that remain in each.
     pub(crate) async fn run(mut self) -> Result<FillReport, AuditError> {
         let sequences = sequences_between(self.report.first_sequence, self.report.last_sequence);
         let mut messages = self.stream.read("filling", &sequences);

@@ -1,5 +1,9 @@
-//! Accounts for the delivered messages above the ack floor. One waiting message pins that floor, so
-//! most of them can be acknowledged. The server says how many are not, but not which.
+//! Decides which delivered messages above the ack floor are unsettled and which are missing.
+//!
+//! The ack floor is the sequence up to which a durable has settled every message. A single
+//! unsettled message holds it back, so most messages above it may be acknowledged. The server
+//! reports how many are unsettled, but not which. If more messages than that lack a record, the
+//! surplus must be missing.
 
 use roaring::RoaringTreemap;
 
@@ -10,15 +14,19 @@ use super::tally::{AuditOutcome, AuditTally, UncheckedCause};
 pub(super) struct MessagesAboveFloor {
     /// The messages that have neither their records nor a dead letter.
     pub(super) without_trace: RoaringTreemap,
-    /// The messages with two records. A failed write can cause that until the daemon cuts it off.
+    /// The messages with two records. That is normal for an unsettled message: a failed write can
+    /// leave a record behind until the daemon truncates the file.
     pub(super) doubled: RoaringTreemap,
-    /// How many of these messages can be unsettled.
+    /// The most messages in these two sets that can be unsettled, according to the server.
     pub(super) unsettled: u64,
 }
 
 impl MessagesAboveFloor {
-    /// Counts the messages as unsettled if the server's number allows it. Those that remain in
-    /// `without_trace` are too many for that.
+    /// Tallies `without_trace` as unsettled and empties it, if the server's count covers the whole
+    /// set. Otherwise the set is left for [`take_uncertain`](Self::take_uncertain).
+    ///
+    /// The `doubled` messages are tallied as unsettled if the rest of the count covers them, and
+    /// otherwise as doubled.
     pub(super) fn count_unsettled(&mut self, tally: &mut AuditTally) {
         let spare = self.unsettled.saturating_sub(self.without_trace.len());
         let outcome = if self.doubled.len() <= spare {
@@ -35,8 +43,12 @@ impl MessagesAboveFloor {
         }
     }
 
-    /// Takes the messages out of `absent` that are not known to be acknowledged, and counts them.
-    /// `absent` are the messages that no later message accounts for.
+    /// Removes the messages that may be unsettled from `absent`, the set that the caller will
+    /// report as missing. They are tallied as unsettled if the server's count covers them, and
+    /// otherwise as unchecked.
+    ///
+    /// `unchecked_cause` is set if the audit has not seen all records. Then a surplus does not
+    /// prove that any message is missing.
     pub(super) fn take_uncertain(
         &self,
         absent: &mut RoaringTreemap,

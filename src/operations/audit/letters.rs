@@ -1,4 +1,5 @@
-//! Reads which messages of the durable have a dead letter.
+//! Reads the dead-letter stream for an audit. A message with a dead letter needs no record in the
+//! sink.
 
 use super::AuditError;
 use super::messages::StoredMessages;
@@ -18,6 +19,7 @@ pub(super) struct AuditedDeadLetters<'a> {
 }
 
 impl<'a> AuditedDeadLetters<'a> {
+    /// Opens the configured stream, or else the stream that captures the dead-letter subjects.
     pub(super) async fn open(
         connection: &'a Connection,
         settings: &PublisherSettings,
@@ -42,7 +44,8 @@ impl<'a> AuditedDeadLetters<'a> {
         })
     }
 
-    /// Notes the dead letters of this durable in the window. Other pipelines can share the stream.
+    /// Marks the messages that have a dead letter in `window`, the range of sequences that is being
+    /// audited. The dead letters of other pipelines, which can share the stream, are ignored.
     pub(super) async fn add_to_window(
         &self,
         snapshot: &AuditSnapshot,
@@ -62,6 +65,7 @@ impl<'a> AuditedDeadLetters<'a> {
             };
             let is_of_durable =
                 snapshot.owns_letter(letter.stream.as_deref(), letter.consumer.as_deref());
+            // A large dead letter is split into parts, of which only the first counts.
             if let Some(sequence) = letter.stream_sequence
                 && is_of_durable
                 && letter.form != Form::LaterPart
@@ -77,7 +81,7 @@ impl<'a> AuditedDeadLetters<'a> {
         Ok(())
     }
 
-    /// How many messages have left the stream, of whatever pipeline.
+    /// Returns how many dead letters have been removed from the stream, for all pipelines together.
     pub(super) async fn removed_count(&self) -> Result<u64, AuditError> {
         let state = self.connection.stream(&self.stream).await?.state;
         Ok(state.last_seq.saturating_sub(state.messages))

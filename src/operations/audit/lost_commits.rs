@@ -1,5 +1,9 @@
-//! The short audit with which a pipeline with a ledger starts. It notices a database that has gone
-//! back in time while no daemon was running.
+//! Detects at startup that a database has lost commits while no daemon was running, for example
+//! because it was restored from a backup.
+//!
+//! This needs a ledger, the table in which the sink lists the messages that it has applied. If the
+//! durable has acknowledged messages beyond the ledger's newest entry, a short audit checks whether
+//! they should have entries.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,10 +25,12 @@ use crate::sinks::{ReadBackError, ReadScope, SequenceCollector};
 /// The search delays the first pull by at most this time.
 const TIMEOUT: Duration = Duration::from_secs(10);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
-/// How many sequences are audited after the ledger's newest entry, and before the durable's position.
+/// The length of each of the two audited ranges: one after the ledger's newest entry, and one
+/// before the durable's position.
 const AUDITED_SEQUENCES: u64 = 1000;
 
-/// The text of a warning, if the ledger lacks an acknowledged message after its newest entry.
+/// Returns a warning if the ledger lacks an acknowledged message after its newest entry. If the
+/// search fails or times out, it logs the cause and returns `None`.
 pub(crate) fn find_lost_commits<'a>(
     settings: &'a Settings,
     bound: &'a BoundConsumer,
@@ -47,6 +53,7 @@ pub(crate) fn find_lost_commits<'a>(
     })
 }
 
+/// Compares the ledger with the durable's position, and returns the warning if commits are lost.
 async fn search(
     settings: &Settings,
     bound: &BoundConsumer,
@@ -54,6 +61,7 @@ async fn search(
 ) -> Result<Option<String>, AuditError> {
     let last = bound.info.delivered.stream_seq.min(stream.state.last_seq);
     let created = Timestamp(stream.created_at());
+    // A server can move a stream's creation time forward, so look for proof of an earlier time.
     let age = bound
         .connection()
         .older_than_stated(stream, Some(&bound.info));
@@ -65,6 +73,7 @@ async fn search(
     let mut sink_readers = SinkReaders::open(settings, OtherDaemons::AsConfigured)?;
     // An empty ledger proves nothing, since it can be newer than the durable.
     let newest = newest_entry(&mut sink_readers, scope).await?;
+    // The gap after the newest entry is harmless if unacknowledged messages can explain it.
     let Some(newest) = newest.filter(|newest| last - newest > bound.info.num_ack_pending) else {
         return Ok(None);
     };
@@ -73,7 +82,8 @@ async fn search(
         first..=last.min(newest + AUDITED_SEQUENCES),
         first.max(last.saturating_sub(AUDITED_SEQUENCES))..=last,
     ];
-    // The user may lack the permissions of an audit, which must not affect the pipeline's readiness.
+    // The audit has its own connection, so that a denied permission does not affect the pipeline's
+    // readiness.
     let connection = Connection::open(&settings.connection, Arc::new(())).await?;
     let plan = Box::pin(async {
         let mut auditor = Auditor::new(
@@ -92,6 +102,7 @@ async fn search(
     if let Some(warning) = plan.tally.warnings.texts().next() {
         return Err(ReadBackError::Unavailable(warning.to_owned()).into());
     }
+    // The repair is only planned, never run. The messages that it would write are the lost commits.
     Ok((plan.writable() > 0).then(|| describe_lost_commits(first, last)))
 }
 
@@ -116,7 +127,7 @@ async fn newest_entry(
         }
         end = before;
         step = step.saturating_mul(8);
-        // A query of SQLite does not yield, so the timeout needs a turn.
+        // SQLite queries never yield to the runtime, so give the timeout a chance to fire.
         yield_now().await;
     }
     Ok(None)

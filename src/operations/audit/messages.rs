@@ -39,7 +39,8 @@ impl<'p> StoredMessages<'p> {
         })
     }
 
-    /// Reads those of the sequences that the stream has. `phase` is shown with the progress.
+    /// Starts reading the messages with these sequences, and skips any that the stream no longer
+    /// has. `phase` is the label of the progress display.
     pub(super) fn read<'a>(
         &'a self,
         phase: &'static str,
@@ -60,7 +61,8 @@ impl<'p> StoredMessages<'p> {
         Ok(sequences_between(state.first_seq, state.last_seq))
     }
 
-    /// The first message from this sequence on that matches one of the filters; none is all.
+    /// Returns the first sequence, from `sequence` on, whose message matches one of the subject
+    /// filters. Without filters, every message matches.
     pub(super) async fn first_from(
         &self,
         sequence: u64,

@@ -1,4 +1,5 @@
-//! Accounts for every message of a range, and writes those that are missing (docs/guides/audit.md).
+//! `jetsink audit`: checks that every message of a range has a record in the sink, a dead letter,
+//! or a reason to have neither. It can also write the missing messages (docs/guides/audit.md).
 //!
 //! | file | what it does |
 //! |---|---|

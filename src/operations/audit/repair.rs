@@ -1,4 +1,7 @@
-//! Writes named messages through the checks and into the sink, if they are missing.
+//! `jetsink audit --repair`: writes missing messages into the sink, through the pipeline's stages.
+//!
+//! The operator names the sequences. `plan_repair` finds out which of them are missing, and
+//! `repair` writes those after the operator has confirmed the plan.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -26,14 +29,16 @@ use crate::stages::Gate;
 /// What a repair would write. Nothing is written before [`Auditor::repair`] gets the plan.
 #[derive(Debug)]
 pub(crate) struct RepairPlan {
+    /// The sequences that the operator named.
     named: RoaringTreemap,
     /// The audit of the named messages.
     pub(crate) tally: AuditTally,
-    /// The missing messages that the pipeline would accept, for each durable.
+    /// The missing messages that the pipeline would accept, by the index of their durable.
     writable: BTreeMap<u16, RoaringTreemap>,
-    /// How many missing messages it would not accept.
+    /// The number of missing messages that the pipeline would not accept.
     pub(crate) unwritable: u64,
-    /// The first [`LISTED_MESSAGES`](Self::LISTED_MESSAGES) of both kinds.
+    /// The messages to show to the operator: up to [`LISTED_MESSAGES`](Self::LISTED_MESSAGES)
+    /// writable messages, and as many unwritable ones.
     pub(crate) listed: Vec<PlannedMessage>,
 }
 
@@ -80,6 +85,7 @@ impl Auditor<'_> {
         Ok(plan)
     }
 
+    /// Sorts the missing messages into writable and unwritable, by a dry run of the pipeline.
     async fn preview(&self, plan: &mut RepairPlan) -> Result<(), AuditError> {
         let previewer = Previewer::open(self.settings, PreviewStages::All, PreviewKeys::All)?;
         let mut messages = self.stream.read("preview", &plan.tally.missing);
@@ -128,6 +134,7 @@ impl Auditor<'_> {
         })
     }
 
+    /// Opens the sink of one partition, writes the `confirmed` messages, and closes the sink.
     async fn open_and_write(
         &mut self,
         pipeline: &Settings,
@@ -151,7 +158,7 @@ impl Auditor<'_> {
         ended
     }
 
-    /// Writes those of the confirmed messages that are still missing. Adds them to `written`.
+    /// Writes the `confirmed` messages that are still missing, and adds their number to `written`.
     async fn write_missing(
         &mut self,
         confirmed: &RoaringTreemap,
@@ -169,6 +176,7 @@ impl Auditor<'_> {
             let has_room = envelope
                 .as_ref()
                 .is_some_and(|next| replay.has_room_for(next));
+            // Flush when the batch is full, and after the last message.
             if !has_room && !is_batch_empty {
                 let flushed = replay.flush().await;
                 is_batch_empty = true;
@@ -203,6 +211,7 @@ impl Auditor<'_> {
     }
 }
 
+/// Returns why the pipeline would not store the message, or `None` if it would.
 fn obstacle(previewer: &Previewer, envelope: Envelope) -> Option<String> {
     if envelope.headers.raw_block().is_some() {
         return Some("its headers are malformed".to_owned());

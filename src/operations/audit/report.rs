@@ -8,13 +8,14 @@ use super::tally::{AuditOutcome, AuditTally};
 #[derive(Debug)]
 pub(crate) struct AuditReport {
     pub(crate) stream: String,
-    /// With partitions, the names of their durables begin with this.
+    /// The configured name of the durable. With partitions, it is the prefix of their durables.
     pub(crate) durable: String,
     /// The name and the ack floor of each audited durable.
     pub(crate) durables: Vec<(String, u64)>,
     pub(crate) sink: &'static str,
-    /// Where records go, as the end of a sentence.
+    /// A description of the sink's destination, worded to end a sentence.
     pub(crate) destination: String,
+    /// The audited sequences.
     pub(crate) sequences: RoaringTreemap,
     pub(crate) tally: AuditTally,
     /// How many messages a repair has written; `None` for a plain audit.
@@ -38,14 +39,14 @@ impl AuditReport {
         }
     }
 
-    /// Everything up to this sequence is settled.
+    /// Returns the sequence up to which all audited durables have settled every message.
     pub(crate) fn ack_floor(&self) -> u64 {
         let floors = self.durables.iter().map(|(_, floor)| *floor);
         floors.min().unwrap_or_default()
     }
 
-    /// Whether the operation has succeeded. A repair fails for a message that it cannot bring back
-    /// or check, and has nothing to do with doubled messages.
+    /// Whether the operation has succeeded. An audit fails on any fault. A repair fails if a
+    /// message is still missing or could not be checked, and ignores doubled messages.
     pub(crate) fn has_succeeded(&self) -> bool {
         match self.repaired {
             Some(_) => self.unrepaired() == 0,

@@ -1,5 +1,10 @@
-//! Accounts for restored messages in a table with a key. They rank as their originals, so their rows
-//! have the creation time and the sequences of an earlier stream.
+//! Finds the rows of restored messages in a table that keeps one row per key.
+//!
+//! After a stream was lost, `jetsink restore` publishes *copies* of its archived messages, the
+//! *originals*, to a new stream of the same name. The row of a copy has the sequence of its
+//! original and the creation time of the earlier stream. For example, if message 1 is a copy of the
+//! old message 50, its row says 50. The normal search by sequence misses such rows, so this file
+//! maps copies to originals and searches the rows of each earlier stream.
 
 use std::collections::BTreeMap;
 
@@ -14,25 +19,29 @@ use crate::base::clock::Timestamp;
 use crate::message::envelope::Identity;
 use crate::sinks::ReadScope;
 
-/// In nanoseconds. A table takes creation times that are closer than a millisecond for one stream.
+/// One millisecond in nanoseconds. A table treats two creation times that are closer than this as
+/// the same stream.
 const EPOCH_DISTANCE: i64 = 1_000_000;
 
 /// The restored messages of the present stream.
 #[derive(Debug, Default)]
 pub(super) struct RestoredMessages {
-    /// Oldest first.
+    /// The streams that the messages were restored from, oldest first.
     streams: Vec<EarlierStream>,
 }
 
 /// The messages that were restored from one earlier stream.
 #[derive(Debug)]
 struct EarlierStream {
+    /// The timestamp of the first original.
     began: Timestamp,
+    /// The original with the highest sequence.
     last: Identity,
-    /// The sequences of the originals. The nth original has the nth of the `copies`.
+    /// The sequences in the earlier stream. The nth original belongs to the nth entry of `copies`.
     originals: RoaringTreemap,
+    /// The sequences in the present stream.
     copies: RoaringTreemap,
-    /// The original of each copy that is out of order, as that of a redrive is.
+    /// Maps copy to original for the pairs that do not fit that order, such as redriven messages.
     late_copies: BTreeMap<u64, u64>,
 }
 
@@ -56,7 +65,8 @@ impl EarlierStream {
             .collect()
     }
 
-    /// Reads the keys of the rows from their restored messages.
+    /// Adds the key of each row to `rows`. The key is computed from the copy of the row's message,
+    /// so it stays unknown if that message was not restored.
     async fn read_keys(
         &self,
         auditor: &Auditor<'_>,
@@ -84,7 +94,7 @@ impl EarlierStream {
 }
 
 impl RestoredMessages {
-    /// Reads the whole stream.
+    /// Reads the whole present stream, and collects its restored messages.
     pub(super) async fn read(auditor: &Auditor<'_>) -> Result<Self, AuditError> {
         let mut restored = Self::default();
         let sequences = auditor.stream.present_sequences().await?;
@@ -97,9 +107,10 @@ impl RestoredMessages {
         Ok(restored)
     }
 
-    /// The copies come in their order.
+    /// Assigns a copy to the earlier stream of its original. Copies must be added in stream order.
     fn add(&mut self, copy: u64, original: Identity) {
-        // An original from before all streams belongs to the first.
+        // Choose the last stream that began before the original was stored, or else the first
+        // stream.
         let index = self
             .streams
             .iter()
@@ -113,7 +124,7 @@ impl RestoredMessages {
             Some(stream) if original.stored_at <= stream.last.stored_at => {
                 stream.late_copies.insert(copy, original.sequence);
             }
-            // The sequences begin again.
+            // This is the first copy, or a later message with a lower sequence: a new stream began.
             _ => self.streams.push(EarlierStream {
                 began: original.stored_at,
                 last: original,
@@ -124,7 +135,8 @@ impl RestoredMessages {
         }
     }
 
-    /// What the rows of earlier streams say about each of the candidates.
+    /// Searches the rows of all earlier streams for the `candidates`, which are messages without a
+    /// record so far. Returns the strongest evidence for each candidate, in the same order.
     pub(super) async fn evidence_by_candidate(
         &self,
         auditor: &mut Auditor<'_>,
@@ -134,6 +146,7 @@ impl RestoredMessages {
         // The sequence of each candidate in the stream that is being read.
         let mut versions = vec![None; candidates.len()];
         for (index, stream) in self.streams.iter().enumerate() {
+            // The stream's creation time is unknown, so select its rows by the period of its life.
             let ended = if index + 1 == self.streams.len() {
                 Timestamp(auditor.snapshot.existed_at.0 - EPOCH_DISTANCE)
             } else {

@@ -1,5 +1,7 @@
-//! The durables and their stream when the audit begins. All that was settled then must be in the
-//! sink or in a dead letter, whatever a daemon does meanwhile.
+//! The state of the stream and its durables at the start of an audit.
+//!
+//! A daemon may keep running during the audit. Comparing against this fixed state makes that safe:
+//! every message that was settled then must already be in the sink or have a dead letter.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,10 +21,11 @@ const START_MARGIN: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 pub(super) struct AuditSnapshot {
-    /// One for each audited partition, in their order; one without partitions.
+    /// The durable of each audited partition, in order. An unpartitioned pipeline has one durable.
     pub(super) durables: Vec<AuditedDurable>,
     pub(super) stream: StreamInfo,
-    /// The earliest time at which the stream is known to have existed.
+    /// The earliest time at which the stream is known to have existed. It can precede the reported
+    /// creation time, which a server sometimes moves forward.
     pub(super) existed_at: Timestamp,
 }
 
@@ -34,7 +37,7 @@ pub(super) struct AuditedDurable {
     pub(super) partition: Option<u32>,
     pub(super) info: ConsumerInfo,
     pub(super) start: DurableStart,
-    /// Parsed once; none for all subjects.
+    /// The subject filters. An empty list matches all subjects.
     filters: Vec<SubjectPattern>,
 }
 
@@ -58,7 +61,7 @@ enum StartRelation {
 }
 
 impl AuditSnapshot {
-    /// `pipelines` read the stream of this name.
+    /// Reads the state of `stream` and of the durable of each of the `pipelines`.
     pub(super) async fn take(
         connection: &Connection,
         stream: &str,
@@ -85,7 +88,8 @@ impl AuditSnapshot {
         &self.stream.config.name
     }
 
-    /// The first original of a restored message.
+    /// If `jetsink restore` published this message, returns the sequence and timestamp that it had
+    /// before its first restore.
     pub(super) fn before_restores(&self, message: &StreamMessage) -> Option<Identity> {
         Identity::before_restores(&message.headers, self.stream_name(), self.existed_at)
     }
@@ -104,7 +108,7 @@ impl AuditSnapshot {
         is_bucket.then(|| Timestamp(nanoseconds(&durable.info.created)))
     }
 
-    /// The one durable, if it gets every message of the stream.
+    /// Returns the durable if there is only one and it has no subject filter.
     pub(super) fn unfiltered_durable(&self) -> Option<&AuditedDurable> {
         let [durable] = self.durables.as_slice() else {
             return None;
@@ -112,14 +116,15 @@ impl AuditSnapshot {
         durable.filters.is_empty().then_some(durable)
     }
 
-    /// Whether a dead letter with this stream and durable is from the audited pipeline. The dead
-    /// letters of nats-sinks can lack the durable.
+    /// Whether a dead letter that names this stream and durable is from the audited pipeline. Dead
+    /// letters that the program nats-sinks wrote may name no durable.
     pub(super) fn owns_letter(&self, stream: Option<&str>, durable: Option<&str>) -> bool {
         let mut durables = self.durables.iter();
         stream == Some(self.stream_name())
             && durable.is_none_or(|name| durables.any(|known| known.source.consumer == name))
     }
 
+    /// Returns whether a durable consumes the message, and how far it had got with it.
     pub(super) fn status_of(&self, message: Identity, subject: &str) -> SequenceStatus {
         let Some(durable) = self.durable_of(subject) else {
             return SequenceStatus::NotConsumed;
@@ -138,8 +143,9 @@ impl AuditSnapshot {
         }
     }
 
-    /// Messages with an earlier timestamp are from an earlier stream of this name. A mirror keeps
-    /// the timestamps of its origin, so it has no such bound.
+    /// Returns the earliest timestamp that a message of this stream can have. Older records are
+    /// from an earlier stream of the same name. A mirror keeps its origin's timestamps, so it has
+    /// no bound.
     pub(super) const fn earliest_timestamp(&self) -> Timestamp {
         if self.stream.config.mirror.is_some() {
             Timestamp(0)
@@ -187,12 +193,12 @@ impl AuditedDurable {
         self.filters.is_empty() || self.filters.iter().any(|filter| filter.matches(subject))
     }
 
-    /// Everything up to this sequence is settled.
+    /// Returns the sequence up to which every message is settled.
     pub(super) const fn ack_floor(&self) -> u64 {
         self.info.done_up_to()
     }
 
-    /// Nothing after this sequence is settled.
+    /// Returns the highest delivered sequence. No later message can be settled.
     pub(super) fn last_delivered(&self) -> u64 {
         self.info.delivered.stream_seq.max(self.ack_floor())
     }

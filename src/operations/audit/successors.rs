@@ -1,5 +1,13 @@
-//! Accounts for messages that have neither a record nor a dead letter, because a later message took
-//! their place: a redriven copy, or a newer message of the same key.
+//! Finds the messages that rightly have neither a record nor a dead letter, because a later message
+//! replaced them. The audit would otherwise report them as missing.
+//!
+//! A message is *redriven* if an operator has published its dead letter to the stream again. The
+//! new message is a *copy*, whose headers name the *original*, and the dead letter is deleted.
+//!
+//! A message is *superseded* if the table keeps one row per key, and a newer message with the same
+//! key has overwritten the row.
+//!
+//! The messages under examination are called *candidates*.
 
 use std::collections::HashMap;
 
@@ -19,15 +27,17 @@ use crate::nats::StreamMessage;
 /// The most messages that are examined together. It bounds the memory.
 const GROUP_SIZE: usize = 250_000;
 
-/// The redriven copies in the stream that the durable delivers.
+/// Remembers where the stream has redriven copies, so that no range is searched twice.
 #[derive(Debug, Default)]
 pub(super) struct RedrivenCopyIndex {
+    /// The sequences of the copies.
     found: RoaringTreemap,
     /// The sequences that need not be read again.
     searched: RoaringTreemap,
 }
 
 impl RedrivenCopyIndex {
+    /// Remembers the message if it is a redriven copy that an audited durable delivers.
     pub(super) fn note(&mut self, message: &StreamMessage, snapshot: &AuditSnapshot) {
         if Origin::of_redriven(&message.headers, snapshot.stream_name()).is_some()
             && snapshot.durable_of(&message.subject).is_some()
@@ -41,26 +51,30 @@ impl RedrivenCopyIndex {
     }
 }
 
-/// A message without an outcome so far.
+/// A delivered message for which the audit has found neither a record nor a dead letter.
 #[derive(Debug)]
 pub(super) struct UnaccountedMessage {
     pub(super) sequence: u64,
-    /// The message itself, or the first original if it is a copy. A row has the sequence of that.
+    /// The message's own identity or, for a redriven copy, the identity of its first original. A
+    /// keyed table stores this sequence in the row.
     pub(super) original: Identity,
     pub(super) key: HashedRowKey,
-    /// `original` is a restored message.
+    /// Whether `jetsink restore` published the original from an archive. Its row then has the
+    /// sequence that it had in the earlier, archived stream.
     pub(super) is_restored: bool,
 }
 
 impl UnaccountedMessage {
-    /// `copies` has the sequence of the newest copy of each original.
+    /// Whether the stream has a later copy of this message. `copies` maps each original to the
+    /// sequence of its newest copy.
     fn is_redriven(&self, copies: &HashMap<Identity, u64>) -> bool {
         let copy = copies.get(&self.original);
         copy.is_some_and(|copy| *copy > self.sequence)
     }
 }
 
-/// Counts those of the messages that a later message accounts for, or may. Returns the others.
+/// Tallies the superseded, redriven and undecidable messages among `sequences`. Returns the
+/// sequences that are still missing.
 pub(super) async fn tally_replaced(
     auditor: &mut Auditor<'_>,
     mut sequences: RoaringTreemap,
@@ -83,7 +97,8 @@ pub(super) async fn tally_replaced(
         };
         remove_redriven(auditor, &mut candidates, tally).await?;
         if has_keys {
-            // A key-value bucket can have dropped a message together with its successor.
+            // Drop the candidates that have left the stream meanwhile: a key-value bucket can
+            // remove a message together with the message that superseded it.
             candidates = read_candidates(auditor, &sequences_of(&candidates), tally).await?;
         }
         let remaining = sequences_of(&candidates);
@@ -97,6 +112,11 @@ pub(super) async fn tally_replaced(
     Ok(absent)
 }
 
+/// Tallies and removes the candidates that a row of the keyed table shows to be stored or
+/// superseded. Returns the sequences of the remaining candidates that are undecidable, because a
+/// newer row may have their key.
+///
+/// `restored` caches the index of restored messages, which takes a read of the whole stream.
 async fn remove_superseded(
     auditor: &mut Auditor<'_>,
     candidates: &mut Vec<UnaccountedMessage>,
@@ -107,7 +127,8 @@ async fn remove_superseded(
     if restored.is_none() && candidates.iter().any(|candidate| candidate.is_restored) {
         *restored = Some(RestoredMessages::read(auditor).await?);
     }
-    // A row only moves from an earlier stream to the present one, so that is read last.
+    // A running daemon can replace a row of an earlier stream by one of the present stream, but
+    // never the reverse. Reading the present stream's rows last therefore misses no row.
     let earlier = match restored {
         Some(restored) => restored.evidence_by_candidate(auditor, candidates).await?,
         None => Vec::new(),
@@ -117,6 +138,7 @@ async fn remove_superseded(
     let mut undecidable = RoaringTreemap::new();
     candidates.retain(|candidate| {
         let earlier = earlier.next().unwrap_or(RowEvidence::None);
+        // The lesser value is the stronger evidence.
         let evidence = rows.evidence_for(candidate).min(earlier);
         match evidence {
             RowEvidence::Stored => tally.add(candidate.sequence, AuditOutcome::Stored),
@@ -129,7 +151,8 @@ async fn remove_superseded(
     Ok(undecidable)
 }
 
-/// Finds the redriven copies whose message has another record too.
+/// Adds to `tally.repeated` each redriven copy that the sink stored in addition to its original or
+/// to an earlier copy. A keyed table or a ledger applies a message only once, so they are exempt.
 pub(super) async fn find_repeated(
     auditor: &Auditor<'_>,
     tally: &mut AuditTally,
@@ -156,7 +179,8 @@ fn sequences_of(candidates: &[UnaccountedMessage]) -> RoaringTreemap {
     sequences.collect()
 }
 
-/// Reads the messages again, and counts those that the stream has removed meanwhile.
+/// Reads the messages with these sequences and returns them as candidates. Messages that the stream
+/// has removed meanwhile are tallied as gone.
 async fn read_candidates(
     auditor: &Auditor<'_>,
     sequences: &RoaringTreemap,
@@ -180,7 +204,8 @@ async fn read_candidates(
     Ok(candidates)
 }
 
-/// Marks the redriven copies of restored messages, whose own headers do not show the restore.
+/// Sets `is_restored` on each redriven copy whose original is a restored message. The copy's own
+/// headers do not show this, so the originals are read.
 async fn mark_copies_of_restored(
     auditor: &Auditor<'_>,
     candidates: &mut [UnaccountedMessage],
@@ -207,7 +232,8 @@ async fn mark_copies_of_restored(
     Ok(())
 }
 
-/// Finds a later copy of each candidate. The copy has an outcome of its own.
+/// Tallies as redriven, and removes, each candidate that has a later copy in the stream. The copy
+/// is audited separately under its own sequence.
 async fn remove_redriven(
     auditor: &mut Auditor<'_>,
     candidates: &mut Vec<UnaccountedMessage>,
@@ -217,6 +243,7 @@ async fn remove_redriven(
     let Some(oldest) = originals().min() else {
         return Ok(());
     };
+    // A redrive deletes its dead letter. If none was deleted, the search is unnecessary.
     if let Some(letters) = &auditor.letters
         && letters.is_complete_since(oldest.stored_at).await?
     {
@@ -240,7 +267,8 @@ async fn remove_redriven(
     Ok(())
 }
 
-/// The copies up to the present end of the stream, which can be far beyond the audited range.
+/// Returns the sequences of all redriven copies after `sequence`. It searches up to the current end
+/// of the stream, which can be far beyond the audited range.
 async fn copies_after(
     auditor: &mut Auditor<'_>,
     sequence: u64,
@@ -261,6 +289,7 @@ async fn copies_after(
     Ok(later & &auditor.copies.found)
 }
 
+/// Returns the first original of a redriven copy, or the own identity of any other message.
 fn original_of(message: &StreamMessage, snapshot: &AuditSnapshot) -> Identity {
     let own = Identity {
         sequence: message.sequence,

@@ -1,7 +1,11 @@
-//! Finds the row of a message's key. The key of a row is taken from its message, and not from the
-//! table, so both keys have passed the same conversion.
-//! A candidate is a message without a row. Keys with the same folded form may be equal in the
-//! database, although their exact forms differ.
+//! Decides whether a message has no row because a newer message with the same key overwrote it. The
+//! messages in question are called *candidates*.
+//!
+//! The audit reads only sequences and timestamps from the table. It computes each row's key from
+//! the message with that sequence, so the keys of rows and candidates pass the same conversion.
+//!
+//! Each key has two hashes. Equal *exact* hashes mean the same row. The *folded* hash ignores what
+//! a collation may ignore, such as letter case, so equal folded hashes mean possibly the same row.
 
 use std::collections::HashMap;
 
@@ -15,34 +19,39 @@ use crate::base::clock::Timestamp;
 use crate::message::envelope::Identity;
 use crate::sinks::{RecordTime, RecordVisitor, StoredRecord};
 
-/// What the rows say about a message that has no row with its own sequence. The lesser value
-/// says more.
+/// The evidence in the table about a message that has no row with its own sequence. The variants
+/// are ordered from strongest to weakest, so `min` combines two results.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum RowEvidence {
-    /// It is a copy, and the row has the sequence of its original.
+    /// The message is a redriven or restored copy, and a row has the sequence of its original.
     Stored,
+    /// A newer message has written the row of the same key.
     Superseded,
-    /// A newer row may have its key.
+    /// A newer row may have the same key, but only the database could tell.
     Unknown,
+    /// No row accounts for the message.
     None,
 }
 
-/// The rows that can have replaced those of some candidates.
+/// The rows that may have overwritten the rows of the candidates.
 #[derive(Debug, Default)]
 pub(super) struct NewerRows {
+    /// The stream sequence of each row.
     sequences: RoaringTreemap,
+    /// Whether the rows store the timestamps of their messages.
     have_times: bool,
-    /// For the exact key of each candidate: the message in its row.
+    /// Maps the exact key of each candidate to the message that wrote the row, if there is a row.
     by_key: HashMap<u64, Option<Identity>>,
     /// For each folded key: the exact key and the sequence of its newest row.
     by_folded_key: HashMap<u64, (u64, u64)>,
     /// The sequence of the newest row whose key is not known; 0 for none.
     newest_unknown: u64,
-    /// The rows that rank a restored message as new.
+    /// The sequences of the rows whose messages `jetsink restore` published from an archive.
     restored: RoaringTreemap,
 }
 
 impl NewerRows {
+    /// Creates an empty collection that tracks only the keys of these candidates.
     pub(super) fn for_candidates(candidates: &[UnaccountedMessage]) -> Self {
         let mut rows = Self::default();
         for candidate in candidates {
@@ -63,7 +72,7 @@ impl NewerRows {
         self.newest_unknown = self.newest_unknown.max(sequence);
     }
 
-    /// Notes the message of a row.
+    /// Notes that `message` wrote a row with this key.
     pub(super) fn add(&mut self, message: Identity, key: HashedRowKey) {
         let HashedRowKey::Known { exact, folded } = key else {
             return self.add_unknown(message.sequence);
@@ -78,8 +87,9 @@ impl NewerRows {
         }
     }
 
+    /// Returns whether the rows show the candidate to be stored or superseded.
     pub(super) fn evidence_for(&self, candidate: &UnaccountedMessage) -> RowEvidence {
-        // A message that was published to the stream wins against each restored message.
+        // A normally published message supersedes a restored message, whatever their sequences are.
         if candidate.is_restored
             && let HashedRowKey::Known { exact, .. } = candidate.key
             && let Some(Some(row)) = self.by_key.get(&exact)
@@ -91,11 +101,12 @@ impl NewerRows {
         self.evidence_for_sequence(candidate.original.sequence, candidate.key)
     }
 
-    /// For a message whose row would have the sequence `version`.
+    /// Returns the evidence for a message whose row would have this key and the sequence `version`.
     pub(super) fn evidence_for_sequence(&self, version: u64, key: HashedRowKey) -> RowEvidence {
         if self.sequences.contains(version) {
             return RowEvidence::Stored;
         }
+        // Find the newest row that could have the key, unless a row certainly has it.
         let newest_possible = match key {
             HashedRowKey::None => 0,
             HashedRowKey::Unknown => self.sequences.max().unwrap_or_default(),
@@ -124,12 +135,13 @@ impl RecordVisitor for NewerRows {
         self.have_times |= record.stored_at != RecordTime::Unrecorded;
     }
 
-    /// The windows have reported the same.
+    /// Ignores the warning, because the audit's first read of the table has already reported it.
     fn warn(&mut self, _warning: String) {}
 }
 
-/// The timestamps of messages, by their sequences, for which no row with that time has been seen.
-/// After a server has lost writes, a row with the sequence can be that of a lost message.
+/// Maps sequences to the timestamps that their rows should have. Visiting a matching row removes
+/// its entry. The rows that remain belong to other messages: a NATS server that has lost writes
+/// assigns their sequences again.
 #[derive(Debug)]
 struct UnconfirmedRows(HashMap<u64, Timestamp>);
 
@@ -144,7 +156,7 @@ impl RecordVisitor for UnconfirmedRows {
     fn warn(&mut self, _warning: String) {}
 }
 
-/// Reads the rows from the oldest candidate on, and then their messages.
+/// Returns the rows that could have overwritten a candidate's row, together with their keys.
 pub(super) async fn read_rows(
     auditor: &mut Auditor<'_>,
     candidates: &[UnaccountedMessage],
@@ -163,6 +175,7 @@ pub(super) async fn read_rows(
     };
     auditor.read_sink(oldest..=u64::MAX, &mut rows).await?;
     read_keys(auditor, &mut rows).await?;
+    // Read the table again, and drop the rows whose timestamps do not match their messages.
     if rows.have_times {
         let expected = originals().chain(rows.by_key.values().copied().flatten());
         let expected = expected.filter(|message| rows.sequences.contains(message.sequence));
@@ -176,6 +189,8 @@ pub(super) async fn read_rows(
     Ok(rows)
 }
 
+/// Reads the message of each row from the stream, and adds its key to `rows`. The key stays unknown
+/// if the stream no longer has the message.
 async fn read_keys(auditor: &Auditor<'_>, rows: &mut NewerRows) -> Result<(), AuditError> {
     // A row beyond the end of the stream is from a write that the server has lost.
     let stream = auditor.snapshot.stream_name();

@@ -1,4 +1,8 @@
-//! The result of an audit.
+//! Counts the outcome of each audited sequence, and lists the sequences that have a problem.
+//!
+//! A *missing* message is still on the stream, so a repair can write it. A *gone* message has left
+//! the stream, and only its *trace* can be checked: a record, a dead letter or a logged discard. A
+//! gone message that should have a trace and has none is *lost*.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -10,24 +14,28 @@ use super::messages::sequences_between;
 /// The most warnings that are kept.
 const MAX_WARNINGS: usize = 20;
 
-/// What has become of a sequence. Each has exactly one outcome.
+/// The audit's result for one sequence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum AuditOutcome {
     Stored,
-    /// The row of its key is from a newer message.
+    /// A newer message with the same key has overwritten the row.
     Superseded,
     DeadLettered,
     /// An operator has discarded its dead letter.
     Discarded,
-    /// A later message of the stream is its copy.
+    /// An operator has published the message to the stream again, from its dead letter.
     Redriven,
+    /// The pipeline stores nothing for the message, on purpose.
     Skipped,
+    /// The message is outside the durable's filters, or before its start.
     NotConsumed,
+    /// The durable has not delivered the message yet, or awaits its acknowledgement.
     Unsettled,
     Gone,
-    /// It has no record, and yet is not known to be missing.
+    /// No record was found, but that proves nothing. See [`UncheckedCause`].
     Unchecked,
     Missing,
+    /// The sink has stored the message more than once.
     Doubled,
 }
 
@@ -80,22 +88,22 @@ pub(crate) struct AuditTally {
     pub(crate) unchecked: BTreeMap<UncheckedCause, RoaringTreemap>,
     /// At least this many of the messages with [`UncheckedCause::InFlight`] are missing.
     pub(crate) missing_in_flight: u64,
-    /// Of the messages that are no longer on the stream: how many the sink has.
+    /// The number of gone messages that have a record.
     pub(crate) gone_stored: u64,
-    /// How many others have a dead letter.
+    /// The number of gone messages that have only a dead letter.
     pub(crate) gone_dead_lettered: u64,
-    /// How many others had a dead letter that was discarded.
+    /// The number of gone messages whose dead letter was discarded.
     pub(crate) gone_discarded: u64,
-    /// The rest of them.
+    /// The gone messages without any trace.
     pub(crate) untraced: RoaringTreemap,
-    /// Those of `untraced` that must have left a trace.
+    /// The subset of `untraced` that should have left a trace.
     pub(crate) lost: RoaringTreemap,
     /// Redriven copies that are stored beside their original, or beside an earlier copy.
     pub(crate) repeated: RoaringTreemap,
     /// The sequences with a record.
     pub(super) recorded: RoaringTreemap,
-    /// In a bucket: the last record that is older than the durable. Earlier gaps are revisions that the
-    /// bucket had replaced, so they are not lost.
+    /// For a bucket's stream, the last recorded sequence that is older than the durable. Earlier
+    /// gaps are revisions that the bucket had already replaced, so they are not lost.
     pub(super) last_before_durable: Option<u64>,
     /// Data that may hold records or dead letters was not read. A warning names it.
     pub(crate) has_unread_data: bool,
@@ -130,7 +138,8 @@ impl AuditTally {
         *self.counts.entry(AuditOutcome::Unsettled).or_default() += count;
     }
 
-    /// Counts messages that nothing accounts for. They are missing unless there is a doubt.
+    /// Counts messages that nothing accounts for: as unchecked if there is a cause, otherwise as
+    /// missing.
     pub(super) fn add_absent(
         &mut self,
         sequences: &RoaringTreemap,
@@ -155,11 +164,12 @@ impl AuditTally {
         self.recorded.insert(sequence);
     }
 
-    /// For a pipeline in which every message leaves a trace: finds the messages that were settled
-    /// between stored ones and left none.
+    /// Sets `lost` to the untraced messages that are `settled` and lie between two stored messages.
+    /// Call this only for a pipeline in which every message leaves a trace.
     ///
-    /// Each of the `removed_letters` that have left the dead-letter stream can explain one of them,
-    /// since a redriven or expired dead letter leaves no trace either.
+    /// `removed_letters` is the number of dead letters that have left their stream. A redriven or
+    /// expired dead letter leaves no trace either, so nothing is lost if these can explain every
+    /// gap.
     pub(super) fn find_lost(&mut self, settled: RangeInclusive<u64>, removed_letters: u64) {
         let Some((first, last)) = self.recorded.min().zip(self.recorded.max()) else {
             return;
@@ -194,7 +204,7 @@ impl AuditTally {
             || self.unchecked.contains_key(&UncheckedCause::Unreadable)
     }
 
-    /// Stores runs of sequences as ranges.
+    /// Saves memory by storing consecutive sequences as ranges.
     pub(super) fn compact(&mut self) {
         for sequences in [
             &mut self.missing,

@@ -1,4 +1,4 @@
-//! Compares the metadata and the stored body of a message with those that its case expects.
+//! Compares what a pipeline would store for a message with what a case of `jetsink test` expects.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,8 @@ pub(crate) struct CaseDifference {
     pub(crate) found: Value,
 }
 
-/// Everything that differs from what the case expects, except the outcome.
+/// Returns the differences in metadata, body, headers and rows. The caller checks whether the
+/// message passes or is rejected as expected.
 pub(super) fn all(case: &TestCase, envelope: &Envelope, preview: &Preview) -> Vec<CaseDifference> {
     let mut differences = of_metadata(&case.metadata, envelope, &preview.metadata);
     differences.extend(of_payload(case, preview));
@@ -35,8 +36,8 @@ pub(super) fn all(case: &TestCase, envelope: &Envelope, preview: &Preview) -> Ve
     differences
 }
 
-/// Fields that the case does not name are not compared. A blank text expects no value. The case
-/// gives a document as a table or as JSON text.
+/// Compares the metadata fields that the case names. A blank string expects that the field is
+/// absent. An expected JSON object can be written as a TOML table or as a string of JSON.
 fn of_metadata(
     expected: &BTreeMap<String, Value>,
     envelope: &Envelope,
@@ -74,7 +75,8 @@ fn of_metadata(
         .collect()
 }
 
-/// How the body that the sink gets differs from `stored_payload`.
+/// Compares the body that the sink would get with `stored_payload`. If both are JSON, white space
+/// and the order of keys are ignored.
 fn of_payload(case: &TestCase, preview: &Preview) -> Option<CaseDifference> {
     let expected = case.stored_payload.as_ref()?;
     let found = preview.plain_body.as_ref()?;
@@ -89,7 +91,7 @@ fn of_payload(case: &TestCase, preview: &Preview) -> Option<CaseDifference> {
     })
 }
 
-/// How the headers that the sink gets differ from `stored_headers`.
+/// Compares the headers that the sink would get with `stored_headers`.
 fn of_headers(case: &TestCase, stored: &Envelope) -> impl Iterator<Item = CaseDifference> {
     case.stored_headers.iter().filter_map(|(name, expected)| {
         let values = stored.headers.all_ignoring_case(name);
@@ -103,8 +105,8 @@ fn of_headers(case: &TestCase, stored: &Envelope) -> impl Iterator<Item = CaseDi
     })
 }
 
-/// Strict JSON without white space and with sorted keys. Numbers keep their spelling, since a
-/// parser would round them.
+/// Rewrites valid JSON without white space and with sorted keys. Numbers keep their spelling, since
+/// a parser would round them.
 fn normalized(text: &str) -> String {
     let members = Members::of(text).map(|member| match member.name() {
         Some(name) => format!("{}:{}", json::quoted(&name), normalized(member.value)),
@@ -122,7 +124,7 @@ fn normalized(text: &str) -> String {
 }
 
 impl CaseDifference {
-    /// In words.
+    /// Describes the difference in one line for the user.
     pub(crate) fn text(&self) -> String {
         if let (STORED_PAYLOAD, Value::String(expected), Value::String(found)) =
             (self.field.as_str(), &self.expected, &self.found)

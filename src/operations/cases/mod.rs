@@ -30,9 +30,10 @@ pub(crate) struct TestCase {
     pub(crate) message: OperationMessage,
     /// The key that signs the message before the checks.
     pub(crate) sign: Option<SigningKeySource>,
-    /// Whether the authenticity check may be skipped where no key is read.
+    /// Whether the signature check is skipped when the cases run with `--without-keys`.
     pub(crate) assume_signed: bool,
-    /// `pass`; `warn` where a policy in mode `warn` reports the message; `skip`; or a reason code.
+    /// The expected outcome: `pass`, `skip`, the reason code of a rejection, or `warn` if a policy
+    /// in mode `warn` reports the message.
     pub(crate) expect: String,
     /// The stage of the rejection, if the case names one.
     pub(crate) stage: Option<String>,
@@ -69,9 +70,9 @@ pub(crate) struct CaseResult {
     /// Whether the signature was assumed to be valid.
     pub(crate) signature_assumed: bool,
     pub(crate) expected: String,
-    /// What the checks said; `None` where they could not run.
+    /// The actual outcome; `None` if the checks could not run.
     pub(crate) found: Option<FindingReport>,
-    /// Why they could not run.
+    /// The error that kept the checks from running.
     pub(crate) error: Option<String>,
     /// The metadata, stored payload, table or rows that differ from the expected ones.
     pub(crate) differences: Vec<CaseDifference>,
@@ -90,10 +91,10 @@ enum CaseError {
     Gate(#[from] GateError),
 }
 
-/// The stages of a configuration, with or without keys.
+/// Runs test cases through the stages of a configuration, without writing anything.
 pub(crate) struct CaseEvaluator<'a> {
     settings: &'a Settings,
-    /// `None` where no key is read: each case then opens the rules for its subject.
+    /// `None` with `--without-keys`. Each case then opens only the rules for its own subject.
     previewer: Option<Previewer>,
 }
 
@@ -131,6 +132,8 @@ impl<'a> CaseEvaluator<'a> {
         result
     }
 
+    /// Signs the message if the case asks for that, and runs the stages. Returns the message as it
+    /// entered the stages, and their result.
     fn preview(
         &self,
         case: &TestCase,
@@ -153,7 +156,8 @@ impl<'a> CaseEvaluator<'a> {
         Ok((envelope, preview))
     }
 
-    /// The stages for one subject. Fails where they need a key.
+    /// Opens the stages for one subject without reading a key. Fails if a signature must be
+    /// verified.
     fn without_keys(&self, subject: &str, signature_assumed: bool) -> Result<Previewer, CaseError> {
         let stages = if signature_assumed {
             PreviewStages::WithoutAuthenticity
@@ -172,7 +176,8 @@ impl<'a> CaseEvaluator<'a> {
 }
 
 impl TestCase {
-    /// The sink is asked only if the case expects something of it.
+    /// Chooses whether the preview includes the sink: only if the case expects rows, a table or a
+    /// refusal.
     fn sink_check(&self) -> SinkCheck {
         let expects_refusal = self.expect == ReasonCode::SinkRefused.as_str();
         if self.rows.is_some() || self.table.is_some() || expects_refusal {
@@ -182,6 +187,7 @@ impl TestCase {
         }
     }
 
+    /// Whether the outcome, and the rejecting stage if the case names one, are as expected.
     fn expects(&self, outcome: &PreviewOutcome) -> bool {
         let (found, stage) = match outcome {
             PreviewOutcome::Stored(stored) if stored.warning.is_some() => ("warn", None),

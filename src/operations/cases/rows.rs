@@ -1,4 +1,5 @@
-//! Compares the table and the rows of a message with those that its case expects.
+//! Compares the table and rows that a message would get with those that a case of `jetsink test`
+//! expects.
 
 use serde_json::Value;
 
@@ -32,6 +33,7 @@ pub(super) fn compare(case: &TestCase, found: &TableRows) -> Vec<CaseDifference>
     differences
 }
 
+/// Returns the differences in the row at `index`. Columns that the case omits are not compared.
 fn compare_row(index: usize, expected: &ExpectedRow, row: &[RowValue]) -> Vec<CaseDifference> {
     let differences = expected.iter().filter_map(|(column, expected)| {
         let found = match row.iter().find(|cell| cell.column == *column) {
@@ -51,7 +53,8 @@ fn compare_row(index: usize, expected: &ExpectedRow, row: &[RowValue]) -> Vec<Ca
     differences.collect()
 }
 
-/// TOML has no null, so an empty text stands for NULL too.
+/// Whether a cell's text equals the expected value. TOML has no null, so NULL is compared as an
+/// empty string.
 fn is_equal(expected: &toml::Value, found: &str) -> bool {
     match expected {
         toml::Value::Float(number) => found.parse() == Ok(*number),
@@ -65,7 +68,8 @@ fn is_equal(expected: &toml::Value, found: &str) -> bool {
     }
 }
 
-/// A column of the type `timestamp` matches each spelling of its times.
+/// Whether the cell is a timestamp, or an array of timestamps, with the expected instants in any
+/// notation.
 fn has_same_times(expected: &toml::Value, cell: &RowValue) -> bool {
     let kind = cell.column_type.as_deref().unwrap_or_default();
     if !kind.starts_with("timestamp") {

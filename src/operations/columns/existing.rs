@@ -1,4 +1,8 @@
-//! The proposal for a table that exists: its own columns and key, and a ledger if it needs one.
+//! Proposes the settings `columns`, `key` and `ledger` for a table that already exists.
+//!
+//! Each column is matched by name with a field of the sampled messages. jetsink must also recognize
+//! redelivered messages. It does so by its own bookkeeping columns if the table has them. Otherwise
+//! the proposal adds a *ledger*, a separate table that lists the applied messages.
 
 use super::lines::ProposedColumn;
 use super::proposal::MessageSample;
@@ -14,14 +18,18 @@ use crate::sinks::catalog::{ColumnContent, ColumnFallback, ExistingColumn, Exist
 pub(super) const IDENTITY_COLUMNS: [&str; 3] = ["stream", "stream_sequence", "timestamp"];
 /// The columns by which jetsink finds the newer message in a table with a key.
 const VERSION_COLUMNS: [&str; 2] = ["stream_sequence", "stream_created"];
-/// With this much of the table's name, both tables of a ledger have names of at most 63 bytes.
+/// A ledger's name includes at most this much of the table's name. That keeps the names of the
+/// ledger's two tables within PostgreSQL's limit of 63 bytes.
 const MAX_TABLE_BYTES_IN_LEDGER: usize = 40;
 
-/// A sample, and the table that is to store it.
+/// Matches a sample of messages with the table that is to store them.
 pub(super) struct TableFit<'a> {
     pub(super) sample: &'a MessageSample,
+    /// The table settings that the configuration already has.
     pub(super) outline: &'a TableOutline,
+    /// The table as the database describes it.
     pub(super) table: &'a ExistingTable,
+    /// Whether the stream is a key-value bucket.
     pub(super) is_bucket: bool,
     /// Whether the configuration names a ledger.
     pub(super) has_ledger: bool,
@@ -31,7 +39,7 @@ pub(super) struct TableFit<'a> {
 type SuppliedColumn<'a> = (&'a ExistingColumn, SuppliedValue<'a>);
 
 impl<'a> TableFit<'a> {
-    /// `ledger` is the name for a ledger, should the table need one.
+    /// Builds the proposal. `ledger` is the name to use if the table needs a ledger.
     pub(super) fn propose(&self, ledger: String) -> Proposal {
         let lines = self
             .sample
@@ -62,6 +70,8 @@ impl<'a> TableFit<'a> {
         proposal
     }
 
+    /// Returns the table's columns for which the messages have a value, each with that value.
+    /// `lines` are the columns that a new table would get.
     fn supplied_columns(&self, lines: &[ProposedColumn]) -> Vec<SuppliedColumn<'a>> {
         let has_rows = self.outline.rows.is_some();
         let values = SuppliedValues::new(self.sample, lines, has_rows, self.is_bucket);
@@ -81,13 +91,14 @@ impl<'a> TableFit<'a> {
             .collect()
     }
 
-    /// The column for the key of a bucket. A delete has no body, so no field can supply it.
+    /// Chooses the column that stores the key of a key-value bucket. Its value must come from the
+    /// subject and not from a field, because a delete has no body.
     fn bucket_key(&self, values: &SuppliedValues<'_>) -> Option<&'a String> {
         if !self.is_bucket || self.outline.rows.is_some() {
             return None;
         }
         let table = self.table;
-        // A column that the database numbers by itself is not meant for the bucket's keys.
+        // Avoid a column whose values the database generates, such as an auto-increment id.
         let takes_key = |name: &&String| {
             let holds_names = table.column(name).is_some_and(|column| {
                 matches!(column.content, ColumnContent::Text | ColumnContent::Uuid)
@@ -131,7 +142,8 @@ impl<'a> TableFit<'a> {
         self.has_ledger || self.needs_ledger()
     }
 
-    /// Whether neither the database nor jetsink fills the column by itself.
+    /// Whether a message may supply the column: the database does not compute it, and it is not one
+    /// of jetsink's bookkeeping columns.
     fn accepts_message_value(&self, column: &ExistingColumn) -> bool {
         let name = column.name.as_str();
         let is_of_jetsink = match name {
@@ -148,7 +160,9 @@ impl<'a> TableFit<'a> {
         self.outline.values.iter().any(|(name, _)| name == column)
     }
 
-    /// The primary key if the messages supply all of it, or else the only such unique index.
+    /// Proposes the setting `key`: the primary key if the messages supply all its columns, or else
+    /// the only unique index that they supply. Returns `None` if a key is configured or none is
+    /// usable.
     fn key(&self, supplied_columns: &[SuppliedColumn<'_>]) -> Option<Vec<String>> {
         let can_replace_rows = self.uses_ledger() || self.has_all(&VERSION_COLUMNS);
         if !self.outline.key.is_empty() || !can_replace_rows {
@@ -176,6 +190,8 @@ impl<'a> TableFit<'a> {
         only(&indexes).cloned()
     }
 
+    /// Returns why the table would accept no row: no column matches, or a required column has no
+    /// value.
     fn misfit(&self, supplied_columns: &[SuppliedColumn<'_>]) -> Option<TableMisfit> {
         let table = self.table.name.clone();
         if supplied_columns.is_empty() && self.outline.values.is_empty() {
@@ -194,12 +210,14 @@ impl<'a> TableFit<'a> {
         (!columns.is_empty()).then_some(TableMisfit::Unsupplied { table, columns })
     }
 
-    /// What the type of the column does not say about reading the value.
+    /// Returns the TOML options, such as `unit` or `format`, that converting the value needs in
+    /// addition to the column's type.
     fn options(&self, column: &ExistingColumn, value: &SuppliedValue<'_>) -> Vec<String> {
         let Some(field) = value.field else {
             return Vec::new();
         };
         let mut options = Vec::new();
+        // The messages are Debezium change events, so the table mirrors a source table.
         let is_change = self.sample.has_changes;
         let has_bytes = match &field.declared {
             Some(DataType::Array(element)) => **element == DataType::Bytes,
@@ -285,6 +303,7 @@ impl<'a> TableFit<'a> {
     }
 }
 
+/// Returns the item if there is exactly one.
 const fn only<T>(items: &[T]) -> Option<&T> {
     match items {
         [item] => Some(item),
@@ -292,8 +311,9 @@ const fn only<T>(items: &[T]) -> Option<&T> {
     }
 }
 
-/// A ledger belongs to one pipeline, so its name has a checksum of the source and the table. The
-/// durable does not count: with a new ledger, a new durable would apply every message again.
+/// Returns a name for the table's ledger. A ledger belongs to one pipeline, so the name has a
+/// checksum of the table, stream and subjects. It omits the durable, because a new durable with a
+/// new ledger would apply every message again.
 pub(super) fn ledger_name(table: &str, stream: &str, subjects: &[String]) -> String {
     let checksum = crc32fast::hash(format!("{table}\n{stream}\n{}", subjects.join(" ")).as_bytes());
     let (schema, unqualified) = table.split_at(table.rfind('.').map_or(0, |dot| dot + 1));

@@ -1,4 +1,5 @@
-//! Names the proposed columns, and writes their lines of TOML.
+//! Turns the fields of sampled messages into the columns of a new table. Each column gets a unique
+//! name and a line of TOML, such as `buyer_name = { from = "payload.buyer.name", type = "text" }`.
 
 use std::collections::BTreeSet;
 
@@ -11,12 +12,15 @@ use crate::message::proposal::shape::declared_options;
 use crate::message::record::{FieldPath, child_path};
 use crate::sinks::TableOutline;
 
-/// Field paths that give a column of the key their own name.
+/// If the setting `key` has one of these names and no field does, the column reads the part of the
+/// message with that name.
 const NAMED_PATHS: [&str; 3] = ["subject", "message_id", "kv_key"];
 
-/// The proposal while it is written.
+/// Collects the proposed columns.
 pub(super) struct NewTableColumns<'a> {
+    /// The table settings of the configuration, and the limits of its database.
     table: &'a TableOutline,
+    /// Whether the stream is a key-value bucket.
     is_bucket: bool,
     lines: Vec<ProposedColumn>,
     /// The names that no field gets: those of jetsink's columns, and of the key of a bucket.
@@ -28,23 +32,25 @@ pub(super) struct ProposedColumn {
     pub(super) name: String,
     /// The field path of its value.
     pub(super) path: String,
-    /// What follows the equals sign.
+    /// The TOML after the equals sign, including any comment.
     pub(super) value: String,
-    /// How much of a row the column takes.
+    /// The column's share of the database's limit on the size of a row.
     width: usize,
     /// Whether a column for the whole body would keep this value too.
     pub(super) is_in_body: bool,
 }
 
-/// The body or an item.
+/// The JSON value whose fields become columns: `payload`, or `item` if the setting `rows` makes a
+/// row of each element of an array.
 #[derive(Clone, Copy)]
 struct FieldRoot<'a> {
     path: &'a str,
-    /// How many of them the sample has.
+    /// The number of payloads or items in the sample.
     count: usize,
 }
 
 impl<'a> NewTableColumns<'a> {
+    /// Reserves the names of jetsink's own columns, and adds the key column of a bucket.
     pub(super) fn new(table: &'a TableOutline, is_bucket: bool) -> Self {
         let mut reserved: BTreeSet<_> = RESERVED.map(str::to_owned).into();
         reserved.extend(table.reserved.iter().cloned());
@@ -60,7 +66,8 @@ impl<'a> NewTableColumns<'a> {
             lines: Vec::new(),
             reserved,
         };
-        // A delete has no body, so the key must not come from a field of the same name.
+        // A bucket's key column must read `kv_key`, even if a field has its name, because a delete
+        // has no body.
         let name = match table.key.as_slice() {
             [] => Some("kv_key"),
             [name] if table.rows.is_none() && name != "subject" => Some(name.as_str()),
@@ -73,7 +80,7 @@ impl<'a> NewTableColumns<'a> {
         lines
     }
 
-    /// The column for bodies that are not JSON.
+    /// Adds one column for the whole body, for messages that are not JSON.
     pub(super) fn add_whole_body(&mut self, data_type: &str) {
         self.lines.push(ProposedColumn {
             name: self.unused_name("body", "payload"),
@@ -84,7 +91,7 @@ impl<'a> NewTableColumns<'a> {
         });
     }
 
-    /// A text column for each header, unless the sink stores them all.
+    /// Adds a text column for each header, unless the sink already stores all headers.
     pub(super) fn add_headers(&mut self, headers: &BTreeSet<String>) {
         if self.table.has_builtin("headers") {
             return;
@@ -96,7 +103,7 @@ impl<'a> NewTableColumns<'a> {
         }
     }
 
-    /// A column for the subject, unless another one has it.
+    /// Adds a column for the subject, unless a column already stores it.
     fn add_subject(&mut self) {
         let is_read = self
             .lines
@@ -108,13 +115,15 @@ impl<'a> NewTableColumns<'a> {
         }
     }
 
-    /// A column for each field within `root`, whose field path is `path`.
+    /// Adds a column for each field within `root`, whose field path is `path`.
     pub(super) fn add_fields(&mut self, root: &SampledField, path: &str) {
         let count = root.values;
         self.add(root, FieldRoot { path, count }, path, "");
     }
 
+    /// Adds a column for the field. An object is flattened into a column for each of its fields.
     fn add(&mut self, field: &SampledField, root: FieldRoot<'_>, path: &str, name: &str) {
+        // The array that `rows` splits gets no column, since its items become rows.
         let array = self.table.rows.as_ref().and_then(|rows| rows.as_path());
         if array.is_some_and(|array| FieldPath::parse(path).is_ok_and(|parsed| parsed == *array)) {
             return;
@@ -147,14 +156,15 @@ impl<'a> NewTableColumns<'a> {
         });
     }
 
-    /// All columns, however wide their row is.
+    /// Returns all columns, ignoring the database's limit on the size of a row.
     pub(super) fn into_columns(mut self) -> Vec<ProposedColumn> {
         self.complete_key();
         self.add_subject();
         self.lines
     }
 
-    /// The text of all lines.
+    /// Returns the columns as TOML. Fields that exceed the row size limit are commented out, and
+    /// one JSON column then keeps the whole payload.
     pub(super) fn finish(mut self) -> String {
         let notes = self.complete_key();
         self.add_subject();
@@ -186,7 +196,8 @@ impl<'a> NewTableColumns<'a> {
         text + &notes
     }
 
-    /// Adds the columns of the key that no field gives. Returns comments about the remaining ones.
+    /// Adds the columns that the setting `key` names and no field has supplied. Returns a TOML
+    /// comment for each key column whose value cannot be guessed.
     fn complete_key(&mut self) -> String {
         let mut notes = String::new();
         let mut bucket_key = (self.is_bucket && self.table.key.len() > 1).then_some("kv_key");
@@ -220,7 +231,8 @@ impl<'a> NewTableColumns<'a> {
         self.lines.iter().any(|line| line.name == name)
     }
 
-    /// The name of the column for a field within `root`. `name` is in snake case.
+    /// Returns a unique column name for `name`, which is in snake case. It prefers the spelling in
+    /// the setting `key`, and resolves a collision with the prefix `root` or with a number.
     fn unused_name(&self, name: &str, root: &str) -> String {
         let is_body = root == "payload";
         let in_key = |name: &str| {
@@ -243,7 +255,8 @@ impl<'a> NewTableColumns<'a> {
     }
 }
 
-/// The comment after the line of a field, in a sample of `count` bodies or items.
+/// Returns the TOML comment for a field's line, such as `# in 3 of 10`. `count` is the number of
+/// payloads or items in the sample.
 fn note(field: &SampledField, count: usize) -> String {
     let remark = if field.declared.is_none() {
         field.shape.remark()

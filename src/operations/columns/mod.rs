@@ -1,8 +1,10 @@
-//! Proposes `columns`, from the schemas of the rules, a sample of the stream, and the destination.
+//! Proposes the setting `columns` of a table, for `jetsink columns` and `jetsink init`. The
+//! proposal is based on recent messages, on the schemas in the transform rules, and on the table if
+//! it exists.
 //!
-//! `proposal` collects the fields of the sample, and `lines` makes the columns of a new table from
-//! them. For a table that is `existing`, `supply` finds the value of each column. `text` has the
-//! result. `types` proposes only the types, for the columns of flags.
+//! The module `proposal` collects the fields of the messages, and `lines` turns them into the
+//! columns of a new table. `existing` and `supply` match them with an existing table instead.
+//! `text` formats the result, and `types` infers the types for `--column` flags.
 
 mod existing;
 #[cfg(test)]
@@ -33,7 +35,7 @@ use crate::sinks::catalog::ExistingTable;
 use crate::sinks::{ReadBackError, TableOutline};
 use crate::stages::GateError;
 
-/// The columns that a table without the setting `columns` has beside those of every table.
+/// The columns that jetsink creates if `columns` is not set, besides its bookkeeping columns.
 const BUILTIN_COLUMNS: [&str; 4] = ["subject", "message_id", "headers", "payload"];
 const KEPT_COLUMNS: &str = "# The table has these columns already. Without their lines, new rows would have NULL in them.\n";
 const ROWS_ADVICE: &str = "# Each payload is an array of objects. For a row for each object, \
@@ -45,7 +47,7 @@ const BUCKET_KEY_ADVICE: &str = "each revision of a key gets a row; for the curr
 /// How many messages a proposal reads, unless the user chooses.
 pub(crate) const DEFAULT_SAMPLE_SIZE: u64 = 1000;
 
-/// Why a configuration can have no columns from the body.
+/// Why no columns can be proposed for a configuration.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum UnsuitableConfiguration {
     #[error(
@@ -77,13 +79,15 @@ pub(crate) enum SampleError {
 pub(crate) struct ColumnProposer {
     /// Columns see a message after the transform. `None` if the configuration has none.
     transform: Option<Previewer>,
+    /// The table settings of the configuration, such as `key` and `rows`.
     table: TableOutline,
     secret_headers: Redaction,
     mirrors_buckets: bool,
 }
 
 impl ColumnProposer {
-    /// Reads no key: a masked value has the same type as a hashed one.
+    /// Prepares a proposal for the configured sink. It reads no secret keys: the transform masks
+    /// values instead of hashing them, which gives the same type.
     pub(crate) fn open(settings: &Settings) -> Result<Self, UnsuitableConfiguration> {
         let Some(table) = settings.sink.chosen().table_outline() else {
             return Err(UnsuitableConfiguration::NoTable(settings.sink.name()));
@@ -138,7 +142,8 @@ impl ColumnProposer {
         self
     }
 
-    /// The proposal from this many recent messages, and from the table if that can be read.
+    /// Samples up to `messages` recent messages and proposes columns. If the destination cannot be
+    /// read, it assumes a new table and says so in a note.
     pub(crate) async fn propose(
         &self,
         connection: &Connection,
@@ -162,7 +167,8 @@ impl ColumnProposer {
         Ok(proposal)
     }
 
-    /// As [`propose`](Self::propose), for a table that has been read. `None` is a new table.
+    /// Like [`propose`](Self::propose), but the caller has read the table. `None` means a new
+    /// table.
     pub(crate) async fn propose_for(
         &self,
         table: Option<&ExistingTable>,
@@ -188,6 +194,7 @@ impl ColumnProposer {
         })
     }
 
+    /// Collects the fields of up to `messages` recent messages. Fails if no message has a body.
     async fn sample(
         &self,
         connection: &Connection,
@@ -196,7 +203,8 @@ impl ColumnProposer {
     ) -> Result<MessageSample, SampleError> {
         let stream = &settings.consumer.stream;
         let mut sample = MessageSample::default();
-        // A delete has little more than its key, but one of Debezium still names all fields.
+        // Deletes carry little more than their key, so they are left out. Debezium's deletes still
+        // name all fields, and serve as a fallback if there are no other messages.
         let mut deleted_rows = MessageSample::default();
         let add = |record: &Record| {
             if !record.ends_key() && !record.is_delete() {
@@ -253,6 +261,7 @@ impl ColumnProposer {
         .await
     }
 
+    /// Overrides the sampled types with the types that the transform's schemas declare.
     fn apply_schemas(&self, settings: &Settings, sample: &mut MessageSample) {
         let filters = settings.consumer.filter_subjects.iter();
         let filters: Vec<_> = filters
@@ -279,11 +288,12 @@ impl ColumnProposer {
         }
     }
 
+    /// Whether to suggest the setting `rows`, because every payload is an array of objects.
     fn suits_rows(&self, sample: &MessageSample) -> bool {
         self.table.supports_rows && self.table.rows.is_none() && sample.has_only_batches()
     }
 
-    /// The columns of a table that stays as it is.
+    /// Proposes values for the columns of an existing table, without adding columns to it.
     fn fit(&self, sample: &MessageSample, settings: &Settings, table: &ExistingTable) -> Proposal {
         let consumer = &settings.consumer;
         let mut outline = self.table.clone();
@@ -310,7 +320,7 @@ impl ColumnProposer {
         proposal
     }
 
-    /// A column for each field, in a new table or as an addition to the `existing` one.
+    /// Proposes a column for each field, in a new table or as an addition to the `existing` table.
     fn all_fields(
         &self,
         sample: &MessageSample,
@@ -334,7 +344,7 @@ impl ColumnProposer {
                 existing.name
             ));
         }
-        // A key or an existing table has decided what a row stands for.
+        // Suggest `key` or `rows` only if nothing has decided yet what one row represents.
         let is_undecided = existing.is_none() && table.key.is_empty() && table.rows.is_none();
         // The sinks that have the setting `rows` also have `key`.
         if is_undecided && is_bucket && table.supports_rows {
@@ -358,13 +368,14 @@ impl ColumnProposer {
         proposal
     }
 
-    /// Whether the header is the publisher's, and no secret.
+    /// Whether a header gets a column. Headers of NATS or jetsink, and secret headers, do not.
     fn is_proposed(&self, header: &str) -> bool {
         !(is_command(header)
             || header.starts_with("Jetsink-")
             || self.secret_headers.covers(header))
     }
 
+    /// Adds the body, headers and array items of one message to the sample.
     fn add(&self, record: &Record, sample: &mut MessageSample) {
         let has_id = record.headers.iter().any(|(name, _)| name == "Nats-Msg-Id");
         sample.message_ids += usize::from(has_id);
@@ -402,7 +413,7 @@ pub(crate) fn has_builtin_columns(table: &ExistingTable) -> bool {
     names.all(|name| table.column(name).is_some())
 }
 
-/// The JSON that `rows` gives for a message.
+/// Evaluates the setting `rows` for a message, and returns the resulting array as JSON.
 fn array_of(rows: &RowExpression, record: &Record) -> Option<String> {
     let body = record.json_body().skipping_byte_order_mark();
     match rows.as_path() {

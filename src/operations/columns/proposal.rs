@@ -1,4 +1,5 @@
-//! The fields of the sampled messages, and the lines of `columns` for them.
+//! Merges the JSON of sampled messages into one tree of fields with their types. The columns of a
+//! table are proposed from this tree.
 
 use std::collections::BTreeSet;
 
@@ -16,20 +17,21 @@ use crate::sinks::TableOutline;
 pub(super) const MAX_DEPTH: usize = 3;
 /// An inner object with more keys is a map whose keys are data, and becomes one JSON column.
 const MAX_INNER_FIELDS: usize = 30;
-/// The same for the body itself.
+/// A body with more top-level fields becomes one JSON column.
 const MAX_FIELDS: usize = 300;
 /// The columns of more headers would leave too little of a row for the fields.
 const MAX_HEADERS: usize = 50;
 /// The digits of a decimal that every sink supports.
 const PORTABLE_PRECISION: u8 = 38;
 
-/// What the messages have contained so far.
+/// The fields and headers that the sampled messages contain.
 #[derive(Default)]
 pub(super) struct MessageSample {
     pub(super) body: SampledField,
-    /// The items of the array that `rows` names, or else of the bodies that are arrays.
+    /// The merged items of the array that the setting `rows` splits into rows. Without that
+    /// setting, they are the items of the bodies that are arrays.
     pub(super) item: SampledField,
-    /// How many arrays they come from.
+    /// The number of arrays that were merged into `item`.
     arrays: usize,
     headers: BTreeSet<String>,
     has_more_headers: bool,
@@ -43,24 +45,26 @@ pub(super) struct MessageSample {
     binaries: usize,
 }
 
-/// A field, or the body.
+/// The values that were seen at one JSON path. The body is the root field.
 #[derive(Default)]
 pub(super) struct SampledField {
     /// How many messages have a value other than null.
     pub(super) values: usize,
+    /// The kinds of values seen, from which a type is inferred.
     pub(super) shape: Shape,
-    /// The type that a schema gives it.
+    /// The type that a schema declares. It overrides the inferred type.
     pub(super) declared: Option<DataType>,
-    /// The stream sequence of the newest such schema.
+    /// The stream sequence of the newest message whose schema declared a type.
     declared_at: u64,
     /// The fields within it, in the order in which they first came.
     pub(super) children: Vec<(String, Self)>,
-    /// Not every value is an object whose fields can be columns.
+    /// Whether the field gets one column, because some value was not an object that can be
+    /// flattened.
     is_leaf: bool,
 }
 
 impl MessageSample {
-    /// Adds a message. One without a body, such as a delete of a key-value bucket, says nothing.
+    /// Adds the body of a message. An empty body, as in a delete of a key-value bucket, is ignored.
     pub(super) fn add(&mut self, body: &[u8], stored_at: Timestamp) {
         match JsonBody::new(body).skipping_byte_order_mark().text() {
             Some(json) => self.body.add(json, stored_at, 0),
@@ -86,8 +90,8 @@ impl MessageSample {
         self.has_more_headers |= !self.headers.contains(name);
     }
 
-    /// Notes the types that the schema of the message with this sequence gives the fields of the
-    /// body. The newest schema wins, and a sample is not read in the order of the stream.
+    /// Applies the field types from the schema that the message at `sequence` carries. Messages are
+    /// not sampled in order, so the sequence decides which schema is the newest and wins.
     pub(super) fn declare(&mut self, sequence: u64, type_of: impl Fn(&str) -> Option<DataType>) {
         for (name, field) in &mut self.body.children {
             let Some(declared) = type_of(name) else {
@@ -107,7 +111,7 @@ impl MessageSample {
         self.body.declare(declared, MAX_FIELDS);
     }
 
-    /// The same for the items of `rows`.
+    /// Lets a schema decide the fields and types of the array items.
     pub(super) fn declare_item(&mut self, declared: Declared) {
         self.item.declare(declared, MAX_FIELDS);
     }
@@ -132,7 +136,7 @@ impl MessageSample {
         self.item.values > 0 || self.item.declared.is_some() || self.item.has_columns_within()
     }
 
-    /// The columns of a new table. `is_bucket`: the stream is a key-value bucket.
+    /// Returns the columns for a new table. `is_bucket` says that the stream is a key-value bucket.
     pub(super) fn lines<'a>(
         &self,
         table: &'a TableOutline,
@@ -151,7 +155,7 @@ impl MessageSample {
         lines
     }
 
-    /// Those columns as lines of TOML.
+    /// Returns the columns for a new table as TOML, with comments about what they would not store.
     pub(super) fn proposal(&self, table: &TableOutline, is_bucket: bool) -> String {
         let mut text = self.lines(table, is_bucket).finish();
         if self.has_more_headers {
@@ -174,7 +178,7 @@ impl MessageSample {
     }
 }
 
-/// The newer type. A decimal also keeps room for the older messages in the stream.
+/// Returns the newer type. A decimal is widened to hold the older type's values too, if possible.
 fn widened(newer: DataType, older: &DataType) -> DataType {
     let (DataType::Decimal(Some(new)), DataType::Decimal(Some(old))) = (&newer, older) else {
         return newer;
@@ -192,14 +196,16 @@ fn widened(newer: DataType, older: &DataType) -> DataType {
 }
 
 impl SampledField {
-    /// Whether it is an object whose fields get columns. PHP writes a time as an object too.
+    /// Whether the field is an object whose fields get their own columns. An object that represents
+    /// a time, as PHP writes it, stays one column.
     pub(super) fn has_columns_within(&self) -> bool {
         self.declared.is_none()
             && !self.children.is_empty()
             && self.shape.data_type() != DataType::Timestamp
     }
 
-    /// The options of a text column with this name, if the type of the field changes its spelling.
+    /// Returns the TOML options for storing this field in the text column `name`. Only types that
+    /// jetsink reformats, such as timestamps, need options.
     pub(super) fn options_in_text(&self, name: &str) -> Option<String> {
         let data_type = self
             .declared
@@ -219,6 +225,7 @@ impl SampledField {
         }
     }
 
+    /// Merges one JSON value into the field and, recursively, into its children.
     fn add(&mut self, json: &str, stored_at: Timestamp, depth: usize) {
         if json == "null" {
             return;
@@ -238,7 +245,7 @@ impl SampledField {
         };
         for (name, value) in fields {
             if !self.children.iter().any(|(known, _)| *known == name) {
-                // A field path is one line.
+                // A field path cannot contain a control character, such as a line break.
                 if self.children.len() == limit || name.contains(char::is_control) {
                     return self.make_leaf();
                 }
@@ -250,6 +257,7 @@ impl SampledField {
         }
     }
 
+    /// Applies a schema's type. An object with more than `max_fields` fields becomes JSON.
     fn declare(&mut self, declared: Declared, max_fields: usize) {
         let data_type = match declared {
             Declared::Object(fields) if !self.is_leaf && fields.len() <= max_fields => {

@@ -5,10 +5,11 @@ use super::proposal::{MessageSample, SampledField};
 use crate::message::proposal::names::snake_case;
 use crate::message::record::child_path;
 
-/// A value of the messages, and a name under which a table can have it.
+/// A value in the messages, and the column name that matches it.
 #[derive(Clone)]
 pub(super) struct SuppliedValue<'a> {
     name: String,
+    /// The field path that reads the value, such as `payload.buyer.name`.
     pub(super) path: String,
     /// `None` for a value that is no field of the body or of an item.
     pub(super) field: Option<&'a SampledField>,
@@ -28,15 +29,18 @@ impl SuppliedValue<'_> {
     }
 }
 
-/// The values of a sample.
+/// All values of a sample that a column could store.
 pub(super) struct SuppliedValues<'a> {
+    /// The JSON fields. The name of a nested field joins its path with `_`.
     fields: Vec<SuppliedValue<'a>>,
-    /// The names that count only if no field has them.
+    /// Fallbacks for a column that matches no field, such as headers and the subject.
     others: Vec<SuppliedValue<'a>>,
 }
 
 impl<'a> SuppliedValues<'a> {
-    /// `lines` are the columns that a new table would get.
+    /// Lists the values of the sample. `lines` are the columns that a new table would get, whose
+    /// names match too. With `has_rows`, each item of an array becomes a row, so item fields are
+    /// included.
     pub(super) fn new(
         sample: &'a MessageSample,
         lines: &[ProposedColumn],
@@ -59,14 +63,15 @@ impl<'a> SuppliedValues<'a> {
                 ..SuppliedValue::of_message(&line.name, &line.path)
             });
         }
-        // The copy of a source table must not get values that the source does not have.
+        // A table that mirrors Debezium's changes must get only the values of its source table.
         if !sample.has_changes {
             values.add_message_parts(sample, is_bucket);
         }
         values
     }
 
-    /// Adds the fields within `parent` before their own fields, so that `a_b` wins against `a.b`.
+    /// Adds the children of `parent` before its grandchildren, so that the column `a_b` prefers the
+    /// field `a_b` to `a.b`. `count` is the number of payloads or items in the sample.
     fn add_fields(&mut self, parent: &'a SampledField, prefix: &str, path: &str, count: usize) {
         for (name, field) in &parent.children {
             self.fields.push(SuppliedValue {
@@ -86,6 +91,7 @@ impl<'a> SuppliedValues<'a> {
         }
     }
 
+    /// Adds the values that are not JSON fields, such as the subject and the whole payload.
     fn add_message_parts(&mut self, sample: &MessageSample, is_bucket: bool) {
         for path in ["payload", "subject", "timestamp"] {
             self.others.push(SuppliedValue::of_message(path, path));
@@ -102,7 +108,7 @@ impl<'a> SuppliedValues<'a> {
         }
     }
 
-    /// The value with the name of the column, or else with that name in another spelling.
+    /// Returns the value that is named like the column. An exact name wins over another spelling.
     pub(super) fn find(&self, column: &str) -> Option<&SuppliedValue<'a>> {
         let wanted = letters_of(column);
         [&self.fields, &self.others].into_iter().find_map(|values| {
@@ -116,7 +122,7 @@ impl<'a> SuppliedValues<'a> {
     }
 }
 
-/// Equal for `AlbumId`, `album_id` and `albumid`.
+/// Normalizes a name, so that `AlbumId`, `album_id` and `albumid` are equal.
 fn letters_of(name: &str) -> String {
     snake_case(name).replace('_', "")
 }

@@ -1,4 +1,5 @@
-//! A finished proposal, and its text in TOML.
+//! The settings that `jetsink columns` proposes for a table, and their TOML, which the user appends
+//! to a configuration file.
 
 use crate::base::text::on_one_line;
 use crate::message::proposal::names::toml_string;
@@ -8,10 +9,11 @@ use crate::message::proposal::names::toml_string;
 pub(crate) struct Proposal {
     /// The columns of the setting `key`. Empty if none is proposed.
     pub(crate) key: Vec<String>,
+    /// The proposed name of a ledger, the table that lists the applied messages.
     pub(crate) ledger: Option<String>,
     /// Whether each item of the payload gets a row.
     pub(super) has_rows: bool,
-    /// The columns of a new table, for a configuration that cannot take the setting `rows`.
+    /// An alternative to `columns`, for the case that the setting `rows` cannot be appended.
     pub(super) without_rows: Option<String>,
     /// Says where the columns come from.
     pub(crate) heading: String,
@@ -31,7 +33,7 @@ pub(crate) enum TableMisfit {
     Unsupplied { table: String, columns: Vec<String> },
 }
 
-/// A setting beside `table`.
+/// A setting that belongs in the sink's own section, next to `table`.
 pub(crate) struct ProposedSetting {
     pub(crate) key: &'static str,
     /// The value in TOML.
@@ -40,6 +42,7 @@ pub(crate) struct ProposedSetting {
 }
 
 impl Proposal {
+    /// Returns the settings that the proposed columns need: any of `rows`, `key` and `ledger`.
     pub(crate) fn settings(&self) -> Vec<ProposedSetting> {
         let mut settings = Vec::new();
         if self.has_rows {
@@ -67,7 +70,7 @@ impl Proposal {
         settings
     }
 
-    /// The lines for a configuration that ends in the section of its sink.
+    /// Returns the TOML to append to a file whose last section is `[sink.<sink>]`.
     pub(crate) fn text(&self, sink: &str) -> String {
         let mut text = String::new();
         for ProposedSetting {
@@ -84,8 +87,8 @@ impl Proposal {
         text + &self.section(sink, &self.columns)
     }
 
-    /// The lines for a configuration that ends in another section, and the settings that the user
-    /// must then add.
+    /// Returns the TOML to append to a file that ends in another section, where the sink's settings
+    /// would be misplaced. Also returns those settings, for the user to add by hand.
     pub(crate) fn text_without_settings(&self, sink: &str) -> (String, Vec<ProposedSetting>) {
         match &self.without_rows {
             Some(columns) => (self.section(sink, columns), Vec::new()),

@@ -1,4 +1,5 @@
-//! Proposes types for columns whose values the user has chosen.
+//! Infers the types of the columns that `--column` flags define, by evaluating their expressions on
+//! recent messages.
 
 use super::{ColumnProposer, DEFAULT_SAMPLE_SIZE};
 use crate::base::json;
@@ -33,7 +34,8 @@ impl ColumnProposer {
             .collect())
     }
 
-    /// The JSON that a column gets in each row of a message.
+    /// Evaluates a column's expression on a message, and returns the result for each row as JSON. A
+    /// message has several rows if the setting `rows` splits an array, and a delete has none.
     fn results(&self, value: &RowExpression, record: &Record) -> Vec<String> {
         if record.is_delete() || record.ends_key() {
             return Vec::new();
@@ -62,7 +64,8 @@ impl ColumnProposer {
     }
 }
 
-/// A flag cannot set `empty_is_null`, so values with empty strings among them stay text.
+/// Returns a type that accepts all observed values. If some are empty strings, that is text,
+/// because a flag cannot set `empty_is_null`.
 fn storable_type(shape: &Shape) -> DataType {
     if shape.has_empty_strings() {
         DataType::Text

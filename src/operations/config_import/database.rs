@@ -1,4 +1,5 @@
-//! Resolves the keys of nats-sinks' MySQL sink that become one setting: `url`, `columns` and `key`.
+//! Prepares the MySQL sink of a nats-sinks configuration for translation. nats-sinks spreads over
+//! several keys what jetsink has in one setting each: `url`, `columns` and `key`.
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
@@ -8,7 +9,8 @@ use crate::message::record::child_path;
 
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'_').remove(b'-').remove(b'.');
 
-/// The columns that jetsink can fill: their key in `columns`, default name, field path and type.
+/// The columns of nats-sinks that jetsink can fill. Each entry has the key in nats-sinks'
+/// `columns`, the default column name, jetsink's field path and the type.
 const COLUMNS: [(&str, &str, &str, &str); 11] = [
     ("stream_name", "STREAM_NAME", "stream", "text"),
     (
@@ -38,7 +40,8 @@ const COLUMNS: [(&str, &str, &str, &str); 11] = [
     ),
 ];
 
-/// Removes the keys that it has used. Those that stay get their lines from the table of keys.
+/// Inserts `url`, `columns` and `key` into the sink's section, and removes the keys that they
+/// replace. The caller translates the remaining keys one by one.
 pub(super) fn combine_keys(sink: &mut JsonTable) {
     sink.retain(|_, value| !value.is_null());
     if let Some(url) = take_url(sink) {
@@ -52,6 +55,7 @@ pub(super) fn combine_keys(sink: &mut JsonTable) {
         let name = names.get(field).and_then(Value::as_str);
         name.unwrap_or(default).to_owned()
     };
+    // With the strategy `payload_field`, the message id comes from a field of the payload.
     let idempotency = take_table(sink, "idempotency");
     let strategy = idempotency.get("strategy").and_then(Value::as_str);
     let id_field = idempotency.get("payload_field").and_then(Value::as_str);
@@ -79,6 +83,7 @@ pub(super) fn combine_keys(sink: &mut JsonTable) {
     });
     sink.insert("columns".into(), Value::Object(columns.collect()));
 
+    // jetsink deduplicates by stream and sequence anyway. Any other unique columns become `key`.
     let identity = json!([
         name_of("stream_name", "STREAM_NAME"),
         name_of("stream_sequence", "STREAM_SEQUENCE")
@@ -101,7 +106,8 @@ pub(super) fn combine_keys(sink: &mut JsonTable) {
     }
 }
 
-/// `None` without user or database, which nats-sinks requires too.
+/// Removes the connection keys and returns them as a URL. Returns `None` if the user or the
+/// database is missing, which nats-sinks refuses too.
 fn take_url(sink: &mut JsonTable) -> Option<String> {
     let [host, port, user, database, ssl_disabled] =
         ["host", "port", "user", "database", "ssl_disabled"].map(|key| sink.remove(key));

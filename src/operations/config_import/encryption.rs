@@ -17,16 +17,19 @@ const INHERITED: [&str; 6] = [
     "tag_length",
 ];
 
-/// The rules of `[encryption]`, and a line for each thing that is not among them.
+/// jetsink's encryption rules for a nats-sinks configuration.
 #[derive(Default)]
 pub(super) struct TranslatedEncryption {
+    /// The entries of `encryption.rules`.
     pub(super) tables: Vec<Value>,
+    /// A message to the user for each key that could not be translated.
     pub(super) left_out: Vec<String>,
     /// The subject of each rule, and whether it encrypts.
     subjects: Vec<(SubjectPattern, bool)>,
 }
 
 impl TranslatedEncryption {
+    /// Translates the section `encryption` of `theirs`, the whole nats-sinks configuration.
     pub(super) fn translate(theirs: &JsonTable) -> Self {
         let mut rules = Self::default();
         if !encrypts(theirs) {
@@ -61,7 +64,8 @@ impl TranslatedEncryption {
         false
     }
 
-    /// Translates the rule with this index. Without `rule`, adds the rule for all other subjects.
+    /// Translates one rule, given with its index, using the defaults in `section`. If `rule` is
+    /// `None`, it adds a catch-all rule from those defaults.
     fn add(&mut self, section: &Value, rule: Option<(usize, &Value)>) {
         let (path, table, subject) = match rule {
             Some((index, rule)) => {

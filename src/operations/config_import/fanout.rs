@@ -1,5 +1,6 @@
-//! Translates the sink `fanout` of nats-sinks into a directory: a pipeline for each named sink, and
-//! one file with the sections that all of them share.
+//! Translates the sink `fanout` of nats-sinks, which routes messages to several named sinks. A
+//! jetsink pipeline has one sink, so the result is a directory: a file for each sink's pipeline,
+//! and one file with the sections that they share.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -13,7 +14,7 @@ use super::{FILE_HEADING, JsonTable, sections_as_toml};
 use crate::config::directory::ConfigDirectory;
 use crate::config::{ConfigError, Environment, insert};
 
-/// The name of a sink begins with a letter, so no pipeline gets this file.
+/// The file with the shared sections. No pipeline's name begins with `_`, so it cannot collide.
 const SHARED_FILE: &str = "_common.toml";
 
 /// The keys of `sink` that are a short form of `routing`, with their names there.
@@ -29,7 +30,7 @@ const NEW_DURABLES: &str = "nats.consumer: each pipeline has a new durable, whic
     where nats-sinks has stopped, and a work queue allows only one reader of a subject: see \
     docs/guides/migrating.md#fan-out-and-routing";
 
-/// Why a fan-out cannot be translated. nats-sinks refuses the same.
+/// Why a fan-out cannot be translated. nats-sinks also refuses such a fan-out.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum FanoutError {
     #[error("sink.type is not \"fanout\", so the result is one file: leave out --output")]
@@ -46,14 +47,15 @@ pub(crate) enum FanoutError {
     UnknownSink(String),
 }
 
-/// The files of the directory, and a line for each key that is not in them.
+/// The translated pipelines, before they are written.
 struct FanoutPipelines {
-    /// The name of each, and all its sections.
+    /// The name and the settings of each pipeline.
     files: Vec<(String, JsonTable)>,
+    /// A message to the user for each key that could not be translated.
     left_out: Vec<String>,
 }
 
-/// Why no directory was written.
+/// Why the directory was not written.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DirectoryImportError {
     #[error(transparent)]
@@ -77,8 +79,9 @@ pub(crate) struct ImportedDirectory {
 }
 
 impl ImportedDirectory {
-    /// Loads the pipelines that have a sink. The problems of the others would be about the default
-    /// sink, which nobody has chosen.
+    /// Loads the written pipelines, so that the caller can report their problems. It omits
+    /// pipelines without a translated sink, whose errors would be about a default sink that nobody
+    /// chose.
     pub(crate) fn load(&self) -> Result<ConfigDirectory, ConfigError> {
         let mut directory = ConfigDirectory::load(&self.directory, &Environment::default(), None)?;
         for name in &self.without_sink {
@@ -88,7 +91,8 @@ impl ImportedDirectory {
     }
 }
 
-/// Writes the directory `out`.
+/// Translates `theirs`, the nats-sinks configuration, and writes the result into the directory
+/// `out`.
 pub(super) fn import(
     theirs: JsonTable,
     out: &Path,
@@ -110,6 +114,7 @@ pub(super) fn import(
     })
 }
 
+/// Translates the configuration once for each routed sink, as if that were its only sink.
 fn translate(mut theirs: JsonTable) -> Result<FanoutPipelines, FanoutError> {
     let (routing, sinks) = take_fanout(&mut theirs)?;
     let targets = routing.sinks();
@@ -146,7 +151,7 @@ fn translate(mut theirs: JsonTable) -> Result<FanoutPipelines, FanoutError> {
     Ok(pipelines)
 }
 
-/// Takes the routing and the named sinks out. Both can stand at the top or within `sink`.
+/// Removes and returns the routing and the named sinks. Each can be at the top level or in `sink`.
 fn take_fanout(theirs: &mut JsonTable) -> Result<(Routing, JsonTable), FanoutError> {
     let Some(Value::Object(mut sink)) = theirs.remove("sink") else {
         return Err(FanoutError::NoFanout);
@@ -179,7 +184,7 @@ fn take_fanout(theirs: &mut JsonTable) -> Result<(Routing, JsonTable), FanoutErr
     Ok((routing, sinks.as_object().cloned().unwrap_or_default()))
 }
 
-/// The filters of the durable of nats-sinks.
+/// Returns the subject filters of the original durable, or `>` if it has none.
 fn consumed_subjects(settings: &JsonTable) -> Vec<String> {
     let consumer = settings.get("consumer");
     let filters = consumer.and_then(|consumer| consumer.get("filter_subjects")?.as_array());
@@ -208,7 +213,7 @@ fn restrict(settings: &mut JsonTable, name: &str, SinkSelection { filters, keep 
 }
 
 impl FanoutPipelines {
-    /// A name for this sink that suits a file and a durable.
+    /// Turns a sink's name into a unique name that is valid for a file and a durable.
     fn unused_name(&self, sink: &str) -> String {
         let is_unfit = |sign: char| !sign.is_ascii_alphanumeric() && sign != '_';
         let mut name = sink.trim_start_matches('_').replace(is_unfit, "-");
@@ -218,7 +223,7 @@ impl FanoutPipelines {
         name
     }
 
-    /// Moves the sections that are equal in all pipelines out of them.
+    /// Removes and returns the sections that are equal in all pipelines.
     fn take_shared(&mut self) -> JsonTable {
         let first = self.files.first();
         let mut shared = first.map(|(_, first)| first.clone()).unwrap_or_default();
@@ -234,7 +239,7 @@ impl FanoutPipelines {
     }
 }
 
-/// Returns the paths of the written files.
+/// Writes the files into `out`, which must be new or empty, and returns their paths.
 fn write(
     out: &Path,
     shared: &JsonTable,

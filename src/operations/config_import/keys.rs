@@ -1,4 +1,5 @@
-//! The keys of nats-sinks 0.4.3, and what jetsink has for each.
+//! The data for `jetsink config import`: the configuration keys of nats-sinks 0.4.3, and jetsink's
+//! equivalent for each.
 
 use super::translate::Equivalent::{
     self, Always, Combined, Is, List, Named, Never, OneOf, Secret, Servers, Tables, Templates,
@@ -23,7 +24,8 @@ pub(super) const DISABLED_SECTIONS: &[(&str, &[(&str, &str)])] = &[
     ("push_consumer", &[]),
     ("routing", &[]),
     ("security_labels", &[]),
-    // No message reaches these limits: servers take at most 64 MiB, and JSON makes a byte six times as long at worst.
+    // These limits are unreachable: a server accepts at most 64 MiB, and JSON escaping makes a byte
+    // at most six times as long.
     (
         "size_policy",
         &[
@@ -41,7 +43,8 @@ pub(super) const DISABLED_SECTIONS: &[(&str, &[(&str, &str)])] = &[
     ),
 ];
 
-/// Keys that matter also where they are not written: the table, the key, and its default in JSON.
+/// Defaults of nats-sinks that must be translated even if the file omits the key. Each entry has
+/// the section, the key and the default value.
 pub(super) const DEFAULTS: &[(&str, &str, &str)] = &[
     ("", "consumer_management", "{}"),
     ("", "mission_metadata", "{}"),
@@ -58,7 +61,7 @@ pub(super) const DEFAULTS: &[(&str, &str, &str)] = &[
     ("sink.s3", "object_format", "envelope"),
 ];
 
-/// Tables in which all other keys have the same name and meaning in jetsink.
+/// Sections whose keys have the same name and meaning in jetsink, unless this file lists them.
 pub(super) const UNCHANGED_SECTIONS: &[&str] = &[
     "dead_letter.",
     "message_authenticity.",
@@ -67,7 +70,7 @@ pub(super) const UNCHANGED_SECTIONS: &[&str] = &[
     "size_policy.",
 ];
 
-/// Keys that change nothing here: jetsink does so anyway, or has nothing like it and loses nothing.
+/// Keys that are dropped silently, because jetsink behaves that way anyway or does not need them.
 pub(super) const NO_EFFECT: &str = "
     nats.no_echo nats.reconnect_time_wait_seconds nats.max_reconnect_attempts nats.max_outstanding_pings
     nats.pending_size_bytes nats.drain_timeout_seconds
@@ -82,7 +85,8 @@ pub(super) const NO_EFFECT: &str = "
     sink.s3.max_retries sink.s3.retry_backoff_ms sink.s3.retry_max_backoff_ms sink.s3.retry_backoff_mode
     sink.s3.retry_backoff_multiplier sink.s3.retry_jitter";
 
-/// Details of an object that holds one message. The line about `object_format` says that there are no such objects here.
+/// Keys for storing one S3 object per message. They are dropped silently, because the message about
+/// `object_format` already says that jetsink stores many messages per object.
 pub(super) const OF_SINGLE_OBJECTS: &str = "
     sink.s3.key_prefix sink.s3.object_suffix sink.s3.sidecar_suffix sink.s3.metadata_mode sink.s3.content_type
     sink.s3.max_key_bytes sink.s3.max_metadata_bytes";
@@ -98,7 +102,12 @@ const DATABASES: &str = "add a [sink]: jetsink writes to PostgreSQL, MySQL, SQLi
 const NEWEST_WINS: &str = "with key, the newest message replaces all columns of its row";
 const OVER_HTTP: &str = "add a [sink]: its http sink can send to a service that passes messages on";
 
-/// In a list of tables, the names of jetsink are those within the table. A key can have two lines.
+/// Maps each key of nats-sinks to its translation. If a key has two entries, both apply.
+///
+/// Most variants name the jetsink setting that gets the value, and `Named` also renames values.
+/// Below `rules[]`, that setting is relative to the rule. `Always(value, advice)` and `OneOf` mean
+/// that jetsink behaves as with the given value, so any other value prints the advice.
+/// `Never(advice)` is a feature that jetsink lacks.
 pub(super) const KEYS: &[(&str, Equivalent)] = &[
     ("nats.url", Servers),
     ("nats.urls", Servers),

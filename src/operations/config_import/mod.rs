@@ -1,4 +1,5 @@
-//! Translates a configuration of nats-sinks into a file for jetsink, or into a directory of pipelines.
+//! `jetsink config import`: translates the JSON configuration of nats-sinks, another program that
+//! stores JetStream messages, into a TOML file for jetsink or a directory of pipelines.
 
 mod database;
 mod encryption;
@@ -22,7 +23,7 @@ use crate::config::{self, ConfigError, Environment};
 /// A configuration, or one of its sections.
 type JsonTable = Map<String, Value>;
 
-/// What problems call a translated file, which has no path.
+/// The name by which error messages refer to the translated file, which has no path.
 pub(crate) const FILE_NAME: &str = "the printed configuration";
 
 const FILE_HEADING: &str = "\
@@ -60,8 +61,9 @@ pub(crate) enum ImportParseError {
 /// A configuration of nats-sinks.
 #[derive(Debug)]
 pub(crate) struct NatsSinksConfig {
+    /// The parsed JSON file.
     theirs: JsonTable,
-    /// A line for each environment variable that switches something in nats-sinks.
+    /// A warning for each environment variable that turns a feature of nats-sinks on or off.
     switches: Vec<String>,
 }
 
@@ -70,18 +72,18 @@ pub(crate) struct NatsSinksConfig {
 pub(crate) struct TranslatedFile {
     /// The configuration as TOML.
     pub(crate) text: String,
-    /// A line for each key that is not translated.
+    /// A message to the user for each key that could not be translated.
     pub(crate) left_out: Vec<String>,
     pub(crate) has_sink: bool,
 }
 
 impl NatsSinksConfig {
-    /// `variables` are the names of the environment variables.
+    /// Parses the JSON. `variables` are the names of the environment variables that are set.
     pub(crate) fn parse(
         text: &str,
         variables: impl Iterator<Item = String>,
     ) -> Result<Self, ImportParseError> {
-        // Strict, like nats-sinks: if a key is there twice, the lost value could be a protection.
+        // Refuse duplicate keys, as nats-sinks does: the ignored value could be a security setting.
         let text = json::strict(text.as_bytes())
             .ok_or_else(|| ImportParseError::NotJson(json::why_not_strict(text.as_bytes())))?;
         Ok(Self {
@@ -104,7 +106,8 @@ impl NatsSinksConfig {
         })
     }
 
-    /// Translates the sink `fanout`, and writes a pipeline for each named sink into a new directory.
+    /// Translates the sink `fanout`, and writes a pipeline for each named sink into a new
+    /// directory.
     pub(crate) fn write_directory(
         self,
         out: &Path,

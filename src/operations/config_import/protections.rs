@@ -1,4 +1,7 @@
-//! Protections of nats-sinks that no single key shows.
+//! Preserves the security behaviour of a nats-sinks configuration where it depends on several keys
+//! together, or on the environment, so that a key-by-key translation would lose it.
+//!
+//! `theirs` is the nats-sinks configuration, and `ours` is its translation for jetsink.
 
 use serde_json::{Map, Value};
 
@@ -6,7 +9,8 @@ use crate::base::subject::SubjectPattern;
 use crate::base::value::ByteSize;
 use crate::stages::SizeLimits;
 
-/// Whether nats-sinks encrypts any subject. A rule that is on does so even if the section says `enabled: false`.
+/// Whether nats-sinks encrypts any subject. An enabled rule does so even if the section says
+/// `enabled: false`. A malformed section counts as encrypting, to be safe.
 pub(super) fn encrypts(theirs: &Map<String, Value>) -> bool {
     let Some(section) = theirs
         .get("encryption")
@@ -19,9 +23,12 @@ pub(super) fn encrypts(theirs: &Map<String, Value>) -> bool {
         || rules(section).any(|rule| !is_off(rule, "enabled"))
 }
 
-/// nats-sinks encrypts before its policy, so its own encryption meets `require_encrypted_payload`.
-/// Removes the key where every subject of its rule is encrypted. Elsewhere it stays, so that nothing
-/// is stored in plain text until somebody decides, and gets a line.
+/// Removes `require_encrypted_payload` from each policy rule whose subjects are all encrypted
+/// according to `is_covered`. Returns a warning for each rule that keeps the requirement.
+///
+/// nats-sinks encrypts before it checks the policy, so its own encryption meets the requirement.
+/// jetsink checks first and would reject those messages. Where encryption covers only some
+/// subjects, the requirement stays, so that nothing is stored in plain text.
 pub(super) fn resolve_required_encryption(
     theirs: &mut Map<String, Value>,
     is_covered: impl Fn(&SubjectPattern) -> bool,
@@ -50,8 +57,9 @@ pub(super) fn resolve_required_encryption(
     lines
 }
 
-/// A rule that has lost `require_encrypted_payload` must still let its subjects pass, but jetsink
-/// refuses a rule that asks for nothing. So it asks for the size limit, which holds anyway.
+/// Adds a harmless requirement to each policy rule that [`resolve_required_encryption`] left empty.
+/// The rule must stay to let its subjects pass, but jetsink refuses a rule without requirements. So
+/// the rule repeats the global payload size limit.
 pub(super) fn fill_emptied_rules(theirs: &Map<String, Value>, ours: &mut Map<String, Value>) {
     const KEY: &str = "max_payload_bytes";
     let limit = ours.get("size_policy").and_then(|sizes| sizes.get(KEY));
@@ -79,7 +87,8 @@ pub(super) fn fill_emptied_rules(theirs: &Map<String, Value>, ours: &mut Map<Str
     }
 }
 
-/// A line for each environment variable that overrides an `enabled` of the file, as `NATS_SINKS_ENCRYPTION_ENABLED` does.
+/// Returns a warning for each environment variable that overrides an `enabled` in the file, such as
+/// `NATS_SINKS_ENCRYPTION_ENABLED`.
 pub(super) fn switches_among(variables: impl Iterator<Item = String>) -> Vec<String> {
     let switches =
         variables.filter(|name| name.starts_with("NATS_SINKS_") && name.ends_with("_ENABLED"));
@@ -95,7 +104,7 @@ fn rules(section: &Value) -> impl Iterator<Item = &Value> {
         .flatten()
 }
 
-/// nats-sinks also reads `1` and `"yes"` as true, so only `false` is certainly off.
+/// Whether the key is present and not `false`. nats-sinks also reads `1` and `"yes"` as true.
 pub(super) fn is_on(table: &Value, key: &str) -> bool {
     table.get(key).is_some() && !is_off(table, key)
 }

@@ -1,9 +1,14 @@
-//! The routing policy of nats-sinks, as the subject filters and the `keep` of each sink.
+//! Translates the routes by which nats-sinks sends messages to several sinks.
+//!
+//! In jetsink each sink has its own pipeline, which must select the same messages. It does so with
+//! subject filters on its durable and, where those are not enough, with a `keep` condition in the
+//! expression language CEL.
 
 use serde::Deserialize;
 use serde_json::Value;
 
-/// `routing`. Like nats-sinks this refuses unknown keys: a lost condition would widen a route.
+/// The section `routing`. Unknown keys are refused, because an ignored condition would widen a
+/// route.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct Routing {
@@ -26,6 +31,7 @@ enum Mode {
     All,
 }
 
+/// The treatment of a message that matches no route.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum NoMatch {
@@ -45,7 +51,7 @@ struct Route {
     targets: OneOrMany<RouteTarget>,
 }
 
-/// All that are set must hold. Each list of values can also be written as one value.
+/// The conditions of a route, all of which must hold. A list can also be written as a single value.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct Conditions {
@@ -95,7 +101,7 @@ enum OneOrMany<T> {
 pub(super) struct SinkSelection {
     /// Narrower filters for its durable, if its routes allow them.
     pub(super) filters: Option<Vec<String>>,
-    /// `None`: every message of its durable.
+    /// The CEL condition for keeping a message; `None` if the filters are enough.
     pub(super) keep: Option<String>,
 }
 
@@ -116,6 +122,7 @@ impl Routing {
         of_routes.chain(self.fallback())
     }
 
+    /// Returns the targets for messages that match no route.
     fn fallback(&self) -> &[RouteTarget] {
         match self.no_match {
             NoMatch::DefaultRoute => self.default_targets.all(),
@@ -123,8 +130,10 @@ impl Routing {
         }
     }
 
-    /// What `sink` gets of the messages that the `consumed` filters let through.
+    /// Returns the filters and the condition that select the messages of `sink`. `consumed` are the
+    /// subject filters of the original durable.
     pub(super) fn selection(&self, sink: &str, consumed: &[String]) -> SinkSelection {
+        // One condition for each route to the sink. An empty string is always true.
         let mut alternatives = Vec::new();
         let mut subjects = Some(Vec::new());
         let mut depends_on_subject_only = true;
@@ -142,6 +151,7 @@ impl Routing {
             alternatives.push(terms.join(" && "));
             subjects = subjects.map(|known| [known, route.subjects_within(consumed)].concat());
         }
+        // A default target also gets the messages that no other route matches, on any subject.
         if self.fallback().iter().any(|target| target.sink() == sink) {
             let others = self.routes.iter().filter(|route| !route.leads_to(sink));
             let terms: Vec<_> = others.map(Route::negation).collect();
@@ -157,7 +167,7 @@ impl Routing {
         }
     }
 
-    /// A line for each part of the policy that jetsink does not have.
+    /// Returns a warning for each routing feature in use that jetsink lacks.
     pub(super) fn left_out(&self, consumed: &[String]) -> Vec<String> {
         let mut lines = Vec::new();
         let is_routed = |filter: &String| {
@@ -213,6 +223,7 @@ impl Route {
         subject.chain(self.conditions.beyond_subject()).collect()
     }
 
+    /// Returns a CEL expression that is true if the route does not match.
     fn negation(&self) -> String {
         match self.terms().join(" && ") {
             always if always.is_empty() => "false".to_owned(),
@@ -222,6 +233,7 @@ impl Route {
 }
 
 impl Conditions {
+    /// Returns a CEL expression for each condition other than the subject.
     fn beyond_subject(&self) -> Vec<String> {
         let mut terms = Vec::new();
         for (field, values) in [
@@ -272,7 +284,7 @@ impl<T> OneOrMany<T> {
     }
 }
 
-/// `None`: every subject matches.
+/// Returns a CEL expression that matches the subject pattern, or `None` if every subject matches.
 fn subject_term(pattern: &str) -> Option<String> {
     if pattern == ">" {
         return None;
@@ -289,7 +301,7 @@ fn subject_term(pattern: &str) -> Option<String> {
     Some(format!("subject.matches({})", literal(regex)))
 }
 
-/// One text can hold several labels, separated by semicolons.
+/// Returns a CEL test for each label. One string can hold several labels, separated by semicolons.
 fn label_terms(labels: &Value) -> Vec<String> {
     let texts = texts(labels);
     let labels = texts.iter().flat_map(|text| text.split(';')).map(str::trim);
@@ -309,12 +321,12 @@ fn texts(values: &Value) -> Vec<String> {
     }
 }
 
-/// Strings and lists of JSON are also literals of CEL.
+/// Formats a string or a list as a CEL literal, which has the same syntax as JSON.
 fn literal(value: impl Into<Value>) -> String {
     value.into().to_string()
 }
 
-/// The pattern of the subjects that match both.
+/// Returns the pattern for the subjects that match both patterns, or `None` if no subject does.
 fn intersection(left: &str, right: &str) -> Option<String> {
     let mut left = left.split('.');
     let mut right = right.split('.');
@@ -332,7 +344,8 @@ fn intersection(left: &str, right: &str) -> Option<String> {
     Some(tokens.join("."))
 }
 
-/// The patterns without those that another covers, if they are filters that a server accepts.
+/// Drops each pattern that another pattern covers. Returns `None` if none is left or some still
+/// overlap, since a server refuses overlapping filters.
 fn disjoint(mut patterns: Vec<String>) -> Option<Vec<String>> {
     patterns.sort();
     patterns.dedup();

@@ -6,7 +6,8 @@ use super::keys::KEYS;
 use super::translate::{Equivalent, Translation, translate};
 use crate::config::{self, Environment, Loaded};
 
-/// What jetsink makes of a configuration of nats-sinks: the text, the keys that it leaves out, and the settings.
+/// Translates a nats-sinks configuration. Returns the TOML, the keys that were left out, and the
+/// loaded settings.
 fn import(theirs: &Value) -> (String, Vec<String>, Loaded) {
     let Translation { settings, left_out } = translate(theirs.as_object().unwrap());
     let text = super::sections_as_toml(&settings).unwrap();

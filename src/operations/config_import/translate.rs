@@ -1,4 +1,7 @@
-//! Translates a configuration of nats-sinks with the table of keys.
+//! Translates a configuration of nats-sinks (`theirs`) into settings for jetsink (`ours`).
+//!
+//! It walks through the JSON and looks each key up in [`KEYS`]. A key that cannot be translated is
+//! *left out*, with a message that tells the user what to do instead.
 
 use std::time::Duration;
 
@@ -14,37 +17,42 @@ use crate::base::secret::server_url::{self, UserInfo};
 use crate::base::value::{duration, size};
 use crate::config::insert;
 
-/// What jetsink has for a key.
+/// The way to translate one key of nats-sinks. Unless stated otherwise, the first field is the name
+/// of the jetsink setting that gets the value.
 pub(super) enum Equivalent {
-    /// This key.
+    /// Copies the value, and converts sizes and durations to jetsink's notation.
     Is(&'static str),
-    /// This key, for a value that has jetsink's form already.
+    /// Copies a value unchanged that was already built from several keys.
     Combined(&'static str),
-    /// This key, with other names for some values.
+    /// Renames the value by these pairs of their name and our name. Other values are lowercased.
     Named(&'static str, &'static [(&'static str, &'static str)]),
-    /// This key. Null means "none", and not "not set".
+    /// Like `Is`, but null becomes an empty string instead of leaving the setting unset.
     Text(&'static str),
-    /// This key, a list. Null is an empty one, and a text alone is a list too.
+    /// Copies a list. Null becomes an empty list, and a string becomes a list of one.
     List(&'static str),
-    /// This list of tables.
+    /// Translates each table in a list, such as a list of rules.
     Tables(&'static str),
-    /// This table of templates.
+    /// Copies a table of strings and escapes their braces, which jetsink would read as
+    /// placeholders.
     Templates(&'static str),
-    /// This key for a URL, or the second one for a file with a URL that has credentials or a query.
+    /// Copies a URL. A URL with credentials or a query is a secret, so the second setting names a
+    /// file for it instead.
     Url(&'static str, &'static str),
-    /// The servers, and the authentication that a URL can have.
+    /// Splits server URLs into addresses and credentials.
     Servers,
-    /// This key for a file with the secret, and the name of the file.
+    /// Points the setting to a file, named by the second field, into which the user must put the
+    /// secret.
     Secret(&'static str, &'static str),
-    /// jetsink always does as with this value. For other values: what to do instead.
+    /// jetsink has no setting, and behaves as with the value in the first field. The second field
+    /// is the advice for any other value.
     Always(&'static str, &'static str),
-    /// jetsink always does as with any of these texts. For others: what to do instead.
+    /// Like `Always`, with several acceptable values.
     OneOf(&'static [&'static str], &'static str),
-    /// jetsink does not have it. What to do instead.
+    /// jetsink lacks the feature. The field is the advice.
     Never(&'static str),
 }
 
-/// The settings of jetsink, and a line for each key that is not among them.
+/// The settings for jetsink, and a message for each key that was left out.
 pub(super) struct Translation {
     pub(super) settings: JsonTable,
     pub(super) left_out: Vec<String>,
@@ -54,7 +62,8 @@ pub(super) fn translate(theirs: &JsonTable) -> Translation {
     translate_named(theirs, None)
 }
 
-/// `sink_name`: `sink` is the one of this name among several.
+/// Translates a configuration. If its sink is one of several in a fan-out, `sink_name` identifies
+/// that sink in messages and in the names of secret files.
 pub(super) fn translate_named(theirs: &JsonTable, sink_name: Option<&str>) -> Translation {
     let sink = theirs
         .get("sink")
@@ -143,6 +152,7 @@ struct Translator {
 }
 
 impl Translator {
+    /// Translates every key of the table at the path `at`, including the defaults that it omits.
     fn table(&mut self, at: &str, theirs: &JsonTable, ours: &mut JsonTable) {
         let join = |name: &str| {
             if at.is_empty() {
@@ -166,6 +176,7 @@ impl Translator {
         }
     }
 
+    /// Translates one key, given by its full path, into `ours`, or reports it as left out.
     fn key(&mut self, key: &str, value: &Value, ours: &mut JsonTable) {
         let path = self.path(key);
         let is_section = value.is_object() || value.is_null();
@@ -204,7 +215,7 @@ impl Translator {
             .iter()
             .any(|table| path.starts_with(table))
         {
-            // In a list of tables, a name is that within its table.
+            // Within a list of tables, `ours` is one of the tables, so the key is relative to it.
             let our_key = path.rsplit_once("[].").map_or(&*path, |(_, name)| name);
             if !value.is_null() {
                 insert(ours, our_key, in_our_form(key, value));
@@ -214,7 +225,8 @@ impl Translator {
         }
     }
 
-    /// The key as the table of keys has it: `rules[0].key` is `rules[].key` there, and `sink.path` is `sink.file.path`.
+    /// Returns the key in the notation of [`KEYS`]: `rules[0].key` becomes `rules[].key`, and
+    /// `sink.path` becomes `sink.file.path` for a file sink.
     fn path(&self, key: &str) -> String {
         let is_digit = |sign: char| sign.is_ascii_digit();
         let path = key
@@ -263,7 +275,7 @@ impl Translator {
             (Equivalent::Tables(our_key), _) => self.tables(our_key, key, value, ours),
             (Equivalent::Templates(our_key), _) => {
                 let escaped = value.to_string().replace('{', "{{").replace('}', "}}");
-                // The braces of the table itself are no text.
+                // Undo the doubling of the JSON object's own outer braces.
                 let table = escaped
                     .strip_prefix('{')
                     .and_then(|text| text.strip_suffix('}'));
@@ -296,7 +308,7 @@ impl Translator {
         }
     }
 
-    /// Adds tables to a list, which can have tables of another key already.
+    /// Translates a list of tables and appends them to `our_key`, which another key may have begun.
     fn tables(&mut self, our_key: &str, key: &str, theirs: &Value, ours: &mut JsonTable) {
         let pointer = format!("/{}", our_key.replace('.', "/"));
         let list = Value::Object(ours.clone())
@@ -342,7 +354,8 @@ impl Translator {
         insert(ours, "nats.servers", servers.into());
     }
 
-    /// The secret itself appears nowhere.
+    /// Sets `our_key` to the path of a secret file, and asks the user to write that file. The
+    /// secret itself is never copied or printed.
     fn secret(&mut self, our_key: &str, file: &str, key: &str, ours: &mut JsonTable) {
         // Each rule and each sink has a secret of its own.
         let rule_index = key.split(['[', ']']).nth(1);
@@ -353,7 +366,7 @@ impl Translator {
         insert(ours, our_key, file.into());
     }
 
-    /// For a key of a named sink: that name, and what follows `sink` in the key.
+    /// If the key belongs to a sink of a fan-out, returns the sink's name and the key after `sink`.
     fn within_named_sink<'key>(&self, key: &'key str) -> Option<(&str, &'key str)> {
         Some((self.sink_name.as_deref()?, key.strip_prefix("sink")?))
     }
@@ -369,7 +382,8 @@ impl Translator {
     }
 }
 
-/// A value in the form that jetsink reads. The keys of nats-sinks end with the unit.
+/// Converts a value to jetsink's notation. A number gets the unit with which its key ends, such as
+/// `_ms` or `_bytes`.
 fn in_our_form(key: &str, value: &Value) -> Value {
     let per_second = if key.ends_with("_ms") { 1000.0 } else { 1.0 };
     match value {
@@ -393,7 +407,7 @@ fn in_our_form(key: &str, value: &Value) -> Value {
     }
 }
 
-/// A value of the table of keys: JSON, or else text.
+/// Parses the text as JSON, or takes it as a string if that fails.
 fn json(text: &str) -> Value {
     serde_json::from_str(text).unwrap_or_else(|_| text.into())
 }

@@ -1,6 +1,7 @@
-//! Records as rows of CSV, safe to open in a spreadsheet.
+//! Encodes records as rows of CSV that are safe to open in a spreadsheet.
 //!
-//! The crate csv cannot quote single fields, which tells an empty string from a missing value.
+//! An empty string is quoted and a missing value is not, so readers can tell them apart. The crate
+//! `csv` is not used because it cannot choose the quoting per field.
 
 use std::borrow::Cow;
 
@@ -112,8 +113,8 @@ impl CsvEncoder {
 }
 
 impl CsvColumn {
-    /// A string without its quotes, any other JSON as it is written. `None` for a missing value
-    /// and for `null`.
+    /// Returns the column's text for a record: a string without its quotes, or any other JSON as it
+    /// is written. Returns `None` for a missing value and for `null`.
     fn cell<'a>(
         &self,
         record: &'a Record,
@@ -141,7 +142,8 @@ impl CsvColumn {
     }
 }
 
-/// A text as it is, and binary data in the envelope of records.
+/// Returns the cell for the whole payload. Text stays as it is, and binary data is wrapped in a
+/// JSON object with Base64.
 fn whole_body(record: &Record) -> Result<Option<Cow<'_, str>>, Refusal> {
     if record.body != Body::Present {
         return Ok(None);
@@ -167,7 +169,9 @@ fn is_formula(text: &str) -> bool {
     has_formula_start && !is_signed_number()
 }
 
-/// Quotes also semicolons and tabs, at which spreadsheets in many languages split a line.
+/// Appends one field, quoted if necessary. Semicolons and tabs need quotes too, because
+/// spreadsheets in many locales split at them. `needs_escape` adds an apostrophe, which disables a
+/// formula.
 fn write_field(text: &str, needs_escape: bool, out: &mut Vec<u8>) {
     let is_special = |byte: u8| matches!(byte, b',' | b'"' | b'\n' | b'\r' | b';' | b'\t');
     if !(needs_escape || text.is_empty() || text.bytes().any(is_special)) {

@@ -38,7 +38,8 @@ enum LineFormat {
 }
 
 impl ExportEncoder {
-    /// `table` is that of the configuration's sink. Its columns apply unless the layout has some.
+    /// Prepares to write to `file`. `table` describes the table of the configured sink, whose
+    /// columns apply unless `layout` names its own.
     pub(super) fn new(
         layout: ExportLayout,
         table: Option<TableOutline>,
@@ -72,7 +73,8 @@ impl ExportEncoder {
         })))
     }
 
-    /// The inner error rejects this record only.
+    /// Writes one record. The inner error rejects only this record, and the outer error ends the
+    /// export.
     pub(super) fn write(&mut self, record: &Record) -> Result<Result<(), Refusal>, ExportError> {
         match self {
             Self::Text(lines) => Ok(lines.write(record)?),
@@ -126,7 +128,8 @@ impl LineOutput {
     }
 }
 
-/// The columns of the request, or else those of the configuration.
+/// Returns the columns of `--column`, or else the configured table. Fails if that table has several
+/// rows per message, which an export does not support.
 fn chosen_table(
     requested: Vec<ColumnFlag>,
     configured: Option<TableOutline>,

@@ -1,6 +1,7 @@
-//! `--last N`: finds the sequence from which a range has N matches.
+//! `jetsink export --last N`: finds where to start so that the last N matching messages are
+//! exported. A message matches if it passes the filters and the pipeline's stages.
 //!
-//! A stream can only be read forwards, so the search reads ever longer windows from its end.
+//! A stream can only be read forwards, so the search steps back from its end in growing windows.
 
 use std::ops::RangeInclusive;
 
@@ -12,12 +13,13 @@ use super::reader::{BatchReceiver, ExportReader};
 use super::stages::MessageStages;
 use crate::nats::Batch;
 
-/// Each window is this many times longer than the window after it.
+/// Each step back reads this many times more sequences than the previous step.
 const WIDENING_FACTOR: u64 = 4;
 
 /// Collects the sequences of the messages that pass the stages.
 struct MatchCollector<'a> {
     stages: &'a MessageStages,
+    /// With `--last-per-subject`, the sequence of the last message of each subject.
     latest: Option<&'a LatestSequences>,
     matches: RoaringTreemap,
 }
@@ -25,6 +27,8 @@ struct MatchCollector<'a> {
 impl BatchReceiver for MatchCollector<'_> {
     async fn receive(&mut self, batch: Batch) -> Result<(), ExportError> {
         for message in batch.messages {
+            // The reader may return a newer message in place of one that was replaced meanwhile. It
+            // counts at the replaced message's sequence, which is within the range.
             let noted = self.latest.and_then(|latest| latest.sequence_for(&message));
             let sequence = noted.unwrap_or(message.sequence);
             let is_subject_exact = !batch.inexact_subjects.contains(&message.sequence);
@@ -36,7 +40,7 @@ impl BatchReceiver for MatchCollector<'_> {
     }
 }
 
-/// Returns the end of the range that has `count` matches, or the whole range if it has fewer.
+/// Returns the tail of `range` that has `count` matches, or the whole range if it has fewer.
 pub(super) async fn narrow(
     reader: &ExportReader<'_>,
     range: RangeInclusive<u64>,

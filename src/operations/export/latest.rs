@@ -1,4 +1,5 @@
-//! `--last-per-subject`: which message is the last of each subject.
+//! `jetsink export --last-per-subject`: a first pass over the stream notes the last sequence of
+//! each subject here, and a second pass exports those messages.
 
 use std::collections::HashMap;
 use std::ops::RangeInclusive;
@@ -33,7 +34,8 @@ impl LatestSequences {
         self.0.contains_key(subject)
     }
 
-    /// The sequence that was noted for the subject of a message, which can be newer.
+    /// Returns the sequence that was noted for the message's subject. The message itself can be
+    /// newer.
     pub(super) fn sequence_for(&self, message: &StreamMessage) -> Option<u64> {
         self.0.get(&message.subject).copied()
     }
@@ -42,6 +44,7 @@ impl LatestSequences {
         self.0.values().max().copied()
     }
 
+    /// Returns the noted sequences that lie in the range.
     pub(super) fn within(&self, range: &RangeInclusive<u64>) -> RoaringTreemap {
         self.0
             .values()

@@ -94,7 +94,7 @@ pub(crate) enum ExportError {
         "--last-per-subject can hold {0} subjects, and the stream has more; choose some with --subject"
     )]
     TooManySubjects(usize),
-    /// Ends the read. The result of the writer replaces this error.
+    /// The writer thread has ended, so reading stops. Users see the writer's own result instead.
     #[error("the output takes no more records")]
     OutputClosed,
 }
@@ -111,8 +111,8 @@ impl From<ParquetFileError> for ExportError {
     }
 }
 
-/// Exports the range, and names each rejected message in a note. Nothing is acknowledged, and no
-/// consumer remains.
+/// Exports the requested messages to `target`, and reports each rejected message to `progress`.
+/// Nothing is acknowledged, and no consumer remains on the server.
 pub(crate) async fn export(
     connection: &Connection,
     request: ExportRequest<'_>,
@@ -136,7 +136,7 @@ pub(crate) async fn export(
     let reader = ExportReader {
         scanner: &scanner,
         filter: subjects.server_filter(),
-        // `--follow` shows the newer message anyway.
+        // With `--follow`, the message that replaced another arrives later anyway.
         wants_current_values: !range.has_end() && !range.follows,
         progress: &*progress,
         stop,
@@ -144,7 +144,7 @@ pub(crate) async fn export(
     let open_stages =
         || MessageStages::open(&scanner.stream().config, request.pipeline, subjects.clone());
     let stages = open_stages()?;
-    // The search has its own stages, so that the report counts no message twice.
+    // The search for `--last` has its own stages, so that the report counts no message twice.
     let search_stages = range.last.map(|_| open_stages()).transpose()?;
     let (file, partial) = target.create()?;
     let table = request
@@ -170,8 +170,8 @@ pub(crate) async fn export(
     })
 }
 
-/// Narrows `sequences` to the selected messages, and gives those to the writer. Returns what the
-/// stream has removed meanwhile.
+/// Narrows `sequences` for `--last` and `--last-per-subject`, and sends the messages to the writer.
+/// Returns whether the stream removed selected messages before they were read.
 async fn copy(
     reader: &ExportReader<'_>,
     range: &ExportRange,

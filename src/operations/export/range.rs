@@ -1,4 +1,4 @@
-//! Turns times and sequences into the sequences to read.
+//! The part of a stream that an export selects, and its conversion to a range of sequences.
 
 use std::ops::RangeInclusive;
 
@@ -18,7 +18,7 @@ pub(crate) struct ExportRange {
     pub(crate) last_per_subject: bool,
     /// Only this many messages from the end, counting those that pass the stages.
     pub(crate) last: Option<u64>,
-    /// Afterwards, every new message.
+    /// Whether the export continues with new messages as they arrive (`--follow`).
     pub(crate) follows: bool,
 }
 
@@ -28,10 +28,11 @@ impl ExportRange {
         self.until.is_some() || *self.sequences.end() < u64::MAX
     }
 
-    /// The sequences of the range that the stream spans in this state.
+    /// Returns the sequences to read, limited to those that the stream has in `state`.
     ///
-    /// Each time becomes one boundary, and messages are not compared with it later. So adjacent
-    /// ranges leave no message out, even if the server's clock was set back.
+    /// `since` and `until` are each converted to a sequence once, instead of being compared with
+    /// every message. So two adjacent exports leave no message out, even if the server's clock was
+    /// set back.
     pub(super) async fn resolve(
         &self,
         pages: &StreamPages,

@@ -1,4 +1,8 @@
 //! Reads the messages that an export selects: a range, the last of each subject, or new messages.
+//!
+//! The stream keeps changing during an export. In a key-value bucket, an update can remove a key's
+//! previous message before it is read. The reader then fetches the new message, so that the key is
+//! not missing from the export.
 
 use std::ops::RangeInclusive;
 
@@ -12,7 +16,7 @@ use crate::operations::progress::ProgressReporter;
 
 /// Takes the batches of a read.
 pub(super) trait BatchReceiver: Send {
-    /// An error ends the read.
+    /// Handles one batch. An error ends the read.
     fn receive(&mut self, batch: Batch) -> impl Future<Output = Result<(), ExportError>> + Send;
 }
 
@@ -21,15 +25,16 @@ pub(super) struct ExportReader<'a> {
     pub(super) scanner: &'a StreamScanner<'a>,
     /// The subject filter for the server.
     pub(super) filter: Option<String>,
-    /// Whether the newest message of a subject stands in for a message that it has replaced.
+    /// Whether to read a subject's newest message if the selected message was replaced meanwhile.
     pub(super) wants_current_values: bool,
     pub(super) progress: &'a dyn ProgressReporter,
     pub(super) stop: &'a CancellationToken,
 }
 
 impl ExportReader<'_> {
-    /// Reads a range. With `latest`, reads only those messages of the range, without deletes.
-    /// Returns what the stream has removed meanwhile.
+    /// Sends the messages of `range` to the receiver. With `latest`, it sends only the last message
+    /// of each subject, and omits deletes. Returns whether the stream removed messages before they
+    /// were read.
     pub(super) async fn read(
         &self,
         range: RangeInclusive<u64>,
@@ -62,7 +67,8 @@ impl ExportReader<'_> {
         Ok(Removed::NoneSeen)
     }
 
-    /// Finds the last message of each subject in the range. Also returns whether subjects can be missing.
+    /// Finds the last message of each subject in the range. Also returns whether subjects may be
+    /// missing, because the stream removed messages during the search.
     pub(super) async fn find_latest(
         &self,
         range: RangeInclusive<u64>,
@@ -91,7 +97,8 @@ impl ExportReader<'_> {
         Ok((latest, Removed::NoneSeen))
     }
 
-    /// Reads the messages from the sequence `first` on as they arrive, and returns why that has ended.
+    /// Sends messages to the receiver as they arrive, from the sequence `first` on. It only ends
+    /// with an error, which is `Interrupted` after a signal.
     pub(super) async fn follow(
         &self,
         first: u64,
@@ -108,6 +115,7 @@ impl ExportReader<'_> {
         ended
     }
 
+    /// Passes each batch of the scan through `prepare` to the receiver, and then closes the scan.
     async fn drain(
         &self,
         scan: &mut Scan<'_>,
@@ -127,6 +135,7 @@ impl ExportReader<'_> {
         ended
     }
 
+    /// Passes the newest message of each subject through `prepare` to the receiver.
     async fn read_newest(
         &self,
         mut subjects: Vec<String>,
@@ -153,6 +162,7 @@ impl ExportReader<'_> {
     }
 }
 
+/// Drops the messages that mark a key as deleted.
 fn remove_deletes(batch: &mut Batch) {
     let source = SourceNames::shared("", "");
     batch.messages.retain(|message| {

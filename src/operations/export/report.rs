@@ -15,6 +15,7 @@ pub(crate) struct ExportReport {
     /// The sequences that the request stands for. The range can be empty.
     pub(crate) sequences: RangeInclusive<u64>,
     pub(crate) written: ExportCounts,
+    /// Whether the stream removed selected messages before they could be read.
     pub(crate) removed: Removed,
 }
 
@@ -24,7 +25,7 @@ pub(crate) struct ExportCounts {
     pub(crate) exported: u64,
     /// Messages that the transform skipped, and deletion markers.
     pub(crate) skipped: u64,
-    /// Skipped messages that lack a field of `where`.
+    /// The messages that were skipped because they lack a field that the `where` filter reads.
     pub(crate) lacking_field: u64,
     pub(crate) rejected: BTreeMap<ReasonCode, u64>,
     /// Exported messages that violate a policy in mode `warn`.

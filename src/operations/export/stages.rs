@@ -1,4 +1,6 @@
-//! Makes a record of a stored message, as a pipeline would on the way to its sink.
+//! Turns a stored message into the record to export. If the export has a configuration, the message
+//! passes that pipeline's stages (checks, transform and encryption), as it would on its way to the
+//! sink.
 
 use std::sync::Arc;
 
@@ -23,8 +25,11 @@ pub(super) struct MessageStages {
     subjects: ExportSubjects,
     source: Arc<SourceNames>,
     previewer: Option<Previewer>,
+    /// Whether the transform has a `where` filter.
     has_where: bool,
+    /// Whether the server writes deletion markers to this stream. They are not exported.
     skips_markers: bool,
+    /// Whether the pipeline's durable delivers only headers.
     omits_bodies: bool,
 }
 
@@ -65,7 +70,8 @@ impl MessageStages {
         })
     }
 
-    /// See [`Previewer::take_lacking_field_count`].
+    /// Returns and resets the number of messages that were skipped because they lack a field that
+    /// `where` reads.
     pub(super) fn take_lacking_field_count(&self) -> u64 {
         self.previewer
             .as_ref()
@@ -82,7 +88,8 @@ impl MessageStages {
             .collect()
     }
 
-    /// Whether the message counts for `--last`. A delete passes `where` without matching it.
+    /// Whether the message counts towards `--last N`. Deletes always pass a `where` filter, so they
+    /// do not count if there is one.
     pub(super) fn is_match(&self, message: StreamMessage, is_subject_exact: bool) -> bool {
         self.run(message, is_subject_exact)
             .is_ok_and(|ExportableRecord { record, .. }| {
@@ -91,6 +98,8 @@ impl MessageStages {
             })
     }
 
+    /// Returns the record for a message, or the reason why it is not exported. `is_subject_exact`
+    /// is false if the stored subject is not valid UTF-8.
     pub(super) fn run(
         &self,
         mut message: StreamMessage,
@@ -112,7 +121,7 @@ impl MessageStages {
         if self.omits_bodies {
             omit_body(&mut envelope);
         }
-        // A delivery has its headers in this order, so both ways to read give the same record.
+        // A durable's deliveries have sorted headers, and the export should give the same record.
         envelope.headers.sort_by_name();
         let Some(previewer) = &self.previewer else {
             return Ok(ExportableRecord {

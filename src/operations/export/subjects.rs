@@ -28,8 +28,9 @@ impl ExportSubjects {
         }
     }
 
-    /// One filter that matches at least the selected messages; `None` if only `>` does. A request
-    /// for a stored message takes only one filter, and so does a consumer of nats-server 2.9.
+    /// Returns one filter that covers all selected subjects, or `None` if that would be `>`. The
+    /// server takes only one filter in a request for a stored message, and in a consumer of version
+    /// 2.9. [`select`](Self::select) then drops the surplus.
     pub(super) fn server_filter(&self) -> Option<String> {
         let patterns = if self.requested.is_empty() {
             &self.of_pipeline
@@ -45,7 +46,7 @@ impl ExportSubjects {
         Some(format!("{partition}{filter}"))
     }
 
-    /// The subject as the stages see it, if it is selected.
+    /// Returns the subject without its partition token, or `None` if the filters exclude it.
     pub(super) fn select(&self, stored: String) -> Option<String> {
         let partition = self.is_partitioned.then(|| partition_of(&stored));
         let subject = without_partition(stored, partition.flatten());

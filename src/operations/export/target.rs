@@ -32,7 +32,8 @@ pub(super) struct PartialFile {
 }
 
 impl ExportTarget {
-    /// The target with this name. A named pipe or a device is opened at once, which can block.
+    /// Inspects `path` and returns its kind of target. An existing file is an error unless
+    /// `may_replace` is set. A named pipe or a device is opened at once, which can block.
     pub(crate) fn at(path: &Path, may_replace: bool) -> Result<Self, ExportError> {
         let path = expand_home(path).into_owned();
         let cannot_create = |error| ExportError::Create(path.clone(), error);
@@ -53,7 +54,8 @@ impl ExportTarget {
         }
     }
 
-    /// The file to write to, and what gives that file its name if it has none yet.
+    /// Returns the file to write to. For a new or replaced file, that is a temporary file, and the
+    /// returned [`PartialFile`] renames it at the end.
     pub(super) fn create(self) -> Result<(File, Option<PartialFile>), ExportError> {
         let (path, old_permissions) = match self {
             Self::Open(file) => return Ok((file, None)),
@@ -83,7 +85,8 @@ impl ExportTarget {
 }
 
 impl PartialFile {
-    /// Gives the synced file its name, and syncs that name.
+    /// Renames the temporary file to the target and syncs the directory. The caller has synced the
+    /// data.
     pub(super) fn persist(self) -> Result<(), ExportError> {
         let renamed = if self.replaces {
             self.temporary.persist(&self.path)
@@ -97,7 +100,7 @@ impl PartialFile {
             }
             Err(error) => return Err(ExportError::Create(self.path, error)),
         }
-        // The file is whole either way, and some file systems cannot sync a folder.
+        // The file is whole either way, and some file systems cannot sync a directory.
         let _best_effort =
             File::open(directory_of(&self.path)).and_then(|directory| directory.sync_all());
         Ok(())

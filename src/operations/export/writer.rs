@@ -17,7 +17,8 @@ use crate::nats::Batch;
 use crate::nats::StreamMessage;
 use crate::operations::progress::ProgressReporter;
 
-/// Room for a whole pull, so that the reader can send the next pull at once.
+/// The queue holds all batches of one pull request, so the reader can send the next request at
+/// once.
 const QUEUED_BATCHES: usize = 4;
 
 /// The handle of the thread. If it is dropped, the thread ends after the queued batches.
@@ -35,7 +36,7 @@ enum WriterCommand {
 struct ExportThread {
     stages: MessageStages,
     progress: Arc<dyn ProgressReporter>,
-    /// The output is a file on disk, and not a pipe.
+    /// Whether to sync the output at the end, which a pipe does not need.
     syncs: bool,
     written: ExportCounts,
 }
@@ -87,6 +88,8 @@ impl BatchReceiver for ExportWriter {
 }
 
 impl ExportThread {
+    /// Writes all batches and returns the counts. A closed pipe, as after `| head`, is not an
+    /// error.
     fn run(
         mut self,
         encoder: ExportEncoder,

@@ -1,5 +1,8 @@
-//! What a configuration would do with a message: the real stages run, and the settings of the sink
-//! are asked. The sink stays closed, and nothing is written.
+//! A dry run of a pipeline for one message, as `jetsink explain`, `test`, `audit` and `export` need
+//! it.
+//!
+//! The real stages run: the checks, the transform and the encryption, which together form the
+//! *gate*. The sink's settings then predict a refusal or the rows. The sink is never opened.
 
 #[cfg(test)]
 mod tests;
@@ -29,23 +32,26 @@ pub(crate) enum PreviewStages {
     TransformOnly,
 }
 
-/// The keys that a preview may read for its stages.
+/// The cryptographic keys that a preview may read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PreviewKeys {
     All,
-    /// Bodies are encrypted for keys that nobody has.
+    /// Bodies are encrypted with dummy keys.
     ExceptEncryption,
-    /// As `ExceptEncryption`, and `hash` acts as `mask`.
+    /// Bodies are encrypted with dummy keys, and the transform masks values instead of hashing
+    /// them.
     SignaturesOnly,
 }
 
-/// What a preview asks the settings of the sink.
+/// How much of the sink's behaviour a preview predicts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SinkCheck {
     Nothing,
-    /// What the sink refuses whatever its destination is like.
+    /// Predicts the refusals that follow from the settings alone, whatever the destination
+    /// contains.
     Refusals,
-    /// Also the rows in a table with the declared column types. An existing table can have others.
+    /// Also builds the rows, using the configured column types. An existing table can have other
+    /// types.
     DeclaredTypes,
 }
 
@@ -53,7 +59,7 @@ pub(crate) enum SinkCheck {
 pub(crate) struct Previewer {
     /// All stages but encryption.
     gate: Gate,
-    /// Runs apart, so that a preview has the body before encryption too.
+    /// Encryption runs separately, so that a preview also has the unencrypted body.
     encryption: Gate,
     sink: Box<SinkTable>,
 }
@@ -100,8 +106,8 @@ impl Previewer {
         Self::with_gate(settings, settings.gate.clone(), stages, keys)
     }
 
-    /// For the messages of one subject. Reads only the keys and schemas of the rules for that
-    /// subject, and never a key for encryption.
+    /// Opens a previewer for one subject. It reads only the keys and schemas of the rules for that
+    /// subject, and never an encryption key.
     pub(crate) fn for_subject(
         settings: &Settings,
         subject: &str,
@@ -111,6 +117,7 @@ impl Previewer {
         Self::with_gate(settings, for_subject(&settings.gate, subject), stages, keys)
     }
 
+    /// Turns off the parts of `gate` that `stages` and `keys` exclude, and opens the rest.
     fn with_gate(
         settings: &Settings,
         mut gate: GateSettings,
@@ -143,7 +150,7 @@ impl Previewer {
         })
     }
 
-    /// What the pipeline would do with this delivery.
+    /// Runs the stages on a message, and returns what the pipeline would do with it.
     pub(crate) fn preview(&self, envelope: Envelope, sink_check: SinkCheck) -> Preview {
         let mut record = Record::new(envelope);
         let judgement = self.gate.check_record(&record);
@@ -185,17 +192,18 @@ impl Previewer {
         }
     }
 
-    /// How often each path has matched in the previews so far.
+    /// Returns how often each configured field path has matched in the previews so far.
     pub(crate) fn readings(&self) -> Vec<MatchReport> {
         self.gate.readings()
     }
 
-    /// See [`Gate::take_lacking_field_count`].
+    /// Returns and resets the number of messages that were skipped because they lack a field that
+    /// `where` reads.
     pub(crate) fn take_lacking_field_count(&self) -> u64 {
         self.gate.take_lacking_field_count()
     }
 
-    /// See [`Gate::missing_columns`].
+    /// Returns a suggested line of `columns` for each field that was found to have no column.
     pub(crate) fn missing_columns(&self) -> Vec<String> {
         self.gate.missing_columns()
     }

@@ -1,5 +1,9 @@
-//! Compares an archive with a destination that already has records. The sink recognizes most
-//! messages that it has, but not the original of a redriven copy, nor what a folder has forgotten.
+//! Keeps a restore from storing messages twice in a destination that already has records.
+//!
+//! A sink normally recognizes the messages that it has stored, with two exceptions. If a dead
+//! letter was redriven, the sink has the message under the sequence of the republished copy, and
+//! would store the original too. And a sink that writes to a directory forgets records that are
+//! older than its `dedup_horizon`.
 
 use roaring::RoaringTreemap;
 
@@ -10,7 +14,7 @@ use crate::delivery::Sink;
 use crate::jetstream::preflight::DestinationHistory;
 use crate::sinks::{ReadBackError, SinkSettings, stored_sequences};
 
-/// What a destination has of the selected messages.
+/// The sequences in the restored range that the destination already has.
 #[derive(Debug, Default)]
 pub(super) struct AlreadyStoredMessages {
     stored: RoaringTreemap,
@@ -19,7 +23,8 @@ pub(super) struct AlreadyStoredMessages {
 }
 
 impl AlreadyStoredMessages {
-    /// Refuses a restore that is known to double records, and warns of one that may.
+    /// Reads which messages the destination has. Fails if it has a redriven copy in place of its
+    /// original. Adds a warning if it cannot be read, or has gaps that the restore would fill.
     pub(super) async fn compare(
         sink: &dyn SinkSettings,
         contents: &SelectedMessages,
@@ -78,7 +83,8 @@ impl AlreadyStoredMessages {
         })
     }
 
-    /// Refuses a directory that has records which its open `sink` no longer recognizes.
+    /// Fails if the directory has more records in the restored range than the open `sink`
+    /// remembers, since the forgotten messages would be stored again.
     pub(super) async fn check_deduplication(
         &self,
         sink: &dyn Sink,

@@ -1,4 +1,9 @@
-//! The selected messages in their order, and what the operator should know about them.
+//! The result of scanning an archive: the messages to restore in sequence order, their statistics,
+//! and the warnings for the operator.
+//!
+//! A stream that is recreated, or loses writes, reuses its sequences and so begins a new *history*.
+//! An archive can hold several histories. Sorting by sequence would interleave them, so such a
+//! selection is refused.
 
 use std::io;
 use std::ops::RangeInclusive;
@@ -25,16 +30,18 @@ pub(super) struct SelectedMessages {
     /// The subjects in the target stream; `None` if they are too many.
     pub(super) subjects: Option<FxHashSet<String>>,
     pub(super) sorted: SortedEntries,
-    /// The sequence of a kept envelope that the destination would put into a second envelope.
+    /// The first message that is restored still encrypted, and that the pipeline would encrypt
+    /// again.
     pub(super) encrypted_twice: Option<u64>,
     /// Whether the archiving pipeline has a transform today, if that is known.
     pub(super) has_transform: Option<bool>,
     pub(super) decryptor: Decryptor,
-    /// The sequences of originals, each with that of a redriven copy.
+    /// For each message that was republished from a dead letter, its original sequence and its own.
     pub(super) redriven: Vec<(u64, u64)>,
     /// Messages that had a time to live.
     pub(super) with_ttl: u64,
-    /// Files and folders of the archive that were not read, since their names are not those of records.
+    /// The number of files and directories that were skipped because they are not named like
+    /// archive files.
     pub(super) unread: u64,
 }
 
@@ -47,19 +54,23 @@ pub(crate) struct RestoreSummary {
     pub(crate) bytes: u64,
     pub(crate) first: Identity,
     pub(crate) last: Identity,
+    /// The sequences of all selected messages.
     pub(super) selected: RoaringTreemap,
-    /// Further records of the same messages.
+    /// The number of records that were dropped because they repeat a message.
     pub(crate) duplicates: u64,
     pub(crate) encrypted: u64,
+    /// The number of JSON bodies whose line breaks seem to have become spaces in the archive.
     pub(crate) flattened: u64,
     pub(crate) transformed: u64,
+    /// The number of messages whose archive format does not say whether they were transformed.
     pub(crate) maybe_transformed: u64,
-    /// What is left out, in words.
+    /// A description of the damaged records and files that are left out.
     pub(crate) problems: Option<String>,
 }
 
 impl RestoreSummary {
-    /// `None` without a message.
+    /// Counts the sorted messages. Returns `None` if there are none, and fails if they mix
+    /// histories.
     pub(super) fn of(
         sorted: &SortedEntries,
         stream: &str,
@@ -106,7 +117,8 @@ impl RestoreSummary {
         self.maybe_transformed += has(MAY_BE_TRANSFORMED);
     }
 
-    /// If the time goes back, the later history has the lower sequences, and so the first message.
+    /// Builds the error for `next`, which belongs to another history. The error names one message
+    /// of each history, in the order of their timestamps.
     fn mixed_with(&self, next: Identity) -> RestoreObstacle {
         let (earlier, later) = if next.stored_at < self.first.stored_at {
             (next, self.first)
@@ -126,12 +138,12 @@ impl RestoreSummary {
         self.first.sequence..=self.last.sequence
     }
 
-    /// When the messages were stored, with room for the clocks of a cluster.
+    /// Returns the period in which the messages were stored, with a margin for clock skew.
     pub(super) const fn times(&self) -> RangeInclusive<Timestamp> {
         Timestamp(self.first.stored_at.0.saturating_sub(CLOCK_SKEW))..=self.last.stored_at
     }
 
-    /// The sequences between the first and the last message that are not restored.
+    /// Returns how many sequences between the first and the last message are not restored.
     pub(crate) const fn absent_sequences(&self) -> u64 {
         self.last.sequence - self.first.sequence - (self.messages - 1)
     }
@@ -139,8 +151,9 @@ impl RestoreSummary {
 
 /// Whether `next` cannot follow `previous` in the history that begins with `first`.
 ///
-/// Within one history the time goes back when a clock is set or another server leads. So that alone
-/// proves nothing, and two of three further signs are needed.
+/// A repeated sequence proves that. An earlier timestamp alone does not, because clocks are
+/// adjusted and leaders change. It needs two of three further signs: a gap in the sequences, a step
+/// back beyond the clock skew, and a time before the first message.
 fn is_other_history(first: Identity, previous: Identity, next: Identity) -> bool {
     if next.sequence == previous.sequence {
         return true;
@@ -157,7 +170,7 @@ fn is_other_history(first: Identity, previous: Identity, next: Identity) -> bool
 }
 
 impl SelectedMessages {
-    /// The message whose head the reader has just returned, with its body decrypted.
+    /// Reads and decrypts the message whose `head` the reader has just returned.
     pub(super) fn message(
         &self,
         reader: &mut SortedReader<'_>,
@@ -170,7 +183,8 @@ impl SelectedMessages {
         Ok(message)
     }
 
-    /// Says what is left out, and which bodies may differ from the published ones.
+    /// Returns warnings about what is left out, and about bodies that may differ from the published
+    /// bodies.
     pub(super) fn warnings(&self) -> Vec<String> {
         let summary = &self.summary;
         let mut warnings = Vec::new();
@@ -194,7 +208,8 @@ impl SelectedMessages {
                 counted(count, "redriven message")
             ));
         }
-        // An envelope that a producer has made may be meant to get a second envelope.
+        // This is only a warning: a body that its producer encrypted may be meant to be encrypted
+        // again.
         if let Some(sequence) = self.encrypted_twice {
             warnings.push(format!(
                 "message {sequence} is already encrypted, and the pipeline encrypts such payloads a \
@@ -219,7 +234,8 @@ impl SelectedMessages {
         warnings
     }
 
-    /// Says that the format hides whether a transform has changed the messages.
+    /// Returns a warning if the messages may have been transformed and their format does not record
+    /// it.
     pub(super) fn transform_warning(&self) -> Option<&'static str> {
         match self.has_transform {
             _ if self.summary.maybe_transformed == 0 => None,

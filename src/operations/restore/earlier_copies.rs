@@ -1,4 +1,6 @@
-//! Reads which messages an earlier restore has published to the target.
+//! Finds the messages that an earlier run of `jetsink restore` has published to the target stream,
+//! so that an interrupted restore continues without duplicates. Each published message is a *copy*,
+//! whose `Nats-Msg-Id` names the archived *original*.
 //!
 //! The whole target is read, not only its end: a publish can fail while later ones succeed, and
 //! the stream's duplicate window has often passed when a restore is continued.
@@ -16,8 +18,10 @@ use crate::operations::progress::{PhaseGuard, ProgressReporter};
 /// The identities of more copies than fit here are ordered on disk.
 const MEMORY_BYTES: usize = 8 << 20;
 
-/// What stands for the durable in the message ids. After a purge the operator must ignore more of
-/// the target. The ids then change, so the duplicate window does not drop the purged messages.
+/// Returns the text that a restore puts in the durable's place in its message ids.
+///
+/// It includes the value of `--ignore-up-to`, which the operator must raise after purging the
+/// target. That changes the ids, so the server does not drop the new copies as duplicates.
 pub(super) fn durable_name(ignored_up_to: u64) -> String {
     format!("{}{ignored_up_to}", Origin::RESTORE_PREFIX)
 }
@@ -25,15 +29,17 @@ pub(super) fn durable_name(ignored_up_to: u64) -> String {
 /// The selected messages that the target has.
 #[derive(Debug)]
 pub(super) struct EarlierCopies {
-    /// Their sequences in the source.
+    /// The sequences of their originals.
     pub(super) present: RoaringTreemap,
-    /// The target is known up to this sequence.
+    /// The last sequence of the target that has been read or is ignored.
     pub(super) read_up_to: u64,
-    /// How many missing messages are older than one that the target has.
+    /// The number of missing messages that will be out of order, because the target has a later
+    /// message.
     pub(super) overtaken: u64,
 }
 
-/// Refuses a target that has removed messages after `ignored_up_to` from its beginning.
+/// Fails if the target no longer begins at or before the first message after `ignored_up_to`, since
+/// the removed messages could have been copies. Also fails if `ignored_up_to` is beyond its end.
 pub(super) fn refuse_removed(
     target: &StreamInfo,
     ignored_up_to: u64,
@@ -58,6 +64,7 @@ fn removed(target: &StreamInfo, sequence: u64) -> RestoreObstacle {
 }
 
 impl EarlierCopies {
+    /// Starts an empty search that ignores the target's messages up to this sequence.
     pub(super) fn after(ignored_up_to: u64) -> Self {
         Self {
             present: RoaringTreemap::new(),
@@ -103,6 +110,8 @@ impl EarlierCopies {
         Ok(())
     }
 
+    /// Walks through the selected messages and the found `copies` in sorted order, up to the
+    /// sequence `highest`. Each message is counted as present or overtaken.
     fn compare(
         &mut self,
         contents: &SelectedMessages,
@@ -131,10 +140,12 @@ impl EarlierCopies {
     }
 }
 
-/// The copies among the messages of the target, which are read without a gap.
+/// One pass over the target, which collects the original of each copy.
 struct CopySearch<'a> {
+    /// The name of the archived stream.
     source: &'a str,
     first: u64,
+    /// The next expected sequence of the target. A gap means that a message was removed.
     next: u64,
     sorter: ExternalSorter,
     /// The highest sequence of an original.
@@ -165,8 +176,9 @@ impl CopySearch<'_> {
     }
 }
 
-/// The archived message that a message with this id restores. The other origin headers name the
-/// first original, which is another message if the archived one was itself a copy.
+/// Returns the archived message that a message id names, if a restore of the stream `source` made
+/// the id. The origin headers cannot serve here: if the archived message was itself a copy, they
+/// name its first original.
 fn original_of(id: &str, source: &str) -> Option<Identity> {
     let origin = Origin::of_copy(id).filter(|origin| origin.stream == source)?;
     let (_, durable) = id.strip_prefix(COPY_ID)?.split_once('.')?;

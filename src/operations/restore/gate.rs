@@ -1,4 +1,8 @@
-//! The stages of a pipeline, without those that an archived message has passed for good.
+//! Runs a pipeline's stages (its *gate*: checks, transform and encryption) on restored messages.
+//!
+//! The pipeline that wrote the archive has already processed each message, and some stages cannot
+//! be repeated. A transform must not be applied twice. And a transformed or encrypted message was
+//! archived without its signature, so it would fail the signature check.
 
 use parking_lot::Mutex;
 
@@ -9,8 +13,7 @@ use crate::stages::authenticity::Authenticity;
 use crate::stages::transform::TransformSettings;
 use crate::stages::{Gate, GateError, GateSettings};
 
-/// What the archiving pipeline has done to a message. Both encryption and a transform remove the
-/// signature, which that pipeline could still verify.
+/// The change that the archiving pipeline made to a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ArchiveTreatment {
     Untouched,
@@ -18,11 +21,11 @@ pub(super) enum ArchiveTreatment {
     Transformed,
 }
 
-/// Judges each message by the treatment that was announced last. A replay checks a message when it
-/// is added, so the announcement is for exactly that message.
+/// Chooses one of three gates for each message, by the message's treatment.
 pub(super) struct RestoreGate {
     whole: Gate,
     without_signatures: Gate,
+    /// Omits both the signature check and the transform.
     without_transform: Gate,
     treatment: Mutex<ArchiveTreatment>,
 }
@@ -45,6 +48,8 @@ impl RestoreGate {
         })
     }
 
+    /// Sets the treatment of the next message, for which the `Gate` trait has no parameter. A
+    /// restore checks one message at a time, and calls this right before each.
     pub(super) fn announce(&self, treatment: ArchiveTreatment) {
         *self.treatment.lock() = treatment;
     }
@@ -73,7 +78,8 @@ impl delivery::Gate for RestoreGate {
     }
 }
 
-/// The new record must say that it is transformed, or the next restore would transform it again.
+/// Marks the record as transformed, so that a restore from the new sink does not transform it
+/// again.
 fn as_transformed(effect: Effect) -> Effect {
     match effect {
         Effect::Unchanged => Effect::Changed(Box::default()),

@@ -1,8 +1,12 @@
-//! Relates an archive to the stream that the server has now, and to the rows of a table with a key.
+//! Checks that an archive can safely be restored into a table that keeps one row per key.
 //!
-//! Such a table keeps, for each key, the row of the later stream and then of the higher sequence.
-//! That is right only if the sink knows which stream the messages are from, and if sequences of
-//! one stream are compared.
+//! Such a table decides which of two messages is newer by the creation time of their streams, and
+//! then by their sequences. An archive does not record the creation time. Moreover, a stream that
+//! was recreated or lost writes reuses its sequences, and so begins a new *history*.
+//!
+//! This file finds out whether the archived stream still exists, and chooses a creation time for it
+//! if not. It refuses a table with rows of another history, where old values could replace new
+//! ones.
 
 use std::sync::Arc;
 
@@ -18,15 +22,17 @@ use crate::sinks::{
 
 /// Tables round times by less than this many nanoseconds.
 const ROUNDING_NANOS: i64 = 1_000_000;
-/// A table takes creation times that are closer than a millisecond for one stream.
+/// Two milliseconds in nanoseconds. This keeps two creation times safely apart, since a table
+/// treats times within one millisecond as the same stream.
 const EPOCH_DISTANCE: i64 = 2_000_000;
 
-/// Which stream the archived messages are from.
+/// Whether the server still has the stream that the archived messages came from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ArchivedStream {
-    /// The one that the server has.
+    /// The server's current stream stored the messages.
     Present,
-    /// One that is gone, or a part of its history that the server has lost.
+    /// The stream was deleted, or has lost this part of its history. A current stream of the same
+    /// name is its *successor*.
     Gone {
         /// When the present stream of this name was created, and since when it is known to exist.
         successor: Option<(Timestamp, Timestamp)>,
@@ -34,6 +40,8 @@ pub(super) enum ArchivedStream {
 }
 
 impl ArchivedStream {
+    /// Decides by comparing the last archived message with the server's message of that sequence.
+    /// If that cannot be read, it is enough that the stream is old enough to have stored it.
     pub(super) async fn of(
         connection: &Connection,
         summary: &RestoreSummary,
@@ -61,9 +69,11 @@ impl ArchivedStream {
         })
     }
 
-    /// What the sink is told about a stream that is gone. Its creation time is not archived, so one
-    /// is chosen that lets the table continue the rows that it has of that stream, and lets the
-    /// messages of the successor replace them.
+    /// Returns the creation time that the sink should assume for a stream that is gone, or `None`
+    /// if the stream is present.
+    ///
+    /// The time is late enough to cover the table's existing rows of that stream. It is before the
+    /// successor's creation, so the successor's messages replace the restored rows.
     pub(super) fn age(self, summary: &RestoreSummary, table: KeyedTableState) -> Option<StreamAge> {
         let Self::Gone { successor } = self else {
             return None;
@@ -71,7 +81,7 @@ impl ArchivedStream {
         let ended = successor.map_or_else(|| SystemClock.now(), |(_, since)| since);
         let ended = Timestamp(ended.0.saturating_sub(EPOCH_DISTANCE));
         let created = match table {
-            // By this time a later restore recognizes the rows.
+            // A later restore recognizes the rows by this creation time.
             KeyedTableState::New => summary.first.stored_at,
             KeyedTableState::WithoutTimes => summary.last.stored_at,
             KeyedTableState::WithTimes => ended,
@@ -84,9 +94,10 @@ impl ArchivedStream {
     }
 }
 
-/// What a table has of the stream.
+/// The kind of rows that the table has for streams of this name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum KeyedTableState {
+    /// The table is missing, or has no such rows.
     New,
     /// Rows with the times of their messages.
     WithTimes,
@@ -94,7 +105,8 @@ pub(super) enum KeyedTableState {
     WithoutTimes,
 }
 
-/// Refuses a table with a key, unless it is new or its rows fit the history of the archive.
+/// Reads the table and returns its state. Fails if its rows are, or may be, from another history
+/// than the archive.
 pub(super) async fn check_table(
     sink: &dyn SinkSettings,
     source: &Arc<SourceNames>,
@@ -137,7 +149,9 @@ pub(super) async fn check_table(
     if !all.has_untimed {
         return Ok(KeyedTableState::WithTimes);
     }
-    // No other stream of this name can have been created between the first and the last message.
+    // Rows without timestamps are safe only if their stream's creation time lies between the first
+    // and the last archived message. No other stream of this name can have been created then, so an
+    // earlier restore of these messages wrote them.
     let before = Timestamp(summary.first.stored_at.0.saturating_sub(EPOCH_DISTANCE));
     let earlier = read(before, Timestamp(0)).await.map_err(unknown)?;
     let not_later = read(summary.last.stored_at, Timestamp(0)).await;
@@ -151,7 +165,8 @@ pub(super) async fn check_table(
     Ok(KeyedTableState::WithoutTimes)
 }
 
-/// The rows of the streams that were created between these times, and of the one before them.
+/// Selects the rows of the streams that were created between `stream_existed_at` and
+/// `stream_created`, and of the last stream before them.
 const fn scope(stream_created: Timestamp, stream_existed_at: Timestamp) -> ReadScope {
     ReadScope {
         sequences: 0..=u64::MAX,
@@ -160,13 +175,17 @@ const fn scope(stream_created: Timestamp, stream_existed_at: Timestamp) -> ReadS
     }
 }
 
-/// What the rows of a table show.
+/// Visits the rows of a table, and collects the signs of another history.
 struct RowHistory {
+    /// The first archived message.
     first: Identity,
+    /// The last archived message.
     last: Identity,
     archived_stream: ArchivedStream,
     count: u64,
+    /// A row is from another history.
     has_foreign: bool,
+    /// A row has no timestamp.
     has_untimed: bool,
     /// A row can be from the stream that has followed the archived one.
     has_successor: bool,
@@ -185,9 +204,11 @@ impl RowHistory {
         }
     }
 
-    /// Whether the sequence and the time of a row disagree about its place among the messages. The
-    /// row of a redriven message is later than its sequence says, which is harmless as long as the
-    /// sink can ask the stream.
+    /// Whether a row is from another history, because its sequence and its timestamp put it on
+    /// different sides of an archived message.
+    ///
+    /// A redriven message has its original's sequence and a later timestamp. So a late row is
+    /// accepted while the stream is present, since the sink can then ask the stream.
     fn is_foreign(&self, sequence: u64, stored_at: i64) -> bool {
         let is_too_early = |message: Identity| {
             sequence >= message.sequence && stored_at < message.stored_at.0 - ROUNDING_NANOS

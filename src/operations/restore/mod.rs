@@ -6,10 +6,18 @@
 //!
 //! | file | what it does |
 //! |---|---|
-//! | `scan`, `contents` | read the selected records; count them, and notice mixed histories |
-//! | `sorter`, `spooled` | order them by identity, on disk if they are many; their form there |
-//! | `to_stream`, `target`, `earlier_copies`, `publisher` | plan a restore into a stream; check that stream; read what it has already; publish |
-//! | `to_pipeline`, `gate`, `keyed`, `catch_up` | plan and run a restore into a sink; choose the stages for each record; check a table with a key; check a destination with records |
+//! | `scan` | reads the selected records |
+//! | `sorter` | orders the messages, on disk if they are many |
+//! | `spooled` | encodes a message for the sorter |
+//! | `contents` | counts the messages, and detects that the stream has reused sequences |
+//! | `to_stream` | plans and runs a restore into a stream |
+//! | `target` | checks that stream |
+//! | `earlier_copies` | finds the messages that an earlier run has published |
+//! | `publisher` | publishes the remaining messages |
+//! | `to_pipeline` | plans and runs a restore into a sink |
+//! | `gate` | chooses the stages for each message |
+//! | `keyed` | checks a table that keeps one row per key |
+//! | `catch_up` | checks a destination that already has records |
 
 mod catch_up;
 mod contents;
@@ -41,7 +49,7 @@ use crate::sinks::archive::Archive;
 use crate::stages::GateError;
 use crate::stages::encryption::Decryptor;
 
-/// What to restore.
+/// The archive to read, the messages to select from it, and how to treat them.
 pub(crate) struct RestoreSource {
     pub(crate) archives: Archives,
     pub(crate) selection: RestoreSelection,
@@ -52,7 +60,7 @@ pub(crate) struct RestoreSource {
     pub(crate) allows_partial: bool,
 }
 
-/// The places that are read together.
+/// The archives of one restore. A partitioned pipeline can have one for each partition.
 pub(crate) struct Archives {
     places: Vec<Archive>,
     /// Whether the pipeline that writes them has a transform today; `None` if it is not known.
@@ -60,7 +68,7 @@ pub(crate) struct Archives {
 }
 
 impl Archives {
-    /// A folder, a file or a bucket.
+    /// Opens the archive at this address: a directory, a file or a bucket.
     pub(crate) fn at(address: &str) -> Result<Self, RestoreError> {
         Ok(Self {
             places: vec![Archive::at(address)?],
@@ -68,7 +76,7 @@ impl Archives {
         })
     }
 
-    /// What a pipeline has written, with all its partitions.
+    /// Opens the archives that a pipeline and its partitions write to.
     pub(crate) fn of_pipeline(settings: &Settings) -> Result<Self, RestoreError> {
         let mut pipelines = settings.pipelines();
         pipelines.dedup_by(|next, previous| next.sink == previous.sink);
@@ -237,7 +245,7 @@ fn is_selected(filters: &[SubjectPattern], subject: &str) -> bool {
     filters.is_empty() || filters.iter().any(|filter| filter.matches(subject))
 }
 
-/// A size or a count, as reports and files have it.
+/// Converts a size or a count, saturating on overflow.
 fn as_u64(number: usize) -> u64 {
     u64::try_from(number).unwrap_or(u64::MAX)
 }

@@ -1,10 +1,10 @@
-//! Publishes messages in their order, many at a time, and stops at the first failure.
+//! Publishes restored messages to the target stream in order, with many in flight, and stops at the
+//! first failure. It never retries: the next run reads the target and publishes what is missing.
 //!
-//! A killed process leaves a prefix of the messages in the stream, since one connection keeps their
-//! order. After any other failure, messages that were in flight may be stored behind a missing one.
-//! A condition such as `Nats-Expected-Last-Sequence` would not prevent that, since a message of
-//! another publisher can take the missing place, and it would break `republish`
-//! (docs/internals/architecture.md). So nothing is sent again here: the next run reads what is missing.
+//! One connection keeps the order, so a killed process leaves a gapless prefix of the messages.
+//! After any other failure, messages that were in flight may be stored after a gap. The header
+//! `Nats-Expected-Last-Sequence` would not prevent that, since another publisher's message can fill
+//! the gap, and it would break `republish` (docs/internals/architecture.md).
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -45,6 +45,7 @@ pub(super) enum RestorePublishError {
 
 /// A message that was sent.
 struct SentCopy {
+    /// Matches the server's response with this message.
     ticket: Ticket,
     /// Its sequence in the source.
     sequence: u64,
@@ -60,7 +61,8 @@ pub(super) struct RestorePublisher<'a> {
     known_end: u64,
     max_in_flight: usize,
     pacer: Pacer,
-    /// Begins with the oldest message that is not confirmed, so a lost one soon stops the others.
+    /// The sent messages, from the oldest unconfirmed message on. If a confirmation is lost, the
+    /// window fills up and publishing stops.
     window: VecDeque<SentCopy>,
     bytes_in_flight: usize,
     duplicates: usize,
@@ -134,8 +136,9 @@ impl<'a> RestorePublisher<'a> {
         Ok(())
     }
 
+    /// Waits until the rate limit allows the next message.
     async fn keep_pace(&mut self) -> Result<(), RestorePublishError> {
-        // There is time to learn of a failure before more is sent.
+        // Read confirmations while waiting, to notice a failure before more is sent.
         while !self.window.is_empty()
             && let Some(due) = self.pacer.due()
             && let Ok(confirmed) = timeout_at(due, self.confirm_next()).await
@@ -147,6 +150,7 @@ impl<'a> RestorePublisher<'a> {
         Ok(())
     }
 
+    /// Waits for one confirmation, verifies it, and advances the window.
     async fn confirm_next(&mut self) -> Result<(), RestorePublishError> {
         let Some((ticket, Answer::Published(response))) =
             self.requests.next(CONFIRMATION_TIMEOUT).await?
@@ -168,9 +172,11 @@ impl<'a> RestorePublisher<'a> {
         Ok(())
     }
 
-    /// A duplicate is stored if it came after the target was read, as the messages do that a killed
-    /// restore had in flight. More duplicates than those come from a restore that is running. It can
-    /// get further ahead than the duplicate window reaches, so this one gives way.
+    /// Checks that the target stream stored the message after `known_end`.
+    ///
+    /// Up to [`MAX_IN_FLIGHT`] duplicates are normal, because a killed restore's last messages can
+    /// arrive late. More duplicates mean that another restore is running. That restore could get
+    /// further ahead than the server's duplicate window reaches, so this restore stops.
     fn verify(&mut self, sequence: u64, stored: Stored) -> Result<(), RestorePublishError> {
         let stored = self
             .target

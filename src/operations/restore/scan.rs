@@ -1,4 +1,6 @@
-//! Reads the archive once, and keeps the selected records that can be restored.
+//! The first step of a restore: reads the archive once, checks that each selected record can be
+//! restored, and hands it to a sorter, which orders the messages by sequence. Nothing is published
+//! yet, so damage is found before anything has changed.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -23,7 +25,7 @@ use crate::sinks::RestoreTarget;
 use crate::sinks::archive::{ArchiveScope, ArchiveVisitor, ArchivedBody, ArchivedRecord};
 use crate::stages::encryption::{DecryptError, EncryptionSettings};
 
-/// More messages than this are ordered on disk.
+/// The sorter spills to disk beyond this size.
 const MEMORY_BYTES: usize = 16 << 20;
 /// The most subjects that are remembered.
 const MAX_SUBJECTS: usize = 10_000;
@@ -33,12 +35,12 @@ const MAX_NAMED: usize = 10;
 const PROGRESS_STEP: u64 = 1024;
 
 const TTL_HEADER: &str = "Nats-TTL";
-/// The most redriven copies that are compared with the destination: 16 MiB.
+/// The most redriven copies that are remembered, which takes 16 MB.
 const MAX_REDRIVEN: usize = 1_000_000;
 /// The most unread files that are named.
 const MAX_NAMED_UNREAD: u64 = 1000;
 
-/// What the destination asks of the messages.
+/// The properties of the destination that the scan checks each message against.
 pub(super) struct DestinationRequirements<'a> {
     /// The name of the consumer in the restored messages.
     pub(super) durable: &'a str,
@@ -46,7 +48,8 @@ pub(super) struct DestinationRequirements<'a> {
     pub(super) filters: &'a [SubjectPattern],
     /// The stream that must be able to store each message.
     pub(super) target: Option<&'a RestoreTarget>,
-    /// The subject in that stream depends only on the subject in the archive.
+    /// Whether the subject in the target depends only on the archived subject. Then one check per
+    /// subject is enough.
     pub(super) maps_subjects: bool,
     /// The rules by which the destination encrypts bodies.
     pub(super) encryption: Option<&'a EncryptionSettings>,
@@ -73,17 +76,18 @@ enum RecordFlaw {
     Refused(String),
 }
 
+/// Visits the records of the archive, and collects the messages and their problems.
 struct ArchiveScan<'a> {
     source: &'a RestoreSource,
     requirements: &'a DestinationRequirements<'a>,
     progress: &'a dyn ProgressReporter,
-    /// `None` until the stream is known.
+    /// The stream and durable names for the restored messages; `None` until the stream is known.
     names: Option<Arc<SourceNames>>,
     other_streams: BTreeSet<String>,
     sorter: ExternalSorter,
     /// The subject and headers of the current record, encoded for the sorter.
     prefix: Vec<u8>,
-    /// Subjects in the archive whose copies the target captures.
+    /// The archived subjects that the target stream is already known to accept.
     captured: FxHashSet<String>,
     /// Subjects of the copies, up to one more than [`MAX_SUBJECTS`].
     subjects: FxHashSet<String>,
@@ -91,11 +95,14 @@ struct ArchiveScan<'a> {
     flawed_records: u64,
     damaged_files: u64,
     named_problems: usize,
+    /// The first message that the destination would encrypt a second time.
     encrypted_twice: Option<u64>,
+    /// For each message that was republished from a dead letter, its original sequence and its own.
     redriven: Vec<(u64, u64)>,
     with_ttl: u64,
     unread: u64,
-    /// Why the scan has ended the read.
+    /// The error that stopped the scan. It is kept here because a visitor can only return an I/O
+    /// error.
     failure: Option<RestoreError>,
 }
 
@@ -175,7 +182,8 @@ impl ArchiveScan<'_> {
             && is_selected(self.requirements.filters, record.subject)
     }
 
-    /// The names for a record of this stream; `None` if it is not the selected stream.
+    /// Returns the source names for a record of `stream`, or `None` if the operator chose another
+    /// stream. Without a choice, the first record decides, and a second stream is an error.
     fn names_for(
         &mut self,
         stream: Option<&str>,
@@ -207,7 +215,8 @@ impl ArchiveScan<'_> {
         Ok(None)
     }
 
-    /// Whether the destination would put a kept envelope into a second envelope.
+    /// Whether the body stays encrypted (`--keep-encrypted`) and the destination would encrypt it
+    /// again.
     fn would_encrypt_twice(&self, record: &ArchivedRecord<'_>) -> bool {
         let (ArchivedBody::Exact(body) | ArchivedBody::Json(body)) = record.body else {
             return false;
@@ -221,6 +230,7 @@ impl ArchiveScan<'_> {
             && spooled::is_encrypted(body)
     }
 
+    /// Hands a selected record to the sorter, or counts it as flawed.
     fn add(&mut self, record: &ArchivedRecord<'_>) -> Result<(), RestoreError> {
         if !self.is_in_range(record) {
             return Ok(());
@@ -246,7 +256,8 @@ impl ArchiveScan<'_> {
         Ok(())
     }
 
-    /// Notes the headers that the preview speaks of. The prefix is that of this record.
+    /// Notes whether the record has a time to live or is a redriven copy, for the warnings to the
+    /// operator. `self.prefix` must already hold this record's headers.
     fn note_headers(&mut self, record: &ArchivedRecord<'_>, names: &Arc<SourceNames>) {
         if !record.headers.contains(ORIGIN_HEADERS[0]) && !record.headers.contains(TTL_HEADER) {
             return;
@@ -263,7 +274,8 @@ impl ArchiveScan<'_> {
         }
     }
 
-    /// Writes the prefix of a record, and returns its flags and its body.
+    /// Checks that a record can be restored, and encodes its subject and headers into
+    /// `self.prefix`. Returns its flags, such as `IS_ENCRYPTED`, and its body.
     fn examine<'record>(
         &mut self,
         record: &ArchivedRecord<'record>,
@@ -274,7 +286,7 @@ impl ArchiveScan<'_> {
             ArchivedBody::Json(_) if is_object_chunk(record.subject) => {
                 return Err(RecordFlaw::ChangedChunk);
             }
-            // Indented JSON has a line break after its first bracket.
+            // A space after the first bracket suggests indented JSON that has lost its line breaks.
             ArchivedBody::Json(body @ [b'{' | b'[', b' ', ..]) => {
                 (IS_JSON_VALUE | LOOKS_FLATTENED, body)
             }
@@ -306,7 +318,8 @@ impl ArchiveScan<'_> {
         Ok((flags, body))
     }
 
-    /// Takes a record through all steps but the publish.
+    /// Decrypts the record and builds its copy for the target stream, to see whether either step
+    /// fails.
     fn dry_run(
         &mut self,
         record: &ArchivedRecord<'_>,
@@ -341,7 +354,7 @@ impl ArchiveScan<'_> {
         }
     }
 
-    /// What is left out, in words; `None` if nothing is.
+    /// Describes the records and files that cannot be restored, if there are any.
     fn problems(&self) -> Option<String> {
         let mut problems = Vec::new();
         if self.flawed_records > 0 {
@@ -355,7 +368,8 @@ impl ArchiveScan<'_> {
         (!problems.is_empty()).then(|| problems.join(", and "))
     }
 
-    /// What the archive has instead of the selected messages.
+    /// Returns the end of the error message for an empty selection, which says what the archive
+    /// has.
     fn hint(&self) -> String {
         let streams: Vec<_> = self.other_streams.iter().map(String::as_str).collect();
         match (&self.names, streams.is_empty()) {

@@ -1,4 +1,5 @@
-//! Orders entries by identity and drops duplicates, in bounded memory.
+//! An external merge sort for the messages of a restore. It orders entries by identity (sequence,
+//! then timestamp) and drops duplicates, in bounded memory.
 //!
 //! Entries collect in a buffer. A full buffer is sorted and appended to one temporary file as a
 //! run, and a reader merges the runs. An archive is mostly in order, so most runs continue the
@@ -15,15 +16,15 @@ use super::as_u64;
 use crate::base::clock::Timestamp;
 use crate::message::envelope::Identity;
 
-/// The buffers of all runs together, unless there are very many runs.
+/// The memory that the read buffers of all runs share. Each run gets at least the minimum below.
 const MERGE_BYTES: usize = 16 << 20;
 const MIN_RUN_BUFFER_BYTES: usize = 4 << 10;
 const MAX_RUN_BUFFER_BYTES: usize = 256 << 10;
-/// Sequence, time, length and flags.
+/// The encoded size of an [`EntryHead`]: sequence, timestamp, length and flags.
 const HEAD_BYTES: u64 = 25;
 
-/// What is known of an entry without reading its content. Of several entries with one identity, the
-/// one with the lowest flags is kept.
+/// The fixed-size header before an entry's content. Of several entries with one identity, the entry
+/// with the lowest flags is kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct EntryHead {
     pub(super) identity: Identity,
@@ -38,6 +39,7 @@ pub(super) struct ExternalSorter {
     /// Each entry of the buffer, with the start of its content.
     entries: Vec<(EntryHead, usize)>,
     file: Option<File>,
+    /// The byte range of each sorted run.
     runs: Vec<Range<u64>>,
     last_written: Option<EntryHead>,
 }
@@ -112,6 +114,8 @@ impl ExternalSorter {
         writer.into_inner().map_err(io::IntoInnerError::into_error)
     }
 
+    /// Sorts the buffer, writes it to `out` and empties it. If its entries all sort after the
+    /// previous run, they extend that run.
     fn write_run(&mut self, out: &mut impl Write) -> io::Result<()> {
         self.entries.sort_unstable();
         let start = self.runs.last().map_or(0, |run| run.end);
@@ -184,7 +188,7 @@ impl SortedEntries {
     }
 }
 
-/// A part of the storage.
+/// Reads the bytes of one run.
 struct SortedRun<'a> {
     storage: &'a RunStorage,
     unread: Range<u64>,
@@ -221,6 +225,7 @@ pub(super) struct SortedReader<'a> {
 }
 
 impl SortedReader<'_> {
+    /// Moves to the next entry that is not a duplicate, and returns its head; `None` at the end.
     pub(super) fn next_head(&mut self) -> io::Result<Option<EntryHead>> {
         loop {
             if let Some((run, unread)) = self.current.take() {

@@ -1,5 +1,8 @@
-//! The form of a message in the sorter: subject, number of headers, each name and value, body.
-//! All but the body have their length before them. An encrypted body stays encrypted there.
+//! Encodes messages for the temporary file in which a restore sorts them, and decodes them again.
+//!
+//! An entry has the subject, the number of headers, each header's name and value, and the body.
+//! Every string is preceded by its length, and the body takes the rest. An encrypted body stays
+//! encrypted in the file.
 
 use std::io;
 use std::sync::Arc;
@@ -12,7 +15,9 @@ use crate::message::envelope::{
 };
 use crate::stages::encryption::{DecryptError, Decryptor, MessageName, is_envelope};
 
-// If an archive has a message in several forms, the one with the lowest flags is restored.
+// The flags of an entry. If an archive has a message in several forms, the form with the lowest
+// flags is restored, since it is closest to the published message.
+
 /// The body is to be decrypted.
 pub(super) const IS_ENCRYPTED: u8 = 1;
 /// The archive does not say whether a transform has changed the message.
@@ -24,11 +29,12 @@ pub(super) const LOOKS_FLATTENED: u8 = 8;
 /// A transform has changed the message.
 pub(super) const IS_TRANSFORMED: u8 = 16;
 
-/// A restore may be repeated. Some sinks look for a duplicate only if a message is a redelivery.
+/// Restored messages count as redeliveries, because a restore may be repeated and some sinks look
+/// for duplicates only on a redelivery.
 const DELIVERY_COUNT: u64 = 2;
 
-/// Replaces `out` by all that comes before the body. `headers` is the JSON object of a record.
-/// Returns `None` if it is malformed, or has a header that no client can send.
+/// Clears `out` and encodes the subject and headers into it. `headers` is the JSON object from the
+/// archive. Returns `None` if that is malformed, or has a header that no client can send.
 pub(super) fn write_prefix(subject: &str, headers: &str, out: &mut Vec<u8>) -> Option<()> {
     out.clear();
     write_part(subject, out)?;
@@ -65,7 +71,7 @@ fn write_part(text: &str, out: &mut Vec<u8>) -> Option<()> {
     Some(())
 }
 
-/// The message with this content.
+/// Decodes an entry into a message.
 pub(super) fn read(
     content: Vec<u8>,
     identity: Identity,
@@ -108,14 +114,16 @@ fn read_text(rest: &mut Bytes) -> Option<String> {
     String::from_utf8(read_part(rest)?.to_vec()).ok()
 }
 
-/// Whether a body is an encrypted envelope. The first bytes rule out nearly all other bodies.
+/// Whether a body is the JSON object that wraps an encrypted payload. Its first key begins with
+/// `_`, which rules out nearly all other bodies without parsing them.
 pub(super) fn is_encrypted(body: &[u8]) -> bool {
     let fields = body.trim_ascii_start().strip_prefix(b"{");
     fields.is_some_and(|fields| fields.trim_ascii_start().starts_with(b"\"_"))
         && json::strict(body).is_some_and(is_envelope)
 }
 
-/// Replaces the encrypted body of a message. A copy has the envelope of its original.
+/// Decrypts the body in place. A ciphertext is bound to the message that it was made for. That is
+/// either this message or, for a republished copy, the original that its headers name.
 pub(super) fn decrypt(message: &mut Envelope, decryptor: &Decryptor) -> Result<(), DecryptError> {
     let own = Origin {
         stream: &message.source.stream,

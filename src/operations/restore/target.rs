@@ -1,4 +1,6 @@
-//! Checks the stream that a restore publishes to.
+//! Checks the *target*, the stream that a restore publishes to. It must have room, and must not
+//! lead back to the *source*, the stream that was archived, whose consumers would get the messages
+//! twice.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -26,9 +28,9 @@ pub(super) async fn read(connection: &Connection, name: &str) -> Result<StreamIn
     }
 }
 
-/// Whether the target is the stream that stored the messages. A stream of the same name is another
-/// one if it is younger than they are. Servers can move the creation time forward, so only a stream
-/// that still has its first message can prove its age.
+/// Whether the target is the stream that stored the archived messages. A stream of the same name is
+/// a different stream if it was created after them. Servers can move the creation time forward, so
+/// only a stream that still has its first message can prove that.
 pub(super) fn is_source(target: &StreamInfo, summary: &RestoreSummary) -> bool {
     let is_younger =
         target.state.first_seq <= 1 && target.exists_since() > summary.last.stored_at.0;
@@ -60,6 +62,7 @@ pub(super) async fn refuse_feeding(
     };
     let mut warning = None;
     let mut visited = BTreeSet::new();
+    // Walk from the source through all streams that feed it, looking for the target.
     let mut pending = vec![source.to_owned()];
     while let Some(name) = pending.pop() {
         if name == target {
@@ -101,8 +104,8 @@ fn republished_subjects(destination: &str) -> Option<SubjectPattern> {
     SubjectPattern::parse(&tokens.join(".")).ok()
 }
 
-/// Refuses a target that would reject some of these messages for its size. Returns a warning if it
-/// would remove messages instead.
+/// Fails if the target's limits would make it reject some of the messages. Returns a warning if it
+/// would remove older messages instead.
 pub(super) fn check_room(
     target: &StreamInfo,
     messages: u64,
@@ -144,7 +147,8 @@ pub(super) fn check_room(
     )))
 }
 
-/// Warns of the messages that return although the source had removed them. An archive records no removal.
+/// Returns warnings about deleted or expired messages that the restore brings back. An archive does
+/// not record that the stream removed a message.
 pub(super) fn revival_warnings(
     target: &StreamInfo,
     contents: &SelectedMessages,
@@ -180,7 +184,8 @@ pub(super) fn revival_warnings(
     warnings
 }
 
-/// The consumers that get messages with these subjects; `None` if they cannot be listed.
+/// Returns the names of the target's consumers that would get restored messages, or `None` if they
+/// cannot be listed. If the `subjects` are unknown, every consumer counts.
 pub(super) async fn receiving_consumers(
     connection: &Connection,
     target: &StreamInfo,
@@ -193,7 +198,7 @@ pub(super) async fn receiving_consumers(
     let FetchResult::Found(consumers) = reader.consumers(&target.config.name).await else {
         return None;
     };
-    // Consumers filter on the subjects that the transform of the stream has made.
+    // A subject transform changes the subjects before consumers filter them, so they are unknown.
     let subjects = if target.config.subject_transform.is_none() {
         subjects
     } else {

@@ -26,10 +26,11 @@ use crate::stages::authenticity::Authenticity;
 /// The most rejected messages that are named.
 const MAX_NAMED_REJECTIONS: u64 = 100;
 
-/// How to write.
+/// The operator's options for a restore into a sink.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PipelineRequest {
-    /// What the operator says about records whose format does not tell.
+    /// The value of `--transformed`, for formats that do not record whether a message was
+    /// transformed.
     pub(crate) is_transformed: Option<bool>,
     /// Messages per second, instead of `delivery.rate_limit`.
     pub(crate) rate: Option<u32>,
@@ -40,7 +41,8 @@ pub(crate) struct PipelinePlan {
     settings: Settings,
     contents: SelectedMessages,
     gate: Arc<RestoreGate>,
-    /// What the sink is told about the stream, if the server no longer has it.
+    /// The creation time that the sink should assume for the stream, if the server no longer has
+    /// it.
     age: Option<StreamAge>,
     catch_up: AlreadyStoredMessages,
     rate: Option<u32>,
@@ -69,7 +71,8 @@ impl PipelinePlan {
         progress: &dyn ProgressReporter,
     ) -> Result<Self, RestoreError> {
         let mut settings = one_pipeline(whole)?;
-        // The pacer spaces the batches. This spaces the requests within one.
+        // The pacer only limits the rate of batches. This setting limits the requests within a
+        // batch.
         if let Some(rate) = request.rate {
             settings.delivery.rate_limit = Some(rate.into());
         }
@@ -130,6 +133,8 @@ impl PipelinePlan {
         let sink = settings.sink.chosen();
         let mut table = KeyedTableState::New;
         let mut catch_up = AlreadyStoredMessages::default();
+        // A keyed table must be able to tell which message is newer. Any other destination is
+        // checked for duplicates, unless the operator has chosen where to start.
         if sink.record_key().is_some() {
             table = keyed::check_table(sink, &contents.names, summary, archived_stream).await?;
             warnings.push(
@@ -193,6 +198,7 @@ impl PipelinePlan {
         written
     }
 
+    /// Passes each message through the stages, and writes full batches to the sink.
     async fn write(&self, run: &mut SinkRestoreRun<'_>) -> Result<(), RestoreError> {
         let phase = PhaseGuard::begin(run.progress, "writing", Some(run.total));
         let mut reader = self.contents.sorted.reader()?;
@@ -231,6 +237,7 @@ impl SinkRestoreRun<'_> {
         self.written.stored + self.written.skipped + self.written.rejected
     }
 
+    /// Writes the current batch once the rate allows it, and counts the results.
     async fn flush(&mut self) -> Result<(), RestoreError> {
         if self.batched == 0 {
             return Ok(());
@@ -264,7 +271,8 @@ impl SinkRestoreRun<'_> {
     }
 }
 
-/// The pipeline that stands for all partitions.
+/// Returns the first partition's settings, through which all messages are written. Fails if the
+/// partitions have different sinks.
 fn one_pipeline(settings: &Settings) -> Result<Settings, RestoreObstacle> {
     let mut pipelines = settings.pipelines().into_iter();
     let first = pipelines.next().ok_or(RestoreObstacle::SinkPerPartition)?;
@@ -274,7 +282,8 @@ fn one_pipeline(settings: &Settings) -> Result<Settings, RestoreObstacle> {
     Ok(first)
 }
 
-/// `is_transformed` is for records whose format does not tell.
+/// Returns what the archiving pipeline did to a record, according to its flags. `is_transformed`
+/// decides if the archive's format does not record it.
 const fn treatment(flags: u8, is_transformed: bool) -> ArchiveTreatment {
     if flags & IS_TRANSFORMED != 0 || (flags & MAY_BE_TRANSFORMED != 0 && is_transformed) {
         ArchiveTreatment::Transformed

@@ -1,4 +1,8 @@
 //! Plans and runs a restore into a stream.
+//!
+//! The *source* is the stream that was archived, and the *target* is the stream that gets the
+//! messages. The target may replace a lost source under the same name. Messages that an earlier run
+//! has published are skipped, so an interrupted restore can be repeated.
 
 use super::contents::SelectedMessages;
 use super::earlier_copies::{EarlierCopies, durable_name, refuse_removed};
@@ -15,8 +19,8 @@ use crate::nats::{Connection, Requests, StreamReader};
 use crate::operations::progress::{PhaseGuard, ProgressReporter};
 use crate::sinks::RestoreTarget;
 
-/// What a stream needs for a message at least, beside subject, headers and body: the origin
-/// headers, and its own record.
+/// The least overhead of a restored message in the stream: the headers that name its origin, and
+/// the server's own framing.
 const ADDED_BYTES: u64 = 200;
 /// Progress is reported after this many messages, unless the rate is limited.
 const PROGRESS_STEP: u64 = 256;
@@ -26,20 +30,21 @@ const PROGRESS_STEP: u64 = 256;
 pub(crate) struct StreamRequest {
     pub(crate) stream: String,
     pub(crate) subject: Template,
-    /// The operator knows that no message of the target up to this sequence is a selected one.
+    /// `--ignore-up-to`: the target is not searched for earlier copies up to this sequence.
     pub(crate) ignored_up_to: u64,
     /// Messages per second.
     pub(crate) rate: Option<u32>,
-    /// One message is in flight, so that no failure can change the order.
+    /// Whether only one message is in flight at a time, so that no failure can change the order.
     pub(crate) is_strict: bool,
 }
 
-/// How a pipeline that has stored the originals of the restored messages can continue.
+/// Where a pipeline that has already stored the originals should resume in the restored stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Continuation {
     /// At this sequence. The stream has only restored messages before it.
     At(u64),
-    /// The stream has so many other messages too, which a start after the restored ones could skip.
+    /// There is no safe sequence. The stream also has `others` messages that were not restored, and
+    /// a start after the restored messages could skip them.
     Mixed { others: u64 },
 }
 
@@ -55,7 +60,8 @@ pub(crate) struct StreamPlan {
 }
 
 impl StreamPlan {
-    /// Reads the archive and the target.
+    /// Reads the archive and the target, and collects warnings. Fails if the restore would be
+    /// unsafe.
     pub(crate) async fn new(
         connection: &Connection,
         source: RestoreSource,
@@ -86,7 +92,9 @@ impl StreamPlan {
         };
         let has_source_name = source.selection.stream.as_ref() == Some(name);
         if has_source_name && target.state.first_seq > 1 {
-            // An interrupted restore leaves such a stream too, if it replaces the values of keys.
+            // The target has the source's name and has removed messages, so it may be the source.
+            // If an interrupted restore filled it instead, the error about removed messages fits
+            // better.
             let first = StreamReader::new(connection, name)
                 .get(target.state.first_seq)
                 .await;
@@ -154,8 +162,8 @@ impl StreamPlan {
         self.contents.summary.messages - self.present()
     }
 
-    /// Where the pipelines of a replaced stream continue, once all messages are published. `None`:
-    /// the target is another stream, or cannot be read.
+    /// Returns where the source's pipelines should resume after the restore. Returns `None` if the
+    /// target does not replace the source, or cannot be read.
     pub(crate) async fn continuation(
         &self,
         connection: &Connection,
@@ -255,6 +263,8 @@ enum PublishInterruption {
     Changed(u64, String),
 }
 
+/// Returns the rules for building copies that the target accepts. Fails if nothing can be published
+/// to the target.
 fn rules_for(
     connection: &Connection,
     target: &StreamInfo,

@@ -11,8 +11,8 @@ const MAX_FIELDS: usize = 2000;
 const MAX_PATH_BYTES: usize = 200;
 const EVERY_ITEM: &str = "[*]";
 
-/// The paths of headers and of fields. Keys can be data, so only those are ever shown that resemble
-/// a name in the configuration.
+/// The paths of the sampled headers and fields. A JSON key can be private data, so a suggestion
+/// shows only the names that resemble a name in the configuration.
 #[derive(Debug, Default)]
 pub(super) struct SampledPaths(BTreeSet<String>);
 
@@ -54,7 +54,8 @@ impl SampledPaths {
         true
     }
 
-    /// The field that is most like this path, with `*` for each name that the path does not suggest.
+    /// Returns the sampled path that is most similar to `wanted`. Each name in it that resembles no
+    /// name in `wanted` is replaced by `*`.
     pub(super) fn nearest(&self, wanted: &str) -> Option<String> {
         // Not every setting takes `[*]`.
         let fields = self.0.iter().filter(|field| {
@@ -81,7 +82,8 @@ impl SampledPaths {
     }
 }
 
-/// How far a field is from the configured path; `None` if it is not similar.
+/// Returns the number of typos between two paths, or `None` if their roots differ or their last
+/// names are not similar.
 fn distance(wanted: &str, field: &str) -> Option<usize> {
     let wanted = names(wanted);
     let field = names(field);

@@ -3,8 +3,8 @@
 //! This is the dry run of `jetsink check --connect`. The runner's *trial* is something else: a real
 //! write after a failure.
 //!
-//! A sample proves no mistake, so its findings are for information, unless a table warns of a
-//! value. They have counts and paths, and no value of a message.
+//! A sample cannot prove a mistake, so the findings are informational, except for the warnings of
+//! the table check. They contain counts and field paths, but never a value from a message.
 
 mod fields;
 #[cfg(test)]
@@ -31,12 +31,14 @@ use crate::sinks::{RowCheck, TableOutline};
 use crate::stages::GateError;
 use crate::stages::watch::{MatchKind, MatchReport, SubjectRule, subject_rules};
 
-/// Fewer than the stages examine one by one, so that the counts are exact.
+/// The stages count path matches exactly only for their first messages. The sample stays below that
+/// limit.
 const SAMPLE_MESSAGES: u64 = 500;
 /// With a slow link or large messages, the sample has what was read within this time.
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Samples the messages that match `filters`.
+/// Previews recent messages that match `filters`, and returns the findings. `tables` checks their
+/// rows against the tables in the database.
 pub(crate) async fn run(
     connection: &Connection,
     settings: &Settings,
@@ -77,12 +79,12 @@ pub(crate) async fn run(
     trial.findings()
 }
 
-/// The counts so far.
+/// Previews sampled messages and accumulates their statistics.
 struct SampleTrial {
     previewer: Previewer,
     tables: RowCheck,
     table_warnings: Vec<Finding>,
-    /// The subjects of each table. `None` if the sink keeps the subject.
+    /// The subjects that go to each table, if no column stores the subject; otherwise `None`.
     dropped_subjects: Option<BTreeMap<String, BTreeSet<String>>>,
     all: SampleCounts,
     rules: Vec<(SubjectRule, SampleCounts)>,
@@ -93,7 +95,7 @@ struct SampleTrial {
     nulls: Vec<(String, u64)>,
     /// The fields before and after the transform.
     fields: SampledPaths,
-    /// Only those after it.
+    /// The fields after the transform.
     stored_fields: SampledPaths,
 }
 
@@ -125,10 +127,12 @@ impl SampleTrial {
         })
     }
 
+    /// Whether the configuration has any rule or field path to try.
     fn has_work(&self) -> bool {
         !self.rules.is_empty() || !self.previewer.readings().is_empty()
     }
 
+    /// Previews one message, and counts its outcome, its matching rules and its NULLs.
     fn add(&mut self, envelope: Envelope) {
         self.fields.add_headers(&envelope.headers);
         self.fields.add_body(&envelope.payload);
@@ -173,6 +177,7 @@ impl SampleTrial {
         }
     }
 
+    /// Checks the record against the table's real columns, and notes the warnings and the subject.
     fn try_in_table(&mut self, table: &str, record: &Record) -> Result<(), Refusal> {
         for warning in self.tables.try_record(table, record)? {
             if !self.table_warnings.contains(&warning) {
@@ -186,7 +191,7 @@ impl SampleTrial {
         Ok(())
     }
 
-    /// The counts, and then the possible mistakes.
+    /// Returns the statistics, followed by the possible mistakes in the configuration.
     fn findings(&self) -> Vec<Finding> {
         let sampled = counted(self.all.messages(), "sampled message");
         let mut counts = vec![format!("{sampled}: {}", self.all)];
@@ -245,6 +250,8 @@ impl SampleTrial {
             .collect()
     }
 
+    /// Describes a path or condition that matched no message, and suggests a similar field for a
+    /// path.
     fn without_match(&self, reading: &MatchReport) -> String {
         let text = reading.without_match(&counted(reading.counts.examined, "sampled message"));
         if matches!(reading.role, MatchKind::Keep | MatchKind::Condition) {
@@ -256,7 +263,8 @@ impl SampleTrial {
         }
     }
 
-    /// Says so if a stored field differs from a hidden one only in the case of letters.
+    /// Returns a warning if a rule hides a field such as `email`, while `Email` is stored
+    /// unchanged.
     fn left_in_other_case(&self, reading: &MatchReport, all: &[MatchReport]) -> Option<String> {
         if reading.role != MatchKind::Hide || reading.counts.matched == 0 {
             return None;
@@ -274,6 +282,7 @@ impl SampleTrial {
     }
 }
 
+/// Describes how often a path or condition matched.
 fn describe_matches(reading: &MatchReport) -> Option<String> {
     let MatchReport {
         key,

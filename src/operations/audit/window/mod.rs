@@ -1,5 +1,11 @@
-//! Matches the messages of some consecutive sequences with records and dead letters. The size of a
-//! window bounds the memory of an audit.
+//! Matches the messages of a range of sequences, the *window*, with their records and dead letters.
+//! An audit handles one window at a time, which bounds its memory.
+//!
+//! A window has one slot per sequence. The auditor first adds the stream's messages, then the dead
+//! letters and the sink's records. Finally, [`AuditWindow::finish`] gives each slot an outcome.
+//!
+//! A recreated stream repeats its sequences, so a record or dead letter counts only if its
+//! timestamp also fits the message.
 
 #[cfg(test)]
 mod tests;
@@ -35,13 +41,14 @@ pub(super) enum SequenceStatus {
 pub(super) struct DeliveryStatus {
     /// The position of the durable among the audited ones.
     pub(super) durable: u16,
-    /// The message may be before the start of the durable, since its time does not tell.
+    /// The durable started at the end of the stream, and the message was stored at about that time.
+    /// So the durable may never have delivered it.
     pub(super) is_near_start: bool,
-    /// The message may be unsettled.
+    /// The message is above the durable's ack floor, so it may still be unsettled.
     pub(super) is_above_floor: bool,
 }
 
-/// What the dead-letter stream says about a message. The greater value wins.
+/// Whether a message has a dead letter. If several variants apply, the last of them wins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum DeadLetterStatus {
     #[default]
@@ -50,13 +57,16 @@ pub(super) enum DeadLetterStatus {
     Present,
 }
 
+/// The facts that have been collected about one sequence.
 #[derive(Clone, Copy, Debug, Default)]
 struct SequenceSlot {
-    /// The timestamp of the message. If it is gone: that of the first record with its sequence.
+    /// The timestamp of the message or, if the message is gone, of the first record with its
+    /// sequence.
     stored_at: Timestamp,
     status: SequenceStatus,
-    /// How many records it must have; 0 if it is skipped.
+    /// The number of records that the message must have; 0 if the pipeline skips it.
     expected: u16,
+    /// The number of distinct records that the sink has for the message.
     found: u16,
     is_doubled: bool,
     letter: DeadLetterStatus,
@@ -64,6 +74,7 @@ struct SequenceSlot {
 
 #[derive(Debug)]
 pub(super) struct AuditWindow {
+    /// The sequence of the first slot.
     first: u64,
     slots: Vec<SequenceSlot>,
     /// Records with an earlier timestamp are from an earlier stream of this name.
@@ -72,7 +83,7 @@ pub(super) struct AuditWindow {
     warnings: AuditWarnings,
 }
 
-/// The messages whose outcome a window cannot tell.
+/// The messages that the windows leave undecided, for the later steps of the audit.
 #[derive(Debug, Default)]
 pub(super) struct UnaccountedSequences {
     /// The settled messages that have neither their records nor a dead letter.
@@ -82,7 +93,7 @@ pub(super) struct UnaccountedSequences {
 }
 
 impl AuditWindow {
-    /// `first` and `last` are less than [`WINDOW_SEQUENCES`] apart.
+    /// Creates the slots for `first..=last`, which must be at most [`WINDOW_SEQUENCES`] sequences.
     pub(super) fn new(first: u64, last: u64, earliest: Timestamp) -> Self {
         let length = usize::try_from(last - first + 1).unwrap_or_default();
         Self {
@@ -138,14 +149,16 @@ impl AuditWindow {
         Some(self.first + u64::try_from(index).ok()?)
     }
 
-    /// Counts the outcomes of these sequences, as far as the window can tell them.
+    /// Adds the outcome of each of the `sequences` to `tally`. A sequence whose outcome needs more
+    /// information goes into `unaccounted` instead.
     pub(super) fn finish(
         mut self,
         sequences: &RoaringTreemap,
         tally: &mut AuditTally,
         unaccounted: &mut UnaccountedSequences,
     ) {
-        // The durables that have left a trace of a message near their start.
+        // The durables that are known to have started. Once a message near a durable's start has a
+        // record or a dead letter, the durable must have delivered all later messages too.
         let mut started = BTreeSet::new();
         for sequence in sequences {
             let Some(&mut slot) = self.slot(sequence) else {
@@ -202,13 +215,14 @@ impl AuditWindow {
 }
 
 impl RecordVisitor for AuditWindow {
+    /// Counts a record of the sink in its slot, unless its timestamp belongs to another message.
     fn record(&mut self, record: StoredRecord) {
         let earliest = self.earliest;
         let Some(slot) = self.slot(record.sequence) else {
             return;
         };
         if slot.status == SequenceStatus::Gone && slot.found == 0 {
-            // Nothing else tells which message had this sequence.
+            // The message is gone, so its first record has to supply the timestamp.
             slot.stored_at = match record.stored_at {
                 RecordTime::Exact(time) => time,
                 RecordTime::Microseconds(time) => Timestamp(time.saturating_mul(1000)),
@@ -219,7 +233,8 @@ impl RecordVisitor for AuditWindow {
             }
         }
         if record.stored_at.fits(slot.stored_at) {
-            // Without the message, rows of two keys can be from before and after a loss of writes.
+            // A server that has lost writes reuses sequences. Without the message or an exact
+            // timestamp, two rows with one sequence may therefore be two different messages.
             let may_differ = slot.status == SequenceStatus::Gone
                 && matches!(record.stored_at, RecordTime::NotEarlier(_));
             slot.is_doubled |= (slot.found > 0 && !may_differ) || record.has_duplicates;
@@ -252,6 +267,7 @@ impl UnaccountedSequences {
 }
 
 impl SequenceSlot {
+    /// Returns the best proof that the pipeline has handled the message.
     const fn trace(self) -> MessageTrace {
         match (self.found, self.letter) {
             (1.., _) => MessageTrace::Record,
@@ -261,7 +277,8 @@ impl SequenceSlot {
         }
     }
 
-    /// What its records and its dead letter say about a message that the stream has.
+    /// Returns the outcome of a message that the stream still has, or `None` if the message has
+    /// neither all its records nor a dead letter.
     const fn outcome(self) -> Option<AuditOutcome> {
         let is_complete = self.found > 0 && self.found >= self.expected;
         match (is_complete, self.letter) {
